@@ -17,7 +17,7 @@ use crate::process::Usage;
 pub const NODES: usize = 3;
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// In which a cluster must have done what it does by itself.
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(300);
 
 pub struct Cluster {
     nodes: Vec<Running>,
@@ -25,8 +25,8 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts three brokers with empty data folders, and waits until they are one cluster at rest.
-    pub fn settled(turn: &Turn<'_>) -> Result<Cluster, PerfError> {
-        let begin = |seat| Running::begin(turn.subject, turn.tools, seat, &[]);
+    pub fn settled(turn: &Turn<'_>, extra: &[&str]) -> Result<Cluster, PerfError> {
+        let begin = |seat| Running::begin(turn.subject, turn.tools, seat, extra);
         let nodes = Seat::all(NODES)?.into_iter().map(begin).collect::<Result<_, _>>()?;
         let mut cluster = Cluster { nodes };
         for node in &mut cluster.nodes {

@@ -10,6 +10,7 @@ pub mod congestion;
 pub mod kafka;
 pub mod lab;
 pub mod machine;
+pub mod metrics;
 pub mod plot;
 pub mod record;
 pub mod rows;

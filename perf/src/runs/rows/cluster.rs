@@ -53,7 +53,7 @@ const REPLICAS: i16 = NODES as i16;
 
 /// Each load with three replicas and with one, on the same cluster.
 pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let cluster = Cluster::settled(turn)?;
+    let cluster = Cluster::settled(turn, &[])?;
     let big = Load { records: 1_000_000, ..peak::BIG };
     let default = Load { records: 500_000, ..peak::DEFAULTS };
     let mut figures = Figures::new();
@@ -74,7 +74,7 @@ pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 /// A fixed rate, then a quarter of what the load generator reaches.
 pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let cluster = Cluster::settled(turn)?;
+    let cluster = Cluster::settled(turn, &[])?;
     let (warm_up, duration) = (turn.scaled_seconds(3.0), turn.scaled_seconds(10.0));
     let common = ["--replicas", "3", "--warm-up", &*warm_up, "--duration", &*duration];
     let mut load =
@@ -89,7 +89,7 @@ pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 pub fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let cluster = Cluster::settled(turn)?;
+    let cluster = Cluster::settled(turn, &[])?;
     let begin = Instant::now();
     topics::create(&cluster.address(), &["thousand".to_owned()], 1_000, REPLICAS, &[])?;
     let create_s = begin.elapsed().as_secs_f64();
@@ -107,7 +107,7 @@ pub fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 pub fn failover(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     const TOPIC: &str = "numbers";
     const PARTITIONS: usize = 12;
-    let mut cluster = Cluster::settled(turn)?;
+    let mut cluster = Cluster::settled(turn, &[])?;
     // Kafka is silent for 10 s and more each time.
     let kills = turn.scaled(if turn.subject == Subject::Chronik { 100 } else { 10 });
     topics::create(&cluster.address(), &[TOPIC.to_owned()], PARTITIONS, REPLICAS, &[])?;

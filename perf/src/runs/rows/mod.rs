@@ -1,6 +1,7 @@
 //! The rows: the scorecard's questions that one machine can answer.
 
 mod cluster;
+mod endurance;
 pub mod idle;
 mod latency;
 mod peak;
@@ -225,6 +226,24 @@ pub static ROWS: &[Row] = &[
         subjects: BESIDE,
         figures: cluster::PARTITION_FIGURES,
         run: cluster::partitions,
+    },
+    Row {
+        name: "P18d",
+        title: "ten minutes of full load",
+        how: "loadgen, 4 producers at full speed, 1 KB, 6 partitions with three replicas and early retention",
+        target: "no election",
+        subjects: OURS,
+        figures: endurance::LOAD_FIGURES,
+        run: endurance::full_load,
+    },
+    Row {
+        name: "P18e",
+        title: "a node returns after 10 GB",
+        how: "loadgen at 2,000 records/s and at full speed in turns, before a node stops and while it catches up",
+        target: ">= 80% of the throughput, p99 + 20% at most",
+        subjects: OURS,
+        figures: endurance::RETURN_FIGURES,
+        run: endurance::returning_node,
     },
     Row {
         name: "P19",

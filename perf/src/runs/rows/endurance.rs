@@ -1,0 +1,104 @@
+//! P18d and P18e: a cluster under a long load, and while a node catches up.
+//!
+//! Both rows write many gigabytes. P18d deletes them as it goes; P18e needs 40 GB of free space.
+
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::{figure, Figure};
+use crate::error::PerfError;
+use crate::load::topics;
+use crate::runs::cluster::Cluster;
+use crate::runs::lab::{number, Turn};
+use crate::runs::metrics;
+use crate::runs::record::{Figures, Spread};
+use crate::runs::subject::Brokers;
+
+pub const LOAD_FIGURES: &[Figure] = &[
+    figure("seconds", "seconds", 0),
+    figure("mb_s", "MB/s", 0),
+    figure("max_ms", "slowest request, ms", 0),
+    figure("elections", "elections", 0),
+];
+
+pub const RETURN_FIGURES: &[Figure] = &[
+    figure("missed_gb", "missed GB", 1),
+    figure("before_mb_s", "MB/s before", 0),
+    figure("during_mb_s", "while it catches up", 0),
+    figure("before_p99_us", "2k/s p99 us before", 0),
+    figure("during_p99_us", "while it catches up", 0),
+    figure("caught_up_s", "in sync after, s", 0),
+];
+
+const PARTITIONS: usize = 6;
+/// How often each of the two loads of P18e runs, before the node stops and after it has returned.
+const SAMPLES: usize = 4;
+
+/// Four producers send all that the cluster takes, for ten minutes.
+pub fn full_load(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let cluster = Cluster::settled(turn, &["--log-retention-check-interval-ms", "1000"])?;
+    let configs = [("segment.bytes", "134217728"), ("retention.bytes", "268435456")];
+    let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    topics::create(&cluster.address(), &["load".to_owned()], PARTITIONS, 3, &configs)?;
+    cluster.wait_until_whole("load", PARTITIONS)?;
+    let elections = || -> Result<f64, PerfError> {
+        let won = |node: &String| metrics::sum(node, "chronik_raft_elections_won_total");
+        cluster.addresses().iter().map(won).sum()
+    };
+    let before = elections()?;
+    let duration = turn.scaled_seconds(600.0);
+    let flags = ["--topic", "load", "--producers", "4", "--duration", &duration];
+    let report = turn.loadgen(&cluster.address(), &flags)?;
+    Ok(Figures::from([
+        ("seconds".to_owned(), produced(&report, "seconds")?),
+        ("mb_s".to_owned(), produced(&report, "mb_per_s")?),
+        ("max_ms".to_owned(), produced(&report, "latency/max_us")? / 1e3),
+        ("elections".to_owned(), elections()? - before),
+    ]))
+}
+
+/// Node 3 misses 10 GB, and returns while a producer writes.
+pub fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let mut cluster = Cluster::settled(turn, &[])?;
+    topics::create(&cluster.address(), &["load".to_owned()], PARTITIONS, 3, &[])?;
+    let mut figures = sample(turn, &cluster, "before")?;
+    cluster.end(3, Signal::KILL)?;
+    cluster.rest(Duration::from_secs(2))?;
+    let records = turn.scaled(10 << 20).to_string();
+    let flags = "--topic load --batch-size 1000000 --warm-up 0 --duration 3600 --records";
+    let flags: Vec<&str> = flags.split(' ').chain([&*records]).collect();
+    let missed = produced(&turn.loadgen(&cluster.address(), &flags)?, "records_total")?;
+    figures.insert("missed_gb".to_owned(), missed / f64::from(1 << 20));
+    let begin = Instant::now();
+    cluster.begin_again(3)?;
+    figures.extend(sample(turn, &cluster, "during")?);
+    cluster.wait_until_whole("load", PARTITIONS)?;
+    figures.insert("caught_up_s".to_owned(), begin.elapsed().as_secs_f64());
+    Ok(figures)
+}
+
+/// Runs a light and a full load in turns, and returns their medians. Each load is short, because
+/// the load generator does not follow a leader that moves.
+fn sample(turn: &mut Turn<'_>, cluster: &Cluster, when: &str) -> Result<Figures, PerfError> {
+    let duration = turn.scaled_seconds(3.0);
+    let (mut latencies, mut rates) = (Vec::new(), Vec::new());
+    for _ in 0..SAMPLES {
+        let mut load = |rate: &str| {
+            let flags = ["--topic", "load", "--rate", rate, "--warm-up", "1", "--duration"];
+            turn.loadgen(&cluster.address(), &[&flags[..], &[&duration]].concat())
+        };
+        latencies.push(produced(&load("2000")?, "latency/p99_us")?);
+        rates.push(produced(&load("0")?, "mb_per_s")?);
+    }
+    let median = |values| Spread::of(values).expect("there are samples").median;
+    Ok(Figures::from([
+        (format!("{when}_p99_us"), median(latencies)),
+        (format!("{when}_mb_s"), median(rates)),
+    ]))
+}
+
+fn produced(report: &Value, name: &str) -> Result<f64, PerfError> {
+    number(report, &format!("/produced/{name}")).ok_or(PerfError::Malformed("loadgen"))
+}
