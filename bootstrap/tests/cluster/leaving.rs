@@ -152,6 +152,27 @@ fn the_last_node_can_do_without_those_that_have_left() {
     }
 }
 
+/// If the live node gave up its vote first, the last one would need the dead one for every further change.
+#[test]
+fn a_dead_node_loses_its_vote_before_a_node_that_leaves() {
+    for (dead, leaving) in [(2, 3), (3, 2)] {
+        let cluster = Cluster::with_options(7, &[Duration::ZERO; 3], joining);
+        cluster.await_starts(1);
+        cluster.client(|client| async move { client.voters(1, 3).await });
+        cluster.world.run_for(Duration::from_secs(2));
+        cluster.crash(dead, CrashKind::Kill);
+        cluster.world.run_for(Duration::from_secs(3));
+        cluster.client(move |client| async move {
+            for node in [leaving, dead] {
+                let answer = client.remove(1, node, "drain").await;
+                assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+            }
+            client.shard.sleep(Duration::from_secs(10)).await;
+            assert_eq!(client.create(1, "new", 1, 1).await, 0);
+        });
+    }
+}
+
 /// It was away or cut off while it was removed, and nobody lists anybody.
 #[test]
 fn a_node_finds_out_that_it_was_removed() {

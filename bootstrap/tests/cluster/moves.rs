@@ -5,6 +5,7 @@ use std::time::Duration;
 use rt::sim::{for_seeds, CrashKind, DiskFaults};
 
 use crate::client::ClusterClient;
+use crate::elections::with_records;
 use crate::ground::Cluster;
 use crate::write;
 
@@ -130,4 +131,19 @@ fn a_replica_returns_to_a_node_that_did_not_see_it_go() {
             }
         });
     });
+}
+
+/// If the live follower went first, the leader would need the dead one for every further change.
+#[test]
+fn a_partition_that_shrinks_loses_its_dead_replica_first() {
+    for dead in [2, 3] {
+        let cluster = with_records(2, 3);
+        cluster.crash(dead, CrashKind::Kill);
+        cluster.world.run_for(Duration::from_secs(3));
+        cluster.client(|client| async move {
+            client.assign(1, "spread", 0, &[1]).await;
+            client.moved(1, &[1]).await;
+            assert_eq!(client.produce(1, "spread", 0, "more").await, (0, 3));
+        });
+    }
 }

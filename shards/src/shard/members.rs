@@ -117,8 +117,9 @@ fn next_steps(
         image.members().filter(staying).map(|member| member.replica).collect();
     let is_member = |replica: &u64| members.contains(&ReplicaId(*replica));
     let votes: Vec<u64> = now.voters.iter().copied().filter(is_member).collect();
-    let mut replicas = now.voters.iter().chain(&now.learners);
-    if let Some(removed) = replicas.find(|replica| !is_member(replica)) {
+    let surplus = now.voters.iter().chain(&now.learners).filter(|replica| !is_member(replica));
+    // Dead replicas go first, because the votes of the live ones may be needed to remove them.
+    if let Some(removed) = surplus.min_by_key(|replica| is_alive(ReplicaId(**replica))) {
         // Those that are left must be able to decide without it.
         let answering = votes.iter().filter(|replica| is_alive(ReplicaId(**replica))).count();
         if 2 * answering > votes.len() {

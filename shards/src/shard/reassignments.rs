@@ -136,7 +136,10 @@ fn next_step(
     if wanted.iter().filter(has_all).count() <= wanted.len() / 2 {
         return Step::Wait;
     }
-    match surplus.iter().find(|id| Some(**id) != own) {
+    // Dead replicas go first, because the votes of the live ones may be needed to remove them.
+    let is_up = |id: &ReplicaId| partition.replicas.iter().any(|it| it.id == *id && is_alive(it));
+    let others = surplus.iter().filter(|id| Some(**id) != own);
+    match others.min_by_key(|id| (is_up(id), is_active(id))) {
         Some(id) => Step::Remove(*id),
         None if surplus.is_empty() && status.needs_no_removed => Step::Finish,
         None if surplus.is_empty() => Step::Wait,
