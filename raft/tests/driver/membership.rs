@@ -255,3 +255,15 @@ fn removed_replicas_are_needed_until_the_others_know_of_the_change() {
         assert!(matches!(net.leader(), Some(2 | 3)), "seed {seed}: {:#?}", net.trace);
     }
 }
+
+/// A move that is cancelled must not count as finished while the removal that it has proposed can still be
+/// committed.
+#[test]
+fn a_proposed_removal_keeps_a_move_from_finishing() {
+    let mut net = led_by_one(3, &[1, 2, 3]);
+    wait(&mut net);
+    let may_finish = |net: &mut Net| net.node(1).driver.status(GROUP).expect("it").needs_no_removed;
+    assert!(may_finish(&mut net));
+    change(&mut net, 1, &[Remove(ReplicaId(2))]).expect("it leads");
+    assert!(!may_finish(&mut net));
+}

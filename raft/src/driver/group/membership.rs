@@ -44,6 +44,7 @@ impl Group {
     /// Whether the replicas that the newest change has removed may lose their data. A voter that does not
     /// have the change on disk, or does not know that it is committed, still needs their votes. So a majority
     /// must know it, and of the others none may have the change: it could have more entries than they have.
+    /// False while a further change is proposed, since the membership is about to be another one.
     pub(super) fn needs_no_removed(&self) -> bool {
         let (index, ConfState { voters, voters_outgoing, .. }) = self.log().membership();
         let others = || self.others().filter(|(id, _)| voters.contains(id));
@@ -51,6 +52,7 @@ impl Group {
         let has = |progress: &Progress| progress.recent_active && progress.matched >= index.0;
         let informed = 1 + others().filter(|(_, progress)| knows(progress)).count();
         self.new_change.is_none()
+            && !self.raw.raft.has_pending_conf()
             && voters_outgoing.is_empty()
             && 2 * informed > voters.len()
             && others().all(|(_, progress)| knows(progress) || !has(progress))
