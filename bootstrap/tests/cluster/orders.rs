@@ -1,13 +1,15 @@
 //! Clusters that come about, grow, or go on because an operator says so.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::{for_seeds, CrashKind, DiskFaults};
 use shards::config::{Bootstrap, Options};
 
 use crate::client::ClusterClient;
 use crate::elections::with_records;
 use crate::ground::{joining, options, Cluster};
+use crate::successions::send;
 use crate::{check, write};
 
 impl ClusterClient {
@@ -213,4 +215,50 @@ fn one_node_goes_on_when_the_others_are_lost() {
             assert_eq!(client.end(left, "spread", 0).await, (0, 4));
         });
     });
+}
+
+/// A replica that is being filled knows a membership and producers from beyond the end of its log. Neither counts
+/// when it goes on alone: it leads, and recognises a batch that is sent again.
+#[test]
+fn a_replica_that_was_being_filled_goes_on_alone() {
+    const RECORDS: i64 = 300;
+    let cluster = Cluster::new(1, 3);
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+        assert_eq!(client.leaders(1, "spread").await, [1]);
+        // A new replica gets a snapshot only if the beginning of the log is gone.
+        write(&client, 1, 0..1).await;
+        client.delete_records(1, "spread", 0).await;
+        client.shard.sleep(Duration::from_secs(10)).await;
+        for _ in 0..RECORDS {
+            assert_eq!(client.produce(1, "spread", 0, &"long".repeat(2_000)).await.0, 0);
+        }
+    });
+    let slow_by_ns = Duration::from_millis(20).as_nanos() as u64;
+    cluster.disk(3).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
+    cluster.client(|client| async move { client.assign(1, "spread", 0, &[1, 3]).await });
+    let is_segment = |file: &PathBuf| {
+        file.starts_with("/data/topics") && file.extension().is_some_and(|it| it == "log")
+    };
+    let has_begun = || cluster.disk(3).files().iter().any(is_segment);
+    assert!(cluster.world.run_until(|_| has_begun(), Duration::from_secs(60)));
+    cluster.world.run_for(Duration::from_millis(200));
+    (1..=3).for_each(|node| cluster.crash(node, CrashKind::PowerCut));
+    cluster.disk(3).set_faults(DiskFaults::default());
+    cluster.force(3, 0);
+    for sequence in 0..2 {
+        cluster.client(move |client| async move {
+            assert_eq!(client.leaders(3, "spread").await, [3]);
+            let (_, end) = client.end(3, "spread", 0).await;
+            assert!((2..RECORDS).contains(&end), "the replica must lack records, but has {end}");
+            for sequence in [sequence, 0] {
+                assert_eq!(send(&client, 3, sequence).await, 0);
+            }
+            assert_eq!(client.end(3, "spread", 0).await, (0, end + 1));
+        });
+        cluster.crash(3, CrashKind::PowerCut);
+        cluster.revive(3);
+    }
 }

@@ -40,12 +40,12 @@ fn founded(seed: u64, mutation: Option<Mutation>) -> Cluster {
     cluster
 }
 
-/// Sends a batch of an idempotent producer to node 1; gives the error code.
-async fn send(client: &ClusterClient, sequence: i32) -> i16 {
+/// Sends a batch of an idempotent producer to a node; gives the error code.
+pub async fn send(client: &ClusterClient, node: usize, sequence: i32) -> i16 {
     let value = format!("of the producer: {sequence}");
     let batch = BatchBuilder::new().producer(1 << 40, 0, sequence);
     let batch = batch.record(0, None, Some(value.as_bytes())).build().expect("a batch");
-    let answer = client.call(1, &produce_request("spread", 0, batch.bytes), 9).await;
+    let answer = client.call(node, &produce_request("spread", 0, batch.bytes), 9).await;
     answer.responses[0].partition_responses[0].error_code
 }
 
@@ -53,10 +53,10 @@ async fn send(client: &ClusterClient, sequence: i32) -> i16 {
 /// the first node leads again, the producer sends that batch once more: it is new, although the node has seen it.
 fn retried_at_an_old_leader(seed: u64, mutation: Option<Mutation>) {
     let cluster = founded(seed, mutation);
-    cluster.client(|client| async move { assert_eq!(send(&client, 0).await, 0) });
+    cluster.client(|client| async move { assert_eq!(send(&client, 1, 0).await, 0) });
     cluster.isolate(1);
     cluster.client(|client| async move {
-        assert_ne!(send(&client, 1).await, 0, "no majority can have it");
+        assert_ne!(send(&client, 1, 1).await, 0, "no majority can have it");
         client.leaders_but(2, "spread", 1).await;
         let next = client.leaders(2, "spread").await[0];
         for _ in 0..3 {
@@ -68,7 +68,7 @@ fn retried_at_an_old_leader(seed: u64, mutation: Option<Mutation>) {
         while client.leaders(2, "spread").await != [1] {
             client.shard.sleep(PAUSE).await;
         }
-        while send(&client, 1).await != 0 {
+        while send(&client, 1, 1).await != 0 {
             client.shard.sleep(PAUSE).await;
         }
         let found = client.fetch(1, "spread", 0, 0, 11).await.records;

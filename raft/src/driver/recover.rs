@@ -159,7 +159,11 @@ fn newest_membership(
     head: &crate::RaftHead,
 ) -> Result<(Index, ConfState), Fence> {
     match &replica.membership {
-        Some((index, _, body)) if *index > head.membership_index => {
+        // A record from a later term is newer than the checkpoint, even if its index is lower: a forced
+        // founding writes one at the end of a log that has not reached its snapshot's membership yet.
+        Some((index, term, body))
+            if *index > head.membership_index || *term > head.hard_state.term =>
+        {
             let membership =
                 ConfState::decode(body.clone()).map_err(|_| Fence::Membership(*index))?;
             Ok((*index, membership))

@@ -220,6 +220,13 @@ impl PartitionLog {
         }
     }
 
+    /// The caller has replaced its producer state, so the next checkpoint stores all of it instead of
+    /// its changes.
+    pub fn replace_producers(&self) {
+        let mut state = self.inner.state.borrow_mut();
+        state.outdated_state = state.state_file.map(|file| file.number);
+    }
+
     /// The settings of new segments, from now on.
     pub fn set_config(&self, config: SegmentConfig) {
         *self.inner.config.borrow_mut() = config;

@@ -150,6 +150,8 @@ pub(super) struct LogState {
     checkpointed: Index,
     /// The state file according to the last checkpoint.
     pub state_file: Option<StateFile>,
+    /// The number of a state file that must not be continued, because its producers were replaced.
+    pub outdated_state: Option<u64>,
     /// The highest number of a state file so far.
     pub last_state_number: u64,
     /// The positions of batches that are not flushed.
@@ -184,6 +186,7 @@ impl LogState {
             obsolete_state: Vec::new(),
             checkpointed: before,
             state_file: None,
+            outdated_state: None,
             last_state_number: 0,
             positions: BatchPositions::new(before),
             room: None,

@@ -71,7 +71,8 @@ pub(super) async fn keep(
 ) -> io::Result<Kept> {
     let (mut file, epochs) = {
         let state = partition.state.borrow();
-        (state.state_file, state.epochs.below(flushed.next_offset))
+        let file = state.state_file.filter(|file| Some(file.number) != state.outdated_state);
+        (file, state.epochs.below(flushed.next_offset))
     };
     let after = file.map_or(Index(0), |file| file.producers_up_to);
     let mut changes = producers(after, PRODUCERS_INLINE_BYTES);

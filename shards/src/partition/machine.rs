@@ -12,6 +12,7 @@ use super::append::producer_of;
 use super::control::Control;
 use super::log_archive::Successor;
 use super::log_staging::staged_at;
+use super::producers::ProducerStates;
 use super::{Leadership, Partition};
 use crate::config::segment_config;
 
@@ -35,6 +36,12 @@ impl Machine for Partition {
             }
             _ => Leadership::Follower { term },
         };
+        if change.first_index.is_some_and(|first| first <= self.producers.committed_index()) {
+            // Only a forced founding elects a replica that lacks committed entries. Its producers came
+            // with a snapshot and reflect those entries, whose indexes are now used again.
+            self.producers = ProducerStates::new(self.committed_index);
+            self.log.replace_producers();
+        }
         if led && !change.is_leader {
             // Waiting requests of an isolated leader are ended by whoever knows the other nodes.
             if !self.is_isolated() {
