@@ -16,6 +16,8 @@ use crate::failure::{Exit, Failure};
 
 /// Between two looks at the progress.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The progress is given up when no broker has shown it for so long.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 pub fn init_command() -> Command {
     Command::new("init").about("Found a cluster with the nodes that wait for this").long_about(
@@ -96,6 +98,7 @@ pub fn remove(matches: &ArgMatches) -> Result<(), Failure> {
         _ => ("drain", !is("no-wait")),
     };
     on_shard(move |shard| async move {
+        let witnesses = if waits { witnesses(&shard, &bootstrap, node).await } else { Vec::new() };
         let path = format!("/cluster/remove?node={node}&action={action}");
         let answer = http::of_any(&shard, &bootstrap, "POST", &path).await?;
         if answer.status != 200 {
@@ -106,35 +109,60 @@ pub fn remove(matches: &ArgMatches) -> Result<(), Failure> {
             "replace" => print(&format!(
                 "node {node} is removed: start a node with this id and an empty data folder in its place\n"
             )),
-            _ if waits => return follow(&shard, &bootstrap, node).await,
+            _ if waits => return follow(&shard, &witnesses, node).await,
             _ => print(&format!("node {node} is leaving: `cluster status` shows how far it is\n")),
         }
         Ok(())
     })
 }
 
+/// The brokers that can show the progress of a removal: the bootstrap brokers, then all nodes that stay. The
+/// bootstrap broker may be the one that leaves.
+async fn witnesses(shard: &Shard, bootstrap: &str, node: u32) -> Vec<String> {
+    let asked = http::of_any(shard, bootstrap, "GET", "/cluster/status").await;
+    let status = asked.ok().and_then(|answer| serde_json::from_str::<Value>(&answer.body).ok());
+    let nodes = status.iter().filter_map(|status| status["nodes"].as_array()).flatten();
+    let others = nodes.filter(|it| it["id"] != node).filter_map(|it| it["address"].as_str());
+    [bootstrap].into_iter().chain(others).map(str::to_owned).collect()
+}
+
+/// The progress as the first broker shows it that answers.
+async fn ask(shard: &Shard, witnesses: &[String], node: u32) -> Result<Progress, Failure> {
+    let until = shard.now() + SILENCE_MAX;
+    while shard.now() < until {
+        for broker in witnesses {
+            let asked = http::of_any(shard, broker, "GET", "/cluster/status").await;
+            if let Some(progress) = asked.ok().and_then(|answer| progress(&answer, node)) {
+                return Ok(progress);
+            }
+        }
+        shard.sleep(INTERVAL).await;
+    }
+    let silence = format!("no broker shows how far the removal of node {node} is");
+    Err(Failure::new(Exit::Failed, silence)
+        .hint("the removal continues: ask a node that stays with `cluster status -b HOST:PORT`"))
+}
+
 /// Shows the progress until the node has left or stays.
-async fn follow(shard: &Shard, bootstrap: &str, node: u32) -> Result<(), Failure> {
+async fn follow(shard: &Shard, witnesses: &[String], node: u32) -> Result<(), Failure> {
     let mut shown = String::new();
     loop {
-        // The node that is asked may be the one that leaves.
-        let asked = http::of_any(shard, bootstrap, "GET", "/cluster/status").await;
-        match asked.ok().and_then(|answer| progress(&answer, node)) {
-            Some(Progress::Left) => {
+        match ask(shard, witnesses, node).await? {
+            Progress::Left => {
                 print(&format!("node {node} has left the cluster: its process ends\n"));
                 return Ok(());
             }
-            Some(Progress::Stays) => {
+            Progress::Stays => {
                 return Err(Failure::new(
                     Exit::Failed,
                     format!("the removal of node {node} was cancelled"),
                 ));
             }
-            Some(Progress::Leaving(text)) if text != shown => {
+            Progress::Leaving(text) if text != shown => {
                 print(&text);
                 shown = text;
             }
-            _ => {}
+            Progress::Leaving(_) => {}
         }
         shard.sleep(INTERVAL).await;
     }

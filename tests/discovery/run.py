@@ -527,7 +527,8 @@ def orders(folder, _):
     nodes[3].start()
     cluster.await_all("a node joins without an order", nodes)
     write_records(nodes, partitions=8)
-    print(client(["cluster", "remove", "2"], nodes[0]), end="")
+    # The node that is asked is the one that leaves, so the others must show the end of it.
+    print(client(["cluster", "remove", "2"], nodes[1]), end="")
     removed = nodes.pop(1)
     if removed.process.wait(LIMIT_SECONDS) != 4 or not removed.says("this node was removed from the cluster"):
         fail(f"the removed node has ended with {removed.process.returncode}: {removed.text()}")
