@@ -29,7 +29,10 @@ impl Use {
     fn change(self) -> &'static str {
         match self {
             Use::Kafka => "choose another port with --kafka-port",
-            Use::Raft => "choose another raft_port for this node in [[peers]], on every node",
+            Use::Raft => {
+                "choose another raft_port for this node in [[peers]], on every node; without such a \
+                 list, the Raft port follows --kafka-port, so change that instead"
+            }
         }
     }
 }

@@ -62,7 +62,7 @@ pub enum FormationError {
     GossipPort(SocketAddr, io::Error),
     #[error("retry_join: {0}")]
     Provider(String),
-    #[error("the Raft port {0} cannot be bound: {1}; choose another raft_port in [[peers]]")]
+    #[error("the Raft port {0} cannot be bound: {1}; choose another kafka_port, or raft_port in [[peers]]")]
     RaftPort(u16, io::Error),
     #[error(
         "node {0} is a member of the cluster already, with another data folder than this one: start it \

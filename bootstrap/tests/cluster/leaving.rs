@@ -95,7 +95,7 @@ fn a_removal_that_cannot_work_is_refused_and_another_one_cancelled() {
         let refused = client.remove(2, 4, "cancel").await;
         assert!(refused.contains("broker 4 is not being removed"), "{refused}");
         let alive = client.remove(2, 4, "replace").await;
-        assert!(alive.contains("stop it before you unregister it"), "{alive}");
+        assert!(alive.contains("node 4 is running: without --replace"), "{alive}");
     });
     // Nobody can take what node 4 has: one of the others has gone.
     cluster.crash(3, CrashKind::Kill);

@@ -26,6 +26,12 @@ pub async fn handle<A: Admin>(
 
 /// The same for an operator who does not speak Kafka's protocol. An error says what to change.
 pub async fn replace<A: Admin>(admin: &A, node: NodeId) -> Result<(), String> {
+    if admin.is_alive(node) {
+        return Err(format!(
+            "node {node} is running: without --replace its replicas are moved to other nodes first; \
+             --replace is for a node that has lost its data"
+        ));
+    }
     let text = |refusal: Refusal| refusal.message.unwrap_or_else(|| format!("{:?}", refusal.code));
     unregister(admin, node).await.map_err(text)
 }
