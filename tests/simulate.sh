@@ -14,10 +14,11 @@ set -eu
 cd "$(dirname "$0")/.."
 if [ "${1:-}" = --founding ]; then
     export CHRONIK_FOUNDING_STATES="${2:-200000}" CHRONIK_FOUNDING_RUNS="${3:-2000}"
-    cargo test --profile "${CHRONIK_PROFILE:-dev}" -p chronik-founding -- --nocapture 2>&1 | awk '
+    cargo test --profile "${CHRONIK_PROFILE:-dev}" --workspace --lib -- --nocapture tests::search:: tests::simulation:: 2>&1 | awk '
         / states, |histories, |after [0-9]+ events|panicked|^[^ ]*error|replays this/ { print; fflush() }
         / states, / { sub(/ states, .*/, ""); sub(/.* /, ""); states += $0 }
         /^test result: ok. [1-9]/ { good = 1 }
+        /^test result: FAILED/ { good = 0 }
         END { printf "%d states%s\n", states, good ? ", no violation" : ": FAILED"; exit !good }'
     exit
 fi

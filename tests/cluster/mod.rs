@@ -46,10 +46,16 @@ fn assert_equal_replicas(cluster: &Cluster, topic: &str, ends: &BTreeMap<i32, i6
 
 #[test]
 fn three_processes_are_one_cluster_and_place_topics_as_kafka_does() {
-    let cluster = Cluster::start();
+    let mut cluster = Cluster::start();
     for asked in 1..=3 {
+        // Scripts wait for these lines.
+        let node = cluster.node(asked);
+        node.wait_for_line(&format!("Successfully registered broker {asked} in Raft metadata"));
+        node.wait_for_line(&format!("Bootstrap complete for node {asked}"));
         eventually("a node lists all", || cluster.brokers(asked) == [1, 2, 3].into());
     }
+    let founded = "Bootstrapped __meta partition with cluster [";
+    assert!((1..=3).any(|node| cluster.node(node).log().contains(founded)));
     let created = run(&["topic", "create", "new", "--bootstrap-server", &cluster.addresses()]);
     assert_eq!(
         String::from_utf8_lossy(&created.stdout),

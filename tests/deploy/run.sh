@@ -10,10 +10,16 @@ binary=${1:?usage: run.sh BINARY [PART…]}
 shift
 [ $# -gt 0 ] || set -- monitoring cluster package container kubernetes
 
+result=0
 for part in "$@"; do
     echo "== $part"
     status=0
     "$here/$part.sh" "$binary" || status=$?
     # 77: this machine cannot do it, as the part has said.
-    [ "$status" = 0 ] || [ "$status" = 77 ] || exit 1
+    case $status in
+    0) ;;
+    77) result=77 ;;
+    *) exit 1 ;;
+    esac
 done
+exit $result
