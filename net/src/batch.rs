@@ -264,7 +264,7 @@ fn crc_after_bytes(difference: u32, bytes: u64) -> u32 {
 
 /// The checksum of a whole batch, which its header should contain.
 pub fn checksum(batch: &[u8]) -> u32 {
-    crc32c::crc32c(batch.get(CRC_START..).unwrap_or_default())
+    rt::crc32c_append(0, batch.get(CRC_START..).unwrap_or_default())
 }
 
 /// Why a batch is refused. The messages appear in the client's log.

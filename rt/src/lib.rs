@@ -11,6 +11,7 @@
 //! [`Mesh`], [`thread_channel`], [`AcceptedStream`] and `bytes::Bytes`.
 
 mod buf;
+mod checksum;
 mod datagrams;
 mod error;
 mod fs;
@@ -33,6 +34,7 @@ mod time;
 pub mod uring;
 
 pub use buf::{Buf, BLOCK_BYTES};
+pub use checksum::crc32c_append;
 pub use datagrams::DatagramSocket;
 pub use error::{os_code, BlockingError, Elapsed};
 pub use fs::{Dir, DirEntry, File, FileOptions, Mapped, Space};

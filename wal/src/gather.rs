@@ -307,11 +307,10 @@ impl Frame {
         self.buf.resize_zeroed(start + RECORD_HEADER_BYTES);
         let head = parts.head.bytes();
         self.buf.extend_from_slice(head);
-        let mut body_crc = crc32c::crc32c(head);
         for slice in parts.slices {
             self.buf.extend_from_slice(slice);
-            body_crc = crc32c::crc32c_append(body_crc, slice);
         }
+        let body_crc = rt::crc32c_append(0, &self.buf[start + RECORD_HEADER_BYTES..]);
         self.buf.resize_zeroed(start + record_bytes(body_length));
         let header = RecordHeader {
             kind: parts.kind,

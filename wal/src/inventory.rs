@@ -173,7 +173,7 @@ pub(crate) fn seal(frame: &mut [u8], length: usize) {
 
 fn checksum(frame: &[u8], length: usize) -> u32 {
     let crc = crc32c::crc32c(&frame[..FRAME_HEADER_BYTES]);
-    crc32c::crc32c_append(crc, &frame[length + 4..])
+    rt::crc32c_append(crc, &frame[length + 4..])
 }
 
 /// Reads the inventory of `frame`: the records of earlier frames, the previous one first. Nothing

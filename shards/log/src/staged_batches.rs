@@ -264,7 +264,7 @@ impl PartitionInner {
         };
         let buf = fill();
         let batch = &buf[skip..];
-        let crc = crc32c::crc32c(batch);
+        let crc = rt::crc32c_append(0, batch);
         let edges = [&batch[layout.head()], &batch[layout.tail()]].concat().into();
         // The first and the last block may contain parts of other batches. A flush round writes
         // those blocks, with the edges of this batch, but only after this batch is durable.
