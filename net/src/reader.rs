@@ -13,99 +13,101 @@ pub struct Malformed;
 /// again.
 #[derive(Debug, Clone, Copy)]
 pub struct Reader<'a> {
-    bytes: &'a [u8],
-    position: usize,
+    rest: &'a [u8],
+    /// The length of the whole message.
+    length: usize,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8]) -> Reader<'a> {
-        Reader { bytes, position: 0 }
+        Reader { rest: bytes, length: bytes.len() }
     }
 
     /// The number of bytes that were read.
     pub fn position(&self) -> usize {
-        self.position
+        self.length - self.rest.len()
     }
 
     /// The number of remaining bytes.
     pub fn remaining(&self) -> usize {
-        self.bytes.len() - self.position
+        self.rest.len()
     }
 
+    #[inline]
     pub fn take(&mut self, length: usize) -> Result<&'a [u8], Malformed> {
-        if length > self.remaining() {
-            return Err(Malformed);
-        }
-        let taken = &self.bytes[self.position..self.position + length];
-        self.position += length;
-        Ok(taken)
+        self.rest.split_off(..length).ok_or(Malformed)
     }
 
+    #[inline]
     pub fn skip(&mut self, length: usize) -> Result<(), Malformed> {
         self.take(length).map(|_| ())
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
-        let mut out = [0; N];
-        out.copy_from_slice(self.take(N)?);
-        Ok(out)
+        let (array, rest) = self.rest.split_first_chunk().ok_or(Malformed)?;
+        self.rest = rest;
+        Ok(*array)
     }
 
+    #[inline]
     pub fn i8(&mut self) -> Result<i8, Malformed> {
         Ok(i8::from_be_bytes(self.array()?))
     }
 
+    #[inline]
     pub fn i16(&mut self) -> Result<i16, Malformed> {
         Ok(i16::from_be_bytes(self.array()?))
     }
 
+    #[inline]
     pub fn i32(&mut self) -> Result<i32, Malformed> {
         Ok(i32::from_be_bytes(self.array()?))
     }
 
+    #[inline]
     pub fn i64(&mut self) -> Result<i64, Malformed> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
+    #[inline]
     pub fn u32(&mut self) -> Result<u32, Malformed> {
         Ok(u32::from_be_bytes(self.array()?))
     }
 
     /// An unsigned varint of at most five bytes whose value fits 32 bits.
+    #[inline(always)]
     pub fn unsigned_varint(&mut self) -> Result<u32, Malformed> {
         let value = self.unsigned_varlong(5)?;
         u32::try_from(value).map_err(|_| Malformed)
     }
 
     /// A zigzag varint of 32 bits.
+    #[inline(always)]
     pub fn varint(&mut self) -> Result<i32, Malformed> {
         let value = self.unsigned_varint()?;
         Ok((value >> 1) as i32 ^ -((value & 1) as i32))
     }
 
     /// A zigzag varint of 64 bits.
+    #[inline(always)]
     pub fn varlong(&mut self) -> Result<i64, Malformed> {
         let value = self.unsigned_varlong(10)?;
         Ok((value >> 1) as i64 ^ -((value & 1) as i64))
     }
 
-    #[inline]
-    fn unsigned_varlong(&mut self, bytes_max: u32) -> Result<u64, Malformed> {
-        let mut value = 0u64;
-        for nth in 0..bytes_max {
-            let byte = *self.bytes.get(self.position).ok_or(Malformed)?;
-            self.position += 1;
-            let bits = u64::from(byte & 0x7f);
-            // The tenth byte contains only one bit.
-            if nth == 9 && bits > 1 {
-                return Err(Malformed);
+    /// Each record has six varints, and nearly all of them have one or two bytes.
+    #[inline(always)]
+    fn unsigned_varlong(&mut self, bytes_max: usize) -> Result<u64, Malformed> {
+        let (value, rest) = match self.rest {
+            [only @ ..0x80, rest @ ..] => (u64::from(*only), rest),
+            [low, high @ ..0x80, rest @ ..] => {
+                (u64::from(low & 0x7f) | u64::from(*high) << 7, rest)
             }
-            value |= bits << (nth * 7);
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(Malformed)
+            long => split_varlong(long, bytes_max)?,
+        };
+        self.rest = rest;
+        Ok(value)
     }
 
     /// The length field of a string, byte field or array: `-1` (compact: 0) is null. It is not
@@ -140,6 +142,24 @@ impl<'a> Reader<'a> {
         }
         Ok(())
     }
+}
+
+/// The unsigned varint at the start of `bytes`, and the bytes after it.
+#[inline(never)]
+fn split_varlong(bytes: &[u8], bytes_max: usize) -> Result<(u64, &[u8]), Malformed> {
+    let mut value = 0;
+    for (nth, byte) in bytes.iter().take(bytes_max).enumerate() {
+        let bits = u64::from(byte & 0x7f);
+        // The tenth byte contains only one bit.
+        if nth == 9 && bits > 1 {
+            return Err(Malformed);
+        }
+        value |= bits << (nth * 7);
+        if *byte < 0x80 {
+            return Ok((value, &bytes[nth + 1..]));
+        }
+    }
+    Err(Malformed)
 }
 
 /// The encoding of a length.

@@ -53,7 +53,11 @@ pub struct Record<'a> {
 impl<'a> Record<'a> {
     /// Checks that the record has as many headers as it says, and that they end where the record
     /// ends.
+    #[inline]
     pub fn check_headers(&self) -> Result<(), RecordError> {
+        if self.header_count == 0 && self.headers.is_empty() {
+            return Ok(());
+        }
         let mut headers = self.headers();
         headers.by_ref().try_for_each(|header| header.map(drop))?;
         match headers.reader.remaining() {
@@ -102,6 +106,7 @@ fn read_header<'a>(reader: &mut Reader<'a>) -> Result<Header<'a>, RecordError> {
 }
 
 /// A nullable field: a zigzag length, then its bytes.
+#[inline(always)]
 fn read_field<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a [u8]>, RecordError> {
     match reader.varint()? {
         -1 => Ok(None),
@@ -159,6 +164,7 @@ pub struct Records<'a> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
         let record = self.read();
@@ -170,6 +176,8 @@ impl<'a> Iterator for Records<'a> {
 }
 
 impl<'a> Records<'a> {
+    /// Inlined, so that a caller pays only for the fields that it uses.
+    #[inline(always)]
     fn read(&mut self) -> Result<Record<'a>, RecordError> {
         let length = self.reader.varint()?;
         let length = usize::try_from(length).map_err(|_| RecordError::Malformed)?;

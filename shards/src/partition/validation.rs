@@ -163,6 +163,7 @@ impl Rules<'_> {
         Ok((anew, found.largest_time()?))
     }
 
+    #[inline]
     fn judge(&self, seen: Seen, found: &mut RecordFindings) {
         found.largest = found.largest.max(seen.timestamp);
         if self.keys && !seen.has_key {
@@ -211,6 +212,7 @@ impl Default for RecordFindings {
 }
 
 impl RecordFindings {
+    #[cold]
     fn offender(&mut self, error: ErrorCode, message: impl FnOnce() -> String) {
         self.count += 1;
         self.untimely |= error == ErrorCode::InvalidTimestamp;
