@@ -119,20 +119,26 @@ impl Contents {
 /// The last frames, newest first: the previous one, and as many others as fit into a block.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    frames: VecDeque<Contents>,
-    bytes: usize,
+    /// The frames as an inventory lists them, so that one copy appends all that fit.
+    encoded: Vec<u8>,
+    /// The length of each frame in `encoded`.
+    lengths: VecDeque<usize>,
 }
 
 impl History {
     /// The next frame has these records.
     pub fn add(&mut self, contents: Contents) {
-        let newest = FRAME_BYTES + contents.0.len();
-        self.bytes += newest;
-        self.frames.push_front(contents);
-        while self.bytes - newest > BLOCK_BYTES as usize {
-            let oldest = self.frames.pop_back().expect("there are two");
-            self.bytes -= FRAME_BYTES + oldest.0.len();
+        let mut older = self.encoded.len();
+        while older > BLOCK_BYTES as usize {
+            older -= self.lengths.pop_back().expect("all bytes belong to a frame");
         }
+        let newest = FRAME_BYTES + contents.0.len();
+        self.lengths.push_front(newest);
+        self.encoded.resize(newest + older, 0);
+        self.encoded.copy_within(..older, newest);
+        self.encoded[..FRAME_BYTES].fill(0);
+        put_u32(&mut self.encoded, 0, (contents.0.len() / INVENTORY_ITEM_BYTES) as u32);
+        self.encoded[FRAME_BYTES..newest].copy_from_slice(&contents.0);
     }
 
     /// Appends the inventory to a frame, without its checksum: first the previous frame, for which
@@ -140,26 +146,21 @@ impl History {
     pub fn append_to(&self, frame: &mut Buf, set_aside: u64) {
         let start = frame.len();
         let room = blocks(start as u64 + set_aside) as usize - start;
-        let (mut taken, mut used) = (0, HEAD_BYTES);
-        for contents in &self.frames {
-            used += FRAME_BYTES + contents.0.len();
-            if used > room {
+        let (mut taken, mut bytes) = (0, 0);
+        for length in &self.lengths {
+            if HEAD_BYTES + bytes + length > room {
                 break;
             }
+            bytes += length;
             taken += 1;
         }
         if taken == 0 {
             return;
         }
         let mut head = [0; HEAD_BYTES];
-        put_u32(&mut head, 4, taken as u32);
+        put_u32(&mut head, 4, taken);
         frame.extend_from_slice(&head);
-        for contents in self.frames.iter().take(taken) {
-            let mut head = [0; FRAME_BYTES];
-            put_u32(&mut head, 0, (contents.0.len() / INVENTORY_ITEM_BYTES) as u32);
-            frame.extend_from_slice(&head);
-            frame.extend_from_slice(&contents.0);
-        }
+        frame.extend_from_slice(&self.encoded[..bytes]);
     }
 }
 
