@@ -12,8 +12,10 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::{pin, Pin};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
 use crate::buf::Buf;
@@ -22,7 +24,6 @@ use crate::error::{BlockingError, Elapsed};
 use crate::fs::Dir;
 use crate::net::{AcceptedStream, ListenOptions, Listener, Stream};
 use crate::process::ProcessUsage;
-use crate::select::{either, Either};
 use crate::services::Services;
 use crate::task::{Queue, Task};
 use crate::time::{Instant, Sleep, Timers};
@@ -139,10 +140,16 @@ impl Shard {
         duration: Duration,
         future: F,
     ) -> Result<F::Output, Elapsed> {
-        match either(future, self.sleep(duration)).await {
-            Either::Left(output) => Ok(output),
-            Either::Right(()) => Err(Elapsed),
-        }
+        let (mut future, mut sleep) = (pin!(future), None);
+        std::future::poll_fn(|context| {
+            if let Poll::Ready(output) = future.as_mut().poll(context) {
+                return Poll::Ready(Ok(output));
+            }
+            // Most futures are ready at once, and need no look at the clock.
+            let sleep = sleep.get_or_insert_with(|| self.sleep(duration));
+            Pin::new(sleep).poll(context).map(|()| Err(Elapsed))
+        })
+        .await
     }
 
     /// Lets all other runnable tasks of the shard run first. Call it in long loops.
@@ -150,10 +157,10 @@ impl Shard {
         let mut yielded = false;
         std::future::poll_fn(|context| {
             if std::mem::replace(&mut yielded, true) {
-                return std::task::Poll::Ready(());
+                return Poll::Ready(());
             }
             context.waker().wake_by_ref();
-            std::task::Poll::Pending
+            Poll::Pending
         })
         .await;
     }

@@ -2,24 +2,30 @@
 //! time slices.
 
 use std::sync::OnceLock;
-use std::time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant as StdInstant};
 
 use crate::Instant;
 
-static ORIGIN: OnceLock<StdInstant> = OnceLock::new();
+static ORIGIN_NS: OnceLock<i64> = OnceLock::new();
 static TICKS_PER_MICRO: OnceLock<u64> = OnceLock::new();
 
 /// Nanoseconds since the first call in this process, plus one second, so that no time is zero.
 pub(super) fn now() -> Instant {
-    let origin = *ORIGIN.get_or_init(StdInstant::now);
-    Instant::from_nanos(origin.elapsed().as_nanos() as u64 + 1_000_000_000)
+    let origin = *ORIGIN_NS.get_or_init(|| nanos(libc::CLOCK_MONOTONIC));
+    Instant::from_nanos((nanos(libc::CLOCK_MONOTONIC) - origin) as u64 + 1_000_000_000)
 }
 
 pub(super) fn wall_ms() -> i64 {
-    match SystemTime::now().duration_since(UNIX_EPOCH) {
-        Ok(since) => since.as_millis() as i64,
-        Err(before) => -(before.duration().as_millis() as i64),
-    }
+    nanos(libc::CLOCK_REALTIME) / 1_000_000
+}
+
+/// Reads a clock of the kernel, which keeps both of them within 63 bits of nanoseconds.
+fn nanos(clock: libc::clockid_t) -> i64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is valid for the call.
+    let status = unsafe { libc::clock_gettime(clock, &mut time) };
+    assert_eq!(status, 0, "every Linux has clock {clock}");
+    time.tv_sec * 1_000_000_000 + time.tv_nsec
 }
 
 /// Measures the cycle counter against the clock, once per process; takes about 200 us.

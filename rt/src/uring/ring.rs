@@ -567,7 +567,8 @@ impl Interest {
             self.hung_up.set(true);
         }
         self.ready.set(true);
-        for waker in self.waiting.take() {
+        // The list keeps its memory. A waker only queues its task, so it cannot use the list.
+        for waker in self.waiting.borrow_mut().drain(..) {
             waker.wake();
         }
     }
