@@ -3,8 +3,8 @@
 //! Owns the read buffer. A frame is a 32-bit length followed by that many bytes. Key and version
 //! are at its start, and are checked before the rest is read. A length field alone never determines
 //! how much memory is allocated: the buffer grows with the bytes that arrive, and with the size of
-//! earlier frames of the connection. Frames are slices of the buffer, never copies. Reads stop at
-//! the end of the present frame, so that a large frame is not copied when the next one begins.
+//! earlier frames of the connection. Frames are slices of the buffer, never copies. Reads stop just
+//! after the present frame, so that a large frame is not copied when the next one begins.
 
 use std::time::Duration;
 
@@ -47,6 +47,9 @@ const READ_MIN_BYTES: usize = 16 * 1024;
 /// The largest buffer that is reserved in the expectation that the next frame is as large as the
 /// last one.
 const READ_AHEAD_MAX_BYTES: usize = 2 * 1024 * 1024;
+/// A read asks for so many bytes beyond the expected frame. If they come, they tell the length of
+/// the next frame; if not, the socket is known to be empty. Either saves a system call.
+const LOOK_AHEAD_BYTES: usize = 64;
 /// Frames above this wait for room in the shard's memory budget.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;
 /// The buffer that a connection gets at least for a large frame.
@@ -153,7 +156,7 @@ impl FrameReader {
         };
         let mut patience = SHRINK_AFTER.min(idle_max);
         loop {
-            self.buffer.reserve(reserve);
+            self.buffer.reserve(reserve + LOOK_AHEAD_BYTES);
             // The smallest buffers are not counted, because the number of connections is limited.
             self.charge.set(if reserve > READ_MIN_BYTES { reserve } else { 0 });
             let read = self.stream.read_into(&mut self.buffer);
@@ -235,7 +238,7 @@ impl FrameReader {
         let trusted = self.last_frame_bytes.max(have).max(FIRST_GROWTH_BYTES);
         let wanted = missing.min(trusted);
         if self.buffer.capacity() - have < wanted {
-            self.buffer.reserve(wanted);
+            self.buffer.reserve(wanted + LOOK_AHEAD_BYTES);
         }
         self.charge.set(have + wanted);
     }
