@@ -458,8 +458,10 @@ impl Group {
             None => self.raw.on_persist_ready(number),
         }
         let acknowledged_with = record.filter(|_| !turn.broken.acknowledge_early);
-        self.send_promises(acknowledged_with, promises, turn.effects);
-        self.send(messages, turn.effects);
+        if !(promises.is_empty() && messages.is_empty()) {
+            self.send_promises(acknowledged_with, promises, turn.effects);
+            self.send(messages, turn.effects);
+        }
         self.announce(turn.effects);
         self.deliver(committed, turn)
     }

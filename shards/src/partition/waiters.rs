@@ -4,7 +4,7 @@
 //! or when leadership is lost; handlers add the time limit of their request. Abandoned waits are
 //! removed when the lists grow.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -14,6 +14,8 @@ use wal::Index;
 
 /// Abandoned waits for data are removed whenever the list has doubled since the last time.
 const SWEEP_AT_LEAST: usize = 64;
+/// An empty queue keeps memory for so many waits.
+const KEPT_WAITS: usize = 16;
 
 /// How a wait ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,10 +51,13 @@ impl Future for Wait {
     }
 }
 
+/// Waits for entries, ordered by index.
+type Queue = VecDeque<(Index, oneshot::Sender<Outcome>)>;
+
 #[derive(Default)]
 pub struct Waiters {
-    commits: BTreeMap<Index, Vec<oneshot::Sender<Outcome>>>,
-    persists: BTreeMap<Index, Vec<oneshot::Sender<Outcome>>>,
+    commits: Queue,
+    persists: Queue,
     /// Everything up to here is durable on this replica.
     persisted: Index,
     data: Vec<(i64, oneshot::Sender<Outcome>)>,
@@ -117,10 +122,11 @@ impl Waiters {
     /// waits for.
     pub fn truncated(&mut self, from: Index) {
         self.persisted = self.persisted.min(from.previous());
-        let commits = self.commits.split_off(&from).into_values().flatten();
-        let persists = self.persists.split_off(&from).into_values().flatten();
-        for sender in commits.chain(persists) {
-            let _ = sender.send(Outcome::LeadershipLost);
+        for waits in [&mut self.commits, &mut self.persists] {
+            let kept = waits.partition_point(|(index, _)| *index < from);
+            for (_, sender) in waits.drain(kept..) {
+                let _ = sender.send(Outcome::LeadershipLost);
+            }
         }
     }
 
@@ -159,8 +165,8 @@ impl Waiters {
     }
 
     fn end(&mut self, outcome: Outcome) {
-        let commits = std::mem::take(&mut self.commits).into_values().flatten();
-        let persists = std::mem::take(&mut self.persists).into_values().flatten();
+        let commits = std::mem::take(&mut self.commits).into_iter().map(|(_, sender)| sender);
+        let persists = std::mem::take(&mut self.persists).into_iter().map(|(_, sender)| sender);
         let data = std::mem::take(&mut self.data).into_iter().map(|(_, sender)| sender);
         for sender in commits.chain(persists).chain(data) {
             let _ = sender.send(outcome);
@@ -168,27 +174,24 @@ impl Waiters {
     }
 }
 
-fn wait_for(
-    waits: &mut BTreeMap<Index, Vec<oneshot::Sender<Outcome>>>,
-    index: Index,
-    reached: Index,
-) -> Wait {
+fn wait_for(waits: &mut Queue, index: Index, reached: Index) -> Wait {
     if index <= reached {
         return Wait::Over(Outcome::Done);
     }
     let (sender, receiver) = rt::oneshot();
-    waits.entry(index).or_default().push(sender);
+    // Only the retry of a batch waits for an earlier entry than the last one.
+    let place = waits.partition_point(|(other, _)| *other <= index);
+    waits.insert(place, (index, sender));
     Wait::Pending(receiver)
 }
 
-fn release(waits: &mut BTreeMap<Index, Vec<oneshot::Sender<Outcome>>>, index: Index) {
-    while let Some(first) = waits.first_entry() {
-        if *first.key() > index {
-            break;
-        }
-        for sender in first.remove() {
-            let _ = sender.send(Outcome::Done);
-        }
+fn release(waits: &mut Queue, index: Index) {
+    let reached = waits.partition_point(|(other, _)| *other <= index);
+    for (_, sender) in waits.drain(..reached) {
+        let _ = sender.send(Outcome::Done);
+    }
+    if waits.is_empty() {
+        waits.shrink_to(KEPT_WAITS);
     }
 }
 

@@ -85,6 +85,9 @@ impl Group {
     /// are dropped, because they may refer to truncated entries. Raft handles that like a message
     /// lost by the network.
     pub(super) fn outgoing(&self, messages: Vec<Message>) -> Vec<Outgoing> {
+        if messages.is_empty() {
+            return Vec::new();
+        }
         let term = self.raw.raft.term;
         let stands = |message: &Message| {
             message.msg_type() != MessageType::MsgAppend || message.term == term

@@ -214,6 +214,7 @@ impl Group {
         match &slices[..] {
             [] => append(&[&encoded]),
             [one] => append(&[&encoded, one]),
+            [header, records] => append(&[&encoded, header, records]),
             many => {
                 let mut body: Vec<&[u8]> = Vec::with_capacity(many.len() + 1);
                 body.push(&encoded);
