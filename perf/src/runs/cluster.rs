@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::lab::Turn;
+use super::lab::{Tools, Turn};
 use super::seat::Seat;
-use super::subject::{Brokers, Running, REST_AFTER_START};
+use super::subject::{Brokers, Running, Subject, REST_AFTER_START};
 use crate::connection::Connection;
 use crate::error::PerfError;
 use crate::load::leaders::Leaders;
@@ -26,8 +26,18 @@ pub struct Cluster {
 impl Cluster {
     /// Starts three brokers with empty data folders, and waits until they are one cluster at rest.
     pub fn settled(turn: &Turn<'_>, extra: &[&str]) -> Result<Cluster, PerfError> {
-        let begin = |seat| Running::begin(turn.subject, turn.tools, seat, extra);
-        let nodes = Seat::all(NODES)?.into_iter().map(begin).collect::<Result<_, _>>()?;
+        Cluster::settled_with(turn.subject, [turn.tools; NODES], extra)
+    }
+
+    /// The same with other tools for each node.
+    pub fn settled_with(
+        subject: Subject,
+        tools: [&Tools; NODES],
+        extra: &[&str],
+    ) -> Result<Cluster, PerfError> {
+        let begin = |(seat, tools)| Running::begin(subject, tools, seat, extra);
+        let nodes =
+            Seat::all(NODES)?.into_iter().zip(tools).map(begin).collect::<Result<_, _>>()?;
         let mut cluster = Cluster { nodes };
         for node in &mut cluster.nodes {
             node.wait_until_ready()?;
@@ -85,7 +95,7 @@ impl Cluster {
         self.node(node).begin_again().map(drop)
     }
 
-    fn node(&mut self, node: i32) -> &mut Running {
+    pub fn node(&mut self, node: i32) -> &mut Running {
         &mut self.nodes[node as usize - 1]
     }
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use super::lab::Tools;
+use super::lab::{run, Tools};
 use super::seat::Seat;
 use crate::error::PerfError;
 
@@ -161,17 +161,6 @@ fn end_to_end_result(text: &str) -> Option<EndToEndResult> {
         p99_ms: number(" 99th = ")?,
         p999_ms: number("99.9th = ")?,
     })
-}
-
-/// Runs a command to its end and returns what it printed.
-fn run(command: &mut Command) -> Result<String, PerfError> {
-    let output = command.output().map_err(PerfError::io(format!("{command:?}")))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    if output.status.success() {
-        return Ok(text);
-    }
-    let errors = String::from_utf8_lossy(&output.stderr);
-    Err(PerfError::Unfit(format!("{command:?}: {}\n{text}{errors}", output.status)))
 }
 
 #[cfg(test)]

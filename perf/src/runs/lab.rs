@@ -12,6 +12,8 @@ use crate::error::PerfError;
 #[derive(Debug, Clone)]
 pub struct Tools {
     pub server: PathBuf,
+    /// A program with its arguments that starts our broker; empty if it starts directly.
+    pub server_prefix: Vec<String>,
     pub null_broker: PathBuf,
     pub loadgen: PathBuf,
     pub native_producer: PathBuf,
@@ -31,6 +33,7 @@ impl Tools {
         let beside = |name: &str| program.with_file_name(name);
         Tools {
             server: server.unwrap_or_else(|| beside("chronik-server")),
+            server_prefix: Vec::new(),
             null_broker: beside("null-broker"),
             loadgen: beside("loadgen"),
             native_producer: beside("native-producer"),
@@ -83,6 +86,17 @@ impl Turn<'_> {
         let line = format!("{program} {}", arguments.join(" "));
         self.commands.push(line.replace(&*self.tools.work.display().to_string(), "WORK"));
     }
+}
+
+/// Runs a command to its end and returns what it printed.
+pub fn run(command: &mut Command) -> Result<String, PerfError> {
+    let output = command.output().map_err(PerfError::io(format!("{command:?}")))?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    if output.status.success() {
+        return Ok(text);
+    }
+    let errors = String::from_utf8_lossy(&output.stderr);
+    Err(PerfError::Unfit(format!("{command:?}: {}\n{text}{errors}", output.status)))
 }
 
 fn json_of(command: &mut Command, statuses: &[i32]) -> Result<Value, PerfError> {

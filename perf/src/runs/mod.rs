@@ -7,6 +7,7 @@
 
 pub mod cluster;
 pub mod congestion;
+pub mod counters;
 pub mod kafka;
 pub mod lab;
 pub mod machine;

@@ -262,7 +262,9 @@ fn spawn(
             command
         }
         Subject::Chronik | Subject::ChronikRelaxed => {
-            let mut command = Command::new(&tools.server);
+            let mut words = tools.server_prefix.iter().map(Path::new).chain([&*tools.server]);
+            let mut command = Command::new(words.next().expect("the server is among them"));
+            command.args(words);
             command.arg("standalone").arg("--data-dir").arg(folder.join("data"));
             command.args(["--bind-addr", "127.0.0.1", "--kafka-port", &seat.port().to_string()]);
             if seat.nodes() > 1 {

@@ -1,6 +1,7 @@
 //! The rows: the scorecard's questions that one machine can answer.
 
 mod cluster;
+mod cost;
 mod endurance;
 pub mod idle;
 mod latency;
@@ -62,6 +63,15 @@ pub static ROWS: &[Row] = &[
         subjects: EVERY,
         figures: peak::FIGURES,
         run: peak::defaults,
+    },
+    Row {
+        name: "P2b",
+        title: "P2 with a busy neighbour",
+        how: "as P2, while another thread takes one core and writes all over 8 MB",
+        target: ">= 1.3 x Kafka without fsync",
+        subjects: BESIDE,
+        figures: peak::FIGURES,
+        run: peak::defaults_with_neighbour,
     },
     Row {
         name: "P3",
@@ -153,6 +163,33 @@ pub static ROWS: &[Row] = &[
         subjects: OURS,
         figures: idle::FIGURES,
         run: idle::idle,
+    },
+    Row {
+        name: "P11",
+        title: "cost of a produce",
+        how: "loadgen, requests as in P2: six batches of 16 KB, five in flight",
+        target: "half the instructions and system calls of commit b947cbf",
+        subjects: OURS,
+        figures: cost::FIGURES,
+        run: cost::produce,
+    },
+    Row {
+        name: "P11b",
+        title: "cost of a produce and its fetch",
+        how: "loadgen, one batch of 16 KB at a time, with a consumer at the tail",
+        target: "stated, no target",
+        subjects: OURS,
+        figures: cost::FIGURES,
+        run: cost::produce_and_fetch,
+    },
+    Row {
+        name: "P11c",
+        title: "cost of a follower's append",
+        how: "loadgen, one batch of 16 KB at a time, three replicas; node 3 is counted",
+        target: "stated, no target",
+        subjects: OURS,
+        figures: cost::FIGURES,
+        run: cost::follower,
     },
     Row {
         name: "P12",
@@ -268,7 +305,6 @@ pub static ROWS: &[Row] = &[
 
 /// Rows of the scorecard that are not measured by a row of their own, and why.
 pub static ELSEWHERE: &[(&str, &str)] = &[
-    ("P11", "the broker's CPU time per GB is a column of P2 and P3"),
     ("P17", "memory is a column of P3, and of P10 for an idle broker"),
     ("P21", "the broker has no TLS and no SASL yet"),
     ("P22", "the broker has no transactions yet"),

@@ -1,8 +1,10 @@
 //! P1 to P5: how much goes in, and what it costs the broker.
 
 use std::fs::{self, File};
+use std::hint::black_box;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
+use std::thread;
 
 use super::{figure, Figure};
 use crate::error::PerfError;
@@ -68,6 +70,18 @@ pub fn small(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &DEFAULTS)
+}
+
+pub fn defaults_with_neighbour(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    thread::scope(|scope| {
+        let load = scope.spawn(|| measure_on(turn, &DEFAULTS, &broker));
+        let mut cache_lines = vec![[0u64; 8]; (8 << 20) / 64];
+        while !load.is_finished() {
+            black_box(&mut cache_lines).iter_mut().for_each(|line| line[0] += 1);
+        }
+        load.join().expect("it does not panic")
+    })
 }
 
 pub fn big(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
