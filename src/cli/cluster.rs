@@ -61,7 +61,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 /// What Kafka's protocol does not tell about nodes.
 #[derive(Default)]
 struct Membership {
-    /// Those that are listed and have never joined, each with the address of its Raft port.
+    /// Those that are listed but have not joined or were removed, each with its Raft address.
     missing: Vec<(i64, String)>,
     /// Those that are being removed, each with its progress.
     leaving: Vec<(i64, String)>,
@@ -198,7 +198,7 @@ fn text(
     }
     for (id, address) in &membership.missing {
         let none = || "0".to_owned();
-        table.row([id.to_string(), address.clone(), "never joined".into(), none(), none(), none()]);
+        table.row([id.to_string(), address.clone(), "not a member".into(), none(), none(), none()]);
     }
     let _ = write!(out, "{table}");
     for (id, progress) in &membership.leaving {
@@ -299,7 +299,7 @@ NODE  ADDRESS    STATE         LEADS  REPLICAS  IN-SYNC
 1     node:9091  up            1      2         2
 2     node:9092  leaving       1      2         2
 3     node:9093  down          0      2         1
-4     node:9095  never joined  0      0         0
+4     node:9095  not a member  0      0         0
 
 node 2 is leaving: 1 partitions still have a replica on it
 

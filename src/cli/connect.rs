@@ -421,8 +421,8 @@ pub fn broken(address: &str, error: &ClientError) -> Failure {
     let failure = Failure::new(Exit::Failed, format!("broker {address}: {error}"));
     match error {
         ClientError::Closed => failure.disconnect().hint(
-            "the broker's log shows the reason; this command needs a plaintext listener of a \
-             broker with Kafka 3.0 or newer",
+            "the broker may still wait for its cluster: see `cluster status` and its log. This \
+             command needs a plaintext listener of a broker with Kafka 3.0 or newer",
         ),
         ClientError::Io(_) => failure.disconnect(),
         _ => failure.hint("check that this is the plaintext Kafka port of a broker"),
