@@ -151,7 +151,9 @@ class Node:
                 node.kill()
             ip("netns", "del", node.space)
         cls.all.clear()
-        ip("neigh", "flush", "dev", "br0")
+        # The kernel removes entries too when the bridge loses its last port, and `ip` fails if one vanishes.
+        flush = ["ip", "neigh", "flush", "dev", "br0"]
+        wait_until("the bridge forgets its neighbours", lambda: subprocess.run(flush).returncode == 0)
 
     def text(self):
         with open(os.path.join(self.folder, "log")) as log:
@@ -559,7 +561,8 @@ def inside(suites):
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     subprocess.run(["mount", "-t", "tmpfs", "run", "/run"], check=True)
     ip("link", "set", "lo", "up")
-    ip("link", "add", "br0", "type", "bridge")
+    # Without an address of its own the bridge takes that of a port, and changes it as hosts come and go.
+    ip("link", "add", "br0", "address", "02:00:00:00:00:01", "type", "bridge")
     ip("link", "set", "br0", "up")
     for network in NETWORKS:
         ip("addr", "add", network, "dev", "br0", *NO_DAD[network.split("/")[1]])
