@@ -65,7 +65,8 @@ pub fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     topics::create(&cluster.address(), &["load".to_owned()], PARTITIONS, 3, &[])?;
     let mut figures = sample(turn, &cluster, "before")?;
     cluster.end(3, Signal::KILL)?;
-    cluster.rest(Duration::from_secs(2))?;
+    // The load generator must find the new leaders.
+    std::thread::sleep(Duration::from_secs(2));
     let records = turn.scaled(10 << 20).to_string();
     let flags = "--topic load --batch-size 1000000 --warm-up 0 --duration 3600 --records";
     let flags: Vec<&str> = flags.split(' ').chain([&*records]).collect();
