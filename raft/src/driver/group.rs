@@ -643,7 +643,8 @@ impl Group {
     fn announce(&mut self, effects: &mut Effects) {
         let raft = &self.raw.raft;
         let durable = self.vote_record.is_none();
-        let is_leader = raft.state == StateRole::Leader && durable;
+        // A frame may become durable between the election and the turn that sets `led`.
+        let is_leader = raft.state == StateRole::Leader && durable && self.led.0 == raft.term;
         let known = raft.leader_id != 0 && (raft.leader_id != raft.id || is_leader);
         let leadership = Leadership {
             term: Term(raft.term),
