@@ -19,12 +19,14 @@ use rt::{Instant, Shard};
 /// How long a commit counts as a sign of clients.
 const BUSY_FOR: Duration = Duration::from_millis(500);
 /// The rest after a read, as a multiple of its duration.
-const REST_FACTOR: u32 = 4;
-/// The longest rest. On a busy disk a read mostly waits, and does not work for all of its duration.
+const REST_FACTOR: u32 = 9;
+/// The longest rest for each [`SHARE_BYTES`] that were read. On a busy disk a read mostly waits, and
+/// does not work for all of its duration.
 const REST_MAX: Duration = Duration::from_millis(50);
 /// How long the others wait for a follower that does not acknowledge what was read for it.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The size of a read while clients write. Longer ones delay the writes of the log by more.
+/// The size of a read while clients write. Longer ones delay the writes of the log by more. A read
+/// returns at least one batch, so it may be several times as long.
 const SHARE_BYTES: u64 = 256 << 10;
 
 /// How much the driver may read from archives now.
@@ -46,6 +48,8 @@ pub struct Backlog {
     pub is_under_way: bool,
     /// What clients have ever written to groups with such followers.
     pub written_bytes: u64,
+    /// What has ever been read for them.
+    pub read_bytes: u64,
 }
 
 /// The time of the last commit on any shard of the node.
@@ -60,12 +64,22 @@ pub(crate) struct CatchUp {
     due: Instant,
     /// ... and in any case when clients have written so many bytes ([`Backlog::written_bytes`]).
     due_bytes: u64,
+    /// [`Backlog::read_bytes`] when the last read began, and when it was looked at last.
+    read_before_bytes: u64,
+    read_seen_bytes: u64,
 }
 
 impl CatchUp {
     pub fn new(shard: &Shard) -> CatchUp {
         let last_commit = shard.common(|| LastCommit(Arc::default()));
-        CatchUp { last_commit, reads_since: None, due: Instant::ZERO, due_bytes: 0 }
+        CatchUp {
+            last_commit,
+            reads_since: None,
+            due: Instant::ZERO,
+            due_bytes: 0,
+            read_before_bytes: 0,
+            read_seen_bytes: 0,
+        }
     }
 
     /// Entries were committed on this shard.
@@ -85,10 +99,15 @@ impl CatchUp {
 
     /// What may be read now. To be asked after every event while there is a backlog.
     pub fn ration(&mut self, now: Instant, backlog: Backlog) -> Ration {
+        let seen_bytes = std::mem::replace(&mut self.read_seen_bytes, backlog.read_bytes);
+        let excess_bytes = (backlog.read_bytes - seen_bytes).saturating_sub(SHARE_BYTES);
+        self.due_bytes += paid_by(excess_bytes);
         if let Some(since) = self.reads_since {
             if !backlog.is_under_way || now >= since + PATIENCE {
                 self.reads_since = None;
-                self.due = now + (now.saturating_since(since) * REST_FACTOR).min(REST_MAX);
+                let shares = (backlog.read_bytes - self.read_before_bytes).div_ceil(SHARE_BYTES);
+                let rest_max = REST_MAX * u32::try_from(shares.max(1)).unwrap_or(u32::MAX);
+                self.due = now + (now.saturating_since(since) * REST_FACTOR).min(rest_max);
             }
         }
         if !self.is_busy(now) {
@@ -99,9 +118,9 @@ impl CatchUp {
             return Ration::Nothing;
         }
         self.reads_since = Some(now);
-        // A follower gets a quarter more than clients write, or it would never have everything.
+        self.read_before_bytes = backlog.read_bytes;
         let since_bytes = if is_due { backlog.written_bytes } else { self.due_bytes };
-        self.due_bytes = since_bytes + SHARE_BYTES / 5 * 4;
+        self.due_bytes = since_bytes + paid_by(SHARE_BYTES);
         Ration::One(SHARE_BYTES)
     }
 
@@ -109,6 +128,12 @@ impl CatchUp {
     pub fn due(&self) -> Instant {
         self.reads_since.map_or(self.due, |since| since + PATIENCE)
     }
+}
+
+/// How much clients may write for a read of this size. A follower gets an eighth more than they
+/// write, or it would never have everything.
+fn paid_by(read_bytes: u64) -> u64 {
+    read_bytes / 9 * 8
 }
 
 #[cfg(test)]
@@ -119,8 +144,10 @@ mod tests {
         Instant::from_nanos(1_000_000_000 + ms * 1_000_000)
     }
 
-    const WAITS: Backlog = Backlog { waits: true, is_under_way: false, written_bytes: 0 };
-    const READS: Backlog = Backlog { waits: true, is_under_way: true, written_bytes: 0 };
+    const WAITS: Backlog =
+        Backlog { waits: true, is_under_way: false, written_bytes: 0, read_bytes: 0 };
+    const READS: Backlog =
+        Backlog { waits: true, is_under_way: true, written_bytes: 0, read_bytes: 0 };
     const SHARE: Ration = Ration::One(SHARE_BYTES);
 
     fn check(steps: impl Fn(CatchUp) + 'static) {
@@ -135,25 +162,28 @@ mod tests {
             assert_eq!(pace.ration(at(1), WAITS), SHARE);
             assert_eq!(pace.ration(at(2), READS), Ration::Nothing);
             assert_eq!(pace.ration(at(6), WAITS), Ration::Nothing);
-            assert_eq!(pace.due(), at(26), "it took 5 ms");
-            assert_eq!(pace.ration(at(25), WAITS), Ration::Nothing);
-            assert_eq!(pace.ration(at(26), WAITS), SHARE);
+            assert_eq!(pace.due(), at(51), "it took 5 ms");
+            assert_eq!(pace.ration(at(50), WAITS), Ration::Nothing);
+            assert_eq!(pace.ration(at(51), WAITS), SHARE);
             assert_eq!(pace.ration(at(501), READS), Ration::Unlimited, "clients have stopped");
         });
     }
 
     #[test]
-    fn followers_get_more_than_clients_write() {
-        check(|mut pace| {
-            let mut read_bytes = 0;
-            for written_bytes in (0..100 << 20).step_by(100_000) {
-                pace.committed(at(0));
-                if let Ration::One(bytes) = pace.ration(at(0), Backlog { written_bytes, ..READS }) {
-                    read_bytes += bytes;
+    fn followers_get_a_little_more_than_clients_write_whatever_the_size_of_batches() {
+        for batch_bytes in [1, 1 << 20] {
+            check(move |mut pace| {
+                let mut read_bytes = 0;
+                for written_bytes in (0..100 << 20).step_by(100_000) {
+                    pace.committed(at(0));
+                    let backlog = Backlog { written_bytes, read_bytes, ..READS };
+                    if let Ration::One(bytes) = pace.ration(at(0), backlog) {
+                        read_bytes += bytes.max(batch_bytes);
+                    }
                 }
-            }
-            assert!(read_bytes > 110 << 20, "{read_bytes} bytes");
-        });
+                assert!((110 << 20..120 << 20).contains(&read_bytes), "{read_bytes} bytes");
+            });
+        }
     }
 
     #[test]

@@ -83,6 +83,8 @@ pub struct Driver {
     ration: Ration,
     /// Payload bytes proposed to groups whose followers are sent archived entries.
     written_behind_bytes: u64,
+    /// What archives have ever read for followers.
+    read_behind_bytes: u64,
     is_stalled: bool,
     absences: Absences,
     /// The smallest payload that any group's staging area accepts.
@@ -113,6 +115,7 @@ impl Driver {
             fetching: 0,
             ration: Ration::Unlimited,
             written_behind_bytes: 0,
+            read_behind_bytes: 0,
             is_stalled: false,
             absences: Absences::default(),
             staged_min_bytes: u32::MAX,
@@ -467,6 +470,8 @@ impl Driver {
         answer: Result<Vec<ArchivedEntry>, String>,
     ) {
         self.fetching = self.fetching.saturating_sub(1);
+        let lengths = answer.iter().flatten().map(|entry| entry.payload.len() as u64);
+        self.read_behind_bytes += lengths.sum::<u64>();
         self.begin_fetches();
         let Ok((key, group)) = self.running(owner.group) else { return };
         if group.owner() == owner {
@@ -551,6 +556,7 @@ impl Driver {
             waits: !self.wanted.is_empty(),
             is_under_way: self.fetching > 0 || self.load.archived_bytes > 0,
             written_bytes: self.written_behind_bytes,
+            read_bytes: self.read_behind_bytes,
         };
         (backlog.waits || backlog.is_under_way).then_some(backlog)
     }
