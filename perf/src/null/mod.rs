@@ -8,7 +8,7 @@
 //! first: what any broker pays that keeps its word on this disk, and nothing else.
 
 mod answers;
-mod durable;
+pub(crate) mod durable;
 mod produce;
 
 use std::collections::BTreeMap;

@@ -8,6 +8,7 @@
 pub mod cluster;
 pub mod congestion;
 pub mod counters;
+pub mod disk_floor;
 pub mod kafka;
 pub mod lab;
 pub mod machine;

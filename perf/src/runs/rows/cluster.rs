@@ -12,6 +12,7 @@ use crate::error::PerfError;
 use crate::failover::Stream;
 use crate::load::topics;
 use crate::runs::cluster::{Cluster, NODES};
+use crate::runs::disk_floor;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::{Figures, Spread};
 use crate::runs::subject::{Brokers, Subject, REST_AFTER_LOAD};
@@ -28,6 +29,8 @@ pub const THROUGHPUT_FIGURES: &[Figure] = &[
 pub const LATENCY_FIGURES: &[Figure] = &[
     figure("2k_p50_us", "2k/s p50 us", 0),
     figure("2k_p99_us", "p99", 0),
+    figure("floor_p50_us", "the disk alone, p50", 0),
+    figure("floor_p99_us", "p99", 0),
     figure("peak_per_s", "peak records/s", 0),
     figure("25_p50_us", "25% p50 us", 0),
     figure("25_p99_us", "p99", 0),
@@ -74,12 +77,19 @@ pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 /// A fixed rate, then a quarter of what the load generator reaches.
 pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let (records, interval) = (turn.scaled(20_000) as u32, Duration::from_micros(500));
+    let floor = disk_floor::latencies(&turn.tools.work, records, interval);
+    let floor = floor.map_err(PerfError::io("writing to the disk without a broker"))?;
     let cluster = Cluster::settled(turn, &[])?;
     let (warm_up, duration) = (turn.scaled_seconds(3.0), turn.scaled_seconds(10.0));
     let common = ["--replicas", "3", "--warm-up", &*warm_up, "--duration", &*duration];
     let mut load =
         |rate: &str| turn.loadgen(&cluster.address(), &[&["--rate", rate], &common[..]].concat());
     let mut figures = Figures::new();
+    for percent in [50, 99] {
+        let latency = floor[floor.len() * percent / 100];
+        figures.insert(format!("floor_p{percent}_us"), latency.as_micros() as f64);
+    }
     percentiles(&mut figures, &load("2000")?, "produced", "2k_")?;
     let peak = number(&load("0")?, "/produced/records_per_s");
     let peak = peak.ok_or(PerfError::Malformed("loadgen"))?;

@@ -1,0 +1,54 @@
+//! The latency of three replicas on one disk without any broker or network: a lower bound for P18b.
+//!
+//! There is a thread for each shard of each node. It writes the records that are due to a log of its
+//! own, with group commit. A record counts as acknowledged when two nodes have written it.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use super::cluster::NODES;
+use crate::null::durable::Log;
+
+/// The sorted latencies of records of 1 KB, one in each `interval`. The logs are made in `folder`.
+pub fn latencies(folder: &Path, records: u32, interval: Duration) -> io::Result<Vec<Duration>> {
+    let shards = thread::available_parallelism()?.get();
+    fs::create_dir_all(folder)?;
+    let (path, mut logs) = (folder.join("floor"), Vec::new());
+    for _ in 0..NODES * shards {
+        logs.push(Log::create(&path)?);
+        fs::remove_file(&path)?;
+    }
+    let begin = Instant::now() + Duration::from_secs(1);
+    let start = |(number, log): (usize, Log)| {
+        let own = (0..records).skip(number / NODES).step_by(shards);
+        let due: Vec<Instant> = own.map(|record| begin + interval * record).collect();
+        thread::spawn(move || write(log, &due))
+    };
+    let writers: Vec<_> = logs.into_iter().enumerate().map(start).collect();
+    let ended = writers.into_iter().map(|writer| writer.join().expect("a writer has panicked"));
+    let mut all = Vec::new();
+    for replicas in ended.collect::<io::Result<Vec<_>>>()?.chunks(NODES) {
+        all.extend((0..replicas[0].len()).map(|record| {
+            let mut taken: Vec<Duration> = replicas.iter().map(|times| times[record]).collect();
+            *taken.select_nth_unstable(NODES / 2).1
+        }));
+    }
+    all.sort_unstable();
+    Ok(all)
+}
+
+/// Returns how long after its due time each record was durable.
+fn write(mut log: Log, mut due: &[Instant]) -> io::Result<Vec<Duration>> {
+    let mut taken = Vec::with_capacity(due.len());
+    while let Some(first) = due.first() {
+        thread::sleep(first.saturating_duration_since(Instant::now()));
+        let now = Instant::now();
+        let (gathered, later) = due.split_at(due.partition_point(|time| *time <= now));
+        gathered.iter().for_each(|_| log.gather(&[1; 1024]));
+        log.write()?;
+        taken.extend(gathered.iter().map(Instant::elapsed));
+        due = later;
+    }
+    Ok(taken)
+}
