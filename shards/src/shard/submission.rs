@@ -36,8 +36,7 @@ pub(super) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, S
             }
         }
         if shard.now() >= until {
-            let reason =
-                "this node reaches nobody who leads it; a majority of the nodes must run, \
+            let reason = "this node cannot reach its leader; a majority of the nodes must run, \
                           and reach each other";
             return Err(SubmitError::Unavailable(reason.to_owned()));
         }
