@@ -34,7 +34,7 @@ const COMPRESSION_MASK: i16 = 0b111;
 const LOG_APPEND_TIME_BIT: i16 = 1 << 3;
 const TRANSACTIONAL_BIT: i16 = 1 << 4;
 const CONTROL_BIT: i16 = 1 << 5;
-const DELETE_HORIZON_BIT: i16 = 1 << 6;
+pub(crate) const DELETE_HORIZON_BIT: i16 = 1 << 6;
 
 /// The header of a batch of magic 2, with all fields unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -167,7 +167,17 @@ impl BatchHeader {
 
     /// The largest timestamp, at least the base timestamp: some producers leave the maximum at -1.
     pub fn effective_max_timestamp(&self) -> i64 {
-        self.max_timestamp.max(self.base_timestamp)
+        match self.has_delete_horizon() {
+            true => self.max_timestamp,
+            false => self.max_timestamp.max(self.base_timestamp),
+        }
+    }
+
+    /// Clears a delete horizon that a client has set, with a new checksum.
+    pub fn clear_delete_horizon(&mut self) {
+        if self.has_delete_horizon() {
+            self.change(|header| header.attributes &= !DELETE_HORIZON_BIT);
+        }
     }
 
     /// Sets the fields that every append changes. The checksum does not include them.
@@ -433,7 +443,8 @@ impl Batch {
         if header.is_control() {
             return Err(BatchError::Control);
         }
-        if header.has_producer() && base_sequence < 0 {
+        let lacks_producer = header.is_transactional() && !header.has_producer();
+        if lacks_producer || header.has_producer() && base_sequence < 0 {
             return Err(BatchError::Sequence { producer_id, base_sequence });
         }
         Ok(())

@@ -8,6 +8,7 @@ use bytes::BufMut;
 
 use crate::batch::{Batch, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use crate::compress::{self, Codec};
+use crate::reader::{Malformed, Reader};
 use crate::records;
 
 /// A batch that cannot be encoded.
@@ -27,6 +28,29 @@ pub enum BuildError {
 pub enum Marker {
     Abort = 0,
     Commit = 1,
+}
+
+impl Marker {
+    /// The decision and the coordinator epoch in a batch of [`BatchBuilder::marker`]; `None` for any
+    /// other batch. `bytes` begin with `header`.
+    pub fn read(header: &BatchHeader, bytes: &[u8]) -> Option<(Marker, i32)> {
+        let is_marker = header.is_control() && header.is_transactional();
+        is_marker.then(|| Marker::fields(Reader::new(bytes)).ok())?
+    }
+
+    fn fields(mut reader: Reader<'_>) -> Result<(Marker, i32), Malformed> {
+        reader.skip(HEADER_BYTES)?;
+        // Length, attributes, timestamp, offset, and the length of the key.
+        (0..5).try_for_each(|_| reader.varlong().map(drop))?;
+        let marker = match reader.i32()? {
+            0 => Marker::Abort,
+            1 => Marker::Commit,
+            _ => return Err(Malformed),
+        };
+        // The length and the version of the value.
+        reader.skip(3)?;
+        Ok((marker, reader.i32()?))
+    }
 }
 
 /// Collects records. [`BatchBuilder::build`] returns the batch.
@@ -208,7 +232,7 @@ impl BatchBuilder {
     }
 }
 
-fn put_varlong(out: &mut Vec<u8>, value: i64) {
+pub(crate) fn put_varlong(out: &mut Vec<u8>, value: i64) {
     let mut rest = ((value << 1) ^ (value >> 63)) as u64;
     while rest >= 0x80 {
         out.push(rest as u8 | 0x80);
@@ -217,7 +241,7 @@ fn put_varlong(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
+pub(crate) fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
     match field {
         None => put_varlong(out, -1),
         Some(bytes) => {

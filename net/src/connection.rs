@@ -224,7 +224,8 @@ impl Connection {
         let RequestHeader { api, version, correlation_id, client_id } = header;
         let elements = schema::check(api, version, &body).map_err(|_| Ended::BadBody)?;
         self.afford(&mut charge, elements).await;
-        let body = RequestKind::decode(api.key, &mut body, version).map_err(|_| Ended::BadBody)?;
+        let body =
+            schema::newer::decode_request(api, version, &mut body).map_err(|_| Ended::BadBody)?;
         if let RequestKind::ApiVersions(request) = &body {
             let software = api_versions::from_request(request, version);
             if software.is_some() {
@@ -522,7 +523,7 @@ fn frame_message(
 ) -> Result<usize, &'static str> {
     scratch.put_i32(0);
     header::encode_response_header(scratch, entry.api, entry.version, entry.correlation_id);
-    if let Err(error) = message.encode(scratch, entry.version) {
+    if let Err(error) = schema::newer::encode_response(entry.api, entry.version, message, scratch) {
         // A handler has set a field that does not exist in this version. This is a bug, not a
         // client's mistake.
         let Api { key, .. } = entry.api;

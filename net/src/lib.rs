@@ -24,6 +24,7 @@ pub mod reader;
 pub mod record_scan;
 pub mod records;
 pub mod registry;
+pub mod rewrite;
 pub mod schema;
 pub mod service;
 pub mod stats;

@@ -46,8 +46,8 @@ pub struct Record<'a> {
     pub timestamp: i64,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
-    header_count: u32,
-    headers: &'a [u8],
+    pub(crate) header_count: u32,
+    pub(crate) headers: &'a [u8],
 }
 
 impl<'a> Record<'a> {

@@ -1,9 +1,9 @@
-//! The one table of all Kafka APIs: key, versions Kafka 4.1 advertises, versions served here.
+//! The one table of all Kafka APIs: key, versions Kafka 4.4 advertises, versions served here.
 //!
 //! ApiVersions answers, the checks of request headers and the header formats all use this table.
-//! APIs that Kafka 4.1 has and this broker has not are in it as `absent`, so that the gap is
-//! visible; they are neither advertised nor served. The ranges are those of kafka.md section 2,
-//! observed on Kafka 4.1.1. Golden files contain the table: `net/tests/golden/apis.txt`, and
+//! APIs that Kafka 4.4 has and this broker has not are in it as `absent`, so that the gap is
+//! visible; they are neither advertised nor served. The ranges are those
+//! of Kafka 4.4.0. Golden files contain the table: `net/tests/golden/apis.txt`, and
 //! `CONFORMANCE.md` for users. Constant data, on every shard.
 
 use kafka_protocol::messages::ApiKey;
@@ -20,10 +20,12 @@ pub const FRAME_MAX_BYTES: u32 = 100 * 1024 * 1024;
 pub struct Api {
     /// The key that opens a request header.
     pub key: ApiKey,
-    /// Lowest version Kafka 4.1 advertises.
+    /// Lowest version Kafka 4.4 advertises.
     pub min: i16,
-    /// Highest version Kafka 4.1 advertises.
+    /// Highest version Kafka 4.4 advertises.
     pub max: i16,
+    /// The highest version that the codec knows. Newer ones are translated (`schema/newer.rs`).
+    pub codec_max: i16,
     /// The lowest version that is answered. It differs from `min` only for Produce: librdkafka
     /// compresses only if versions 0 to 2 of Produce are advertised.
     pub served_min: i16,
@@ -56,14 +58,14 @@ impl Api {
     }
 }
 
-/// Every API of a Kafka 4.1 broker listener, by key.
+/// Every API of a Kafka broker listener that the codec has a name for, by key.
 pub static APIS: &[Api] = &[
     row(ApiKey::Produce, 0, 13, 9).served_from(3),
     row(ApiKey::Fetch, 4, 18, 12),
-    row(ApiKey::ListOffsets, 1, 10, 6),
+    row(ApiKey::ListOffsets, 1, 11, 6).codec_until(10),
     row(ApiKey::Metadata, 0, 13, 9),
-    row(ApiKey::OffsetCommit, 2, 9, 8),
-    row(ApiKey::OffsetFetch, 1, 9, 6),
+    row(ApiKey::OffsetCommit, 2, 10, 8).codec_until(9),
+    row(ApiKey::OffsetFetch, 1, 10, 6).codec_until(9),
     row(ApiKey::FindCoordinator, 0, 6, 3),
     row(ApiKey::JoinGroup, 0, 9, 6),
     row(ApiKey::Heartbeat, 0, 4, 4),
@@ -72,31 +74,31 @@ pub static APIS: &[Api] = &[
     row(ApiKey::DescribeGroups, 0, 6, 5),
     row(ApiKey::ListGroups, 0, 5, 3),
     row(ApiKey::SaslHandshake, 0, 1, NEVER),
-    row(ApiKey::ApiVersions, 0, 4, 3),
+    row(ApiKey::ApiVersions, 0, 5, 3).codec_until(4),
     row(ApiKey::CreateTopics, 2, 7, 5),
     row(ApiKey::DeleteTopics, 1, 6, 4),
     row(ApiKey::DeleteRecords, 0, 2, 2),
     row(ApiKey::InitProducerId, 0, 5, 2),
     row(ApiKey::OffsetForLeaderEpoch, 2, 4, 4),
-    row(ApiKey::AddPartitionsToTxn, 0, 5, 3).absent(),
-    row(ApiKey::AddOffsetsToTxn, 0, 4, 3).absent(),
-    row(ApiKey::EndTxn, 0, 5, 3).absent(),
-    row(ApiKey::WriteTxnMarkers, 1, 1, 1).absent(),
-    row(ApiKey::TxnOffsetCommit, 0, 5, 3).absent(),
+    row(ApiKey::AddPartitionsToTxn, 0, 5, 3),
+    row(ApiKey::AddOffsetsToTxn, 0, 4, 3),
+    row(ApiKey::EndTxn, 0, 5, 3),
+    row(ApiKey::WriteTxnMarkers, 1, 2, 1).codec_until(1),
+    row(ApiKey::TxnOffsetCommit, 0, 6, 3).codec_until(5),
     row(ApiKey::DescribeAcls, 1, 3, 2),
     row(ApiKey::CreateAcls, 1, 3, 2),
     row(ApiKey::DeleteAcls, 1, 3, 2),
     row(ApiKey::DescribeConfigs, 1, 4, 4),
     row(ApiKey::AlterConfigs, 0, 2, 2),
     row(ApiKey::AlterReplicaLogDirs, 1, 2, 2).absent(),
-    row(ApiKey::DescribeLogDirs, 1, 4, 2),
+    row(ApiKey::DescribeLogDirs, 1, 5, 2).codec_until(4),
     row(ApiKey::SaslAuthenticate, 0, 2, 2),
     row(ApiKey::CreatePartitions, 0, 3, 2),
     row(ApiKey::CreateDelegationToken, 1, 3, 2),
     row(ApiKey::RenewDelegationToken, 1, 2, 2),
     row(ApiKey::ExpireDelegationToken, 1, 2, 2),
     row(ApiKey::DescribeDelegationToken, 1, 3, 2),
-    row(ApiKey::DeleteGroups, 0, 2, 2),
+    row(ApiKey::DeleteGroups, 0, 3, 2).codec_until(2),
     row(ApiKey::ElectLeaders, 0, 2, 2),
     row(ApiKey::IncrementalAlterConfigs, 0, 1, 1),
     row(ApiKey::AlterPartitionReassignments, 0, 1, 0),
@@ -114,32 +116,36 @@ pub static APIS: &[Api] = &[
     row(ApiKey::DescribeTransactions, 0, 0, 0),
     row(ApiKey::ListTransactions, 0, 2, 0),
     row(ApiKey::ConsumerGroupHeartbeat, 0, 1, 0),
-    row(ApiKey::ConsumerGroupDescribe, 0, 1, 0).absent(),
+    row(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
     row(ApiKey::ListConfigResources, 0, 1, 0),
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
     row(ApiKey::ShareGroupHeartbeat, 1, 1, 0).absent(),
     row(ApiKey::ShareGroupDescribe, 1, 1, 0).absent(),
-    row(ApiKey::ShareFetch, 1, 1, 0).absent(),
-    row(ApiKey::ShareAcknowledge, 1, 1, 0).absent(),
-    row(ApiKey::AddRaftVoter, 0, 0, 0).absent(),
+    row(ApiKey::ShareFetch, 1, 2, 0).absent(),
+    row(ApiKey::ShareAcknowledge, 1, 2, 0).absent(),
+    row(ApiKey::AddRaftVoter, 0, 1, 0).absent(),
     row(ApiKey::RemoveRaftVoter, 0, 0, 0).absent(),
     row(ApiKey::InitializeShareGroupState, 0, 0, 0).absent(),
     row(ApiKey::ReadShareGroupState, 0, 0, 0).absent(),
-    row(ApiKey::WriteShareGroupState, 0, 0, 0).absent(),
+    row(ApiKey::WriteShareGroupState, 0, 1, 0).absent(),
     row(ApiKey::DeleteShareGroupState, 0, 0, 0).absent(),
-    row(ApiKey::ReadShareGroupStateSummary, 0, 0, 0).absent(),
-    row(ApiKey::DescribeShareGroupOffsets, 0, 0, 0).absent(),
+    row(ApiKey::ReadShareGroupStateSummary, 0, 1, 0).absent(),
+    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0).absent(),
     row(ApiKey::AlterShareGroupOffsets, 0, 0, 0).absent(),
     row(ApiKey::DeleteShareGroupOffsets, 0, 0, 0).absent(),
 ];
 
 const fn row(key: ApiKey, min: i16, max: i16, flexible_from: i16) -> Api {
-    Api { key, min, max, served_min: min, flexible_from, served: true }
+    Api { key, min, max, codec_max: max, served_min: min, flexible_from, served: true }
 }
 
 impl Api {
     const fn absent(self) -> Api {
         Api { served: false, ..self }
+    }
+
+    const fn codec_until(self, codec_max: i16) -> Api {
+        Api { codec_max, ..self }
     }
 
     const fn served_from(self, served_min: i16) -> Api {

@@ -8,6 +8,7 @@
 //! without payloads. A test generates bodies from the definitions and decodes them with the codec,
 //! for every version.
 
+pub mod newer;
 pub mod sample;
 
 use kafka_protocol::messages::ApiKey;
@@ -131,10 +132,11 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
     (ApiKey::Metadata, &[array(&[fixed(16).from(10), string()]), fixed(1).from(4),
         fixed(1).from(8).until(10), fixed(1).from(8)]),
     (ApiKey::OffsetCommit, &[string(), fixed(4), string(), string().from(7), fixed(8).until(4),
-        array(&[string(), array(&[fixed(4), fixed(8), fixed(4).from(6), string()])])]),
+        array(&[string().until(9), fixed(16).from(10), array(&[fixed(4), fixed(8), fixed(4).from(6),
+        string()])])]),
     (ApiKey::OffsetFetch, &[string().until(7), array(&[string().until(7),
         fixed_array(4).until(7)]).until(7), array(&[string().from(8), string().from(9),
-        fixed(4).from(9), array(&[string().from(8), fixed_array(4).from(8)]).from(8)]).from(8),
+        fixed(4).from(9), array(&[string().until(9), fixed(16).from(10), fixed_array(4)])]).from(8),
         fixed(1).from(7)]),
     (ApiKey::FindCoordinator, &[string().until(3), fixed(1).from(1), strings().from(4)]),
     (ApiKey::JoinGroup, &[string(), fixed(4), fixed(4).from(1), string(), string().from(5),
@@ -147,7 +149,7 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
     (ApiKey::DescribeGroups, &[strings(), fixed(1).from(3)]),
     (ApiKey::ListGroups, &[strings().from(4), strings().from(5)]),
     (ApiKey::SaslHandshake, &[string()]),
-    (ApiKey::ApiVersions, &[string().from(3), string().from(3)]),
+    (ApiKey::ApiVersions, &[string().from(3), string().from(3), string().from(5), fixed(4).from(5)]),
     (ApiKey::CreateTopics, &[array(&[string(), fixed(4), fixed(2), array(&[fixed(4),
         fixed_array(4)]), array(&[string(), string()])]), fixed(4), fixed(1)]),
     (ApiKey::DeleteTopics, &[array(&[string().from(6), fixed(16).from(6)]).from(6),
@@ -156,6 +158,16 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
     (ApiKey::InitProducerId, &[string(), fixed(4), fixed(8).from(3), fixed(2).from(3)]),
     (ApiKey::OffsetForLeaderEpoch, &[fixed(4).from(3), array(&[string(), array(&[fixed(4),
         fixed(4), fixed(4)])])]),
+    (ApiKey::AddPartitionsToTxn, &[array(&[string(), fixed(8), fixed(2), fixed(1), array(&[string(),
+        fixed_array(4)])]).from(4), string().until(3), fixed(8).until(3), fixed(2).until(3),
+        array(&[string(), fixed_array(4)]).until(3)]),
+    (ApiKey::AddOffsetsToTxn, &[string(), fixed(8), fixed(2), string()]),
+    (ApiKey::EndTxn, &[string(), fixed(8), fixed(2), fixed(1)]),
+    (ApiKey::WriteTxnMarkers, &[array(&[fixed(8), fixed(2), fixed(1), array(&[string(),
+        fixed_array(4)]), fixed(4), fixed(1).from(2)])]),
+    (ApiKey::TxnOffsetCommit, &[string(), string(), fixed(8), fixed(2), fixed(4).from(3),
+        string().from(3), string().from(3), array(&[string().until(5), fixed(16).from(6),
+        array(&[fixed(4), fixed(8), fixed(4).from(2), string()])])]),
     (ApiKey::DescribeAcls, &[fixed(1), string(), fixed(1), string(), string(), fixed(1), fixed(1)]),
     (ApiKey::CreateAcls, &[array(&[fixed(1), string(), fixed(1), string(), string(), fixed(1),
         fixed(1)])]),
@@ -193,6 +205,7 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
     (ApiKey::ListTransactions, &[strings(), fixed_array(8), fixed(8).from(1), string().from(2)]),
     (ApiKey::ConsumerGroupHeartbeat, &[string(), string(), fixed(4), string(), string(), fixed(4),
         strings(), string().from(1), string(), array(&[fixed(16), fixed_array(4)])]),
+    (ApiKey::ConsumerGroupDescribe, &[strings(), fixed(1)]),
     (ApiKey::ListConfigResources, &[fixed_array(1).from(1)]),
     (ApiKey::DescribeTopicPartitions, &[array(&[string()]), fixed(4), maybe(&[string(),
         fixed(4)])]),

@@ -10,25 +10,21 @@ use chronik_net::registry::{advertised, APIS};
 use kafka_protocol::messages::ApiKey;
 
 const HEAD: &str = "\
-# Conformance with Kafka 4.1
+# Conformance with Kafka 4.4
 
-Every API of a Kafka 4.1.1 broker, the versions that Kafka advertises, and those that Chronik serves. A test writes this
+Every API of a Kafka 4.4.0 broker except those of streams groups (keys 88, 89 and from 93), the versions that Kafka advertises, and those that Chronik serves. A test writes this
 file from the table that the broker itself uses (`net/src/registry.rs`; `UPDATE_GOLDEN=1 cargo test -p chronik-net`).
 Absent APIs are not advertised, and a request for one closes the connection, as in Kafka. Numbers in the notes are Kafka's
 error codes.
 
 `tests/broker/versions.rs` sends every version of every served API to the real binary. `tests/differential` sends thousands
-of requests to Apache Kafka 4.1.1 and to this broker, and compares the answers field by field; its `ACCEPTED.md` gives the
+of requests to Apache Kafka (4.1.1; 4.4.0 for transactions, compaction, KIP-848 and the newest versions) and to this broker, and compares the answers field by field; its `ACCEPTED.md` gives the
 reason for each remaining difference.
 
-| key | API | Kafka 4.1.1 | served | note |
+| key | API | Kafka 4.4.0 | served | note |
 |---|---|---|---|---|
 ";
 
-const NO_TRANSACTIONS: &str = "Transactions are not supported yet.";
-const NO_NEW_GROUPS: &str = "The new consumer group protocol (KIP-848) is not supported yet.";
-const REFUSED_NEW_GROUPS: &str =
-    "The new consumer group protocol (KIP-848) is not supported yet: error 35, as in Kafka when it is disabled.";
 const NO_SHARE_GROUPS: &str = "Share groups (KIP-932) are not supported.";
 const NO_KRAFT: &str =
     "Chronik has its own metadata quorum, whose voters cannot be changed with this API.";
@@ -47,16 +43,15 @@ fn note(key: ApiKey) -> &'static str {
             "Versions 0 to 2 are advertised but not served, as in Kafka: librdkafka compresses only \
              if they are advertised. Records inside a compressed batch are read only if the topic \
              is compacted, if it has another codec, or if the header's timestamps are out of \
-             bounds; Kafka always reads them. A batch of a transaction is refused with error 53."
+             bounds; Kafka always reads them. A malformed batch does not add its partition to a transaction."
         }
         K::Fetch => "Only complete batches are returned. A consumer that names its rack is sent to a follower there without any `replica.selector.class`.",
         K::Metadata => "A new topic exists when the answer is sent. A topic without name and id gets error 42, not -1.",
         K::OffsetCommit => "A group without a name is refused with error 24.",
         K::OffsetFetch => "A group without a name is refused with error 24. A partition that is named twice has one answer.",
         K::FindCoordinator => {
-            "For transactions: error 53, which clients do not retry for ever. For share groups: error 42."
+            "For share groups: error 42."
         }
-        K::InitProducerId => "A request with a transactional id gets error 53.",
         K::JoinGroup => {
             "If a join is repeated on another connection, the first one gets error 27; Kafka never \
              answers it. The protocols of a group's members may take at most eight times \
@@ -86,15 +81,13 @@ fn note(key: ApiKey) -> &'static str {
         K::DescribeClientQuotas | K::AlterClientQuotas => NO_QUOTAS,
         K::DescribeUserScramCredentials | K::AlterUserScramCredentials => NO_SASL,
         K::AlterReplicaLogDirs => "There is only one data folder, so replicas cannot move.",
-        K::AddPartitionsToTxn
-        | K::AddOffsetsToTxn
-        | K::EndTxn
-        | K::WriteTxnMarkers
-        | K::TxnOffsetCommit
-        | K::DescribeTransactions
-        | K::ListTransactions => NO_TRANSACTIONS,
-        K::ConsumerGroupHeartbeat => REFUSED_NEW_GROUPS,
-        K::ConsumerGroupDescribe => NO_NEW_GROUPS,
+        K::InitProducerId | K::AddPartitionsToTxn | K::AddOffsetsToTxn | K::EndTxn => {
+            "Waits up to 100 ms for the markers of the previous transaction before it answers 51."
+        }
+        K::ConsumerGroupHeartbeat => {
+            "A regular expression is resolved at once. A member of an unknown group gets error 25, so \
+             that it joins again."
+        }
         K::AddRaftVoter | K::RemoveRaftVoter => NO_KRAFT,
         key if format!("{key:?}").contains("Share") => NO_SHARE_GROUPS,
         _ => "",

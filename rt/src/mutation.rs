@@ -36,11 +36,19 @@ pub enum Mutation {
     ServeBeforeCommit,
     /// The place of a staged batch is used again while the log still points to it.
     ReusePlaceEarly,
+    /// The markers of a transaction are written before its decision is committed.
+    MarkerBeforeDecision,
+    /// A producer whose epoch was replaced can still write and commit.
+    AcceptFencedEpoch,
+    /// The last stable offset passes open transactions.
+    StableOffsetAhead,
+    /// A compacted segment replaces the old ones before it is synced.
+    SwapBeforeSync,
 }
 
 impl Mutation {
     /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 15] = [
+    pub const ALL: [Mutation; 19] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::EmptyReadyReportedEarly,
         Mutation::SkipVoteSync,
@@ -56,6 +64,10 @@ impl Mutation {
         Mutation::SkipTruncation,
         Mutation::ServeBeforeCommit,
         Mutation::ReusePlaceEarly,
+        Mutation::MarkerBeforeDecision,
+        Mutation::AcceptFencedEpoch,
+        Mutation::StableOffsetAhead,
+        Mutation::SwapBeforeSync,
     ];
 
     /// Its bit in a set of mutations.

@@ -89,6 +89,20 @@ impl Replicas for Others {
         false
     }
 
+    fn old_batches(
+        &self,
+        of: Owner,
+        swaps: u64,
+        from: log::Offset,
+        skip: usize,
+    ) -> log::Local<'static, Result<bytes::Bytes, String>> {
+        let partition = self.model.borrow().partitions.get(&of.replica.0).and_then(Weak::upgrade);
+        Box::pin(async move {
+            let log = partition.ok_or("its node is down")?.borrow().log().clone();
+            Ok(log.read_old(swaps, from, skip).await.ok_or("its log has changed")?)
+        })
+    }
+
     fn producers(&self, of: Owner, after: Index) -> ChangesRead {
         let (shard, model) = (self.shard.clone(), self.model.clone());
         Box::pin(async move {

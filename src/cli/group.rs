@@ -6,8 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Buf;
+use bytes::{Buf, BytesMut};
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use kafka_protocol::messages::consumer_group_describe_response::Member;
+use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::offset_commit_request::{
@@ -15,21 +17,17 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
-    ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
-    GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest,
+    DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
 };
-use kafka_protocol::protocol::Decodable;
-use net::ErrorCode;
+use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::connect::{
     checked, in_session, no_answer, text, topic_name, with_bootstrap, Session, EARLIEST, LATEST,
 };
+use super::coordinator::{coordinator, Coordinated};
 use super::output::{or_dash, print, Table};
 use crate::failure::{Exit, Failure};
-
-/// How often a command asks for a coordinator that is being created or moved.
-const COORDINATOR_ATTEMPTS: u32 = 50;
-const COORDINATOR_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
 pub fn command() -> Command {
     let group = || Arg::new("group").value_name("GROUP").required(true).help("Its name");
@@ -137,26 +135,6 @@ async fn list_groups(mut session: Session) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The broker that coordinates a group.
-async fn coordinator(session: &mut Session, group: &str) -> Result<i32, Failure> {
-    session.metadata(Some(&[]), false).await?;
-    let request = FindCoordinatorRequest::default().with_key(text(group)).with_key_type(0);
-    let mut attempts = 1;
-    loop {
-        let answer = session.any(&request, 3).await?;
-        // The first use of any group creates the topic for offsets.
-        let passing = ErrorCode::from_code(answer.error_code).is_some_and(ErrorCode::is_retriable);
-        if passing && attempts < COORDINATOR_ATTEMPTS {
-            attempts += 1;
-            session.shard().clone().sleep(COORDINATOR_PAUSE).await;
-            continue;
-        }
-        let what = format!("coordinator of group `{group}`");
-        checked(&what, answer.error_code, answer.error_message.as_ref())?;
-        return Ok(answer.node_id.0);
-    }
-}
-
 /// Committed offsets by topic and partition.
 type Offsets = BTreeMap<String, BTreeMap<i32, i64>>;
 
@@ -179,11 +157,21 @@ async fn committed(session: &mut Session, node: i32, group: &str) -> Result<Offs
     Ok(offsets)
 }
 
+/// A group of either protocol, in the form of the classic one.
 async fn described(
     session: &mut Session,
     node: i32,
     group: &str,
 ) -> Result<DescribedGroup, Failure> {
+    let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
+    if let Some(found) =
+        session.at(node, &request, 0).await?.groups.pop().filter(|found| found.error_code == 0)
+    {
+        let described = DescribedGroup::default()
+            .with_group_state(found.group_state)
+            .with_protocol_data(found.assignor_name);
+        return Ok(described.with_members(found.members.into_iter().map(classic_member).collect()));
+    }
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
     let answer = session.at(node, &request, 5).await?;
     let what = format!("group `{group}`");
@@ -192,8 +180,24 @@ async fn described(
     Ok(found)
 }
 
+fn classic_member(member: Member) -> DescribedGroupMember {
+    let topics = member.assignment.topic_partitions.into_iter().map(|it| {
+        TopicPartition::default().with_topic(it.topic_name).with_partitions(it.partitions)
+    });
+    // An assignment begins with its version.
+    let mut bytes = BytesMut::zeroed(2);
+    let assignment =
+        ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect());
+    let assignment = assignment.encode(&mut bytes, 0).map(|()| bytes.freeze()).unwrap_or_default();
+    DescribedGroupMember::default()
+        .with_member_id(member.member_id)
+        .with_client_id(member.client_id)
+        .with_client_host(member.client_host)
+        .with_member_assignment(assignment)
+}
+
 async fn describe(mut session: Session, group: String) -> Result<(), Failure> {
-    let node = coordinator(&mut session, &group).await?;
+    let node = coordinator(&mut session, Coordinated::Group, &group).await?;
     let found = described(&mut session, node, &group).await?;
     let offsets = committed(&mut session, node, &group).await?;
     // Kafka describes an unknown group as a dead one.
@@ -284,7 +288,7 @@ fn assignment(
 
 async fn delete(mut session: Session, groups: Vec<String>) -> Result<(), Failure> {
     for group in groups {
-        let node = coordinator(&mut session, &group).await?;
+        let node = coordinator(&mut session, Coordinated::Group, &group).await?;
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(&group)]);
         let answer = session.at(node, &request, 2).await?;
         let what = format!("group `{group}` was not deleted");
@@ -352,7 +356,7 @@ impl Reset {
 
 async fn reset_offsets(mut session: Session, reset: Reset) -> Result<(), Failure> {
     let group = &reset.group;
-    let node = coordinator(&mut session, group).await?;
+    let node = coordinator(&mut session, Coordinated::Group, group).await?;
     let before = committed(&mut session, node, group).await?;
     let topics = match reset.topics.is_empty() {
         true => before.keys().cloned().collect(),

@@ -8,6 +8,7 @@ mod config;
 mod confirm;
 mod connect;
 mod consume;
+mod coordinator;
 mod doctor;
 pub mod force;
 mod group;
@@ -23,6 +24,7 @@ mod produce;
 mod repair;
 mod standalone;
 mod topic;
+mod transaction;
 
 use std::ffi::OsString;
 
@@ -43,6 +45,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure>
         Some(("standalone", matches)) => standalone::run(matches),
         Some(("topic", matches)) => topic::run(matches),
         Some(("group", matches)) => group::run(matches),
+        Some(("transaction", matches)) => transaction::run(matches),
         Some(("produce", matches)) => produce::run(matches),
         Some(("consume", matches)) => consume::run(matches),
         Some(("cluster", matches)) => cluster::run(matches),
@@ -106,6 +109,7 @@ fn command() -> Command {
         .subcommand(standalone::command())
         .subcommand(topic::command())
         .subcommand(group::command())
+        .subcommand(transaction::command())
         .subcommand(produce::command())
         .subcommand(consume::command())
         .subcommand(cluster::command())

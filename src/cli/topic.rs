@@ -412,6 +412,7 @@ async fn confirm_internal(session: &mut Session, names: &[String]) -> Result<(),
         let name = topic.name.clone().unwrap_or_default().0;
         let loss = match name.as_str() {
             OFFSETS_TOPIC => "all consumer groups would lose their committed offsets",
+            "__transaction_state" => "open transactions would never end",
             _ => "the broker keeps its own state in it",
         };
         let refusal = Failure::new(Exit::Failed, format!("topic `{name}`: {loss}"))

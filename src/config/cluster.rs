@@ -169,6 +169,7 @@ pub fn replicas(nodes: usize, set: Option<i64>) -> Vec<(&'static str, Value)> {
         ("replication_factor", Value::Integer(replicas)),
         ("min_insync_replicas", Value::Integer(replicas / 2 + 1)),
         ("offsets_topic_replication_factor", Value::Integer(replicas)),
+        ("transaction_state_log_replication_factor", Value::Integer(replicas)),
     ]
 }
 
@@ -311,7 +312,11 @@ pub fn contradictions(config: &Config) -> Vec<String> {
         found.extend(error.map(|error| error.to_string()));
     }
     found.extend(ports_of_this_node(config));
-    for name in ["default.replication.factor", "offsets.topic.replication.factor"] {
+    for name in [
+        "default.replication.factor",
+        "offsets.topic.replication.factor",
+        "transaction.state.log.replication.factor",
+    ] {
         let replicas = number(config, name);
         if replicas > peers.len() && !config.is_unlisted() {
             let option = name.trim_start_matches("default.").replace('.', "_");

@@ -69,6 +69,7 @@ const fn kind_of(definition: &Definition) -> Kind {
     let limit_min = if min < -1 { -1 } else { min };
     match (definition.kind, definition.rule) {
         (Type::Boolean, _) => Kind::Bool,
+        (Type::List, _) => Kind::Text,
         (_, Rule::OneOf(words)) => Kind::Choice(words),
         (Type::Int | Type::Short | Type::Long, _) => match last_word(definition.name) {
             b"bytes" => Kind::Bytes { min: limit_min, max },
@@ -408,6 +409,8 @@ pub static KEYS: &[Key] = &[
     kafka(Section::Topics, "log_retention_ms"),
     kafka(Section::Topics, "log_retention_bytes"),
     kafka(Section::Topics, "log_retention_check_interval_ms"),
+    kafka(Section::Topics, "log_cleaner_backoff_ms"),
+    kafka(Section::Topics, "log_cleaner_dedupe_buffer_size"),
     key(
         Section::Durability,
         "flush",
@@ -461,6 +464,22 @@ pub static KEYS: &[Key] = &[
     kafka(Section::Groups, "offsets_topic_replication_factor").in_cluster("replication_factor"),
     kafka(Section::Groups, "offsets_retention_minutes"),
     kafka(Section::Groups, "offset_metadata_max_bytes"),
+    kafka(Section::Groups, "group_consumer_assignors"),
+    kafka(Section::Groups, "group_consumer_assignment_interval_ms"),
+    kafka(Section::Groups, "group_consumer_heartbeat_interval_ms"),
+    kafka(Section::Groups, "group_consumer_min_heartbeat_interval_ms"),
+    kafka(Section::Groups, "group_consumer_max_heartbeat_interval_ms"),
+    kafka(Section::Groups, "group_consumer_session_timeout_ms"),
+    kafka(Section::Groups, "group_consumer_min_session_timeout_ms"),
+    kafka(Section::Groups, "group_consumer_max_session_timeout_ms"),
+    kafka(Section::Groups, "group_consumer_max_size"),
+    kafka(Section::Groups, "group_consumer_migration_policy"),
+    kafka(Section::Transactions, "transaction_max_timeout_ms"),
+    kafka(Section::Transactions, "transactional_id_expiration_ms"),
+    kafka(Section::Transactions, "transaction_abort_timed_out_transaction_cleanup_interval_ms"),
+    kafka(Section::Transactions, "transaction_remove_expired_transaction_cleanup_interval_ms"),
+    kafka(Section::Transactions, "transaction_state_log_num_partitions"),
+    kafka(Section::Transactions, "transaction_state_log_replication_factor").in_cluster("replication_factor"),
     key(
         Section::Limits,
         "cache_memory_bytes",

@@ -17,6 +17,7 @@ pub enum Section {
     Topics,
     Durability,
     Groups,
+    Transactions,
     Limits,
     Operations,
 }
@@ -29,6 +30,7 @@ impl Section {
             Section::Topics => "Topics",
             Section::Durability => "Durability and disk",
             Section::Groups => "Groups and offsets",
+            Section::Transactions => "Transactions",
             Section::Limits => "Limits",
             Section::Operations => "Operations",
         }

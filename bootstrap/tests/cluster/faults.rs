@@ -27,10 +27,10 @@ const HOUR_MS: u64 = 3_600_000;
 const SETTLE_LIMIT: Duration = Duration::from_secs(90);
 
 /// A cluster, its clients, and what they were told.
-struct Stage {
-    cluster: Cluster,
-    nodes: usize,
-    history: Shared,
+pub struct Stage {
+    pub cluster: Cluster,
+    pub nodes: usize,
+    pub history: Shared,
 }
 
 impl Stage {
@@ -71,7 +71,7 @@ impl Stage {
         }
     }
 
-    fn add_client<F>(&self, body: impl Fn(ClusterClient, Shared) -> F + 'static)
+    pub fn add_client<F>(&self, body: impl Fn(ClusterClient, Shared) -> F + 'static)
     where
         F: Future<Output = ()> + 'static,
     {
@@ -79,7 +79,7 @@ impl Stage {
         self.cluster.begin_client(move |client| body(client, history.clone()));
     }
 
-    fn below(&self, low: u64, high: u64) -> u64 {
+    pub fn below(&self, low: u64, high: u64) -> u64 {
         low + self.cluster.world.random() % (high - low + 1)
     }
 
@@ -96,7 +96,7 @@ impl Stage {
     }
 
     /// Runs for a time, or until a rule is broken.
-    fn run_for(&self, low_ms: u64, high_ms: u64) -> Result<(), String> {
+    pub fn run_for(&self, low_ms: u64, high_ms: u64) -> Result<(), String> {
         let time = Duration::from_millis(self.below(low_ms, high_ms));
         self.cluster.world.run_until(|_| self.history.borrow().violation.is_some(), time);
         self.history.borrow().violation.clone().map_or(Ok(()), Err)
@@ -111,7 +111,7 @@ impl Stage {
     }
 
     /// Work, a fault in the middle of it, and what follows; nodes that are down may stay so for a while.
-    fn round(&self) -> Result<(), String> {
+    pub fn round(&self) -> Result<(), String> {
         self.run_for(20, 900)?;
         match self.below(0, 13) {
             0..=2 => self.crash_some()?,
@@ -233,8 +233,8 @@ impl Stage {
         }
     }
 
-    /// All clients come to their end, and every replica is judged.
-    fn settle(self) -> Result<usize, String> {
+    /// The faults end, and all clients come to their end.
+    pub fn settle(&self) -> Result<(), String> {
         self.heal();
         self.restart_stopped();
         self.run_for(500, 500)?;
@@ -248,17 +248,19 @@ impl Stage {
         if !finished(&self.history.borrow()) {
             return Err(self.history.borrow().progress());
         }
-        self.audit()?;
-        let acknowledged = self.history.borrow().acknowledged();
-        Ok(acknowledged)
+        Ok(())
     }
 
-    fn audit(&self) -> Result<(), String> {
+    /// Judges every replica.
+    pub fn audit(
+        &self,
+        audit: impl AsyncFn(&ClusterClient, &Shared) -> Result<(), String> + Clone + 'static,
+    ) -> Result<(), String> {
         let shared = self.history.clone();
         let done = self.cluster.begin_client(move |client| {
-            let history = shared.clone();
+            let (history, audit) = (shared.clone(), audit.clone());
             async move {
-                if let Err(what) = clients::audit(&client, &history, PARTITIONS).await {
+                if let Err(what) = audit(&client, &history).await {
                     history.borrow_mut().violate(what);
                 }
             }
@@ -278,7 +280,10 @@ fn run(seed: u64, mutation: Option<Mutation>) -> Result<usize, String> {
     for _ in 0..stage.below(3, 6) {
         stage.round()?;
     }
-    stage.settle()
+    stage.settle()?;
+    stage.audit(async |client, history| clients::audit(client, history, PARTITIONS).await)?;
+    let acknowledged = stage.history.borrow().acknowledged();
+    Ok(acknowledged)
 }
 
 #[test]

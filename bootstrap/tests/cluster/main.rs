@@ -8,6 +8,7 @@ mod coordinators;
 mod creation;
 mod discovery;
 mod elections;
+mod exactly_once;
 mod faults;
 mod gossip;
 mod ground;
@@ -25,6 +26,7 @@ mod outdated;
 mod recreated;
 mod rolling;
 mod successions;
+mod transactional;
 
 use std::ops::Range;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::*;
 use crate::registry;
 use crate::schema::sample::{sample, Palette};
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::RequestKind;
+
 use proptest::prelude::*;
 
 fn body(api: &Api, version: i16, choices: &[u8]) -> Bytes {
@@ -24,7 +24,7 @@ proptest! {
                 let body = body(api, version, &choices);
                 prop_assert!(check(api, version, &body).is_ok(), "{} {}", api.name(), version);
                 let mut rest = body.clone();
-                let decoded = RequestKind::decode(api.key, &mut rest, version);
+                let decoded = newer::decode_request(api, version, &mut rest);
                 prop_assert!(decoded.is_ok(), "{} {version}: {:?}", api.name(), decoded.err());
                 prop_assert!(rest.is_empty(), "{} {version}: {} left", api.name(), rest.len());
                 for length in 0..body.len() {
@@ -44,7 +44,7 @@ proptest! {
         for api in registry::advertised() {
             if check(api, api.max, &garbage).is_ok() {
                 let mut bytes = Bytes::copy_from_slice(&garbage);
-                let _ = RequestKind::decode(api.key, &mut bytes, api.max);
+                let _ = newer::decode_request(api, api.max, &mut bytes);
             }
         }
     }

@@ -39,6 +39,12 @@ pub struct LogStats {
     pub full_disk_rounds: u64,
     /// Indexes rebuilt from their segments.
     pub index_rebuilds: u64,
+    /// Bytes that compaction has read.
+    pub compaction_read_bytes: u64,
+    /// Bytes that compaction has written.
+    pub compaction_written_bytes: u64,
+    /// Finished passes of compaction.
+    pub compaction_passes: u64,
     /// Segment files opened.
     pub files_opened: u64,
     /// Gauge: segment files open.

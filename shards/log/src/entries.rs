@@ -59,7 +59,7 @@ pub enum EntriesError {
 }
 
 impl PartitionLog {
-    /// The last entry that cannot be read back any more, as the log start has passed its segment.
+    /// The last entry that cannot be read back any more, as its segment is deleted or compacted.
     /// Never falls.
     pub fn entries_start(&self) -> Index {
         self.inner.state.borrow().entries_start
@@ -73,6 +73,7 @@ impl PartitionLog {
         last: Index,
         max_bytes: u64,
     ) -> Result<Vec<StoredEntry>, EntriesError> {
+        let _reading = self.inner.readers.acquire(1).await;
         let inner = &*self.inner;
         let last = last.min(self.flushed());
         inner.check_range(from, last)?;
@@ -99,6 +100,7 @@ impl PartitionLog {
     /// The terms of the entries that can be read back, each with its first entry. The first ones may
     /// lie before them.
     pub async fn read_terms(&self) -> Result<Vec<(Term, Index)>, ReadError> {
+        let _reading = self.inner.readers.acquire(1).await;
         let inner = &*self.inner;
         let closed: Vec<SegmentPart> =
             inner.state.borrow().closed.iter().map(|segment| segment.part()).collect();
@@ -106,8 +108,10 @@ impl PartitionLog {
         for part in closed {
             let read = inner.read_map(part.base_offset).await?;
             let start = BatchStart::first(part.base_offset);
-            let (map, _) = read.map_err(|fault| inner.damaged(part, start, fault.damage()))?;
-            note_terms(&mut terms, (map.first_term, map.first_index), &map.bare);
+            let (map, facts) = read.map_err(|fault| inner.damaged(part, start, fault.damage()))?;
+            if facts.last_index > Index(0) {
+                note_terms(&mut terms, (map.first_term, map.first_index), &map.bare);
+            }
         }
         if let Some(active) = &inner.state.borrow().active {
             note_terms(&mut terms, (active.first_term, active.first_index), &active.bare);

@@ -31,7 +31,7 @@ impl FileKind {
     /// All kinds, in the order in which the files of a segment are removed: the batches last.
     pub const ALL: [FileKind; 3] = [FileKind::Index, FileKind::Map, FileKind::Segment];
 
-    fn suffix(self) -> &'static str {
+    pub(super) fn suffix(self) -> &'static str {
         match self {
             FileKind::Segment => ".log",
             FileKind::Map => ".map",
@@ -397,15 +397,28 @@ impl Files {
         index
     }
 
+    /// Drops the handle and the index of a segment whose files are replaced or removed.
+    pub fn forget_segment(&self, identity: &PartitionIdentity, base: Offset) {
+        let key = FileKey::new(identity, base);
+        self.files.borrow_mut().remove(key);
+        self.indexes.borrow_mut().remove(key);
+    }
+
+    /// Removes the folder of a generation that no checkpoint names.
+    pub async fn remove_generation(&self, identity: &PartitionIdentity) -> io::Result<()> {
+        let _turn = self.folders_turn.acquire(1).await;
+        self.forget(&(FolderKey::new(identity)..=FolderKey::new(identity)));
+        let Some(partition) = self.partition_dir(identity).await? else { return Ok(()) };
+        existing(partition.remove_subdir_all(&identity.replica_folder()).await).map(drop)
+    }
+
     /// Removes the files of a segment. Missing files are no error.
     pub async fn remove_segment(
         &self,
         identity: &PartitionIdentity,
         base: Offset,
     ) -> io::Result<()> {
-        let key = FileKey::new(identity, base);
-        self.files.borrow_mut().remove(key);
-        self.indexes.borrow_mut().remove(key);
+        self.forget_segment(identity, base);
         // The disk may have been full when the folder was to be made.
         let Some(dir) = existing(self.dir(identity).await)? else { return Ok(()) };
         for kind in FileKind::ALL {
@@ -466,7 +479,7 @@ impl Files {
 }
 
 /// `None` for what is not there.
-fn existing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn existing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         outcome => outcome.map(Some),

@@ -36,6 +36,12 @@ pub struct IndexEntry {
     pub ordinal: u32,
 }
 
+/// The index file of a closed segment.
+pub(super) fn encode_index(base: Offset, entries: &[IndexEntry]) -> Vec<u8> {
+    let blocks = (0..).zip(entries.chunks(BLOCK_ENTRIES));
+    blocks.flat_map(|(number, block)| encode_block(base, number, block)).collect()
+}
+
 /// Encodes a block of at most `BLOCK_ENTRIES` entries.
 pub fn encode_block(base: Offset, number: u32, entries: &[IndexEntry]) -> Vec<u8> {
     assert!(entries.len() <= BLOCK_ENTRIES);

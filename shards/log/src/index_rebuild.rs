@@ -8,7 +8,7 @@ use wal::Index;
 
 use super::files::{file_name, FileKind};
 use super::index::{
-    encode_block, IndexBlock, IndexCursor, IndexEntry, BLOCK_ENTRIES, INDEX_BLOCK_BYTES,
+    encode_index, IndexBlock, IndexCursor, IndexEntry, BLOCK_ENTRIES, INDEX_BLOCK_BYTES,
 };
 use super::map::ClosedFacts;
 use super::partition::PartitionInner;
@@ -38,11 +38,7 @@ pub(super) async fn rebuild_index(
         return Ok(entries);
     }
     if part.closed {
-        let file: Vec<u8> = entries
-            .chunks(BLOCK_ENTRIES)
-            .enumerate()
-            .flat_map(|(number, chunk)| encode_block(part.base_offset, number as u32, chunk))
-            .collect();
+        let file = encode_index(part.base_offset, &entries);
         let files = &inner.context.files;
         let dir = files.dir(&inner.identity).await?;
         if let Err(error) = dir.replace(&file_name(part.base_offset, FileKind::Index), &file).await

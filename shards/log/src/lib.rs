@@ -12,6 +12,7 @@ mod batch;
 mod batch_positions;
 mod checkpoint;
 mod codec;
+mod compaction;
 mod context;
 mod entries;
 mod epochs;
@@ -47,6 +48,9 @@ pub use checkpoint::{
     ActiveCheckpoint, LogCheckpoint, StateFile, CHECKPOINT_MAX_BYTES, PRODUCERS_INLINE_BYTES,
 };
 pub use codec::FormatError;
+pub use compaction::{
+    AbortedTransaction, Compacted, CompactionConfig, CompactionLimits, Transactions,
+};
 pub use context::{LogContext, LogStats};
 pub use entries::{EntriesError, EntryContent, StoredEntry};
 pub use epochs::{EpochList, EpochStart};
@@ -65,7 +69,7 @@ pub use segment_flush::{
 pub use segment_identity::ForeignSegment;
 pub use staged_batches::{StagedBatch, StagedEntry, STAGED_HEAD_BYTES};
 pub use state_file::StateChunks;
-pub use successor::Beginning;
+pub use successor::{Beginning, OldBatches};
 pub use types::{
     CommittedBatch, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset, PartitionIdentity,
     Payload, Position, RecordSearch, SegmentConfig, StagedAt, BARE_BODY_MAX_BYTES,

@@ -36,6 +36,7 @@ impl PartitionLog {
         up_to: Offset,
         search: &dyn RecordSearch,
     ) -> Result<Option<TimeHit>, ReadError> {
+        let _reading = self.inner.readers.acquire(1).await;
         let (log_start, parts) = self.inner.readable_parts();
         for part in parts {
             let newest = self.inner.newest_timestamp(part).await?;
@@ -68,6 +69,7 @@ impl PartitionLog {
         &self,
         search: &dyn RecordSearch,
     ) -> Result<Option<TimeHit>, ReadError> {
+        let _reading = self.inner.readers.acquire(1).await;
         let (log_start, parts) = self.inner.readable_parts();
         let mut best: Option<(i64, Offset)> = None;
         for part in parts {
@@ -102,12 +104,12 @@ impl PartitionLog {
         if !config.delete || (config.retention_ms < 0 && config.retention_bytes < 0) {
             return Ok(None);
         }
+        let _reading = self.inner.readers.acquire(1).await;
         let mut views = Vec::new();
         let (_, parts) = self.inner.readable_parts();
         for part in parts.into_iter().filter(|part| part.closed) {
             let facts = self.inner.closed_facts(part.base_offset).await?;
-            let newest_ms =
-                if facts.max_timestamp < 0 { facts.closed_ms } else { facts.max_timestamp };
+            let newest_ms = facts.newest_ms();
             views.push(SegmentView {
                 base_offset: part.base_offset,
                 next_offset: part.next_offset,

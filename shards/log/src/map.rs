@@ -39,7 +39,7 @@ pub struct ClosedFacts {
     pub length: u64,
     /// Offset after its last record.
     pub next_offset: Offset,
-    /// Raft index of its last batch.
+    /// Raft index of its last batch; 0 in a copy by compaction, which holds no entries.
     pub last_index: Index,
     /// Raft term of its last batch.
     pub last_term: Term,
@@ -53,6 +53,17 @@ pub struct ClosedFacts {
     pub closed_ms: i64,
     /// Its last batch.
     pub last: LastBatch,
+}
+
+impl ClosedFacts {
+    /// The largest timestamp, or the time of the close if no batch has one.
+    pub(super) fn newest_ms(&self) -> i64 {
+        if self.max_timestamp < 0 {
+            self.closed_ms
+        } else {
+            self.max_timestamp
+        }
+    }
 }
 
 /// The contents of a `.map` file.

@@ -15,6 +15,7 @@ use wal::{Index, Term};
 
 use super::checkpoint::LogCheckpoint;
 use super::codec::FormatError;
+use super::compaction::{self, READERS_MAX};
 use super::context::LogContext;
 use super::epochs::EpochStart;
 use super::files::{file_name, parse_name, FileKind};
@@ -87,6 +88,10 @@ pub(super) struct PartitionInner {
     pub newest_generation: Cell<u32>,
     /// Held while files of a segment are created, extended, truncated or removed.
     pub files_turn: Semaphore,
+    /// Held by readers, so that compaction replaces no segment under them.
+    pub readers: Semaphore,
+    /// A durable checkpoint says that the segments below this offset are closed.
+    pub settled: Cell<Offset>,
     /// The results of the syncs of its files.
     pub syncs: Syncs,
     /// Space for staging is being allocated.
@@ -138,6 +143,7 @@ impl PartitionLog {
         let (epochs, producers) = state_file::restore(context, &identity, &checkpoint).await?;
         let mut state = LogState::restore(&checkpoint, epochs, context.shard.wall_ms());
         state.restore_pins(staged);
+        state.note_compacted(compaction::recover(context, &identity).await?);
         let strays = find_segments(context, &identity, &mut state).await?;
         if state.active.is_some() {
             restore_map(context, &identity, &mut state).await?;
@@ -163,6 +169,8 @@ impl PartitionLog {
         let inner = PartitionInner {
             identity,
             context: Rc::clone(context),
+            settled: Cell::new(state.closed_end()),
+            readers: Semaphore::new(READERS_MAX),
             state: RefCell::new(state),
             config: RefCell::new(config),
             removed: Cell::new(false),
@@ -336,7 +344,25 @@ impl PartitionInner {
             let state = self.state.borrow();
             (state.writable_bytes(), state.has_retired() || self.has_older.get())
         };
-        if self.removed.get() || (writable == 0 && !retired) {
+        if writable > 0 || retired {
+            self.enter_dirty_list(writable);
+        }
+    }
+
+    /// Adds the partition to the next round if a batch begins a new segment by its time. Otherwise a
+    /// log that fills no block would never have a closed segment.
+    pub fn request_roll(self: &Rc<Self>) {
+        let state = self.state.borrow();
+        let times = || state.pending().map(|batch| batch.max_timestamp);
+        let first = state.active.as_ref().map(|active| active.first_timestamp).or(times().next());
+        let age_ms = times().max().zip(first).map(|(last, first)| last.saturating_sub(first));
+        if age_ms > Some(self.config.borrow().segment_ms) {
+            self.enter_dirty_list(state.writable_bytes());
+        }
+    }
+
+    fn enter_dirty_list(self: &Rc<Self>, writable: u64) {
+        if self.removed.get() {
             return;
         }
         let context = &self.context;

@@ -123,6 +123,7 @@ impl PartitionLog {
     /// Reads whole batches, from the one that contains `from` on. Empty when there is nothing
     /// below `up_to`, or no room for the first batch.
     pub async fn read(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+        let _reading = self.inner.readers.acquire(1).await;
         let inner = &*self.inner;
         {
             let state = inner.state.borrow();
@@ -266,7 +267,8 @@ impl PartitionInner {
         self.check_origin(part).await?;
         if let Some(index) = self.context.index(&self.identity, part.base_offset).await {
             // Rebuilt and still without entries: the segment has a single batch.
-            if index.is_empty() && self.rebuilt.borrow().contains(&part.base_offset) {
+            let is_rebuilt = self.rebuilt.borrow().contains(&part.base_offset);
+            if index.is_empty() && (is_rebuilt || part.end.0 <= CHUNK_BYTES_MIN) {
                 return Ok((start_of(part, None), false));
             }
             if let Ok(entry) = find_stored(&index, part.base_offset, seek) {
@@ -430,8 +432,16 @@ impl<'a> SegmentWalk<'a> {
     /// Returns the whole batch of the last header, after verifying its checksum, and continues
     /// after it.
     pub async fn batch(&mut self, head: &BatchHead) -> Result<Bytes, ReadError> {
-        let length = u64::from(head.length);
-        self.fill(length, length).await?;
+        self.batch_and_more(head, 0).await
+    }
+
+    /// The same; if the disk is needed, it reads about `want` bytes.
+    pub async fn batch_and_more(
+        &mut self,
+        head: &BatchHead,
+        want: u64,
+    ) -> Result<Bytes, ReadError> {
+        self.fill(head.length.into(), want).await?;
         let batch = self.chunk.slice(..head.length as usize);
         head.verify_crc(&batch).map_err(|fault| self.fault(fault))?;
         self.pass(head);

@@ -61,9 +61,13 @@ impl ReadThrottle {
         file.read_in_steps(position.0, length, next).await
     }
 
+    /// Whether records are being committed on this node.
+    pub fn is_busy(&self) -> bool {
+        self.shard.wall_ms().abs_diff(self.last_commit.0.load(Ordering::Relaxed)) <= BUSY_FOR_MS
+    }
+
     fn step_bytes(&self) -> usize {
-        let last_ms = self.last_commit.0.load(Ordering::Relaxed);
-        match self.shard.wall_ms().abs_diff(last_ms) <= BUSY_FOR_MS {
+        match self.is_busy() {
             true => SHORT_STEP_BYTES,
             false => STEP_BYTES,
         }

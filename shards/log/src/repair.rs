@@ -1,6 +1,7 @@
 //! What an operator's repair does to the segments of a partition: the broker is stopped.
 //!
-//! [`LogSurvey::take`] reads every batch and changes nothing. [`LogSurvey::repair`] makes damaged
+//! [`LogSurvey::take`] reads every batch, and changes nothing except that it completes an
+//! interrupted swap of compaction. [`LogSurvey::repair`] makes damaged
 //! segments whole, with placeholders for lost records ([`placeholder`]), and closes the one that was
 //! being written where that is asked for; the caller then writes the checkpoint that it gives. On one
 //! shard, with nobody else in the folder.
@@ -269,6 +270,7 @@ impl LogSurvey {
     }
 
     async fn look(&mut self) -> io::Result<()> {
+        crate::compaction::recover(&self.context, &self.identity).await?;
         let listed = self.context.files.list(&self.identity).await?;
         let flushed = self.checkpoint.next_offset;
         let active = self.checkpoint.active.as_ref().filter(|active| active.sealed.0 > 0);

@@ -356,6 +356,7 @@ impl Flusher {
             if refused.contains(&partition.identity.owner) || partition.removed.get() {
                 continue;
             }
+            partition.settled.set(partition.state.borrow().closed_end());
             self.remove_obsolete(&partition).await?;
             partition.note_dirty();
         }
@@ -447,9 +448,9 @@ async fn write_partition(partition: &Rc<PartitionInner>) -> Result<WrittenBlocks
         if partition.has_older.replace(false) {
             partition.context.files.remove_older(&partition.identity).await?;
         }
+        let first_left = partition.first_left().await;
+        partition.state.borrow_mut().retire(first_left);
     }
-    let first_left = partition.first_left().await;
-    partition.state.borrow_mut().retire(first_left);
     match partition.load_active_index().await {
         Err(ReadError::Io(error)) => return Err(FlushError::Poisoned(error)),
         // Readers report damaged segments; the round continues without an index.

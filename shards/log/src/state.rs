@@ -11,6 +11,7 @@ use wal::{Index, Location, Term};
 
 use super::batch_positions::{BatchPositions, Cursor, Pin, Upcoming};
 use super::checkpoint::{ActiveCheckpoint, LogCheckpoint, StateFile, BLOCK};
+use super::compaction::Compacted;
 use super::epochs::EpochList;
 use super::index::{IndexCursor, IndexEntry};
 use super::map::{BareEntry, ClosedFacts};
@@ -137,6 +138,7 @@ pub(super) struct LogState {
     pub entries_start: Index,
     /// The offset that follows this entry. After a restart it is unknown until it is needed.
     pub entries_offset: Option<Offset>,
+    pub compacted: Compacted,
     pub closed: Vec<ClosedSegment>,
     pub active: Option<ActiveSegment>,
     /// Index of the active segment; `None` until it is read after a restart.
@@ -179,6 +181,7 @@ impl LogState {
             flushed,
             entries_start: before,
             entries_offset: Some(Offset(0)),
+            compacted: Compacted::NEVER,
             closed: Vec::new(),
             active: None,
             active_index: Some(Vec::new()),
@@ -371,6 +374,34 @@ impl LogState {
         }
     }
 
+    /// Whether retention has dropped the segment that began at this offset.
+    pub fn has_given_up_segment(&self, base: Offset) -> bool {
+        base < self.closed.first().map_or(self.flushed.next_offset, |first| first.base_offset)
+    }
+
+    /// A copy has replaced the closed segments with its offsets.
+    pub fn swap(&mut self, copy: ClosedSegment, compacted: Compacted) {
+        let before = |offset| self.closed.partition_point(|segment| segment.base_offset < offset);
+        let replaced = before(copy.base_offset)..before(copy.next_offset);
+        self.tail.drain(..self.tail.partition_point(|batch| batch.base_offset < copy.next_offset));
+        self.closed.splice(replaced, [copy]);
+        self.note_compacted(compacted);
+    }
+
+    pub fn note_compacted(&mut self, compacted: Compacted) {
+        self.compacted = compacted;
+        let (index, offset) = compacted.entries_start;
+        // A repair may have set the log back.
+        if Index(0) < index && index <= self.flushed.index {
+            self.note_entries_start(index, offset);
+        }
+    }
+
+    /// The offset after the last closed segment.
+    pub fn closed_end(&self) -> Offset {
+        self.closed.last().map_or(Offset(0), |segment| segment.next_offset)
+    }
+
     fn retire_pending(&mut self, to: Flushed) {
         if to != self.flushed {
             self.flushed = to;
@@ -497,7 +528,7 @@ impl LogState {
         assert!(flushed.index <= self.last_index, "only what is committed is flushed");
         assert!(flushed.next_offset <= self.next_offset, "the log ends after its segments");
         assert!(self.entries_start <= flushed.index, "only flushed entries are given up");
-        let closed = self.closed.last().map_or(Offset(0), |segment| segment.next_offset);
+        let closed = self.closed_end();
         assert!(closed <= flushed.next_offset, "a closed segment holds flushed batches");
         let Some(active) = &self.active else { return };
         assert!(closed <= active.base_offset, "segments follow one another");

@@ -1,22 +1,32 @@
 //! A log that takes the place of another one of the same replica, because that one lacks entries which no
 //! other replica has any more.
 //!
-//! It has no records at first. It begins where the entries of the other replicas begin, with their epochs
-//! and producers up to there, and gets the rest as committed entries. It is made durable beside the
+//! It begins where the entries of another replica begin, with its epochs and producers up to there and a
+//! copy of its compacted batches, and gets the rest as committed entries. It is made durable beside the
 //! present log, in a folder of a later generation. The group's checkpoint is the switch; the older
 //! folders are removed after it. Belongs to one shard.
 
 use std::io;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use net::batch::{Batch, BatchError};
 use wal::{Index, Term};
 
+use super::compaction::{swap, Compacted, Pace, SegmentWriter};
 use super::epochs::{EpochList, EpochStart};
 use super::partition::{PartitionLog, Strays};
+use super::read::{ReadError, ReadRequest};
 use super::segment_flush::ProducerChanges;
 use super::state::{Flushed, LogState};
 use super::state_file;
-use super::types::{Offset, PartitionIdentity};
+use super::types::{Local, Offset, PartitionIdentity};
+
+/// How much of the batches before the entries is read at once, and the most that is sent at once.
+const READ_BYTES: u64 = 512 << 10;
+const PIECE_MAX_BYTES: usize = 8 << 20;
+
+/// Asks the other replica for [`PartitionLog::read_old`], with an offset and the bytes to skip.
+pub type OldBatches<'a> = &'a dyn Fn(Offset, usize) -> Local<'static, Result<Bytes, String>>;
 
 /// Where the entries begin that a log still has.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,11 +37,13 @@ pub struct Beginning {
     pub offset: Offset,
     /// The epochs that began at or below that offset, as far as the log start has not passed them.
     pub epochs: Vec<EpochStart>,
+    /// At most `offset`. The batches in between are not entries any more, and must be copied.
+    pub log_start: Offset,
+    pub compacted: Compacted,
 }
 
 impl PartitionLog {
-    /// Where the entries begin that can be read back. `None` if that is not known yet, or if readable
-    /// records lie before them, which happens if a `.map` is damaged.
+    /// Where the entries begin that can be read back. `None` if that is not known yet.
     pub fn beginning(&self) -> Option<Beginning> {
         let state = self.inner.state.borrow();
         let index = state.entries_start;
@@ -42,7 +54,22 @@ impl PartitionLog {
             return None;
         };
         let epochs = state.epochs.below(offset).entries().to_vec();
-        (offset <= state.log_start).then_some(Beginning { index, offset, epochs })
+        let (log_start, compacted) = (state.log_start.min(offset), state.compacted);
+        Some(Beginning { index, offset, epochs, log_start, compacted })
+    }
+
+    /// Bytes of the batches before the entries: from the batch with offset `from`, without its first
+    /// `skip` bytes. `None` if they cannot be read, or if the log has had another number of swaps.
+    pub async fn read_old(&self, swaps: u64, from: Offset, skip: usize) -> Option<Bytes> {
+        let up_to = self.inner.state.borrow().entries_offset?;
+        let mut bytes = Vec::new();
+        if from < up_to {
+            let request = ReadRequest { from, up_to, max_bytes: READ_BYTES, at_least_one: true };
+            bytes = self.read(request).await.ok()?.batches.concat();
+        }
+        bytes.truncate(skip.saturating_add(PIECE_MAX_BYTES));
+        (self.compacted().swaps == swaps && skip <= bytes.len())
+            .then(|| Bytes::from(bytes).slice(skip..))
     }
 
     /// Finds the segment that begins after an entry. The first one in the folder may lie before it, if
@@ -78,25 +105,54 @@ impl PartitionLog {
         beginning: &Beginning,
         term: Term,
         producers: &dyn Fn(Index, usize) -> ProducerChanges,
-    ) -> io::Result<(PartitionLog, Bytes)> {
-        let Beginning { index, offset, epochs } = beginning;
+        old: OldBatches<'_>,
+    ) -> Result<(PartitionLog, Bytes), ReadError> {
+        let Beginning { index, offset, epochs, log_start, .. } = beginning;
         let context = &self.inner.context;
         let epochs = EpochList::from_entries(epochs.clone())
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "its epochs do not rise"))?;
         let mut state = LogState::new(*index, term, context.shard.wall_ms());
-        (state.log_start, state.next_offset) = (*offset, *offset);
+        (state.log_start, state.next_offset) = (*log_start, *offset);
         state.entries_offset = Some(*offset);
-        state.flushed = Flushed { next_offset: *offset, ..state.flushed };
+
         state.epochs = epochs;
-        let flushed = state.flushed;
+        let flushed = Flushed { next_offset: *offset, ..state.flushed };
         let identity =
             PartitionIdentity { generation: self.next_generation().await?, ..*self.identity() };
         let config = self.inner.config.borrow().clone();
         let strays = Strays::These(Vec::new());
         let log = PartitionLog::with(context, identity, config, state, strays);
+        if let Err(error) = log.copy_old(beginning, old).await {
+            context.files.remove_generation(&identity).await?;
+            return Err(error);
+        }
+        log.inner.state.borrow_mut().flushed = flushed;
+        log.inner.settled.set(*offset);
         let kept = state_file::keep(&log.inner, producers, flushed).await?;
         let checkpoint = log.inner.state.borrow_mut().checkpoint(identity.generation, kept);
         Ok((log, checkpoint.encode(&identity).into()))
+    }
+
+    /// Fills this new log with the batches before the entries.
+    async fn copy_old(&self, beginning: &Beginning, old: OldBatches<'_>) -> Result<(), ReadError> {
+        let (log, context) = (&*self.inner, &self.inner.context);
+        let (next, end) = (beginning.log_start, beginning.offset);
+        // Even if there are none: a later swap would have removed aborted transactions from the producers.
+        let rest = old(next, 0).await.map_err(io::Error::other)?;
+        let mut source = Source { old, next, end, rest, is_first: true };
+        let (mut batch, mut pace) = (source.next().await?, Pace::new(context, u64::MAX));
+        while batch.is_some() {
+            context.files.make_dir(&log.identity).await?;
+            let mut writer = SegmentWriter::new(log);
+            while let Some(fitting) = batch.take_if(|batch| writer.fits(&batch.header)) {
+                writer.append(&fitting).await?;
+                pace.after(fitting.bytes.len() as u64).await;
+                batch = source.next().await?;
+            }
+            let segment = writer.finish(Ok(()), context.shard.wall_ms()).await?;
+            swap(log, segment, beginning.compacted).await?;
+        }
+        Ok(())
     }
 
     /// One that neither a folder has nor an earlier call has returned.
@@ -105,5 +161,53 @@ impl PartitionLog {
         let found = self.inner.context.files.newest_generation(identity).await?;
         newest.set(newest.get().max(found.unwrap_or(0)) + 1);
         Ok(newest.get())
+    }
+}
+
+/// The batches that another replica sends.
+struct Source<'a> {
+    old: OldBatches<'a>,
+    next: Offset,
+    end: Offset,
+    /// Bytes that have arrived, from the batch with offset `next`.
+    rest: Bytes,
+    /// The first batch may begin below the log start.
+    is_first: bool,
+}
+
+impl Source<'_> {
+    async fn next(&mut self) -> io::Result<Option<Batch>> {
+        while self.next < self.end {
+            match Batch::split_from(&mut self.rest) {
+                Err(BatchError::Truncated) => self.ask().await?,
+                split => return self.checked(split.map_err(io::Error::other)?).map(Some),
+            }
+        }
+        Ok(None)
+    }
+
+    async fn ask(&mut self) -> io::Result<()> {
+        let more = (self.old)(self.next, self.rest.len()).await.map_err(io::Error::other)?;
+        if more.is_empty() {
+            return Err(io::Error::other(format!("its batches end at offset {}", self.next)));
+        }
+        let mut all = BytesMut::from(&self.rest[..]);
+        all.extend_from_slice(&more);
+        self.rest = all.freeze();
+        Ok(())
+    }
+
+    fn checked(&mut self, batch: Batch) -> io::Result<Batch> {
+        batch.check_crc().map_err(io::Error::other)?;
+        let (base, next) = (Offset(batch.header.base_offset), Offset(batch.header.next_offset()));
+        let follows = base == self.next || self.is_first && base < self.next;
+        if !follows || next <= self.next || next > self.end {
+            return Err(io::Error::other(format!(
+                "it sent offset {base} instead of {}",
+                self.next
+            )));
+        }
+        (self.next, self.is_first) = (next, false);
+        Ok(batch)
     }
 }

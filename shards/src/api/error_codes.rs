@@ -33,6 +33,8 @@ fn of_the_whole(response: &ResponseKind) -> Option<i16> {
         R::ListGroups(r) => r.error_code,
         R::ApiVersions(r) => r.error_code,
         R::InitProducerId(r) => r.error_code,
+        R::AddOffsetsToTxn(r) => r.error_code,
+        R::EndTxn(r) => r.error_code,
         R::DescribeAcls(r) => r.error_code,
         R::DescribeLogDirs(r) => r.error_code,
         R::ElectLeaders(r) => r.error_code,
@@ -87,6 +89,18 @@ fn of_partitions(response: &ResponseKind, note: &mut impl FnMut(i16)) {
             }
         }
         R::OffsetDelete(r) => partitions!(r.topics),
+        R::TxnOffsetCommit(r) => partitions!(r.topics),
+        R::WriteTxnMarkers(r) => r.markers.iter().for_each(|marker| partitions!(marker.topics)),
+        R::AddPartitionsToTxn(r) => {
+            let topics = r
+                .results_by_transaction
+                .iter()
+                .flat_map(|it| &it.topic_results)
+                .chain(&r.results_by_topic_v3_and_below);
+            topics
+                .flat_map(|it| &it.results_by_partition)
+                .for_each(|it| note(it.partition_error_code));
+        }
         R::OffsetForLeaderEpoch(r) => partitions!(r.topics),
         R::DeleteRecords(r) => partitions!(r.topics),
         R::DescribeProducers(r) => partitions!(r.topics),
@@ -112,6 +126,7 @@ fn of_things(response: &ResponseKind, note: &mut impl FnMut(i16)) {
         R::FindCoordinator(r) => things!(r.coordinators),
         R::LeaveGroup(r) => things!(r.members),
         R::DescribeGroups(r) => things!(r.groups),
+        R::ConsumerGroupDescribe(r) => things!(r.groups),
         R::DeleteGroups(r) => things!(r.results),
         R::CreateTopics(r) => things!(r.topics),
         R::DeleteTopics(r) => things!(r.responses),

@@ -41,9 +41,6 @@ pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
         RequestKind::DescribeLogDirs(body) => {
             counted(broker.clone(), key, cluster::describe_log_dirs::handle(broker, request, body))
         }
-        RequestKind::InitProducerId(body) => {
-            counted(broker.clone(), key, records::init_producer_id::handle(broker, request, body))
-        }
         other => counted(broker.clone(), key, groups_and_admin(broker, request, other)),
     }
 }
@@ -64,11 +61,15 @@ fn counted(
     })
 }
 
-/// Everything else: groups, metadata and administration.
+/// Everything else: groups, transactions, metadata and administration.
 async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -> Answer {
     let (context, version) = (&request.context, request.version);
     let client_id = request.client_id.as_ref();
     let body = match answer_of_groups(&broker, context, client_id, version, body).await {
+        Ok(response) => return Answer::Message(response),
+        Err(body) => body,
+    };
+    let body = match answer_of_transactions(&broker, version, body).await {
         Ok(response) => return Answer::Message(response),
         Err(body) => body,
     };
@@ -96,6 +97,12 @@ pub async fn answer_of_groups<G: Groups>(
         Q::JoinGroup(q) => {
             R::JoinGroup(groups::join_group::handle(broker, context, client_id, version, q).await)
         }
+        Q::ConsumerGroupHeartbeat(q) => R::ConsumerGroupHeartbeat(
+            groups::consumer_group_heartbeat::handle(broker, context, client_id, version, q).await,
+        ),
+        Q::ConsumerGroupDescribe(q) => {
+            R::ConsumerGroupDescribe(groups::consumer_group_describe::handle(broker, q).await)
+        }
         Q::SyncGroup(q) => R::SyncGroup(groups::sync_group::handle(broker, version, q).await),
         Q::Heartbeat(q) => R::Heartbeat(groups::heartbeat::handle(broker, q).await),
         Q::LeaveGroup(q) => R::LeaveGroup(groups::leave_group::handle(broker, version, q).await),
@@ -109,6 +116,38 @@ pub async fn answer_of_groups<G: Groups>(
             R::DescribeGroups(groups::describe_groups::handle(broker, version, q).await)
         }
         Q::DeleteGroups(q) => R::DeleteGroups(groups::delete_groups::handle(broker, q).await),
+        other => return Err(other),
+    })
+}
+
+/// Handles a request for transactions; returns the body if it is another one.
+async fn answer_of_transactions(
+    broker: &Broker,
+    version: i16,
+    body: RequestKind,
+) -> Result<ResponseKind, RequestKind> {
+    use transactions::*;
+    use RequestKind as Q;
+    use ResponseKind as R;
+    Ok(match body {
+        Q::InitProducerId(q) => {
+            R::InitProducerId(init_producer_id::handle(broker, version, q).await)
+        }
+        Q::AddPartitionsToTxn(q) => {
+            R::AddPartitionsToTxn(add_partitions_to_txn::handle(broker, version, q).await)
+        }
+        Q::AddOffsetsToTxn(q) => {
+            R::AddOffsetsToTxn(add_offsets_to_txn::handle(broker, version, q).await)
+        }
+        Q::TxnOffsetCommit(q) => {
+            R::TxnOffsetCommit(txn_offset_commit::handle(broker, version, q).await)
+        }
+        Q::EndTxn(q) => R::EndTxn(end_txn::handle(broker, version, q).await),
+        Q::WriteTxnMarkers(q) => R::WriteTxnMarkers(write_txn_markers::handle(broker, q).await),
+        Q::ListTransactions(q) => R::ListTransactions(list_transactions::handle(broker, q).await),
+        Q::DescribeTransactions(q) => {
+            R::DescribeTransactions(describe_transactions::handle(broker, q).await)
+        }
         other => return Err(other),
     })
 }
@@ -176,9 +215,6 @@ fn answer_without_feature(body: RequestKind) -> Result<ResponseKind, Box<Request
     use RequestKind as Q;
     use ResponseKind as R;
     Ok(match body {
-        Q::ConsumerGroupHeartbeat(_) => {
-            R::ConsumerGroupHeartbeat(groups::consumer_group_heartbeat::handle())
-        }
         Q::DescribeAcls(_) => R::DescribeAcls(security::acls::describe()),
         Q::CreateAcls(q) => R::CreateAcls(security::acls::create(&q)),
         Q::DeleteAcls(q) => R::DeleteAcls(security::acls::delete(&q)),
@@ -188,8 +224,6 @@ fn answer_without_feature(body: RequestKind) -> Result<ResponseKind, Box<Request
         Q::DescribeUserScramCredentials(q) => {
             R::DescribeUserScramCredentials(security::quotas_and_credentials::describe_scram(&q))
         }
-        Q::ListTransactions(q) => R::ListTransactions(transactions::list(&q)),
-        Q::DescribeTransactions(q) => R::DescribeTransactions(transactions::describe(q)),
         Q::CreateDelegationToken(_) => {
             R::CreateDelegationToken(security::delegation_tokens::create())
         }

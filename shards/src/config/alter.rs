@@ -31,7 +31,7 @@ pub enum Target<'a> {
     Topic { set: &'a Configs, brokers: &'a BrokerView<'a> },
     Broker { set: &'a Configs, brokers: &'a BrokerView<'a> },
     AllBrokers { set: &'a Configs },
-    Group { set: &'a Configs },
+    Group { set: &'a Configs, brokers: &'a BrokerView<'a> },
     ClientMetrics { set: &'a Configs },
 }
 
@@ -140,7 +140,7 @@ fn validated(
         Target::Topic { .. } => topic::validate(&whole)?,
         Target::Broker { .. } => broker::validate(&whole, true)?,
         Target::AllBrokers { .. } => broker::validate(&whole, false)?,
-        Target::Group { .. } => group::validate(&whole)?,
+        Target::Group { brokers, .. } => group::validate(&whole, brokers)?,
         Target::ClientMetrics { .. } => client_metrics::validate(&whole)?,
     };
     for change in &mut changes {
@@ -157,7 +157,7 @@ impl Target<'_> {
             Target::Topic { set, .. }
             | Target::Broker { set, .. }
             | Target::AllBrokers { set }
-            | Target::Group { set }
+            | Target::Group { set, .. }
             | Target::ClientMetrics { set } => set,
         }
     }

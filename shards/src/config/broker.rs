@@ -7,11 +7,16 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
+use coordinators::consumer_groups::consumer_protocol::{Assignor, ConsumerConfig};
+use coordinators::consumer_groups::OFFSETS_TOPIC;
+use coordinators::transactions::runtime::TransactionsConfig;
+use coordinators::transactions::TRANSACTIONS_TOPIC;
 use metadata::{Configs, Image, NodeId};
 
 use super::broker_table::{BrokerKey, Mode, BROKER_KEYS};
-use super::definition::{address_limits, Definition};
+use super::definition::{address_limits, elements, Definition};
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic::Described;
@@ -81,6 +86,13 @@ pub struct BrokerConfig {
     pub producer_id_expiration_ms: i64,
     pub socket_request_max_bytes: u32,
     pub transaction_max_timeout_ms: i32,
+    pub transactions: TransactionsConfig,
+    pub transactions_topic_partitions: i32,
+    pub transactions_topic_replication_factor: i16,
+    pub consumers: ConsumerConfig,
+    pub cleaner_backoff: Duration,
+    pub cleaner_key_map_bytes: u64,
+    pub cleaner_bytes_per_s: u64,
 }
 
 impl BrokerConfig {
@@ -95,6 +107,11 @@ impl BrokerConfig {
         let int = |name: &str| i32::try_from(long(name)).unwrap_or(i32::MAX);
         let short = |name: &str| i16::try_from(long(name)).unwrap_or(i16::MAX);
         let size = |name: &str| u32::try_from(long(name)).unwrap_or_default();
+        let time = |name: &str| Duration::from_millis(long(name).max(0) as u64);
+        let cleaner_rate = text("log.cleaner.io.max.bytes.per.second")
+            .parse::<f64>()
+            .ok()
+            .filter(|rate| *rate > 0.0);
         BrokerConfig {
             auto_create_topics: text("auto.create.topics.enable") == "true",
             connections_max_idle_ms: long("connections.max.idle.ms"),
@@ -123,7 +140,49 @@ impl BrokerConfig {
             producer_id_expiration_ms: long("producer.id.expiration.ms"),
             socket_request_max_bytes: size("socket.request.max.bytes"),
             transaction_max_timeout_ms: int("transaction.max.timeout.ms"),
+            transactions: TransactionsConfig {
+                timeout_check: time("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+                expiry_check: time("transaction.remove.expired.transaction.cleanup.interval.ms"),
+                expiration_ms: long("transactional.id.expiration.ms"),
+            },
+            transactions_topic_partitions: int("transaction.state.log.num.partitions"),
+            transactions_topic_replication_factor: short(
+                "transaction.state.log.replication.factor",
+            ),
+            consumers: consumer_config(|name| text(&format!("group.consumer.{name}"))),
+            cleaner_backoff: time("log.cleaner.backoff.ms"),
+            cleaner_key_map_bytes: long("log.cleaner.dedupe.buffer.size").max(0) as u64,
+            cleaner_bytes_per_s: cleaner_rate.map_or(u64::MAX, |rate| rate as u64),
         }
+    }
+
+    /// The numbers of partitions and replicas of a coordinator's topic; `None` for other topics.
+    pub fn internal_topic(&self, name: &str) -> Option<(i32, i16)> {
+        match name {
+            OFFSETS_TOPIC => {
+                Some((self.offsets_topic_partitions, self.offsets_topic_replication_factor))
+            }
+            TRANSACTIONS_TOPIC => Some((
+                self.transactions_topic_partitions,
+                self.transactions_topic_replication_factor,
+            )),
+            _ => None,
+        }
+    }
+}
+
+/// `text` returns the value of `group.consumer.NAME`.
+fn consumer_config(text: impl Fn(&str) -> String) -> ConsumerConfig {
+    let int = |name| text(name).parse::<i32>().unwrap_or_default();
+    let migrates = |direction| [direction, "bidirectional"].contains(&&*text("migration.policy"));
+    ConsumerConfig {
+        session_timeout_ms: int("session.timeout.ms"),
+        heartbeat_interval_ms: int("heartbeat.interval.ms"),
+        assignment_interval_ms: int("assignment.interval.ms"),
+        max_size: int("max.size") as usize,
+        assignors: elements(&text("assignors")).into_iter().filter_map(Assignor::named).collect(),
+        upgrades: migrates("upgrade"),
+        downgrades: migrates("downgrade"),
     }
 }
 

@@ -36,15 +36,14 @@ pub enum Mode {
 use Mode::{ClusterWide, Fixed, PerBroker, ReadOnly};
 
 const THREADS: Effect = Effect::None("each CPU runs one shard, whatever the number of threads");
-const COMPACTION: Effect =
-    Effect::None("compaction is not supported yet; compacted topics keep all records");
+const COMPACTION: Effect = Effect::None("the cleaner chooses the size of its buffers itself");
 const DURABLE: Effect = Effect::None(
     "every acknowledged record is durable already, which is stronger than any interval",
 );
 const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
 const THROTTLE: Effect = Effect::None("replication is not throttled");
-const TRANSACTIONS: Effect = Effect::None("transactions are not supported yet");
+
 const KERBEROS: Effect = Effect::None("Kerberos is not supported");
 const MAX: Option<&str> = Some("9223372036854775807");
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
@@ -67,22 +66,32 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("delete.topic.enable", Boolean, Some("true"), Any, ReadOnly, "Whether topics can be deleted."),
     row("fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), ReadOnly, "The largest answer to a fetch request, even if the client allows more."),
     row("follower.replication.throttled.rate", Long, MAX, AtLeast(0), PerBroker, "Bytes a second that throttled followers may fetch.").without(THROTTLE),
+    row("group.consumer.assignment.interval.ms", Int, Some("0"), Between(0, 15_000), ReadOnly, "The shortest time between two assignments of a group of the consumer protocol. Apache Kafka's own default is 1000."),
+    row("group.consumer.assignors", List, Some("uniform,range"), OneOf(&["uniform", "range"]), ReadOnly, "The assignors that members of the consumer protocol (KIP-848) may choose. The first is the default."),
+    row("group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly, "The time between two heartbeats of a member of the consumer protocol."),
+    row("group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1), ReadOnly, "The highest consumer.heartbeat.interval.ms that can be set for a group."),
+    row("group.consumer.max.session.timeout.ms", Int, Some("60000"), AtLeast(1), ReadOnly, "The highest consumer.session.timeout.ms that can be set for a group."),
+    row("group.consumer.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly, "The largest number of members of a group of the consumer protocol."),
+    row("group.consumer.migration.policy", String, Some("bidirectional"), OneOf(&["bidirectional", "upgrade", "downgrade", "disabled"]), ReadOnly, "Whether a group with members may change from the classic protocol to the consumer protocol (upgrade) and back (downgrade)."),
+    row("group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly, "The lowest consumer.heartbeat.interval.ms that can be set for a group."),
+    row("group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The lowest consumer.session.timeout.ms that can be set for a group."),
+    row("group.consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The silence after which a member of the consumer protocol is removed."),
     row("group.initial.rebalance.delay.ms", Int, Some("0"), AtLeast(0), ReadOnly, "How long an empty consumer group waits for more members before the first assignment. Apache Kafka's own default is 3000."),
     row("group.max.session.timeout.ms", Int, Some("1800000"), AtLeast(1), ReadOnly, "The longest session timeout that a consumer may ask for."),
     row("group.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly, "The largest number of members of one consumer group."),
     row("group.min.session.timeout.ms", Int, Some("6000"), AtLeast(1), ReadOnly, "The shortest session timeout that a consumer may ask for."),
     row("leader.replication.throttled.rate", Long, MAX, AtLeast(0), PerBroker, "Bytes a second that leaders may send to throttled followers.").without(THROTTLE),
     row("listeners", String, Some("PLAINTEXT://:9092"), Any, Fixed, "The addresses on which this broker listens."),
-    row("log.cleaner.backoff.ms", Long, Some("15000"), AtLeast(0), ClusterWide, "How long the cleaner pauses when there is nothing to clean.").without(COMPACTION),
-    row("log.cleaner.dedupe.buffer.size", Long, Some("134217728"), Any, ClusterWide, "Memory for the cleaner's map of keys.").without(COMPACTION),
-    row("log.cleaner.delete.retention.ms", Long, Some("86400000"), AtLeast(0), ClusterWide, "Default of delete.retention.ms.").without(TOPIC_ONLY),
+    row("log.cleaner.backoff.ms", Long, Some("15000"), AtLeast(0), ClusterWide, "How long the cleaner pauses when there is nothing to clean."),
+    row("log.cleaner.dedupe.buffer.size", Long, Some("134217728"), Any, ClusterWide, "Memory for the cleaner's map of keys, 27 bytes for each, divided among the shards. A log with more keys takes several passes."),
+    row("log.cleaner.delete.retention.ms", Long, Some("86400000"), AtLeast(0), ClusterWide, "Default of delete.retention.ms."),
     row("log.cleaner.io.buffer.load.factor", Double, Some("0.9"), Any, ClusterWide, "How full the cleaner's map of keys may become.").without(COMPACTION),
     row("log.cleaner.io.buffer.size", Int, Some("524288"), AtLeast(0), ClusterWide, "Memory for the cleaner's reads and writes.").without(COMPACTION),
-    row("log.cleaner.io.max.bytes.per.second", Double, None, Any, ClusterWide, "Limit of the cleaner's reads and writes.").without(COMPACTION),
-    row("log.cleaner.max.compaction.lag.ms", Long, MAX, AtLeast(1), ClusterWide, "Default of max.compaction.lag.ms.").without(TOPIC_ONLY),
-    row("log.cleaner.min.cleanable.ratio", Double, Some("0.5"), Fraction, ClusterWide, "Default of min.cleanable.dirty.ratio.").without(TOPIC_ONLY),
-    row("log.cleaner.min.compaction.lag.ms", Long, Some("0"), AtLeast(0), ClusterWide, "Default of min.compaction.lag.ms.").without(TOPIC_ONLY),
-    row("log.cleaner.threads", Int, Some("1"), AtLeast(0), ClusterWide, "Threads that clean compacted logs.").without(COMPACTION),
+    row("log.cleaner.io.max.bytes.per.second", Double, None, Any, ClusterWide, "Limit of the cleaner's reads and writes."),
+    row("log.cleaner.max.compaction.lag.ms", Long, MAX, AtLeast(1), ClusterWide, "Default of max.compaction.lag.ms."),
+    row("log.cleaner.min.cleanable.ratio", Double, Some("0.5"), Fraction, ClusterWide, "Default of min.cleanable.dirty.ratio."),
+    row("log.cleaner.min.compaction.lag.ms", Long, Some("0"), AtLeast(0), ClusterWide, "Default of min.compaction.lag.ms."),
+    row("log.cleaner.threads", Int, Some("1"), AtLeast(0), ClusterWide, "Threads that clean compacted logs.").without(THREADS),
     row("log.cleanup.policy", List, Some("delete"), OneOf(&["compact", "delete"]), ClusterWide, "Default of cleanup.policy."),
     row("log.dir", String, Some("./data"), Any, ReadOnly, "The data folder, if log.dirs is not set."),
     row("log.dirs", String, None, Any, ReadOnly, "The data folder."),
@@ -132,9 +141,12 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "How long this broker waits for the answer of another one."),
     row("sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, PerBroker, "Time between two attempts to renew a Kerberos ticket.").without(KERBEROS),
     row("socket.request.max.bytes", Int, Some("104857600"), AtLeast(1024), ReadOnly, "The largest request; a larger one closes its connection."),
-    row("transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1), ReadOnly, "The longest timeout that a transactional producer may ask for.").without(TRANSACTIONS),
-    row("transaction.state.log.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly, "The number of partitions of __transaction_state.").without(TRANSACTIONS),
-    row("transaction.state.log.replication.factor", Short, Some("1"), AtLeast(1), ReadOnly, "The number of replicas of __transaction_state.").without(TRANSACTIONS),
+    row("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("1000"), AtLeast(1), ReadOnly, "How often transactions are checked for their timeout. Apache Kafka's own default is 10000."),
+    row("transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1), ReadOnly, "The longest timeout that a transactional producer may ask for."),
+    row("transaction.remove.expired.transaction.cleanup.interval.ms", Int, Some("3600000"), AtLeast(1), ReadOnly, "How often expired transactional ids are removed."),
+    row("transaction.state.log.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly, "The number of partitions of __transaction_state."),
+    row("transaction.state.log.replication.factor", Short, Some("1"), AtLeast(1), ReadOnly, "The number of replicas of __transaction_state."),
+    row("transactional.id.expiration.ms", Int, Some("604800000"), AtLeast(1), ReadOnly, "How long a transactional id is kept after its last transaction."),
     row("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, "Default of the topic's unclean.leader.election.enable.").without(TOPIC_ONLY),
 ];
 

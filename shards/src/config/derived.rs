@@ -15,7 +15,10 @@ use super::{BrokerConfig, TopicConfig};
 pub fn segment_config(config: &TopicConfig) -> SegmentConfig {
     SegmentConfig {
         segment_bytes: u64::from(config.segment_bytes),
-        segment_ms: config.segment_ms,
+        segment_ms: match config.cleanup.compact {
+            true => config.segment_ms.min(config.compaction.max_lag_ms),
+            false => config.segment_ms,
+        },
         segment_jitter_ms: config.segment_jitter_ms,
         segment_index_bytes: u64::from(config.segment_index_bytes),
         index_interval_bytes: u64::from(config.index_interval_bytes),
@@ -43,6 +46,7 @@ pub fn groups_config(config: &BrokerConfig) -> GroupsConfig {
         offset_metadata_max: config.offset_metadata_max_bytes as usize,
         offsets_retention_ms: config.offsets_retention_ms,
         retention_check_interval: ms(config.offsets_retention_check_interval_ms),
+        consumer: config.consumers.clone(),
         ..GroupsConfig::default()
     }
 }

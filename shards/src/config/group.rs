@@ -1,13 +1,13 @@
 //! Group configurations (KIP-848, 932, 1071) can be set and are validated, stored and described.
 //!
-//! They control the newer group protocols, which are not supported yet, so they have no effect.
+//! Those of share and streams groups have no effect, because these groups are not supported yet;
 //! librdkafka and tools set them and expect success. Pure functions, any shard.
 
 use metadata::Configs;
 
 use super::definition::{Definition, Effect, Rule, Type};
 use super::error::ConfigError;
-use super::layers::{Source, Synonym};
+use super::layers::{BrokerView, Source, Synonym};
 use super::topic::Described;
 
 struct GroupKey {
@@ -34,7 +34,9 @@ const fn limits(
 
 /// By name.
 #[rustfmt::skip]
-static GROUP_KEYS: [GroupKey; 10] = [
+static GROUP_KEYS: [GroupKey; 11] = [
+    row("consumer.assignment.interval.ms", Type::Int, "0", Rule::Between(0, 15_000), None,
+        "Shortest time between two assignments of this group."),
     row("consumer.heartbeat.interval.ms", Type::Int, "5000", Rule::AtLeast(1),
         limits(5000, "group.consumer.min.heartbeat.interval.ms", 15_000, "group.consumer.max.heartbeat.interval.ms"),
         "Time between two heartbeats of a consumer of this group."),
@@ -73,7 +75,10 @@ const fn row(
     limits: Option<Limits>,
     documentation: &'static str,
 ) -> GroupKey {
-    let effect = Effect::None("it belongs to a group protocol that is not supported yet");
+    let effect = match name.as_bytes() {
+        [b'c', b'o', b'n', ..] => Effect::Full,
+        _ => Effect::None("it belongs to a group protocol that is not supported yet"),
+    };
     let definition = Definition { name, kind, default: Some(default), rule, effect, documentation };
     GroupKey { definition, limits }
 }
@@ -83,7 +88,7 @@ pub fn definitions() -> impl ExactSizeIterator<Item = &'static Definition> {
 }
 
 /// Checks all configurations of a group and returns their canonical texts.
-pub fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
+pub fn validate(configs: &Configs, brokers: &BrokerView<'_>) -> Result<Configs, ConfigError> {
     let key = |name: &str| GROUP_KEYS.iter().find(|key| key.definition.name == name);
     if let Some(name) = configs.keys().find(|name| key(name).is_none()) {
         return Err(ConfigError::UnknownGroupConfig(name.clone()));
@@ -93,29 +98,38 @@ pub fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
         .map(|(name, value)| {
             let key = key(name).expect("unknown names were refused above");
             let checked = key.definition.check(value)?;
-            check_limits(key, &checked)?;
+            check_limits(key, &checked, brokers)?;
             Ok((name.clone(), checked))
         })
         .collect()
 }
 
-fn check_limits(key: &'static GroupKey, value: &str) -> Result<(), ConfigError> {
+fn check_limits(
+    key: &'static GroupKey,
+    value: &str,
+    brokers: &BrokerView<'_>,
+) -> Result<(), ConfigError> {
     let (Some(limits), Ok(number)) = (&key.limits, value.parse::<i64>()) else { return Ok(()) };
     let name = key.definition.name;
-    if number < limits.min {
+    let limit =
+        |name, usual| of_broker(brokers, name).and_then(|it| it.parse().ok()).unwrap_or(usual);
+    if number < limit(limits.min_name, limits.min) {
         return Err(ConfigError::GroupLimit { name, relation: "greater", limit: limits.min_name });
     }
-    if number > limits.max {
+    if number > limit(limits.max_name, limits.max) {
         return Err(ConfigError::GroupLimit { name, relation: "less", limit: limits.max_name });
     }
     Ok(())
 }
 
 /// Describes every key of a group.
-pub fn describe(configs: &Configs) -> Vec<Described> {
+pub fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
     definitions()
         .map(|definition| {
-            let default = definition.default.unwrap_or_default().to_owned();
+            let default = of_broker(brokers, &format!("group.{}", definition.name))
+                .or(definition.default)
+                .unwrap_or_default()
+                .to_owned();
             let (value, source) = match configs.get(definition.name) {
                 Some(value) => (value.clone(), Source::Group),
                 None => (default, Source::Default),
@@ -124,4 +138,8 @@ pub fn describe(configs: &Configs) -> Vec<Described> {
             Described { definition, value: Some(value), source, read_only: false, synonyms }
         })
         .collect()
+}
+
+fn of_broker<'a>(brokers: &'a BrokerView<'_>, name: &str) -> Option<&'a str> {
+    brokers.value(super::broker::definition(name)?)
 }

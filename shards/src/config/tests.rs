@@ -193,6 +193,12 @@ fn a_topic_resolves_to_typed_values() {
     let view = BrokerView::new(&settings, &nothing);
     let config = TopicConfig::resolve(&Configs::new(), &view);
     let expected = TopicConfig {
+        compaction: log::CompactionConfig {
+            dirty_ratio: 0.5,
+            min_lag_ms: 0,
+            max_lag_ms: i64::MAX,
+            delete_retention_ms: 86_400_000,
+        },
         cleanup: CleanupPolicy { delete: true, compact: false },
         compression: Compression::Producer,
         index_interval_bytes: 4096,
@@ -442,8 +448,10 @@ fn brokers_describe_where_their_values_come_from() {
 
 #[test]
 fn groups_and_client_metrics_have_rules_too() {
-    let group =
-        |name, value| group::validate(&configs(&[(name, value)])).map_err(|e| e.to_string());
+    let group = |name, value| {
+        group::validate(&configs(&[(name, value)]), &BrokerView::new(&settings(), &image(&[], &[])))
+            .map_err(|e| e.to_string())
+    };
     assert!(group("consumer.session.timeout.ms", "50000").is_ok());
     let bounds = [("1", "greater", "min"), ("1000000", "less", "max")];
     for (value, relation, bound) in bounds {
@@ -470,7 +478,10 @@ fn groups_and_client_metrics_have_rules_too() {
             .to_owned())
     );
     assert_eq!(metrics("x", "5"), Err("Unknown client metrics configuration: x".to_owned()));
-    let described = group::describe(&configs(&[("streams.num.standby.replicas", "1")]));
+    let described = group::describe(
+        &configs(&[("streams.num.standby.replicas", "1")]),
+        &BrokerView::new(&settings(), &image(&[], &[])),
+    );
     assert_eq!(described.len(), 10);
     let source = |name| described.iter().find(|d| d.definition.name == name).unwrap().source;
     assert_eq!(source("streams.num.standby.replicas"), Source::Group);

@@ -3,6 +3,7 @@
 //! Pure functions, any shard. A partition resolves its [`TopicConfig`] when its topic's or the
 //! brokers' configuration changes (`Topic::configs_version`, `Image::broker_configs_version`).
 
+use log::CompactionConfig;
 use metadata::Configs;
 
 use super::definition::Definition;
@@ -14,6 +15,7 @@ use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
     pub cleanup: CleanupPolicy,
+    pub compaction: CompactionConfig,
     pub compression: Compression,
     pub index_interval_bytes: u32,
     /// The size of a whole batch, including its 12 bytes of offset and length.
@@ -173,6 +175,12 @@ impl TopicConfig {
         let has = |word| super::definition::elements(&policy).contains(&word);
         TopicConfig {
             cleanup: CleanupPolicy { delete: has("delete"), compact: has("compact") },
+            compaction: CompactionConfig {
+                dirty_ratio: value("min.cleanable.dirty.ratio").parse().unwrap_or_default(),
+                min_lag_ms: long("min.compaction.lag.ms"),
+                max_lag_ms: long("max.compaction.lag.ms"),
+                delete_retention_ms: long("delete.retention.ms"),
+            },
             compression: match value("compression.type").as_str() {
                 "uncompressed" => Compression::Uncompressed,
                 "gzip" => Compression::Gzip { level: int("compression.gzip.level") },

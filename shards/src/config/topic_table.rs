@@ -28,8 +28,6 @@ const fn hours(name: &'static str) -> Synonymous {
     Synonymous { name, factor: 3_600_000 }
 }
 
-const COMPACTION: Effect =
-    Effect::None("compaction is not supported yet; compacted topics keep all records");
 const DURABLE: Effect = Effect::None(
     "every acknowledged record is durable already, which is stronger than any interval",
 );
@@ -52,7 +50,7 @@ pub static TOPIC_KEYS: [TopicKey; 33] = [
     row("compression.zstd.level", Type::Int, Some("3"), Rule::Between(-131_072, 22), &[same("compression.zstd.level")],
         "Level used when this topic's records are compressed with zstd by the broker."),
     row("delete.retention.ms", Type::Long, Some("86400000"), Rule::AtLeast(0), &[same("log.cleaner.delete.retention.ms")],
-        "How long a compacted topic keeps the marker of a deleted key.").without(COMPACTION),
+        "How long a compacted topic keeps the marker of a deleted key."),
     row("file.delete.delay.ms", Type::Long, Some("60000"), Rule::AtLeast(0), &[same("log.segment.delete.delay.ms")],
         "How long a file waits between its removal from the log and its deletion.").without(FILES),
     row("flush.messages", Type::Long, MAX, Rule::AtLeast(1), &[same("log.flush.interval.messages")],
@@ -70,7 +68,7 @@ pub static TOPIC_KEYS: [TopicKey; 33] = [
     row("local.retention.ms", Type::Long, Some("-2"), Rule::AtLeast(-2), &[same("log.local.retention.ms")],
         "Time records are kept locally when a topic also lies in remote storage; -2 follows retention.ms.").without(TIERED),
     row("max.compaction.lag.ms", Type::Long, MAX, Rule::AtLeast(1), &[same("log.cleaner.max.compaction.lag.ms")],
-        "Longest time that a record may stay uncompacted.").without(COMPACTION),
+        "Longest time that a record may stay uncompacted."),
     row("max.message.bytes", Type::Int, Some("1048588"), Rule::AtLeast(0), &[same("message.max.bytes")],
         "Largest record batch accepted, after compression, with the 12 bytes of its offset and length."),
     row("message.timestamp.after.max.ms", Type::Long, Some("3600000"), Rule::AtLeast(0), &[same("log.message.timestamp.after.max.ms")],
@@ -80,9 +78,9 @@ pub static TOPIC_KEYS: [TopicKey; 33] = [
     row("message.timestamp.type", Type::String, Some("CreateTime"), Rule::OneOf(&["CreateTime", "LogAppendTime"]), &[same("log.message.timestamp.type")],
         "Whether records carry the producer's time or the time of their arrival."),
     row("min.cleanable.dirty.ratio", Type::Double, Some("0.5"), Rule::Fraction, &[same("log.cleaner.min.cleanable.ratio")],
-        "Share of the log that must be uncompacted before cleaning starts.").without(COMPACTION),
+        "Share of the log that must be uncompacted before cleaning starts."),
     row("min.compaction.lag.ms", Type::Long, Some("0"), Rule::AtLeast(0), &[same("log.cleaner.min.compaction.lag.ms")],
-        "Shortest time that a record stays uncompacted.").without(COMPACTION),
+        "Shortest time that a record stays uncompacted."),
     row("min.insync.replicas", Type::Int, Some("1"), Rule::AtLeast(1), &[same("min.insync.replicas")],
         "In-sync replicas that a write with acks=all needs; never more than the topic has replicas."),
     row("preallocate", Type::Boolean, Some("false"), Rule::Any, &[same("log.preallocate")],

@@ -6,9 +6,10 @@
 pub mod sessions;
 
 use bytes::Bytes;
-use log::{Offset, ReadError, ReadRequest};
+use log::{AbortedTransaction, Offset, ReadError, ReadRequest};
 use metadata::NodeId;
 use net::batch::BatchHeader;
+use net::rewrite::is_filler;
 use net::ErrorCode;
 use wal::GroupId;
 
@@ -50,6 +51,8 @@ pub struct FetchedPartition {
     pub nearer: Option<NodeId>,
     /// Whole batches; each slice contains one or more.
     pub records: Vec<Bytes>,
+    /// For read_committed consumers, which drop the records of these transactions.
+    pub aborted: Vec<AbortedTransaction>,
 }
 
 impl FetchedPartition {
@@ -63,6 +66,7 @@ impl FetchedPartition {
             diverging: None,
             nearer: None,
             records: Vec::new(),
+            aborted: Vec::new(),
         }
     }
 
@@ -135,8 +139,22 @@ async fn read_partition(
         at_least_one,
     };
     match log.read(request).await {
+        // Retention has removed the records meanwhile, and with them the list of the aborted ones.
+        Ok(_) if item.read_committed && request.from < log.log_start() => {
+            return FetchedPartition::failed(item.slot, ErrorCode::OffsetOutOfRange)
+        }
         Ok(answer) => {
             found.records = answer.batches;
+            if answer.from_disk {
+                // Only a filler at the end tells the consumer something: where to continue.
+                let last = found.records.pop();
+                found.records.retain(|batch| !is_filler(batch));
+                found.records.extend(last);
+            }
+            if item.read_committed {
+                found.aborted =
+                    partition.borrow().aborted_between(request.from.0, answer.next_offset.0);
+            }
             partition.borrow().traffic().read(found.bytes() as u64);
         }
         // Retention deleted the data during the read: the answer is the same as a moment later.
@@ -231,7 +249,9 @@ pub async fn wait(find: FindPartition<'_>, items: Vec<Item>) {
     let mut waits = Vec::with_capacity(items.len());
     for item in &items {
         let Ok(partition) = find(item.group) else { continue };
-        waits.push(partition.borrow_mut().wait_for_data(item.ask.fetch_offset));
+        let wait =
+            if item.read_committed { Partition::wait_for_stable } else { Partition::wait_for_data };
+        waits.push(wait(&mut partition.borrow_mut(), item.ask.fetch_offset));
     }
     if waits.is_empty() {
         // None of the partitions can get more data, so only the request's time limit ends the wait.

@@ -70,6 +70,21 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     counter("chronik_damaged_reads_total", help, stats.damaged_reads);
     let help = "Indexes rebuilt from their segments.";
     counter("chronik_index_rebuilds_total", help, stats.index_rebuilds);
+    counter(
+        "chronik_compaction_passes_total",
+        "Finished passes of compaction.",
+        stats.compaction_passes,
+    );
+    counter(
+        "chronik_compaction_read_bytes_total",
+        "Bytes that compaction has read.",
+        stats.compaction_read_bytes,
+    );
+    counter(
+        "chronik_compaction_written_bytes_total",
+        "Bytes that compaction has written.",
+        stats.compaction_written_bytes,
+    );
     let mut gauge = |name, help, value: u64| samples.gauge(name, help, labels, value as f64);
     gauge("chronik_segment_files_open", "Segment files that are open.", stats.files_open);
     gauge(

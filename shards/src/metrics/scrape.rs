@@ -100,6 +100,9 @@ fn shard(broker: &Broker, samples: &mut Samples) {
     gauge("chronik_shard_partitions", help, placement.partitions().len());
     let help = "Partitions that cannot be served.";
     gauge("chronik_offline_partitions", help, placement.offline().len());
+    let open = broker.transactions().list(|_, it| (!it.partitions.is_empty()).then_some(()));
+    let help = "Transactions that the shard coordinates and that are ongoing or lack markers.";
+    gauge("chronik_open_transactions", help, open.map_or(0, |open| open.len()));
     let help = "Incremental fetch sessions.";
     gauge("chronik_fetch_sessions", help, broker.sessions().borrow().len());
     gauge("chronik_groups", "Consumer groups that the shard coordinates.", groups);

@@ -8,12 +8,13 @@
 
 use bytes::Bytes;
 use net::batch::{Batch, BatchHeader};
+use net::builder::Marker;
 use raft::driver::ProposeError;
 use raft::{Descriptor, EntryKind, Proposal};
 use thiserror::Error;
 use wal::{Index, Term};
 
-use super::producers::{BatchInfo, Reject, Verdict};
+use super::producers::{BatchInfo, Kind, Reject, Verdict};
 use super::waiters::Wait;
 use super::{epoch_of, Leadership, Partition};
 
@@ -45,6 +46,12 @@ pub enum AppendError {
     /// The producer has been replaced by one with a higher epoch.
     #[error("producer epoch is older than the latest")]
     FencedProducer,
+    #[error("the partition is not part of an ongoing transaction of this producer")]
+    NotInTransaction,
+    #[error("the producer has an open transaction, and this batch is not transactional")]
+    TransactionIsOpen,
+    #[error("an old transaction is still open, and the partition has too many producers since")]
+    TooManyProducers,
     #[error("the disks of most replicas have reached disk_reserve_bytes")]
     NoSpace,
     /// There is no room at the moment.
@@ -96,10 +103,13 @@ impl Partition {
     /// Appends a batch in this replica's term, or finds the earlier append that it repeats.
     pub fn append(&mut self, batch: &Batch) -> Result<Appended, AppendError> {
         let term = self.check_open()?;
-        let info = producer_of(&batch.header);
+        let info = producer_of(&batch.header, &batch.bytes);
         if let Some(info) = &info {
-            match self.producers.check(info) {
-                Verdict::Append => {}
+            // Markers, and the offsets that a coordinator writes for a producer, have no sequences.
+            let is_own = batch.header.is_control() || self.identity.is_internal();
+            let verdict = if is_own { Verdict::Append } else { self.producers.check(info) };
+            match verdict {
+                Verdict::Append => self.check_transaction(info)?,
                 Verdict::Duplicate { base_offset, max_timestamp, index } => {
                     return Ok(Appended {
                         index,
@@ -177,15 +187,17 @@ pub(super) fn descriptor_of(header: &BatchHeader) -> Descriptor {
 }
 
 /// The producer fields of a header; none if the producer is not idempotent.
-pub(super) fn producer_of(header: &BatchHeader) -> Option<BatchInfo> {
-    let idempotent = header.producer_id >= 0;
-    idempotent.then(|| {
-        BatchInfo::new(
-            header.producer_id,
-            header.producer_epoch,
-            header.base_sequence,
-            header.last_offset_delta,
-        )
+/// `bytes` are the first ones of the batch, enough for a marker.
+pub(super) fn producer_of(header: &BatchHeader, bytes: &[u8]) -> Option<BatchInfo> {
+    let kind = match Marker::read(header, bytes) {
+        Some((marker, coordinator_epoch)) => Kind::Marker(marker, coordinator_epoch),
+        None if header.is_transactional() => Kind::Transactional,
+        None => Kind::Plain,
+    };
+    let BatchHeader { producer_id, producer_epoch, base_sequence, last_offset_delta, .. } = *header;
+    header.has_producer().then(|| BatchInfo {
+        kind,
+        ..BatchInfo::new(producer_id, producer_epoch, base_sequence, last_offset_delta)
     })
 }
 

@@ -2,8 +2,8 @@
 //!
 //! A replica that lacks entries from before the log start of the others begins anew where their entries
 //! begin. For that it needs the place, which the leader's offer tells, and the producers, which reflect
-//! entries that are gone and which it fetches. All records that are left then come as entries of the
-//! group, as for any follower that was away.
+//! entries that are gone and which it fetches. It copies the batches that compaction has rewritten.
+//! All other records come as entries of the group, as for any follower that was away.
 //!
 //! Asked by the driver within its turn, when the partition itself may be borrowed by who proposes: so
 //! it knows the log only, like `log_staging`. On the partition's shard.
@@ -16,7 +16,8 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use log::{
-    Beginning, EntryContent, EpochStart, Offset, PartitionLog, ProducerChanges, StoredEntry,
+    Beginning, Compacted, EntryContent, EpochStart, Local, Offset, PartitionLog, ProducerChanges,
+    StoredEntry,
 };
 use net::batch::BatchHeader;
 use raft::{Archive, ArchivedEntry, EntriesRead, EntryKind, Offer, Prepared, TermsRead, Wanted};
@@ -32,6 +33,15 @@ pub type ChangesRead = Pin<Box<dyn Future<Output = Result<Changes, String>>>>;
 pub trait Replicas {
     /// Asks a replica for [`ProducerStates::changes`] by entries after `after`.
     fn producers(&self, of: Owner, after: Index) -> ChangesRead;
+
+    /// Asks a replica for [`PartitionLog::read_old`].
+    fn old_batches(
+        &self,
+        of: Owner,
+        swaps: u64,
+        from: Offset,
+        skip: usize,
+    ) -> Local<'static, Result<Bytes, String>>;
 
     /// Whether disks are full, and the voters with space are no majority of a group. `voters` is asked only if
     /// any disk is full.
@@ -133,7 +143,10 @@ impl Archive for LogArchive {
             let of = Owner { replica: from, ..log.identity().owner };
             let producers = successors.fetch_producers(of, index).await?;
             let changes = |after, bytes_max| changes(&producers, after, bytes_max);
-            let made = log.succeed(&beginning, term, &changes).await;
+            let old = |from, skip| {
+                successors.replicas.old_batches(of, beginning.compacted.swaps, from, skip)
+            };
+            let made = log.succeed(&beginning, term, &changes, &old).await;
             let (log, application) = made.map_err(|error| error.to_string())?;
             let successor = Successor { log, producers };
             successors.prepared.borrow_mut().insert(application.clone(), successor);
@@ -156,15 +169,18 @@ pub fn changes(producers: &ProducerStates, after: Index, bytes_max: usize) -> Pr
     ProducerChanges { bytes: bytes.into(), up_to, complete, state_bytes }
 }
 
-/// The manifest of an offer, little-endian: offset i64, then a list of { epoch i32, its start i64 }.
+/// The manifest of an offer, little-endian: offset i64, then a list of { epoch i32, its start i64 },
+/// log start i64, and of compaction: swaps u64, clean offset i64, delete horizon i64.
 fn encode(beginning: &Beginning) -> Bytes {
-    let Beginning { offset, epochs, .. } = beginning;
+    let Beginning { offset, epochs, log_start, compacted, .. } = beginning;
     let mut bytes = offset.0.to_le_bytes().to_vec();
     bytes.extend_from_slice(&(epochs.len() as u32).to_le_bytes());
     for EpochStart { epoch, start } in epochs {
         bytes.extend_from_slice(&epoch.to_le_bytes());
         bytes.extend_from_slice(&start.0.to_le_bytes());
     }
+    let numbers = [log_start.0, compacted.swaps as i64, compacted.clean.0, compacted.horizon_ms];
+    bytes.extend(numbers.into_iter().flat_map(i64::to_le_bytes));
     bytes.into()
 }
 
@@ -175,8 +191,15 @@ fn decode(index: Index, manifest: &[u8]) -> Result<Beginning, FieldError> {
         let (epoch, start) = (fields.i32()?, Offset(fields.i64()?));
         Ok::<_, FieldError>(EpochStart { epoch, start })
     })?;
+    let log_start = Offset(fields.i64()?);
+    let compacted = Compacted {
+        swaps: fields.u64()?,
+        clean: Offset(fields.i64()?),
+        horizon_ms: fields.i64()?,
+        entries_start: (index, offset),
+    };
     fields.end()?;
-    Ok(Beginning { index, offset, epochs })
+    Ok(Beginning { index, offset, epochs, log_start, compacted })
 }
 
 /// The entry as it was proposed.
@@ -201,7 +224,18 @@ mod tests {
     #[test]
     fn an_offer_is_read_back() {
         let epochs = vec![EpochStart { epoch: 7, start: Offset(40) }];
-        let beginning = Beginning { index: Index(9), offset: Offset(41), epochs };
+        let beginning = Beginning {
+            log_start: Offset(5),
+            compacted: Compacted {
+                swaps: 2,
+                clean: Offset(6),
+                horizon_ms: 3,
+                entries_start: (Index(9), Offset(41)),
+            },
+            index: Index(9),
+            offset: Offset(41),
+            epochs,
+        };
         let manifest = encode(&beginning);
         assert_eq!(decode(Index(9), &manifest), Ok(beginning));
         assert!(decode(Index(9), &manifest[..manifest.len() - 1]).is_err());

@@ -12,9 +12,8 @@ use super::append::producer_of;
 use super::control::Control;
 use super::log_archive::Successor;
 use super::log_staging::staged_at;
-use super::producers::ProducerStates;
+
 use super::{Leadership, Partition};
-use crate::config::segment_config;
 
 impl Machine for Partition {
     fn leadership(&mut self, change: raft::Leadership) {
@@ -24,6 +23,9 @@ impl Machine for Partition {
         let led = self.leads();
         let (term, had_term) = (change.term, self.term());
         self.in_sync = None;
+        if term != had_term {
+            self.admissions = Default::default();
+        }
         self.leadership = match self.leadership {
             _ if change.is_leader => match change.first_index {
                 Some(first_index) => Leadership::Elected { term, first_index },
@@ -39,7 +41,7 @@ impl Machine for Partition {
         if change.first_index.is_some_and(|first| first <= self.producers.committed_index()) {
             // Only a forced founding elects a replica that lacks committed entries. Its producers came
             // with a snapshot and reflect those entries, whose indexes are now used again.
-            self.producers = ProducerStates::new(self.committed_index);
+            self.producers = self.producers.reset(self.committed_index);
             self.log.replace_producers();
         }
         if led && !change.is_leader {
@@ -85,6 +87,7 @@ impl Machine for Partition {
         // After a restart, the records to which it refers may be among these entries.
         if let Some(offset) = log_start {
             self.log.set_log_start(Offset(offset));
+            self.forget_aborted();
         }
         self.next_offset = self.next_offset.max(self.log.log_end().0);
         self.committed_index = last;
@@ -92,6 +95,7 @@ impl Machine for Partition {
         self.note_own_term();
         self.waiters.committed(last);
         self.waiters.data_up_to(self.high_watermark());
+        self.waiters.stable_up_to(self.last_stable_offset());
     }
 
     fn installed(&mut self, installed: Installed) {
@@ -103,7 +107,7 @@ impl Machine for Partition {
         let successor = successors.take(&application).expect("its archive has prepared it");
         let Successor { log, producers } = successor;
         std::mem::replace(&mut self.log, log).abandon();
-        self.log.set_config(segment_config(&self.config));
+
         self.producers = producers;
         self.next_offset = self.log.log_end().0;
         self.committed_index = index;
@@ -136,7 +140,7 @@ impl Partition {
             .map_err(|error| format!("it holds no record batch: {error}"))?;
         assert_eq!(header.crc, entry.descriptor.crc, "the descriptor belongs to this batch");
         assert_eq!(header.base_offset, entry.descriptor.base_offset, "the batch has its offset");
-        if let Some(info) = producer_of(&header) {
+        if let Some(info) = producer_of(&header, prefix(&entry.payload)) {
             let base_offset = entry.descriptor.base_offset;
             self.producers.appended(&info, base_offset, entry.index, header.max_timestamp);
         }

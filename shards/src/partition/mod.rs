@@ -23,6 +23,7 @@ pub mod log_staging;
 mod machine;
 pub mod producers;
 mod traffic;
+mod transactions;
 mod unreadable;
 pub(crate) mod validation;
 mod waiters;
@@ -31,6 +32,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coordinators::consumer_groups::OFFSETS_TOPIC;
+use coordinators::transactions::TRANSACTIONS_TOPIC;
 use log::{Offset, PartitionLog};
 use metadata::TopicId;
 use raft::Groups;
@@ -39,6 +42,7 @@ use wal::{Index, Owner, Term};
 
 pub use append::{AppendError, Appended, Full};
 pub use traffic::Traffic;
+pub use transactions::Ticket;
 pub use waiters::{Outcome, Wait};
 
 use crate::config::{segment_config, TopicConfig};
@@ -47,11 +51,16 @@ use expiry::LeaderClock;
 use log_archive::{LogArchive, Replicas, Successors};
 use log_staging::LogStaging;
 use producers::ProducerStates;
+use transactions::Admissions;
 use unreadable::Unreadable;
 use waiters::Waiters;
 
 /// For how many partitions a request has [`confirm_leader`] ask at the same time.
 pub const CONFIRMED_AT_ONCE: usize = 64;
+
+/// The longest segment of an internal topic. The active one is not compacted, and a new coordinator
+/// reads all of it before it answers.
+const INTERNAL_SEGMENT_MAX_BYTES: u64 = 4 << 20;
 
 /// A partition, shared between the Raft driver and the handlers of its shard.
 pub type PartitionRef = Rc<RefCell<Partition>>;
@@ -65,12 +74,20 @@ pub struct Identity {
     pub owner: Owner,
 }
 
+impl Identity {
+    /// Whether a coordinator writes to the partition.
+    pub fn is_internal(&self) -> bool {
+        matches!(&*self.topic, OFFSETS_TOPIC | TRANSACTIONS_TOPIC)
+    }
+}
+
 pub struct Partition {
     identity: Identity,
     groups: Groups,
     config: Arc<TopicConfig>,
     log: PartitionLog,
     producers: ProducerStates,
+    admissions: Admissions,
     /// Known once the group runs.
     successors: Option<Successors>,
     /// The clock of the last term in which this replica was the leader.
@@ -128,6 +145,7 @@ impl Partition {
             next_offset: log.log_end().0,
             committed_index: Index(0),
             producers,
+            admissions: Admissions::default(),
             successors: None,
             clock: None,
             leadership: Leadership::Follower { term: Term(0) },
@@ -152,6 +170,7 @@ impl Partition {
 
     fn use_log(&mut self, successors: Successors) {
         let (log, group) = (self.log.clone(), self.identity.owner.group);
+        self.configure(self.config.clone());
         log.resume();
         self.groups.set_staging(group, Rc::new(LogStaging(log.clone())));
         let archive = LogArchive { log, successors: successors.clone() };
@@ -246,12 +265,6 @@ impl Partition {
         self.log.log_end().0
     }
 
-    /// The first offset that a read_committed consumer may not see. Without transactions this is
-    /// the high watermark.
-    pub fn last_stable_offset(&self) -> i64 {
-        self.high_watermark()
-    }
-
     /// The largest epoch that is not above `epoch`, and its end offset; (-1, -1) if there is none
     /// (KIP-101).
     pub fn end_of_epoch(&self, epoch: i32) -> (i32, i64) {
@@ -270,7 +283,11 @@ impl Partition {
 
     /// Replaces the topic's configuration; appends and retention follow it from now on.
     pub fn configure(&mut self, config: Arc<TopicConfig>) {
-        self.log.set_config(segment_config(&config));
+        let mut segments = segment_config(&config);
+        if self.identity.is_internal() {
+            segments.segment_bytes = segments.segment_bytes.min(INTERNAL_SEGMENT_MAX_BYTES);
+        }
+        self.log.set_config(segments);
         self.config = config;
     }
 

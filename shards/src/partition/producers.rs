@@ -12,14 +12,20 @@
 //! It assumes that committed entries are never truncated. It reads no clock and ignores the
 //! timestamps of records: a producer expires when the leader has committed that ([`Expiry`]).
 //! Deleting the records of a producer does not make the partition forget it.
+//!
+//! It also knows which transactions are open and which were aborted (`transactions`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use net::builder::Marker;
 use wal::Index;
 
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod transactions;
+
+use transactions::AbortedList;
 
 pub use snapshot::{Changes, SnapshotError, PIECE_MIN_BYTES};
 
@@ -49,13 +55,23 @@ pub struct BatchInfo {
     pub first_sequence: i32,
     /// Sequence of the last record; smaller than `first_sequence` where the numbers wrap.
     pub last_sequence: i32,
+    pub kind: Kind,
+}
+
+/// What a batch means for its producer's transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Plain,
+    Transactional,
+    /// It ends the transaction; with the coordinator epoch.
+    Marker(Marker, i32),
 }
 
 impl BatchInfo {
     /// `last_offset_delta` is the header's: the number of records less one.
     pub fn new(producer_id: i64, epoch: i16, first_sequence: i32, last_offset_delta: i32) -> Self {
         let last_sequence = sequence_after(first_sequence, last_offset_delta);
-        BatchInfo { producer_id, epoch, first_sequence, last_sequence }
+        BatchInfo { producer_id, epoch, first_sequence, last_sequence, kind: Kind::Plain }
     }
 }
 
@@ -129,6 +145,9 @@ pub struct ProducerStates {
     forgotten: Index,
     /// Committed batches that are remembered, of all producers.
     batches: usize,
+    /// The first offsets of the transactions that have a committed batch and no committed marker.
+    open: BTreeSet<i64>,
+    aborted: AbortedList,
     /// Ascending, at most TIME_MARKS_MAX.
     marks: VecDeque<TimeMark>,
     /// committed_index <= last_index.
@@ -150,15 +169,49 @@ struct Producer {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Committed {
-    epoch: i16,
-    /// 1 <= len <= WINDOW_BATCHES, oldest first, all of `epoch`.
+    status: Status,
+    /// At most WINDOW_BATCHES, oldest first, all of the current epoch. Markers are not among them.
     window: VecDeque<Batch>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Uncommitted {
-    epoch: i16,
+    /// The status after this batch.
+    status: Status,
+    kind: Kind,
     batch: Batch,
+}
+
+/// A producer after one of its batches or markers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Status {
+    pub epoch: i16,
+    /// The Raft index and the largest timestamp of that batch.
+    pub index: Index,
+    pub timestamp: i64,
+    /// Of its last marker; -1 without one.
+    pub coordinator_epoch: i32,
+    /// The first offset of its open transaction.
+    pub open_since: Option<i64>,
+}
+
+impl Status {
+    fn after(before: Option<Status>, epoch: i16, kind: Kind, batch: &Batch) -> Status {
+        let (known_epoch, open_since) =
+            before.map_or((-1, None), |it| (it.coordinator_epoch, it.open_since));
+        let (coordinator_epoch, open_since) = match kind {
+            Kind::Plain => (known_epoch, open_since),
+            Kind::Transactional => (known_epoch, open_since.or(Some(batch.base_offset))),
+            Kind::Marker(_, coordinator_epoch) => (coordinator_epoch, None),
+        };
+        Status {
+            epoch,
+            index: batch.index,
+            timestamp: batch.max_timestamp,
+            coordinator_epoch,
+            open_since,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -179,6 +232,8 @@ impl ProducerStates {
             by_last_use: BTreeMap::new(),
             forgotten: Index(0),
             batches: 0,
+            open: BTreeSet::new(),
+            aborted: AbortedList::default(),
             marks: VecDeque::new(),
             committed_index: first_index,
             last_index: first_index,
@@ -226,10 +281,8 @@ impl ProducerStates {
     /// Checks the next batch of a producer against the whole log, including uncommitted entries.
     /// The rules are those of Kafka (docs/kafka.md).
     pub fn check(&self, info: &BatchInfo) -> Verdict {
-        let Some((epoch, last)) = self.producers.get(&info.producer_id).and_then(Producer::last)
-        else {
-            return Verdict::Append;
-        };
+        let Some(producer) = self.producers.get(&info.producer_id) else { return Verdict::Append };
+        let epoch = producer.status().expect("a producer has a batch").epoch;
         if info.epoch < epoch {
             return Verdict::Reject(Reject::FencedEpoch);
         }
@@ -246,7 +299,7 @@ impl ProducerStates {
                 index: batch.index,
             };
         }
-        if info.first_sequence == sequence_after(last.last_sequence, 1) {
+        if info.first_sequence == sequence_after(producer.last_sequence(epoch), 1) {
             return Verdict::Append;
         }
         Verdict::Reject(Reject::OutOfOrderSequence)
@@ -282,7 +335,8 @@ impl ProducerStates {
             index,
         };
         let producer = self.producers.entry(info.producer_id).or_default();
-        producer.uncommitted.push_back(Uncommitted { epoch: info.epoch, batch });
+        let status = Status::after(producer.status(), info.epoch, info.kind, &batch);
+        producer.uncommitted.push_back(Uncommitted { status, kind: info.kind, batch });
         self.uncommitted.push_back((index, info.producer_id));
     }
 
@@ -295,9 +349,9 @@ impl ProducerStates {
             self.uncommitted.pop_front();
             self.commit_next(producer_id);
             // This depends only on the log, as everything here.
-            if self.by_last_use.len() > self.producers_max {
-                let oldest = self.by_last_use.first_key_value().map(|(index, _)| *index);
-                oldest.into_iter().for_each(|oldest| self.forget(oldest));
+            if let Some(excess) = self.by_last_use.len().checked_sub(self.producers_max + 1) {
+                let last = self.forgettable().take(excess + 1).last();
+                last.into_iter().for_each(|last| self.forget(last));
             }
         }
         self.committed_index = self.committed_index.max(index);
@@ -306,23 +360,42 @@ impl ProducerStates {
 
     fn commit_next(&mut self, producer_id: i64) {
         let producer = self.producers.get_mut(&producer_id).expect("has an uncommitted batch");
-        let Uncommitted { epoch, batch } =
+        let Uncommitted { status, kind, batch } =
             producer.uncommitted.pop_front().expect("one for each entry of the common list");
+        // The producer may have been forgotten since the append.
+        let before = producer.committed.as_ref().map(|committed| committed.status);
+        let status = Status::after(before, status.epoch, kind, &batch);
+        match (before.and_then(|before| before.open_since), kind) {
+            (None, _) => self.open.extend(status.open_since),
+            (Some(first_offset), Kind::Marker(marker, _)) => {
+                self.open.remove(&first_offset);
+                if marker == Marker::Abort {
+                    self.aborted.push(
+                        batch.index,
+                        log::AbortedTransaction {
+                            producer_id,
+                            first_offset,
+                            marker_offset: batch.base_offset,
+                        },
+                    );
+                }
+            }
+            (Some(_), _) => {}
+        }
         let committed = producer
             .committed
-            .get_or_insert_with(|| Committed { epoch, window: VecDeque::with_capacity(1) });
+            .get_or_insert_with(|| Committed { status, window: VecDeque::with_capacity(1) });
         self.batches -= committed.window.len();
-        if let Some(previous) = committed.window.back() {
-            self.by_last_use.remove(&previous.index);
-        }
-        if committed.epoch != epoch {
-            committed.epoch = epoch;
+        self.by_last_use.remove(&committed.status.index);
+        if std::mem::replace(&mut committed.status, status).epoch != status.epoch {
             committed.window.clear();
         }
-        if committed.window.len() == WINDOW_BATCHES {
-            committed.window.pop_front();
+        if !matches!(kind, Kind::Marker(..)) {
+            if committed.window.len() == WINDOW_BATCHES {
+                committed.window.pop_front();
+            }
+            committed.window.push_back(batch);
         }
-        committed.window.push_back(batch);
         self.batches += committed.window.len();
         self.by_last_use.insert(batch.index, producer_id);
     }
@@ -348,10 +421,20 @@ impl ProducerStates {
         self.marks.push_back(TimeMark { index, leader_ms });
     }
 
+    /// The last entries of the producers that may be forgotten, oldest first. An open transaction keeps
+    /// its producer and all later ones, so that one index still says which are forgotten.
+    fn forgettable(&self) -> impl Iterator<Item = Index> + '_ {
+        let is_open = |id| {
+            self.producers[id].committed.as_ref().is_some_and(|it| it.status.open_since.is_some())
+        };
+        self.by_last_use.iter().take_while(move |(_, id)| !is_open(*id)).map(|(index, _)| *index)
+    }
+
     /// Forgets the committed batches of producers that have appended nothing since an entry.
-    fn forget(&mut self, up_to: Index) {
+    fn forget(&mut self, mut up_to: Index) {
         while let Some((&index, &producer_id)) = self.by_last_use.first_key_value() {
-            if index > up_to {
+            if index > up_to || self.forgettable().next().is_none() {
+                up_to = up_to.min(index.previous());
                 break;
             }
             self.by_last_use.remove(&index);
@@ -369,7 +452,7 @@ impl ProducerStates {
     /// for `expiration_ms`, or its current time, which is needed only after new batches. With
     /// `only_time`, no producer expires. See `expiry.rs` for the clock.
     pub fn expiry_due(&self, now_ms: i64, expiration_ms: i64, only_time: bool) -> Option<Expiry> {
-        let (&oldest, _) = self.by_last_use.first_key_value()?;
+        let oldest = self.forgettable().next()?;
         let (&newest, _) = self.by_last_use.last_key_value()?;
         let silent_ms = |mark: &TimeMark| now_ms.saturating_sub(mark.leader_ms);
         let expired = |mark: &&TimeMark| !only_time && silent_ms(mark) >= expiration_ms;
@@ -406,33 +489,40 @@ impl ProducerStates {
     /// The producers as DescribeProducers shows them, by id; uncommitted batches count.
     pub fn active(&self) -> impl Iterator<Item = ActiveProducer> + '_ {
         self.producers.iter().filter_map(|(&producer_id, producer)| {
-            let (epoch, last) = producer.last()?;
+            let Status { epoch, timestamp, coordinator_epoch, open_since, .. } =
+                producer.status()?;
             Some(ActiveProducer {
                 producer_id,
                 epoch,
-                last_sequence: last.last_sequence,
-                last_timestamp: last.max_timestamp,
-                coordinator_epoch: -1,
-                txn_start_offset: -1,
+                last_sequence: producer.last_sequence(epoch),
+                last_timestamp: timestamp,
+                coordinator_epoch,
+                txn_start_offset: open_since.unwrap_or(-1),
             })
         })
     }
 }
 
 impl Producer {
-    /// The current epoch and the last batch, including uncommitted ones.
-    fn last(&self) -> Option<(i16, Batch)> {
-        match (self.uncommitted.back(), &self.committed) {
-            (Some(last), _) => Some((last.epoch, last.batch)),
-            (None, Some(committed)) => Some((committed.epoch, *committed.window.back()?)),
-            (None, None) => None,
-        }
+    /// Uncommitted batches count.
+    fn status(&self) -> Option<Status> {
+        self.uncommitted
+            .back()
+            .map(|last| last.status)
+            .or(self.committed.as_ref().map(|it| it.status))
+    }
+
+    /// -1 if a marker has begun the epoch, and no batch has followed.
+    fn last_sequence(&self, epoch: i16) -> i32 {
+        self.newest_first(epoch).next().map_or(-1, |last| last.last_sequence)
     }
 
     /// Batches of `epoch`, the newest first.
     fn newest_first(&self, epoch: i16) -> impl Iterator<Item = Batch> + '_ {
-        let uncommitted = self.uncommitted.iter().rev().take_while(move |u| u.epoch == epoch);
-        let committed = self.committed.iter().filter(move |c| c.epoch == epoch);
+        let uncommitted =
+            self.uncommitted.iter().rev().take_while(move |u| u.status.epoch == epoch);
+        let uncommitted = uncommitted.filter(|u| !matches!(u.kind, Kind::Marker(..)));
+        let committed = self.committed.iter().filter(move |c| c.status.epoch == epoch);
         uncommitted.map(|u| u.batch).chain(committed.flat_map(|c| c.window.iter().rev().copied()))
     }
 }

@@ -76,6 +76,7 @@ pub fn batch(
     let mut batch = Batch::from_produce(records, version)?;
     batch.check_integrity(limit(config.max_message_bytes), limit(config.segment_bytes))?;
     batch.check_fields()?;
+    batch.header.clear_delete_horizon();
     let append_time = config.timestamp_type == TimestampType::LogAppendTime;
     let rules = Rules {
         partition,

@@ -60,8 +60,16 @@ pub struct Waiters {
     persists: Queue,
     /// Everything up to here is durable on this replica.
     persisted: Index,
-    data: Vec<(i64, oneshot::Sender<Outcome>)>,
+    /// Fetches that wait for the high watermark, and for the last stable offset.
+    data: Readers,
+    stable: Readers,
     leadership: Vec<oneshot::Sender<Outcome>>,
+}
+
+/// Waits until an end of the log exceeds their offsets.
+#[derive(Default)]
+struct Readers {
+    waiting: Vec<(i64, oneshot::Sender<Outcome>)>,
     swept_length: usize,
 }
 
@@ -76,19 +84,11 @@ impl Waiters {
 
     /// Waits until the high watermark exceeds `offset`.
     pub fn wait_for_data(&mut self, offset: i64, high_watermark: i64, deleted: bool) -> Wait {
-        if deleted {
-            return Wait::Over(Outcome::Deleted);
-        }
-        if high_watermark > offset {
-            return Wait::Over(Outcome::Done);
-        }
-        if self.data.len() >= SWEEP_AT_LEAST.max(2 * self.swept_length) {
-            self.data.retain(|(_, sender)| !sender.is_closed());
-            self.swept_length = self.data.len();
-        }
-        let (sender, receiver) = rt::oneshot();
-        self.data.push((offset, sender));
-        Wait::Pending(receiver)
+        self.data.wait(offset, high_watermark, deleted)
+    }
+
+    pub fn wait_for_stable(&mut self, offset: i64, last_stable_offset: i64, deleted: bool) -> Wait {
+        self.stable.wait(offset, last_stable_offset, deleted)
     }
 
     pub fn wait_for_leadership(&mut self, leads: bool) -> Wait {
@@ -132,15 +132,11 @@ impl Waiters {
 
     /// The high watermark is now `high_watermark`.
     pub fn data_up_to(&mut self, high_watermark: i64) {
-        let mut at = 0;
-        while at < self.data.len() {
-            if self.data[at].0 < high_watermark {
-                let (_, sender) = self.data.swap_remove(at);
-                let _ = sender.send(Outcome::Done);
-            } else {
-                at += 1;
-            }
-        }
+        self.data.wake(high_watermark);
+    }
+
+    pub fn stable_up_to(&mut self, last_stable_offset: i64) {
+        self.stable.wake(last_stable_offset);
     }
 
     /// This replica no longer leads.
@@ -167,9 +163,38 @@ impl Waiters {
     fn end(&mut self, outcome: Outcome) {
         let commits = std::mem::take(&mut self.commits).into_iter().map(|(_, sender)| sender);
         let persists = std::mem::take(&mut self.persists).into_iter().map(|(_, sender)| sender);
-        let data = std::mem::take(&mut self.data).into_iter().map(|(_, sender)| sender);
+        let data = self
+            .data
+            .waiting
+            .drain(..)
+            .chain(self.stable.waiting.drain(..))
+            .map(|(_, sender)| sender);
         for sender in commits.chain(persists).chain(data) {
             let _ = sender.send(outcome);
+        }
+    }
+}
+
+impl Readers {
+    fn wait(&mut self, offset: i64, end: i64, deleted: bool) -> Wait {
+        if deleted {
+            return Wait::Over(Outcome::Deleted);
+        }
+        if end > offset {
+            return Wait::Over(Outcome::Done);
+        }
+        if self.waiting.len() >= SWEEP_AT_LEAST.max(2 * self.swept_length) {
+            self.waiting.retain(|(_, sender)| !sender.is_closed());
+            self.swept_length = self.waiting.len();
+        }
+        let (sender, receiver) = rt::oneshot();
+        self.waiting.push((offset, sender));
+        Wait::Pending(receiver)
+    }
+
+    fn wake(&mut self, end: i64) {
+        for (_, sender) in self.waiting.extract_if(.., |(offset, _)| *offset < end) {
+            let _ = sender.send(Outcome::Done);
         }
     }
 }
@@ -267,6 +292,10 @@ mod tests {
         for _ in 0..10 * SWEEP_AT_LEAST {
             drop(waiters.wait_for_data(0, 0, false));
         }
-        assert!(waiters.data.len() <= SWEEP_AT_LEAST, "{} waits are kept", waiters.data.len());
+        assert!(
+            waiters.data.waiting.len() <= SWEEP_AT_LEAST,
+            "{} waits are kept",
+            waiters.data.waiting.len()
+        );
     }
 }

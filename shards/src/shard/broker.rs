@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinators::consumer_groups::runtime::Coordinators;
+use coordinators::transactions::runtime::Transactions;
 use metadata::{
     Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
 };
@@ -27,7 +28,9 @@ use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, Topi
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::PartitionRef;
+use crate::shard::admission::Queues;
 use crate::shard::controller::Controller;
+use crate::shard::coordinator_log::ImageCatalog;
 use crate::shard::nodes::Nodes;
 use crate::shard::partition_table::PartitionTable;
 use crate::shard::router::{CallFuture, Router};
@@ -69,6 +72,8 @@ pub(super) struct Inner {
     stats: Stats,
     network: net::Network,
     coordinators: Coordinators,
+    transactions: Transactions,
+    pub(super) admissions: Queues,
     backlog: Backlog,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
@@ -89,7 +94,7 @@ impl Broker {
             net::Network::new(limits(&config, &parts.options), request_memory_bytes as usize);
         let image = Rc::new(RefCell::new(image));
         let served = image.clone();
-        let topics = move |name: &str| served.borrow().topic(name).map(|topic| topic.id.0);
+        let topics = ImageCatalog(Box::new(move || served.borrow().clone()));
         let inner = Inner {
             image,
             led: RefCell::new(BTreeMap::new()),
@@ -99,6 +104,8 @@ impl Broker {
             stats: Stats::default(),
             network,
             coordinators: Coordinators::new(&parts.shard, groups_config(&config), Rc::new(topics)),
+            transactions: Transactions::new(&parts.shard, config.transactions),
+            admissions: Queues::default(),
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
             config: RefCell::new(Rc::new(config)),
@@ -165,8 +172,21 @@ impl Broker {
         &self.inner.sessions
     }
 
-    pub fn producer_ids(&self) -> &RefCell<ProducerIdBlock> {
-        &self.inner.producer_ids
+    /// A producer id from a block that `__meta` has reserved for this node, so each is assigned only
+    /// once. `None` if no block can be reserved at the moment.
+    pub async fn new_producer_id(&self) -> Option<i64> {
+        loop {
+            if let Some(id) = self.inner.producer_ids.borrow_mut().next() {
+                return Some(id);
+            }
+            let reserved = self.submit(Command::AllocateProducerIds { node: self.node_id() }).await;
+            let reserved = reserved
+                .inspect_err(|error| tracing::warn!("cannot reserve producer ids: {error}"));
+            let Ok(Outcome::ProducerIds { first, count }) = reserved else { return None };
+            // Requests that arrived meanwhile may have reserved a block as well; the one
+            // that is replaced here is lost, which costs numbers and nothing else.
+            self.inner.producer_ids.replace(first..first + i64::from(count));
+        }
     }
 
     /// The shard that owns a group.
@@ -319,6 +339,11 @@ impl Broker {
     /// The group coordinators of this shard.
     pub fn coordinators(&self) -> &Coordinators {
         &self.inner.coordinators
+    }
+
+    /// The transaction coordinators of this shard.
+    pub fn transactions(&self) -> &Transactions {
+        &self.inner.transactions
     }
 
     /// Appends that wait for room in the log.

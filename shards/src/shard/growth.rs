@@ -28,9 +28,11 @@ async fn grow(broker: &Broker) {
         return;
     }
     let image = broker.image();
-    let replicas = broker.config().offsets_topic_replication_factor;
+    let replicas = |name: &str| {
+        broker.config().internal_topic(name).map_or(0, |(_, replicas)| replicas as usize)
+    };
     let is_alive = |node| broker.nodes().is_alive(node);
-    let partitions = due(&image, usize::try_from(replicas).unwrap_or_default(), &is_alive);
+    let partitions = due(&image, &replicas, &is_alive);
     if partitions.is_empty() {
         return;
     }
@@ -47,7 +49,7 @@ async fn grow(broker: &Broker) {
 /// with all the nodes that they are to be on. Their leaders are spread over these.
 fn due(
     image: &Image,
-    replicas: usize,
+    replicas: &dyn Fn(&str) -> usize,
     is_alive: &dyn Fn(NodeId) -> bool,
 ) -> Vec<(GroupId, Assignment)> {
     if image.leaving().len() > 0 {
@@ -56,8 +58,10 @@ fn due(
     }
     let nodes: Vec<NodeId> = image.brokers().map(|broker| broker.id).collect();
     let internal = image.topics().filter(|topic| topic.is_internal());
-    let partitions = internal.flat_map(|topic| topic.partitions.iter().enumerate());
-    let grown = partitions.filter_map(|(number, partition)| {
+    let partitions = internal.flat_map(|topic| {
+        topic.partitions.iter().enumerate().map(|it| (it, replicas(&topic.name)))
+    });
+    let grown = partitions.filter_map(|((number, partition), replicas)| {
         let first = number % nodes.len();
         let has = |node: &NodeId| partition.is_on(*node);
         let in_turn = || nodes[first..].iter().chain(&nodes[..first]).copied();

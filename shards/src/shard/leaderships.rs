@@ -42,14 +42,15 @@ pub(super) async fn follow(broker: Broker) {
             broker.shard().spawn(tell_isolated(broker.clone(), isolated.clone())).detach();
         }
         for partition in isolated {
-            broker.cease_offsets(&partition);
+            broker.cease_coordinator(partition.borrow().identity());
             judge_isolated(&broker, &partition);
         }
         let (won, lost): (Vec<PartitionRef>, Vec<PartitionRef>) =
             settled.into_iter().partition(|partition| partition.borrow().is_leader());
         if !lost.is_empty() {
             let groups: Vec<GroupId> = lost.iter().map(group_of).collect();
-            lost.into_iter().for_each(|partition| broker.cease_offsets(&partition));
+            lost.into_iter()
+                .for_each(|partition| broker.cease_coordinator(partition.borrow().identity()));
             broker.note_lost(groups).await;
         }
         if !won.is_empty() {
@@ -78,7 +79,7 @@ async fn begin_to_lead(broker: Broker, won: Vec<PartitionRef>) {
     }
     broker.note_led(won.iter().map(|(won, term)| (group_of(won), *term)).collect()).await;
     won.retain(still_leads);
-    won.into_iter().for_each(|(partition, _)| broker.lead_offsets(partition));
+    won.into_iter().for_each(|(partition, _)| broker.lead_coordinator(partition));
 }
 
 async fn reserve_epochs(broker: &Broker, newest: Option<Term>) {

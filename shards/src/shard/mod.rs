@@ -4,21 +4,25 @@
 //! Handlers use the shard through [`Broker`]. `controller` executes changes of the metadata on
 //! shard 0, and `placement` opens and closes partitions accordingly.
 
+pub mod admission;
 mod batch_limits;
 pub mod broker;
 mod clocks;
+mod compaction;
 pub mod controller;
+pub(crate) mod coordinator_log;
 pub mod draining;
 mod growth;
 mod hand_over;
+pub mod leader_calls;
 pub mod leader_moves;
 mod leaderships;
 pub mod lifecycle;
+pub mod markers;
 mod members;
 mod node_requests;
 pub mod nodes;
 pub mod offline;
-pub(crate) mod offsets_log;
 pub mod orders;
 pub mod partition_table;
 pub mod placement;

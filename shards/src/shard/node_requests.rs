@@ -13,9 +13,10 @@
 //!                     answer: index u64; none if this node does not lead `__meta`
 //! call 3, 4     for leaders that are to move (`leader_moves.rs`)
 //! call 5        for the leader of `__meta`, which is to reach the others (`reach.rs`)
+//! call 6, 7     for transactions (`leader_calls.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
-//! call 0x8001  producers  of a partition's replica on the node that is asked (`producer_calls.rs`)
+//! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
 //! ```
 //! Numbers are little-endian. The outcome of a command is not sent: whoever asked applies the same
 //! entry and gets the same result.
@@ -31,7 +32,7 @@ use wal::{FieldError, Fields, GroupId, Index, ReplicaId, Term};
 
 use super::controller::{self, Placed};
 use super::nodes::RemoteLeader;
-use super::{leader_moves, leaderships, producer_calls, reach, Broker, META_SHARD};
+use super::{leader_calls, leader_moves, leaderships, producer_calls, reach, Broker, META_SHARD};
 
 const LEADERS: u16 = 1;
 const HEALTH: u16 = 2;
@@ -130,7 +131,12 @@ impl Handlers for NodeRequests {
                 reach::REACH if broker.shard().id() == META_SHARD => {
                     reach::answer(&broker, &body).await
                 }
-                producer_calls::PRODUCERS => producer_calls::answer(&broker, &body),
+                producer_calls::PRODUCERS | producer_calls::BATCHES => {
+                    producer_calls::answer(&broker, kind, &body).await
+                }
+                leader_calls::ADMIT | leader_calls::MARK => {
+                    leader_calls::answer(&broker, kind, &body).await
+                }
                 controller::PIECE if broker.shard().id() == META_SHARD => {
                     broker.controller().snapshot_piece(&body)
                 }

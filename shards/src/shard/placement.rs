@@ -15,7 +15,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use coordinators::consumer_groups::OFFSETS_TOPIC;
 use log::{PartitionIdentity, PartitionLog};
 use metadata::{Image, NodeId, Topic, META_GROUP};
 use raft::driver::Opened;
@@ -262,9 +261,7 @@ impl PartitionTable {
                 let mut partition = partition.borrow_mut();
                 partition.mark_deleted();
                 broker.backlog().look_again();
-                if &*partition.identity().topic == OFFSETS_TOPIC {
-                    broker.coordinators().cease(partition.identity().partition);
-                }
+                broker.cease_coordinator(partition.identity());
                 partition.log().clone()
             });
             // This fails only if the log has failed, and then the process ends.
@@ -293,7 +290,7 @@ impl PartitionTable {
         }
         // Only now, because the coordinators compare offsets with the topics of the current image.
         for (group, _) in &change.led {
-            self.partition(*group).into_iter().for_each(|led| broker.lead_offsets(led));
+            self.partition(*group).into_iter().for_each(|led| broker.lead_coordinator(led));
         }
         change.led
     }
@@ -412,9 +409,7 @@ impl PartitionTable {
                     let Some(reason) = partition.failure() else { continue };
                     (partition.identity().clone(), reason.to_owned())
                 };
-                if &*identity.topic == OFFSETS_TOPIC {
-                    broker.coordinators().cease(identity.partition);
-                }
+                broker.cease_coordinator(&identity);
                 broker.backlog().look_again();
                 let partition = (&*identity.topic, identity.partition);
                 self.take_offline(broker, identity.owner, partition, reason);

@@ -1,10 +1,12 @@
-//! How a replica that begins anew gets the producers of another one. On the partition's shard of both
-//! nodes.
+//! How a replica that takes over a snapshot gets the producers and the compacted batches of another one.
+//! On the partition's shard of both nodes.
 //!
 //! ```text
 //! question: group u64, replica that is asked u64, after index u64
 //! answer:   up to index u64, is complete u8, a piece of the states (`partition/producers/snapshot.rs`);
 //!           none if that replica does not run here
+//! question: group u64, replica that is asked u64, swaps u64, offset i64, bytes to skip u64
+//! answer:   bytes of batches (`PartitionLog::read_old`); none if that replica has compacted since
 //! ```
 //! Numbers are little-endian.
 
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use log::{Local, Offset};
 use metadata::Image;
 use replication::{Place, BULK_KINDS};
 use wal::{FieldError, Fields, GroupId, Index, Owner, ReplicaId};
@@ -24,6 +27,7 @@ use crate::partition::log_archive::{ChangesRead, Replicas};
 use crate::partition::producers::Changes;
 
 pub(super) const PRODUCERS: u16 = BULK_KINDS + 1;
+pub(super) const BATCHES: u16 = BULK_KINDS + 2;
 /// The longest piece of the states in an answer.
 const PIECE_MAX_BYTES: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -39,6 +43,24 @@ impl OtherReplicas {
     pub fn new(broker: &Broker) -> OtherReplicas {
         OtherReplicas { nodes: broker.nodes().clone(), image: broker.inner.image.clone() }
     }
+
+    fn ask(&self, of: Owner, kind: u16, numbers: &[u64]) -> Local<'static, Result<Bytes, String>> {
+        let node = self.nodes.node_of(&self.image.borrow(), of.group, of.replica);
+        let question = [of.group.0, of.replica.0]
+            .iter()
+            .chain(numbers)
+            .flat_map(|it| it.to_le_bytes())
+            .collect();
+        let nodes = self.nodes.clone();
+        Box::pin(async move {
+            let node = node.ok_or_else(|| format!("no node is known to have {of}"))?;
+            let network = nodes.network().ok_or("this node has no peers")?;
+            network
+                .call(node, Place::Group(of.group), kind, question, PATIENCE)
+                .await
+                .map_err(|error| error.to_string())
+        })
+    }
 }
 
 impl Replicas for OtherReplicas {
@@ -49,32 +71,40 @@ impl Replicas for OtherReplicas {
     }
 
     fn producers(&self, of: Owner, after: Index) -> ChangesRead {
-        let node = self.nodes.node_of(&self.image.borrow(), of.group, of.replica);
-        let nodes = self.nodes.clone();
+        let answer = self.ask(of, PRODUCERS, &[after.0]);
         Box::pin(async move {
-            let node = node.ok_or_else(|| format!("no node is known to have {of}"))?;
-            let network = nodes.network().ok_or("this node has no peers")?;
-            let mut question = BytesMut::with_capacity(24);
-            question.put_u64_le(of.group.0);
-            question.put_u64_le(of.replica.0);
-            question.put_u64_le(after.0);
-            let (place, question) = (Place::Group(of.group), question.freeze());
-            let answer = network.call(node, place, PRODUCERS, question, PATIENCE).await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            decode(&answer).map_err(|error| format!("node {node} gave a malformed answer: {error}"))
+            decode(&answer.await?).map_err(|error| format!("{of} gave a malformed answer: {error}"))
         })
+    }
+
+    fn old_batches(
+        &self,
+        of: Owner,
+        swaps: u64,
+        from: Offset,
+        skip: usize,
+    ) -> Local<'static, Result<Bytes, String>> {
+        self.ask(of, BATCHES, &[swaps, from.0 as u64, skip as u64])
     }
 }
 
 /// Answers another node.
-pub(super) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+pub(super) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
     let mut fields = Fields::new(question);
-    let (group, replica) = (GroupId(fields.u64().ok()?), ReplicaId(fields.u64().ok()?));
-    let after = Index(fields.u64().ok()?);
-    let partition = broker.partition(group)?;
-    let partition = partition.borrow();
-    let runs = partition.identity().owner.replica == replica && partition.failure().is_none();
-    runs.then(|| encode(&partition.producers().changes(after, PIECE_MAX_BYTES)))
+    let mut number = || fields.u64().ok();
+    let (partition, replica) = (broker.partition(GroupId(number()?))?, ReplicaId(number()?));
+    if partition.borrow().identity().owner.replica != replica
+        || partition.borrow().failure().is_some()
+    {
+        return None;
+    }
+    if kind == PRODUCERS {
+        return Some(encode(
+            &partition.borrow().producers().changes(Index(number()?), PIECE_MAX_BYTES),
+        ));
+    }
+    let log = partition.borrow().log().clone();
+    log.read_old(number()?, Offset(number()? as i64), number()? as usize).await
 }
 
 fn encode(changes: &Changes) -> Bytes {

@@ -278,7 +278,8 @@ impl RecordSearch for Search {
         from: Offset,
     ) -> Result<Option<(Offset, i64)>, String> {
         let batch = Batch::split_from(&mut batch.clone()).map_err(|error| error.to_string())?;
-        if batch.header.timestamp_type() == TimestampType::LogAppendTime {
+        let is_whole = batch.header.record_count - 1 == batch.header.last_offset_delta;
+        if is_whole && batch.header.timestamp_type() == TimestampType::LogAppendTime {
             let hit = batch.header.max_timestamp >= timestamp;
             let offset = Offset(batch.header.base_offset.max(from.0));
             return Ok(hit.then_some((offset, batch.header.max_timestamp)));

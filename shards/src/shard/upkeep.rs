@@ -1,4 +1,4 @@
-//! The background tasks of a shard: retention, expiry of producers, free disk space.
+//! The background tasks of a shard: retention, compaction, expiry of producers, free disk space.
 
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ const PARTITIONS_AT_ONCE: usize = 256;
 /// Starts the tasks; they end with the shard.
 pub fn start(broker: &Broker) {
     broker.shard().spawn(retention(broker.clone())).detach();
+    broker.shard().spawn(super::compaction::follow(broker.clone())).detach();
     broker.shard().spawn(producers(broker.clone())).detach();
     let of = broker.clone();
     let failures = async move { of.partition_table().watch_failures(&of).await };

@@ -18,6 +18,8 @@ pub(super) enum AlarmKey {
     Join(Rc<str>),
     /// The group has waited long enough for members to sync.
     Sync(Rc<str>),
+    /// A member of the consumer protocol has not revoked, joined or synced within its rebalance timeout.
+    Rebalance(Rc<str>, Rc<str>),
 }
 
 type Place = (Instant, u64);
@@ -27,6 +29,12 @@ type Place = (Instant, u64);
 pub(super) struct Alarm {
     due: Option<Instant>,
     queued: Option<Place>,
+}
+
+impl Alarm {
+    pub(super) fn is_set(&self) -> bool {
+        self.due.is_some()
+    }
 }
 
 #[derive(Debug, Default)]

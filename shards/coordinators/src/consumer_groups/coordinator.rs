@@ -1,5 +1,5 @@
 //! The coordinator of the groups of one partition of `__consumer_offsets`: a synchronous state
-//! machine of the classic group protocol and of committed offsets. It belongs to the shard that
+//! machine of both group protocols and of committed offsets. It belongs to the shard that
 //! leads the partition.
 //!
 //! **Events** take the time as an argument and return their answer: [`Coordinator::heartbeat`],
@@ -19,7 +19,7 @@
 //!
 //! It reads no clock, draws no random number, and iterates in the order of ids or of joining.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,9 +27,11 @@ use std::time::Duration;
 use rt::Instant;
 
 use super::alarms::{AlarmKey, Alarms};
-use super::group::Group;
+use super::consumer_protocol::{Catalog, ConsumerConfig};
+use super::group::{Group, CONSUMER};
 use super::records::{GroupValue, OffsetKey, Record};
 use super::types::*;
+use crate::journal::BATCH_OVERHEAD_BYTES;
 
 /// The broker's settings for groups; with Kafka's names and defaults, except for the delay: 0 as in
 /// the server.properties that Kafka ships.
@@ -52,6 +54,8 @@ pub struct GroupsConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub retention_check_interval: Duration,
+    /// `group.consumer.*`
+    pub consumer: ConsumerConfig,
 }
 
 impl Default for GroupsConfig {
@@ -65,18 +69,13 @@ impl Default for GroupsConfig {
             offset_metadata_max: 4096,
             offsets_retention_ms: 10_080 * 60_000,
             retention_check_interval: Duration::from_secs(600),
+            consumer: ConsumerConfig::default(),
         }
     }
 }
 
 /// The longest string that a record can hold.
 pub(super) const STRING_MAX_BYTES: usize = i16::MAX as usize;
-
-/// Approximate size of a record without its key and value.
-const RECORD_BYTES: u64 = 16;
-
-/// The maximum size of a batch with one record, without the record's key and value.
-pub(super) const BATCH_OVERHEAD_BYTES: usize = 128;
 
 /// The limit for the protocols that a group keeps of its members, as a multiple of the largest
 /// record. Only one protocol of each member is stored; most members have two or three.
@@ -93,6 +92,9 @@ pub struct Coordinator {
     pub(super) groups: BTreeMap<Rc<str>, Group>,
     pub(super) alarms: Alarms,
     pub(super) out: Output,
+    /// The keys of pending offsets, by producer id.
+    pub(super) open_transactions: BTreeMap<i64, BTreeSet<OffsetKey>>,
+    pub(super) catalog: Rc<dyn Catalog>,
     new_uuid: UuidSource,
     batch_max_bytes: usize,
 }
@@ -104,14 +106,28 @@ pub(super) struct Turn<'a> {
     pub(super) out: &'a mut Output,
     pub(super) config: &'a GroupsConfig,
     pub(super) new_uuid: &'a mut UuidSource,
+    pub(super) catalog: &'a dyn Catalog,
     pub(super) now: Now,
-    batch_max_bytes: usize,
+    pub(super) batch_max_bytes: usize,
 }
 
 impl Coordinator {
-    pub fn new(config: GroupsConfig, new_uuid: UuidSource) -> Coordinator {
+    pub fn new(
+        config: GroupsConfig,
+        new_uuid: UuidSource,
+        catalog: Rc<dyn Catalog>,
+    ) -> Coordinator {
         let (groups, alarms, out) = (BTreeMap::new(), Alarms::default(), Output::default());
-        Coordinator { config, groups, alarms, out, new_uuid, batch_max_bytes: usize::MAX }
+        Coordinator {
+            config,
+            groups,
+            alarms,
+            out,
+            open_transactions: BTreeMap::new(),
+            catalog,
+            new_uuid,
+            batch_max_bytes: usize::MAX,
+        }
     }
 
     /// Sets the longest batch that may be written from now on. A group that does not fit cannot be
@@ -130,8 +146,7 @@ impl Coordinator {
     pub fn replay(&mut self, record: Record) {
         match record {
             Record::Offset(OffsetKey { group, topic, partition }, Some(value)) => {
-                let group = self.group_or_new(&group);
-                group.offsets.entry(topic).or_default().insert(partition, value);
+                self.group_or_new(&group).set_offset(topic, partition, value);
             }
             Record::Offset(OffsetKey { group, topic, partition }, None) => {
                 if let Some(found) = self.groups.get_mut(group.as_str()) {
@@ -141,11 +156,11 @@ impl Coordinator {
             }
             Record::Group(group, Some(value)) => self.group_or_new(&group).restore(value),
             Record::Group(group, None) => {
-                if let Some(found) = self.groups.remove(group.as_str()) {
-                    let mut bare = Group::new(found.id);
-                    bare.offsets = found.offsets;
-                    self.groups.insert(bare.id.clone(), bare);
-                }
+                self.group_or_new(&group).clear_classic();
+                self.drop_if_vacant(&group);
+            }
+            Record::Consumer(group, record) => {
+                self.group_or_new(&group).replay_consumer(record);
                 self.drop_if_vacant(&group);
             }
         }
@@ -157,6 +172,7 @@ impl Coordinator {
         let ids: Vec<Rc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
             let mut turn = self.turn(&id, now).expect("listed");
+            turn.resume_consumers();
             for member_id in turn.group.member_ids() {
                 turn.heard_from(&member_id);
             }
@@ -175,9 +191,10 @@ impl Coordinator {
     pub fn tick(&mut self, now: Now) {
         while let Some(key) = self.alarms.pop(now.mono) {
             let group = match &key {
-                AlarmKey::Session(group, _) | AlarmKey::Join(group) | AlarmKey::Sync(group) => {
-                    group.clone()
-                }
+                AlarmKey::Session(group, _)
+                | AlarmKey::Rebalance(group, _)
+                | AlarmKey::Join(group)
+                | AlarmKey::Sync(group) => group.clone(),
             };
             if let Some(mut turn) = self.turn(&group, now) {
                 turn.alarm(key);
@@ -195,34 +212,6 @@ impl Coordinator {
     /// that exists only in memory is not part of it.
     pub fn live_records(&self) -> impl Iterator<Item = Record> + '_ {
         self.groups.values().flat_map(Group::live_records)
-    }
-
-    /// The live records of the groups after `group`, of whole groups, until there are `enough`; and
-    /// the last group, unless there are no more.
-    pub fn live_records_after(
-        &self,
-        group: Option<&str>,
-        enough: usize,
-    ) -> (Vec<Record>, Option<String>) {
-        use std::ops::Bound::{Excluded, Unbounded};
-        let mut records = Vec::new();
-        let after = group.map_or(Unbounded, Excluded);
-        for group in self.groups.range::<str, _>((after, Unbounded)).map(|(_, group)| group) {
-            records.extend(group.live_records());
-            if records.len() >= enough {
-                return (records, Some(group.id.to_string()));
-            }
-        }
-        (records, None)
-    }
-
-    /// The approximate size of the live records in a log.
-    pub fn live_bytes(&self) -> u64 {
-        let size = |record: Record| {
-            let (key, value) = record.encode();
-            key.len() as u64 + value.map_or(0, |value| value.len() as u64) + RECORD_BYTES
-        };
-        self.live_records().map(size).sum()
     }
 
     pub fn join(&mut self, now: Now, token: Token, request: Join) {
@@ -256,6 +245,9 @@ impl Coordinator {
         let error = match check_group_id(&request.group) {
             Err(error) => error,
             Ok(()) => match self.turn(&request.group, now) {
+                Some(mut turn) if turn.group.consumers.is_some() => {
+                    return turn.sync_consumer(token, &request)
+                }
                 Some(mut turn) => return turn.sync(token, request),
                 None => GroupError::UnknownMemberId,
             },
@@ -265,7 +257,11 @@ impl Coordinator {
 
     pub fn heartbeat(&mut self, now: Now, request: &Heartbeat) -> Result<(), GroupError> {
         check_group_id(&request.group)?;
-        self.turn(&request.group, now).ok_or(GroupError::UnknownMemberId)?.heartbeat(request)
+        let mut turn = self.turn(&request.group, now).ok_or(GroupError::UnknownMemberId)?;
+        match turn.group.consumers {
+            Some(_) => turn.classic_heartbeat(request),
+            None => turn.heartbeat(request),
+        }
     }
 
     /// The outcome for each member, in order.
@@ -279,29 +275,38 @@ impl Coordinator {
         let Some(mut turn) = self.turn(group, now) else {
             return Ok(vec![Err(GroupError::UnknownMemberId); members.len()]);
         };
-        let outcome = turn.leave(members);
+        let outcome = match turn.group.consumers {
+            Some(_) => turn.remove_consumers(members),
+            None => turn.leave(members),
+        };
         self.drop_if_vacant(group);
         Ok(outcome)
     }
 
-    /// A group as DescribeGroups shows it; None: there is no such group.
+    /// A group as DescribeGroups shows it; None: there is no such classic group.
     pub fn describe(&self, group: &str) -> Option<Description> {
-        self.groups.get(group).map(Group::description)
+        self.groups.get(group).filter(|group| group.consumers.is_none()).map(Group::description)
     }
 
     /// All groups by id; those that only keep offsets too.
     pub fn list(&self) -> Vec<Listing> {
-        let listing = |group: &Group| Listing {
-            group: group.id.to_string(),
-            protocol_type: group.protocol_type.clone().unwrap_or_default(),
-            state: group.state().name(),
+        let listing = |group: &Group| {
+            let (kind, protocol_type, state) = match &group.consumers {
+                Some(consumers) => (CONSUMER, CONSUMER.to_owned(), consumers.state()),
+                None => (
+                    "classic",
+                    group.protocol_type.clone().unwrap_or_default(),
+                    group.state().name(),
+                ),
+            };
+            Listing { group: group.id.to_string(), kind, protocol_type, state }
         };
         self.groups.values().map(listing).collect()
     }
 
     /// How many groups and how many members there are, for metrics.
     pub fn sizes(&self) -> (usize, usize) {
-        (self.groups.len(), self.groups.values().map(|group| group.members().len()).sum())
+        (self.groups.len(), self.groups.values().map(Group::size).sum())
     }
 
     /// The first `at_most` committed offsets in order of group, topic and partition, and how many
@@ -327,6 +332,7 @@ impl Coordinator {
             out: &mut self.out,
             config: &self.config,
             new_uuid: &mut self.new_uuid,
+            catalog: &*self.catalog,
             now,
             batch_max_bytes: self.batch_max_bytes,
         })
@@ -349,6 +355,10 @@ impl Turn<'_> {
     fn alarm(&mut self, key: AlarmKey) {
         let now = self.now.mono;
         match &key {
+            AlarmKey::Rebalance(_, member_id) => self.consumer_alarm(member_id, key.clone()),
+            AlarmKey::Session(_, member_id) if self.group.consumers.is_some() => {
+                self.consumer_alarm(member_id, key.clone())
+            }
             AlarmKey::Session(_, member_id) => {
                 let member_id = member_id.clone();
                 let pending = self.group.pending.get_mut(&member_id);

@@ -10,12 +10,13 @@ use bytes::Bytes;
 use indexmap::IndexMap;
 
 use super::alarms::Alarm;
+use super::consumer_protocol::ConsumerGroup;
 use super::records::{GroupValue, MemberValue, OffsetValue};
 use super::subscription;
 use super::types::{GroupError, JoinedMember, Token};
 
 /// The protocol type whose members subscribe to topics in a form that the broker can read.
-const CONSUMER: &str = "consumer";
+pub(super) const CONSUMER: &str = "consumer";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
@@ -103,6 +104,10 @@ pub(super) struct Group {
     subscribed: Option<BTreeSet<String>>,
     /// Committed offsets; no topic without partitions.
     pub(super) offsets: BTreeMap<String, BTreeMap<i32, OffsetValue>>,
+    /// Offsets of open transactions with their producer ids, in the order of the log; no empty list.
+    pub(super) pending_offsets: BTreeMap<(String, i32), Vec<(i64, OffsetValue)>>,
+    /// The members, if the group uses the consumer protocol. The classic state is then that of a new group.
+    pub(super) consumers: Option<Box<ConsumerGroup>>,
     /// The group's last record in the log.
     pub(super) stored: Option<GroupValue>,
 }
@@ -127,8 +132,27 @@ impl Group {
             sync_alarm: Alarm::default(),
             subscribed: None,
             offsets: BTreeMap::new(),
+            pending_offsets: BTreeMap::new(),
+            consumers: None,
             stored: None,
         }
+    }
+
+    /// Forgets the state of the classic protocol. The caller must have cancelled its alarms.
+    pub(super) fn clear_classic(&mut self) {
+        let old = std::mem::replace(self, Group::new(self.id.clone()));
+        (self.offsets, self.pending_offsets, self.consumers) =
+            (old.offsets, old.pending_offsets, old.consumers);
+    }
+
+    /// Whether the group has no members of either protocol.
+    pub(super) fn is_empty(&self) -> bool {
+        self.state == State::Empty && self.size() == 0
+    }
+
+    /// The number of members.
+    pub(super) fn size(&self) -> usize {
+        self.consumers.as_ref().map_or(self.members.len(), |consumers| consumers.size())
     }
 
     pub(super) fn state(&self) -> State {
@@ -143,12 +167,15 @@ impl Group {
     /// Whether it can be removed without a record: it has no members, and the log has no record of
     /// it.
     pub(super) fn is_vacant(&self) -> bool {
-        self.is_deserted() && self.stored.is_none()
+        self.is_deserted() && self.stored.is_none() && self.consumers.is_none()
     }
 
     /// No members, none expected, no offsets.
     pub(super) fn is_deserted(&self) -> bool {
-        self.state == State::Empty && self.pending.is_empty() && self.offsets.is_empty()
+        self.is_empty()
+            && self.pending.is_empty()
+            && self.offsets.is_empty()
+            && self.pending_offsets.is_empty()
     }
 
     pub(super) fn members(&self) -> &IndexMap<Rc<str>, Member> {
@@ -383,6 +410,9 @@ impl Group {
 
     /// A consumer group whose subscriptions cannot be read counts as reading everything.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
+        if let Some(consumers) = &self.consumers {
+            return consumers.is_subscribed_to(topic);
+        }
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
             None => self.protocol_type.as_deref() == Some(CONSUMER),
@@ -539,6 +569,6 @@ pub(super) fn duration(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-fn millis(duration: Duration) -> i32 {
+pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

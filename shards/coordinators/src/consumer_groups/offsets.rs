@@ -6,13 +6,13 @@
 //! them when there is time and room for it.
 //!
 //! This requires that the topics that the owner passes to a coordinator never go back to an older
-//! state, also if it takes over from another node ([`super::runtime::OffsetsLog::topics_are_known`]). An offset
+//! state, also if it takes over from another node ([`crate::journal::CoordinatorLog::topics_are_known`]). An offset
 //! was committed for a topic that existed then; so if the topic does not exist now, it was deleted.
 
 use std::ops::Bound;
 use std::rc::Rc;
 
-use super::coordinator::{check_group_id, Coordinator, Turn};
+use super::coordinator::{check_group_id, Coordinator, GroupsConfig, Turn, STRING_MAX_BYTES};
 use super::group::{Group, State};
 use super::records::{OffsetKey, OffsetValue, Record};
 use super::types::*;
@@ -52,6 +52,8 @@ impl Coordinator {
         asked: Option<&[(String, Vec<i32>)]>,
     ) -> Vec<FetchedTopic> {
         let found = self.groups.get(group);
+        let unstable =
+            |topic: &str| found.into_iter().flat_map(|group| group.pending_in(topic)).collect();
         match asked {
             Some(asked) => asked
                 .iter()
@@ -60,7 +62,7 @@ impl Coordinator {
                     let known = found.and_then(|group| group.offsets.get(topic));
                     let value = |p: &i32| known?.get(p).filter(|value| value.is_of(id)).cloned();
                     let partitions = partitions.iter().map(|p| (*p, value(p))).collect();
-                    FetchedTopic { topic: topic.clone(), partitions }
+                    FetchedTopic { topic: topic.clone(), partitions, unstable: unstable(topic) }
                 })
                 .collect(),
             None => found
@@ -70,7 +72,7 @@ impl Coordinator {
                     let id = topics(topic);
                     let known = known.iter().filter(|(_, value)| value.is_of(id));
                     let partitions = known.map(|(p, value)| (*p, Some(value.clone()))).collect();
-                    FetchedTopic { topic: topic.clone(), partitions }
+                    FetchedTopic { topic: topic.clone(), partitions, unstable: unstable(topic) }
                 })
                 .filter(|topic| !topic.partitions.is_empty())
                 .collect(),
@@ -91,7 +93,7 @@ impl Coordinator {
         }
         let mut outcome = Vec::with_capacity(topics.len());
         for (topic, partitions) in topics {
-            if turn.group.is_subscribed_to(topic) && turn.group.state() != State::Empty {
+            if turn.group.is_subscribed_to(topic) && !turn.group.is_empty() {
                 outcome.push(Err(GroupError::GroupSubscribedToTopic));
                 continue;
             }
@@ -108,7 +110,7 @@ impl Coordinator {
     pub fn delete_group(&mut self, now: Now, group: &str) -> Result<(), GroupError> {
         check_group_id(group)?;
         let mut turn = self.turn(group, now).ok_or(GroupError::GroupIdNotFound)?;
-        if turn.group.state() != State::Empty {
+        if !turn.group.is_empty() {
             return Err(GroupError::NonEmptyGroup);
         }
         turn.forget_all_offsets();
@@ -165,7 +167,11 @@ impl Turn<'_> {
         topics: &TopicIds,
         request: Commit,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
-        self.check_commit(&request)?;
+        self.group.check_committer(topics, &request)?;
+        if self.group.state() == State::Completing {
+            // It knows the new generation, so it must get its new assignment first.
+            return Err(GroupError::RebalanceInProgress);
+        }
         if matches!(self.group.state(), State::Stable | State::Preparing { .. }) {
             self.heard_from(&request.member_id.as_str().into());
         }
@@ -175,57 +181,22 @@ impl Turn<'_> {
         };
         let mut outcome = Vec::with_capacity(request.offsets.len());
         for offset in request.offsets {
-            let metadata = offset.metadata.unwrap_or_default();
-            if metadata.encode_utf16().count() > self.config.offset_metadata_max
-                || metadata.len() > super::coordinator::STRING_MAX_BYTES
-            {
-                outcome.push(Err(GroupError::OffsetMetadataTooLarge));
-                continue;
-            }
-            let Some(topic_id) = topics(&offset.topic) else {
-                outcome.push(Err(GroupError::UnknownTopic));
-                continue;
-            };
-            let value = OffsetValue {
-                offset: offset.offset,
-                leader_epoch: offset.leader_epoch,
-                metadata,
-                commit_timestamp: self.now.wall_ms,
-                expire_timestamp,
-                topic_id,
-            };
-            self.remember_offset(offset.topic, offset.partition, value);
-            outcome.push(Ok(()));
+            let value = checked_offset(self.config, self.now, topics, &offset);
+            outcome.push(value.map(|value| {
+                self.remember_offset(
+                    offset.topic,
+                    offset.partition,
+                    OffsetValue { expire_timestamp, ..value },
+                )
+            }));
         }
         Ok(outcome)
-    }
-
-    /// Checks who commits. While the group has no members, that is a client without a generation
-    /// (an administrator, or a consumer that assigns its partitions itself). Otherwise it must be a
-    /// member of the current generation.
-    fn check_commit(&self, request: &Commit) -> Result<(), GroupError> {
-        if request.generation < 0 && self.group.state() == State::Empty {
-            return Ok(());
-        }
-        let instance_id = request.instance_id.as_deref();
-        if request.generation < 0 && request.member_id.is_empty() && instance_id.is_none() {
-            return Err(GroupError::UnknownMemberId);
-        }
-        self.group.validate(&request.member_id, instance_id)?;
-        if request.generation != self.group.generation {
-            return Err(GroupError::IllegalGeneration);
-        }
-        match self.group.state() {
-            // It knows the new generation, so it must get its new assignment first.
-            State::Completing => Err(GroupError::RebalanceInProgress),
-            _ => Ok(()),
-        }
     }
 
     fn remember_offset(&mut self, topic: String, partition: i32, value: OffsetValue) {
         let key = OffsetKey { group: self.group.id.to_string(), topic: topic.clone(), partition };
         self.out.records.push(Record::Offset(key, Some(value.clone())));
-        self.group.offsets.entry(topic).or_default().insert(partition, value);
+        self.group.set_offset(topic, partition, value);
     }
 
     fn forget_offset(&mut self, topic: &str, partition: i32) {
@@ -239,13 +210,16 @@ impl Turn<'_> {
         let all = self.group.offsets.iter().flat_map(|(topic, known)| {
             known.keys().map(|partition| (topic.clone(), *partition)).collect::<Vec<_>>()
         });
-        for (topic, partition) in all.collect::<Vec<_>>() {
+        for (topic, partition) in
+            all.chain(self.group.pending_offsets.keys().cloned()).collect::<Vec<_>>()
+        {
             self.forget_offset(&topic, partition);
         }
     }
 
     /// Writes the tombstone of the group and cancels its alarms. The caller removes the group.
-    fn delete(&mut self) {
+    pub(super) fn delete(&mut self) {
+        self.dissolve_consumers();
         if self.group.stored.take().is_some() {
             self.out.records.push(Record::Group(self.group.id.to_string(), None));
         }
@@ -275,14 +249,40 @@ impl Turn<'_> {
         };
         let mut expired = Vec::new();
         for (topic, known) in &group.offsets {
-            if group.state() != State::Empty && group.is_subscribed_to(topic) {
+            if !group.is_empty() && group.is_subscribed_to(topic) {
                 continue;
             }
             let past = known.iter().filter(|(_, value)| is_expired(value));
             expired.extend(past.map(|(partition, _)| (topic.clone(), *partition)));
         }
+        expired.retain(|key| !group.pending_offsets.contains_key(key));
         expired
     }
+}
+
+/// The value to store for an offset of a request.
+pub(super) fn checked_offset(
+    config: &GroupsConfig,
+    now: Now,
+    topics: &TopicIds,
+    offset: &CommittedOffset,
+) -> Result<OffsetValue, GroupError> {
+    let metadata = offset.metadata.clone().unwrap_or_default();
+    if metadata.encode_utf16().count() > config.offset_metadata_max
+        || metadata.len() > STRING_MAX_BYTES
+    {
+        return Err(GroupError::OffsetMetadataTooLarge);
+    }
+    let topic_id =
+        topics(&offset.topic).filter(|id| offset.topic_id.is_none_or(|meant| meant == *id));
+    Ok(OffsetValue {
+        offset: offset.offset,
+        leader_epoch: offset.leader_epoch,
+        metadata,
+        commit_timestamp: now.wall_ms,
+        expire_timestamp: -1,
+        topic_id: topic_id.ok_or(GroupError::UnknownTopic)?,
+    })
 }
 
 impl OffsetValue {
@@ -293,6 +293,36 @@ impl OffsetValue {
 }
 
 impl Group {
+    /// Checks who commits. While the group has no members, that is a client without a generation
+    /// (an administrator, or a consumer that assigns its partitions itself). Otherwise it must be a
+    /// member of the current generation.
+    pub(super) fn check_committer(
+        &self,
+        topics: &TopicIds,
+        request: &Commit,
+    ) -> Result<(), GroupError> {
+        if request.generation < 0 && self.is_empty() {
+            return Ok(());
+        }
+        if let Some(consumers) = &self.consumers {
+            return consumers.check_committer(topics, request);
+        }
+        self.validate(&request.member_id, request.instance_id.as_deref())?;
+        (request.generation == self.generation).then_some(()).ok_or(GroupError::IllegalGeneration)
+    }
+
+    pub(super) fn set_offset(&mut self, topic: String, partition: i32, value: OffsetValue) {
+        let key = (topic, partition);
+        self.pending_offsets.remove(&key);
+        self.offsets.entry(key.0).or_default().insert(partition, value);
+    }
+
+    /// The partitions of a topic that have pending offsets.
+    fn pending_in(&self, topic: &str) -> impl Iterator<Item = i32> + '_ {
+        let all = (topic.to_owned(), i32::MIN)..=(topic.to_owned(), i32::MAX);
+        self.pending_offsets.range(all).map(|((_, partition), _)| *partition)
+    }
+
     fn offsets_of_deleted(&self, topics: &TopicIds) -> Vec<(String, i32)> {
         let mut found = Vec::new();
         for (topic, known) in &self.offsets {
@@ -300,13 +330,16 @@ impl Group {
             let deleted = known.iter().filter(|(_, value)| !value.is_of(id));
             found.extend(deleted.map(|(partition, _)| (topic.clone(), *partition)));
         }
+        // A tombstone would drop the pending offset of a new topic with this name.
+        found.retain(|key| !self.pending_offsets.contains_key(key));
         found
     }
 
     /// Removes an offset; false if there was none.
     pub(super) fn forget_offset(&mut self, topic: &str, partition: i32) -> bool {
-        let Some(known) = self.offsets.get_mut(topic) else { return false };
-        let found = known.remove(&partition).is_some();
+        let was_pending = self.pending_offsets.remove(&(topic.to_owned(), partition)).is_some();
+        let Some(known) = self.offsets.get_mut(topic) else { return was_pending };
+        let found = known.remove(&partition).is_some() || was_pending;
         if known.is_empty() {
             self.offsets.remove(topic);
         }
@@ -323,7 +356,9 @@ impl Group {
                 Record::Offset(key, Some(value.clone()))
             })
         });
-        own.into_iter().chain(offsets)
+        let consumers = self.consumers.iter().flat_map(|consumers| consumers.records());
+        let consumers = consumers.map(|record| Record::Consumer(self.id.to_string(), record));
+        own.into_iter().chain(consumers).chain(offsets)
     }
 
     pub(super) fn description(&self) -> Description {

@@ -30,6 +30,10 @@ const POSTPONE_MIN: Duration = Duration::from_secs(1);
 impl Turn<'_> {
     pub(super) fn join(&mut self, token: Token, mut request: Join) {
         keep_first_of_each_name(&mut request.protocols);
+        if self.group.consumers.is_some() && !self.group.is_empty() {
+            return self.join_consumers(token, request);
+        }
+        self.dissolve_consumers();
         if !self.has_room_for(&request.member_id) || !self.may_keep(self.kept_with(&request)) {
             self.expel(&request.member_id);
             return self.refuse_join(token, "", GroupError::GroupMaxSizeReached);
@@ -110,7 +114,7 @@ impl Turn<'_> {
     }
 
     /// `<client id>-<uuid>`, for a static member `<instance id>-<uuid>`.
-    fn new_member_id(&mut self, request: &Join) -> Rc<str> {
+    pub(super) fn new_member_id(&mut self, request: &Join) -> Rc<str> {
         let name = request.instance_id.as_ref().unwrap_or(&request.client_id);
         let uuid = uuid::Builder::from_random_bytes((self.new_uuid)()).into_uuid();
         format!("{}-{uuid}", cut(name, MEMBER_NAME_MAX_BYTES)).into()

@@ -10,16 +10,16 @@
 //!
 //! A key without a value is a tombstone. Decoding trusts nothing: hostile bytes give an error, and
 //! nothing is allocated from a count that exceeds the bytes left. Keys of kinds that this broker
-//! does not write (KIP-848 and later) are reported.
+//! does not write (share and streams groups) are reported.
 
 use bytes::Bytes;
-use thiserror::Error;
+
 use uuid::Uuid;
 
-use super::wire::{Reader, Writer};
-
-/// One record of the offsets topic: a key, and its value or a tombstone.
-pub type RawRecord = (Bytes, Option<Bytes>);
+use super::consumer_protocol::records::ConsumerRecord;
+pub use crate::journal::RawRecord;
+pub use crate::wire::RecordError;
+use crate::wire::{exactly, Reader, Writer};
 
 /// What a record says.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub enum Record {
     Offset(OffsetKey, Option<OffsetValue>),
     /// `None` removes the group.
     Group(String, Option<GroupValue>),
+    /// A part of a group of the consumer protocol.
+    Consumer(String, ConsumerRecord),
 }
 
 /// Whose offset: OffsetCommitKey.
@@ -98,21 +100,6 @@ impl GroupValue {
     }
 }
 
-/// Why bytes are not a record of the offsets topic.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum RecordError {
-    /// A kind of key that other coordinators write. Loading skips it.
-    #[error("record key of unknown kind {0}")]
-    UnknownKey(i16),
-    #[error("record value of version {version} for a key of kind {key}")]
-    UnknownValue { key: i16, version: i16 },
-    /// It is truncated, has an invalid length, or is text that is not UTF-8.
-    #[error("the field `{0}` is malformed")]
-    Malformed(&'static str),
-    #[error("{0} unexpected bytes after the last field")]
-    Trailing(usize),
-}
-
 const OFFSET_KEY_MAX: i16 = 1;
 const GROUP_KEY: i16 = 2;
 /// The first version of both values with compact lengths and tagged fields.
@@ -130,6 +117,7 @@ impl Record {
             Record::Offset(key, value) => {
                 (encode_offset_key(key), value.as_ref().map(encode_offset_value))
             }
+            Record::Consumer(group, record) => record.encode(group),
             Record::Group(group, value) => {
                 let mut key = Writer::new();
                 key.i16(GROUP_KEY);
@@ -157,7 +145,8 @@ impl Record {
                 reader.finish()?;
                 Ok(Record::Group(group, value.map(decode_group_value).transpose()?))
             }
-            kind => Err(RecordError::UnknownKey(kind)),
+            kind => ConsumerRecord::decode(kind, reader, value)
+                .map(|(group, record)| Record::Consumer(group, record)),
         }
     }
 }
@@ -222,10 +211,6 @@ fn decode_offset_value(bytes: &[u8]) -> Result<OffsetValue, RecordError> {
     }
     reader.finish()?;
     Ok(value)
-}
-
-fn exactly<const N: usize>(bytes: &[u8], field: &'static str) -> Result<[u8; N], RecordError> {
-    bytes.try_into().map_err(|_| RecordError::Malformed(field))
 }
 
 fn encode_group_value(value: &GroupValue) -> Bytes {

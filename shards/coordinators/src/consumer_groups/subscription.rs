@@ -1,8 +1,11 @@
-//! Reads the topics out of a consumer's subscription (ConsumerProtocolSubscription). Every version
-//! begins as version 0 does: version, topics, user data; the rest is not read. Pure.
+//! The subscriptions and assignments that classic consumers exchange (ConsumerProtocolSubscription and
+//! ConsumerProtocolAssignment, versions 0 to 3). Later versions begin in the same way. Pure.
 
 use super::records::RecordError;
-use super::wire::Reader;
+use crate::wire::{Reader, Writer};
+
+/// Numbers of partitions, by the name of their topic.
+pub(super) type NamedPartitions = Vec<(String, Vec<i32>)>;
 
 /// The topics of a subscription.
 pub fn topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
@@ -17,10 +20,58 @@ pub fn topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
     Ok(topics)
 }
 
+/// The partitions that a member still owns, and its rack.
+pub(super) fn owned_and_rack(
+    metadata: &[u8],
+) -> Result<(NamedPartitions, Option<String>), RecordError> {
+    let mut reader = Reader::new(metadata);
+    let version = reader.i16("subscription version")?;
+    reader.array("subscribed topics", |reader| reader.string("subscribed topic").map(drop))?;
+    reader.bytes_or_none("user data")?;
+    let owned = if version >= 1 { partitions(&mut reader)? } else { Vec::new() };
+    let rack = if version >= 3 {
+        reader.i32("generation").and_then(|_| reader.nullable("rack"))?
+    } else {
+        None
+    };
+    Ok((owned, rack))
+}
+
+/// The partitions of an assignment. `None` if it is malformed or has the data of a custom assignor.
+pub(super) fn assigned(assignment: &[u8]) -> Option<NamedPartitions> {
+    if assignment.is_empty() {
+        return Some(Vec::new());
+    }
+    let mut reader = Reader::new(assignment);
+    reader.i16("assignment version").ok()?;
+    let assigned = partitions(&mut reader).ok()?;
+    reader.bytes_or_none("user data").ok()?.is_empty().then_some(assigned)
+}
+
+/// An assignment of version 0, which every client reads.
+pub(super) fn assignment(assigned: &NamedPartitions) -> bytes::Bytes {
+    let mut out = Writer::new();
+    out.i16(0);
+    out.count(assigned.len());
+    for (topic, numbers) in assigned {
+        out.string(topic);
+        out.count(numbers.len());
+        numbers.iter().for_each(|number| out.i32(*number));
+    }
+    out.i32(-1);
+    out.finish()
+}
+
+fn partitions(reader: &mut Reader<'_>) -> Result<NamedPartitions, RecordError> {
+    reader.array("topics", |reader| {
+        Ok((reader.string("topic")?, reader.array("partitions", |reader| reader.i32("partition"))?))
+    })
+}
+
 /// A subscription of version 0, for tests.
 #[cfg(test)]
 pub(super) fn encode(topics: &[&str]) -> bytes::Bytes {
-    let mut out = super::wire::Writer::new();
+    let mut out = Writer::new();
     out.i16(0);
     out.count(topics.len());
     for topic in topics {

@@ -2,18 +2,12 @@
 //! is `Send`, since a request may arrive on another shard than the group's.
 
 use bytes::Bytes;
-use rt::Instant;
+
 use thiserror::Error;
 use uuid::Uuid;
 
 use super::records::{OffsetValue, Record};
-
-/// The time of an event: monotonic for sessions and rebalances, wall clock for what is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Now {
-    pub mono: Instant,
-    pub wall_ms: i64,
-}
+pub use crate::Now;
 
 /// The ids of the topics that exist now, by name.
 pub type TopicIds = dyn Fn(&str) -> Option<Uuid>;
@@ -68,6 +62,32 @@ pub enum GroupError {
     /// The log accepts no records at the moment.
     #[error("the coordinator cannot write at the moment")]
     CoordinatorNotAvailable,
+    #[error("the offsets do not fit into one batch of __consumer_offsets")]
+    CommitTooLarge,
+    #[error("a newer producer has the transactional id, or the transaction has timed out")]
+    ProducerFenced,
+    #[error("the transaction has ended")]
+    NotInTransaction,
+    /// The request is malformed.
+    #[error("{0}")]
+    InvalidRequest(&'static str),
+    /// The group uses the classic protocol and cannot be converted.
+    #[error("the group uses the classic protocol{0}")]
+    ClassicGroup(&'static str),
+    #[error(
+        "the member's epoch is not the current one; it must give up its partitions and join again"
+    )]
+    FencedMemberEpoch,
+    #[error("the member's epoch is not the current one")]
+    StaleMemberEpoch,
+    #[error("another member has this group instance id and has not left")]
+    UnreleasedInstanceId,
+    #[error("the assignor is not in group.consumer.assignors")]
+    UnsupportedAssignor,
+    #[error("the regular expression is not valid RE2, or is too large")]
+    InvalidRegex,
+    #[error("members of the consumer protocol must commit with version 9 or later")]
+    CommitVersionTooOld,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -179,7 +199,7 @@ pub struct Commit {
     pub instance_id: Option<String>,
     /// v2-v4 can set a retention for these offsets.
     pub retention_ms: Option<i64>,
-    /// v9+: an unknown group has an error of its own.
+    /// v9+: the client knows the consumer protocol, and an unknown group has an error of its own.
     pub knows_group_id_not_found: bool,
     pub offsets: Vec<CommittedOffset>,
 }
@@ -187,6 +207,8 @@ pub struct Commit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
     pub topic: String,
+    /// The topic that the client means, if it has sent its id.
+    pub topic_id: Option<Uuid>,
     pub partition: i32,
     pub offset: i64,
     pub leader_epoch: i32,
@@ -199,6 +221,8 @@ pub struct CommittedOffset {
 pub struct FetchedTopic {
     pub topic: String,
     pub partitions: Vec<(i32, Option<OffsetValue>)>,
+    /// The partitions of the topic for which an open transaction has an offset, ascending.
+    pub unstable: Vec<i32>,
 }
 
 /// An offset that a group has committed.
@@ -232,6 +256,8 @@ pub struct DescribedMember {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listing {
     pub group: String,
+    /// `classic` or `consumer`.
+    pub kind: &'static str,
     pub protocol_type: String,
     pub state: &'static str,
 }

@@ -1,8 +1,8 @@
-//! ApiVersions (key 18), versions 0 to 4. KIP-35, KIP-511 (client software), KIP-584 (features).
+//! ApiVersions (key 18), versions 0 to 5. KIP-35, KIP-511 (client software), KIP-584 (features),
+//! KIP-1242 (the client names the broker that it expects).
 //!
-//! The only feature is the metadata version: the other features of Kafka 4.1 would make Java
-//! clients use protocols that this broker does not support. Requests of an unknown version are
-//! answered by [`unsupported`].
+//! Features of protocols that this broker does not support are left out, because Java clients would
+//! use them. Requests of an unknown version are answered by [`unsupported`].
 
 use kafka_protocol::messages::api_versions_request::ApiVersionsRequest;
 use kafka_protocol::messages::api_versions_response::{
@@ -11,6 +11,8 @@ use kafka_protocol::messages::api_versions_response::{
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 use metadata::FEATURE_LEVEL;
+use net::reader::{LengthWidth, Reader};
+use net::schema::newer::FIRST_FIELD;
 use net::{registry, ErrorCode};
 
 use crate::api::admin::Admin;
@@ -18,6 +20,10 @@ use crate::api::admin::Admin;
 pub(super) const METADATA_VERSION: &str = "metadata.version";
 /// Kafka 3.3-IV3, the oldest that Kafka 4 still knows. Not 0, so old Java clients can read it.
 pub(super) const METADATA_VERSION_MIN: i16 = 7;
+
+/// Features that are always at their highest level: KIP-848, and KIP-890.
+pub(super) const FIXED_FEATURES: [(&str, i16); 2] =
+    [("group.version", 1), ("transaction.version", 2)];
 
 pub fn handle<A: Admin>(
     admin: &A,
@@ -30,6 +36,9 @@ pub fn handle<A: Admin>(
     {
         return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
+    if let Some(error) = misdirected(admin, request).filter(|_| version >= 5) {
+        return ApiVersionsResponse::default().with_error_code(error.code());
+    }
     let apis = registry::advertised().map(|api| {
         ApiVersion::default()
             .with_api_key(api.key as i16)
@@ -41,18 +50,44 @@ pub fn handle<A: Admin>(
         return response;
     }
     let image = admin.image();
-    let supported = SupportedFeatureKey::default()
-        .with_name(StrBytes::from_static_str(METADATA_VERSION))
-        .with_min_version(METADATA_VERSION_MIN)
-        .with_max_version(FEATURE_LEVEL);
-    let finalized = FinalizedFeatureKey::default()
-        .with_name(StrBytes::from_static_str(METADATA_VERSION))
-        .with_min_version_level(image.feature_level())
-        .with_max_version_level(image.feature_level());
+    let features = [(METADATA_VERSION, METADATA_VERSION_MIN, FEATURE_LEVEL, image.feature_level())]
+        .into_iter()
+        .chain(FIXED_FEATURES.map(|(name, level)| (name, level, level, level)));
+    let (supported, finalized) = features
+        .map(|(name, min, max, level)| {
+            let name = StrBytes::from_static_str(name);
+            (
+                SupportedFeatureKey::default()
+                    .with_name(name.clone())
+                    .with_min_version(min)
+                    .with_max_version(max),
+                FinalizedFeatureKey::default()
+                    .with_name(name)
+                    .with_min_version_level(level)
+                    .with_max_version_level(level),
+            )
+        })
+        .unzip();
     response
-        .with_supported_features(vec![supported])
+        .with_supported_features(supported)
         .with_finalized_features_epoch(i64::try_from(image.version()).unwrap_or(i64::MAX))
-        .with_finalized_features(vec![finalized])
+        .with_finalized_features(finalized)
+}
+
+/// The error if the client expects another cluster or node at this address.
+fn misdirected<A: Admin>(admin: &A, request: &ApiVersionsRequest) -> Option<ErrorCode> {
+    let field = |number| {
+        request.unknown_tagged_fields.get(&(FIRST_FIELD + number)).map(|bytes| Reader::new(bytes))
+    };
+    match (field(0)?.nullable_bytes(LengthWidth::Compact).ok()?, field(1)?.i32().ok()?) {
+        (None, -1) => None,
+        (None, _) | (_, -1) => Some(ErrorCode::InvalidRequest),
+        (Some(cluster), node) => {
+            let is_here = cluster == admin.image().cluster_id().as_bytes()
+                && node == admin.settings().node().0;
+            (!is_here).then_some(ErrorCode::RebootstrapRequired)
+        }
+    }
 }
 
 /// The answer to an ApiVersions request of an unknown version. It is encoded as version 0 and tells

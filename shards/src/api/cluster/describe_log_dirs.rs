@@ -1,4 +1,4 @@
-//! DescribeLogDirs (key 35), versions 1 to 4. KIP-113; KIP-827 (sizes of the disk, version 4).
+//! DescribeLogDirs (key 35), versions 1 to 5. KIP-113; KIP-827 (sizes of the disk, version 4).
 //!
 //! There is one directory, the data folder. The size of a partition counts its records on disk
 //! and those that are still in the write-ahead log.

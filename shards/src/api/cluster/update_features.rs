@@ -1,6 +1,6 @@
 //! UpdateFeatures (key 57), versions 0 to 2. KIP-584, KIP-1022.
 //!
-//! There is only one feature level. A request for this level succeeds, all others are refused.
+//! Each feature has only one level. A request for this level succeeds, all others are refused.
 
 use kafka_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use kafka_protocol::messages::update_features_response::{
@@ -9,7 +9,7 @@ use kafka_protocol::messages::update_features_response::{
 use metadata::FEATURE_LEVEL;
 use net::ErrorCode;
 
-use super::api_versions::{METADATA_VERSION, METADATA_VERSION_MIN};
+use super::api_versions::{FIXED_FEATURES, METADATA_VERSION, METADATA_VERSION_MIN};
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 
@@ -51,6 +51,13 @@ fn update(asked: &FeatureUpdateKey, current: i16) -> Result<(), Refusal> {
         let message = format!("Invalid update version {level} for feature {feature}. {why}");
         Err(Refusal::new(ErrorCode::InvalidUpdateVersion, message))
     };
+    if let Some((_, fixed)) = FIXED_FEATURES.into_iter().find(|(name, _)| *name == feature) {
+        return if level == fixed {
+            Ok(())
+        } else {
+            refuse(format!("This broker supports only version {fixed}."))
+        };
+    }
     if feature != METADATA_VERSION {
         return refuse("This broker does not support this feature.".to_owned());
     }

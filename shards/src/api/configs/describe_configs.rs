@@ -93,7 +93,7 @@ fn describe<A: Admin>(
         }
         resource_type::GROUP if name.is_empty() => invalid("Group name must not be empty"),
         resource_type::GROUP => {
-            Ok(group::describe(&set_on(ConfigResource::Group(name.to_owned()))))
+            Ok(group::describe(&set_on(ConfigResource::Group(name.to_owned())), &view))
         }
         other => invalid(&format!("Unknown resource type {other}")),
     }

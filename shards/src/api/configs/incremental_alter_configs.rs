@@ -105,7 +105,7 @@ fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredR
         ConfigResource::Topic(_) => Target::Topic { set, brokers: &view },
         ConfigResource::Broker(_) => Target::Broker { set, brokers: &view },
         ConfigResource::AllBrokers => Target::AllBrokers { set },
-        ConfigResource::Group(_) => Target::Group { set },
+        ConfigResource::Group(_) => Target::Group { set, brokers: &view },
         ConfigResource::ClientMetrics(_) => Target::ClientMetrics { set },
     };
     let (changes, replace): (Result<Vec<ConfigChange>, ConfigError>, bool) = match &asked.changes {

@@ -1,13 +1,76 @@
-//! ConsumerGroupHeartbeat (key 68), versions 0 and 1. KIP-848.
-//!
-//! The group protocol of KIP-848 is not served yet. Every request is refused with
-//! UNSUPPORTED_VERSION, as by an Apache Kafka whose `group.version` is 0. The API must be advertised
-//! nevertheless: librdkafka with `group.protocol=consumer` keeps its heartbeat back while the API is
-//! missing, and would wait for ever without an error. The refusal ends it with a fatal error.
+//! ConsumerGroupHeartbeat (key 68), versions 0 and 1. KIP-848, KIP-1082 (the client makes its member
+//! id, and may subscribe by a regular expression, 1).
 
-use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
-use net::ErrorCode;
+use coordinators::by_topic;
+use coordinators::consumer_groups::consumer_protocol::{ConsumerAnswer, ConsumerHeartbeat, JOIN};
+use coordinators::consumer_groups::runtime::Coordinators;
+use coordinators::consumer_groups::types::GroupError;
+use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use net::{ConnectionContext, StrBytes};
 
-pub fn handle() -> ConsumerGroupHeartbeatResponse {
-    ConsumerGroupHeartbeatResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code())
+use super::{client_host, code, home, owned, owned_option, wire, Groups};
+
+pub async fn handle<G: Groups>(
+    groups: &G,
+    context: &ConnectionContext,
+    client_id: Option<&StrBytes>,
+    version: i16,
+    request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    let member_id = match (version, request.member_epoch, request.member_id.as_str()) {
+        (0, JOIN, "") => uuid::Builder::from_random_bytes(groups.entropy()).into_uuid().to_string(),
+        (.., id) => id.to_owned(),
+    };
+    let heartbeat = ConsumerHeartbeat {
+        group: owned(&request.group_id),
+        member_id: member_id.clone(),
+        epoch: request.member_epoch,
+        instance_id: owned_option(&request.instance_id),
+        rack: owned_option(&request.rack_id),
+        client_id: client_id.map(owned).unwrap_or_default(),
+        client_host: client_host(context),
+        rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != -1),
+        topics: request
+            .subscribed_topic_names
+            .map(|names| names.iter().map(|name| owned(name)).collect()),
+        regex: owned_option(&request.subscribed_topic_regex),
+        assignor: owned_option(&request.server_assignor),
+        owned: request.topic_partitions.map(|topics| {
+            topics
+                .iter()
+                .flat_map(|it| it.partitions.iter().map(|number| (it.topic_id, *number)))
+                .collect()
+        }),
+    };
+    match send(groups, heartbeat).await {
+        Ok(answer) => shown(answer).with_member_id(Some(wire(member_id))),
+        Err(error) => ConsumerGroupHeartbeatResponse::default()
+            .with_error_code(code(error))
+            .with_error_message(Some(wire(error.to_string()))),
+    }
+}
+
+async fn send<G: Groups>(
+    groups: &G,
+    heartbeat: ConsumerHeartbeat,
+) -> Result<ConsumerAnswer, GroupError> {
+    let (shard_group, partition) = home(groups, &heartbeat.group)?;
+    groups
+        .on_coordinator(shard_group, async move |it: Coordinators| {
+            it.consumer_heartbeat(partition, heartbeat).await
+        })
+        .await
+}
+
+fn shown(answer: ConsumerAnswer) -> ConsumerGroupHeartbeatResponse {
+    let topic =
+        |(id, numbers)| TopicPartitions::default().with_topic_id(id).with_partitions(numbers);
+    let assignment = answer.assignment.map(|it| {
+        Assignment::default().with_topic_partitions(by_topic(it).into_iter().map(topic).collect())
+    });
+    ConsumerGroupHeartbeatResponse::default()
+        .with_member_epoch(answer.epoch)
+        .with_heartbeat_interval_ms(answer.heartbeat_interval_ms)
+        .with_assignment(assignment)
 }

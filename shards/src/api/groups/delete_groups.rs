@@ -1,4 +1,4 @@
-//! DeleteGroups (key 42), versions 0 to 2. KIP-229. Each group has its own outcome.
+//! DeleteGroups (key 42), versions 0 to 3. KIP-229. Each group has its own outcome.
 
 use coordinators::consumer_groups::coordinator::check_group_id;
 use coordinators::consumer_groups::runtime::Coordinators;

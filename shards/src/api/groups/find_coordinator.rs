@@ -1,20 +1,19 @@
 //! FindCoordinator (key 10), versions 0 to 6. KIP-699 (several keys from version 4).
 //!
-//! The first request for the coordinator of a group creates `__consumer_offsets` and waits for it.
-//!
-//! Departures: transactions are not served yet, so their coordinator is refused with
-//! TRANSACTIONAL_ID_AUTHORIZATION_FAILED: librdkafka retries any other answer for ever. Share
-//! groups are not served; Kafka without them answers INVALID_REQUEST as well.
+//! The first request for a coordinator creates `__consumer_offsets` or `__transaction_state` and waits
+//! for it. Share groups are not served; Kafka without them answers INVALID_REQUEST as well.
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
+use coordinators::transactions::TRANSACTIONS_TOPIC;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 use net::{ConnectionContext, ErrorCode};
 
-use super::{home, Groups};
+use super::Groups;
 use crate::api::names::{broker_id, text};
 use crate::api::topics::create_topics;
+use crate::shard::leader_calls::home_of;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -36,13 +35,16 @@ pub async fn handle<G: Groups>(
         true => vec![request.key],
         false => request.coordinator_keys,
     };
-    let allowed = check_type(request.key_type);
-    let allowed = match allowed {
-        Ok(()) => ensure_topic(groups).await,
-        refused => refused,
+    let topic = match request.key_type {
+        GROUP => Ok(OFFSETS_TOPIC),
+        TRANSACTION => Ok(TRANSACTIONS_TOPIC),
+        _ => Err((ErrorCode::InvalidRequest, "The coordinator type is not supported.")),
     };
-    let found = keys.into_iter().map(|key| match allowed {
-        Ok(()) => coordinator(groups, context, key),
+    if let Ok(topic) = topic {
+        ensure_topic(groups, topic).await;
+    }
+    let found = keys.into_iter().map(|key| match topic {
+        Ok(topic) => coordinator(groups, context, topic, key),
         Err(refusal) => refused(key, refusal),
     });
     let mut found: Vec<Coordinator> = found.collect();
@@ -63,33 +65,26 @@ pub async fn handle<G: Groups>(
         .with_port(one.port)
 }
 
-fn check_type(key_type: i8) -> Result<(), Refusal> {
-    match key_type {
-        GROUP => Ok(()),
-        TRANSACTION => Err((
-            ErrorCode::TransactionalIdAuthorizationFailed,
-            "Transactions are not supported by this broker.",
-        )),
-        _ => Err((ErrorCode::InvalidRequest, "The coordinator type is not supported.")),
+/// Creates an internal topic if it is missing. If that fails, the caller finds no coordinator.
+pub(crate) async fn ensure_topic<G: Groups>(groups: &G, topic: &str) {
+    if groups.image().topic(topic).is_some() {
+        return;
+    }
+    for (code, message) in
+        create_topics::ensure(groups, &[topic]).await.into_iter().filter_map(Result::err)
+    {
+        tracing::warn!(?code, ?message, "cannot create {topic}");
     }
 }
 
-async fn ensure_topic<G: Groups>(groups: &G) -> Result<(), Refusal> {
-    if groups.image().topic(OFFSETS_TOPIC).is_some() {
-        return Ok(());
-    }
-    for made in create_topics::ensure(groups, &[OFFSETS_TOPIC]).await {
-        if let Err((code, message)) = made {
-            tracing::warn!(?code, ?message, "cannot create {OFFSETS_TOPIC}");
-            return Err(NOT_AVAILABLE);
-        }
-    }
-    Ok(())
-}
-
-fn coordinator<G: Groups>(groups: &G, context: &ConnectionContext, key: StrBytes) -> Coordinator {
+fn coordinator<G: Groups>(
+    groups: &G,
+    context: &ConnectionContext,
+    topic: &str,
+    key: StrBytes,
+) -> Coordinator {
     let leader = || {
-        let (partition, _) = home(groups, key.as_str()).ok()?;
+        let (partition, _) = home_of(&groups.image(), topic, &key)?;
         let leader = groups.leadership(partition).leader;
         let node = leader.or_else(|| groups.probable_leader(partition))?;
         let host = groups.host(groups.image().broker(node)?, context)?;

@@ -12,9 +12,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::{code, wire, Groups};
 use crate::api::names::text;
 
-/// The only type of group that is served.
-const CLASSIC: &str = "classic";
-
 pub async fn handle<G: Groups>(groups: &G, request: ListGroupsRequest) -> ListGroupsResponse {
     let call = |coordinators: Coordinators| async move { coordinators.list().await };
     let mut all = Vec::new();
@@ -24,9 +21,7 @@ pub async fn handle<G: Groups>(groups: &G, request: ListGroupsRequest) -> ListGr
             Err(error) => return ListGroupsResponse::default().with_error_code(code(error)),
         }
     }
-    if !wanted(&request.types_filter, CLASSIC) {
-        all.clear();
-    }
+    all.retain(|group| wanted(&request.types_filter, group.kind));
     all.retain(|group| wanted(&request.states_filter, group.state));
     all.sort_by(|a, b| a.group.cmp(&b.group));
     ListGroupsResponse::default().with_groups(all.into_iter().map(shown).collect())
@@ -42,5 +37,5 @@ fn shown(group: Listing) -> ListedGroup {
         .with_group_id(GroupId(wire(group.group)))
         .with_protocol_type(wire(group.protocol_type))
         .with_group_state(text(group.state))
-        .with_group_type(text(CLASSIC))
+        .with_group_type(text(group.kind))
 }

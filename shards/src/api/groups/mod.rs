@@ -5,6 +5,7 @@
 //! as long as the group exists), send it to the shard that owns the partition, and encode the
 //! answer. They run on the shard of the connection.
 
+pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
 pub mod delete_groups;
 pub mod describe_groups;
@@ -25,12 +26,13 @@ use bytes::Bytes;
 use coordinators::consumer_groups::coordinator::check_group_id;
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::consumer_groups::types::GroupError;
-use coordinators::consumer_groups::{partition_of, OFFSETS_TOPIC};
+use coordinators::consumer_groups::OFFSETS_TOPIC;
 use kafka_protocol::protocol::StrBytes;
 use metadata::GroupId;
 use net::{ConnectionContext, ErrorCode};
 
 use super::Admin;
+use crate::shard::leader_calls::home_of;
 
 /// All operations on a group, as a number of flags: without an authorizer everybody has them.
 pub(super) const GROUP_OPERATIONS: i32 = 3400;
@@ -56,11 +58,8 @@ pub trait Groups: Admin {
 
 /// The partition of `__consumer_offsets` to which a group belongs: its Raft group and its number.
 pub(super) fn home<G: Groups>(groups: &G, group: &str) -> Result<(GroupId, i32), GroupError> {
-    let image = groups.image();
     // Without the topic there are no groups; FindCoordinator creates it.
-    let topic = image.topic(OFFSETS_TOPIC).ok_or(GroupError::NotCoordinator)?;
-    let number = partition_of(group, topic.partitions.len() as i32);
-    Ok((topic.partitions[number as usize].group, number))
+    home_of(&groups.image(), OFFSETS_TOPIC, group).ok_or(GroupError::NotCoordinator)
 }
 
 /// The same for requests of members: the group's name is checked even if the topic does not exist.
@@ -90,13 +89,23 @@ pub(super) fn code(error: GroupError) -> i16 {
         E::IllegalGeneration => ErrorCode::IllegalGeneration,
         E::RebalanceInProgress => ErrorCode::RebalanceInProgress,
         E::FencedInstanceId => ErrorCode::FencedInstanceId,
-        E::GroupIdNotFound => ErrorCode::GroupIdNotFound,
+        E::GroupIdNotFound | E::ClassicGroup(_) => ErrorCode::GroupIdNotFound,
         E::NonEmptyGroup => ErrorCode::NonEmptyGroup,
         E::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
         E::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
         E::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
         // Kafka's message; there is no specific error code.
         E::GroupTooLarge => ErrorCode::UnknownServerError,
+        E::CommitTooLarge => ErrorCode::InvalidCommitOffsetSize,
+        E::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        E::NotInTransaction => ErrorCode::InvalidTxnState,
+        E::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        E::FencedMemberEpoch => ErrorCode::FencedMemberEpoch,
+        E::StaleMemberEpoch => ErrorCode::StaleMemberEpoch,
+        E::UnreleasedInstanceId => ErrorCode::UnreleasedInstanceId,
+        E::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
+        E::InvalidRegex => ErrorCode::InvalidRegularExpression,
+        E::CommitVersionTooOld => ErrorCode::UnsupportedVersion,
         E::NotCoordinator => ErrorCode::NotCoordinator,
         E::CoordinatorLoadInProgress => ErrorCode::CoordinatorLoadInProgress,
         E::CoordinatorNotAvailable => ErrorCode::CoordinatorNotAvailable,

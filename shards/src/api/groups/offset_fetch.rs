@@ -1,8 +1,7 @@
-//! OffsetFetch (key 9), versions 1 to 9. All topics of a group (2), KIP-320 (leader epoch, 5),
+//! OffsetFetch (key 9), versions 1 to 10. All topics of a group (2), KIP-320 (leader epoch, 5),
 //! KIP-447 (`require_stable`, 7), KIP-709 (several groups, each with its error, 8).
 //!
-//! `require_stable` has nothing to wait for yet: offsets of open transactions come with them.
-//! The member id and epoch of version 9 concern groups of KIP-848, which are not served.
+//! KIP-848 adds the member id and epoch (9), and topic ids (10).
 
 use indexmap::IndexSet;
 
@@ -17,12 +16,15 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use kafka_protocol::protocol::StrBytes;
+use net::schema::newer::FIRST_FIELD;
+use net::ErrorCode;
 
 use super::{code, home, owned, wire, Groups};
-use crate::api::names::topic_name;
+use crate::api::names::{topic_in, topic_name};
 
 /// From this version on, a request contains several groups.
 const BATCHED: i16 = 8;
+const TOPIC_IDS_SINCE: i16 = 10;
 /// From this version on, the answer has a top-level error.
 const TOP_LEVEL_ERROR: i16 = 2;
 
@@ -41,14 +43,16 @@ pub async fn handle<G: Groups>(
             if group.topics.is_none() && !known.insert(group.group_id.clone()) {
                 continue;
             }
-            answers.push(one_of_several(groups, group).await);
+            answers.push(one_of_several(groups, version, request.require_stable, group).await);
         }
         return OffsetFetchResponse::default().with_groups(answers);
     }
     let asked = request.topics.map(|topics| {
         once(topics.iter().map(|topic| (owned(&topic.name.0), &topic.partition_indexes)))
     });
-    match fetch(groups, owned(&request.group_id.0), asked.clone()).await {
+    match fetch(groups, owned(&request.group_id.0), None, asked.clone(), request.require_stable)
+        .await
+    {
         Ok(topics) => {
             let topics = topics.into_iter().map(|topic| old_topic(topic, 0)).collect();
             OffsetFetchResponse::default().with_topics(topics)
@@ -56,7 +60,7 @@ pub async fn handle<G: Groups>(
         Err(error) if version < TOP_LEVEL_ERROR => {
             let none = |(topic, partitions): (String, Vec<i32>)| {
                 let partitions = partitions.into_iter().map(|number| (number, None)).collect();
-                old_topic(FetchedTopic { topic, partitions }, code(error))
+                old_topic(FetchedTopic { topic, partitions, unstable: Vec::new() }, code(error))
             };
             let topics = asked.unwrap_or_default().into_iter().map(none).collect();
             OffsetFetchResponse::default().with_topics(topics)
@@ -78,15 +82,50 @@ fn once<'a>(topics: impl Iterator<Item = (String, &'a Vec<i32>)>) -> Vec<(String
 
 async fn one_of_several<G: Groups>(
     groups: &G,
+    version: i16,
+    stable: bool,
     request: OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
+    let (image, by_id) = (groups.image(), version >= TOPIC_IDS_SINCE);
+    let mut unknown = Vec::new();
     let asked = request.topics.map(|topics| {
-        once(topics.iter().map(|topic| (owned(&topic.name.0), &topic.partition_indexes)))
+        once(topics.iter().filter_map(|topic| {
+            match topic_in(&image, &topic.name, &topic.unknown_tagged_fields, by_id) {
+                Err(error) if by_id => {
+                    let refused = topic
+                        .partition_indexes
+                        .iter()
+                        .map(|number| new_partition(*number, None, error.code()));
+                    unknown.push(
+                        OffsetFetchResponseTopics::default()
+                            .with_partitions(refused.collect())
+                            .with_unknown_tagged_fields(topic.unknown_tagged_fields.clone()),
+                    );
+                    None
+                }
+                known => Some((
+                    known.map_or(owned(&topic.name), |it| it.name.to_string()),
+                    &topic.partition_indexes,
+                )),
+            }
+        }))
     });
-    let outcome = fetch(groups, owned(&request.group_id.0), asked).await;
+    let is_member = request.member_id.is_some() || request.member_epoch >= 0;
+    let member =
+        is_member.then(|| (owned(&request.member_id.unwrap_or_default()), request.member_epoch));
+    let outcome = fetch(groups, owned(&request.group_id.0), member, asked, stable).await;
     let answer = OffsetFetchResponseGroup::default().with_group_id(request.group_id);
+    let with_id = |topic: OffsetFetchResponseTopics| {
+        if !by_id {
+            return Some(topic);
+        }
+        let id = image.topic(&topic.name)?.id.0.as_bytes().to_vec();
+        Some(topic.with_unknown_tagged_field(FIRST_FIELD, id.into()))
+    };
     match outcome {
-        Ok(topics) => answer.with_topics(topics.into_iter().map(new_topic).collect()),
+        Ok(topics) => answer.with_topics(
+            topics.into_iter().map(new_topic).filter_map(with_id).chain(unknown).collect(),
+        ),
         Err(error) => answer.with_error_code(code(error)),
     }
 }
@@ -94,14 +133,33 @@ async fn one_of_several<G: Groups>(
 async fn fetch<G: Groups>(
     groups: &G,
     group: String,
+    member: Option<(String, i32)>,
     asked: Asked,
+    stable: bool,
 ) -> Result<Vec<FetchedTopic>, GroupError> {
     check_group_id(&group)?;
     let (shard_group, partition) = home(groups, &group)?;
     let call = move |coordinators: Coordinators| async move {
-        coordinators.fetch(partition, group, asked).await
+        coordinators.fetch(partition, group, member, asked).await
     };
-    groups.on_coordinator(shard_group, call).await
+    let mut topics = groups.on_coordinator(shard_group, call).await?;
+    if !stable {
+        topics.iter_mut().for_each(|topic| topic.unstable.clear());
+    }
+    Ok(topics)
+}
+
+/// The partitions of a topic with their codes. An offset that a transaction may still replace is not shown.
+fn partitions(
+    topic: FetchedTopic,
+    error_code: i16,
+) -> impl Iterator<Item = (i32, Option<OffsetValue>, i16)> {
+    topic.partitions.into_iter().map(move |(number, value)| {
+        match topic.unstable.binary_search(&number) {
+            Ok(_) => (number, None, ErrorCode::UnstableOffsetCommit.code()),
+            Err(_) => (number, value, error_code),
+        }
+    })
 }
 
 /// Offset, leader epoch and metadata; of a partition without a commit -1, -1 and "".
@@ -113,7 +171,8 @@ fn shown(value: Option<OffsetValue>) -> (i64, i32, Option<StrBytes>) {
 }
 
 fn old_topic(topic: FetchedTopic, error_code: i16) -> OffsetFetchResponseTopic {
-    let partitions = topic.partitions.into_iter().map(|(number, value)| {
+    let answer = OffsetFetchResponseTopic::default().with_name(topic_name(&topic.topic));
+    let partitions = partitions(topic, error_code).map(|(number, value, error_code)| {
         let (offset, epoch, metadata) = shown(value);
         OffsetFetchResponsePartition::default()
             .with_partition_index(number)
@@ -122,21 +181,28 @@ fn old_topic(topic: FetchedTopic, error_code: i16) -> OffsetFetchResponseTopic {
             .with_metadata(metadata)
             .with_error_code(error_code)
     });
-    OffsetFetchResponseTopic::default()
-        .with_name(topic_name(&topic.topic))
-        .with_partitions(partitions.collect())
+    answer.with_partitions(partitions.collect())
 }
 
 fn new_topic(topic: FetchedTopic) -> OffsetFetchResponseTopics {
-    let partitions = topic.partitions.into_iter().map(|(number, value)| {
-        let (offset, epoch, metadata) = shown(value);
-        OffsetFetchResponsePartitions::default()
-            .with_partition_index(number)
-            .with_committed_offset(offset)
-            .with_committed_leader_epoch(epoch)
-            .with_metadata(metadata)
-    });
-    OffsetFetchResponseTopics::default()
-        .with_name(topic_name(&topic.topic))
-        .with_partitions(partitions.collect())
+    let answer = OffsetFetchResponseTopics::default().with_name(topic_name(&topic.topic));
+    answer.with_partitions(
+        partitions(topic, 0)
+            .map(|(number, value, code)| new_partition(number, value, code))
+            .collect(),
+    )
+}
+
+fn new_partition(
+    number: i32,
+    value: Option<OffsetValue>,
+    error_code: i16,
+) -> OffsetFetchResponsePartitions {
+    let (offset, epoch, metadata) = shown(value);
+    OffsetFetchResponsePartitions::default()
+        .with_partition_index(number)
+        .with_committed_offset(offset)
+        .with_committed_leader_epoch(epoch)
+        .with_metadata(metadata)
+        .with_error_code(error_code)
 }

@@ -76,11 +76,11 @@ fn shown(producer: &ActiveProducer) -> ProducerState {
 
 async fn look_up(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, ProducersAnswer)> {
     let look = |ask: Ask<()>| match broker.partition(ask.group) {
-        Some(partition) => {
-            let partition = partition.borrow();
-            (ask.slot, Ok(partition.producers().active().collect()))
+        Some(partition) if partition.borrow().leads() => {
+            (ask.slot, Ok(partition.borrow().producers().active().collect()))
         }
-        None => (ask.slot, Err(unknown())),
+        Some(_) => (ask.slot, Err(Refusal::bare(ErrorCode::NotLeaderOrFollower))),
+        None => (ask.slot, Err(Refusal::bare(broker.absent(ask.group)))),
     };
     asks.into_iter().map(look).collect()
 }

@@ -13,7 +13,9 @@ use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::{Image, NodeId, Topic, TopicId};
 use net::limits::Charge;
-use net::wire::{encode_fetch, EpochEnd, FetchAnswer, FetchPartition, FetchTopic};
+use net::wire::{
+    encode_fetch, AbortedTransaction, EpochEnd, FetchAnswer, FetchPartition, FetchTopic,
+};
 use net::{Answer, ApiKey, ErrorCode, Request};
 use rt::ShardId;
 use uuid::Uuid;
@@ -134,6 +136,10 @@ fn partition_data(index: i32, found: FetchedPartition, read_committed: bool) -> 
     // If Kafka refuses a partition without looking at it, the list is empty and not null.
     let unknown =
         matches!(found.error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
+    let aborted = found.aborted.iter().map(|it| AbortedTransaction {
+        producer_id: it.producer_id,
+        first_offset: it.first_offset,
+    });
     let diverging_epoch = found.diverging.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
     FetchPartition {
         index,
@@ -143,7 +149,7 @@ fn partition_data(index: i32, found: FetchedPartition, read_committed: bool) -> 
         log_start_offset: found.log_start,
         diverging_epoch,
         current_leader: None,
-        aborted_transactions: (read_committed || unknown).then(Vec::new),
+        aborted_transactions: (read_committed || unknown).then(|| aborted.collect()),
         preferred_read_replica: found.nearer.map_or(-1, |node| node.0),
         records: found.records,
     }

@@ -1,9 +1,10 @@
-//! ListOffsets (key 2), versions 1 to 10.
+//! ListOffsets (key 2), versions 1 to 11.
 //!
 //! KIP-79 (times), KIP-98 (isolation), KIP-320 (epochs), KIP-405 (-4), KIP-734 (-3), KIP-1005 (-5).
 //! A search by time finds the exact record, inside compressed batches too.
 //!
-//! Departures: there is no tiered storage, so -5 is answered with -1, as Kafka does without it.
+//! Departures: there is no tiered storage, so -5 and -6 (KIP-1023) are answered with -1, as Kafka
+//! does without it.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +27,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_NOT_TIERED: i64 = -6;
 
 /// The version that introduced each special timestamp; none for those that do not exist.
 fn since(timestamp: i64) -> Option<i16> {
@@ -34,6 +36,7 @@ fn since(timestamp: i64) -> Option<i16> {
         MAX_TIMESTAMP => Some(7),
         EARLIEST_LOCAL => Some(8),
         LATEST_TIERED => Some(9),
+        EARLIEST_NOT_TIERED => Some(11),
         negative if negative < 0 => None,
         _ => Some(0),
     }
@@ -194,11 +197,12 @@ async fn look_up_one(broker: &Broker, group: GroupId, ask: &OffsetQuery) -> Offs
             let start = log.log_start();
             return OffsetAnswer::at(start.0, -1, log.epoch_at(start).unwrap_or(epoch));
         }
-        LATEST_TIERED => return OffsetAnswer::NONE,
+        LATEST_TIERED | EARLIEST_NOT_TIERED => return OffsetAnswer::NONE,
         MAX_TIMESTAMP => log.max_timestamp(&Search).await,
         time => log.first_at_or_after(time, Offset(end), &Search).await,
     };
     match hit {
+        Ok(Some(hit)) if ask.read_committed && hit.offset.0 >= end => OffsetAnswer::NONE,
         Ok(Some(TimeHit { offset, timestamp, epoch })) => {
             OffsetAnswer::at(offset.0, timestamp, epoch)
         }

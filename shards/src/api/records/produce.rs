@@ -10,8 +10,8 @@
 //!
 //! Departures: records inside compressed batches are not checked unless the topic compacts or
 //! recompresses, or the batch's times are out of bounds. Null records are answered with
-//! INVALID_RECORD (Kafka never answers). There are no transactions: a request with a batch of one
-//! is refused as Kafka refuses a client that may not use the transactional id.
+//! INVALID_RECORD (Kafka never answers). A transactional batch that is malformed does not
+//! add its partition to the transaction (KIP-890, version 12).
 
 use std::time::Duration;
 
@@ -22,18 +22,24 @@ use net::batch::{Batch, BatchHeader};
 use net::wire::{encode_produce, ProduceAnswer, ProducePartition, ProduceTopic, RefusedRecord};
 use net::{Answer, ApiKey, ErrorCode, LocalFuture, Request};
 use raft::driver::Follower;
+use rt::local::oneshot;
 use wal::{GroupId, Index};
 
 use crate::api::records::current_leaders::CurrentLeaders;
 use crate::api::scatter::{Ask, Scatter};
+use crate::api::transactions::admission_code;
 use crate::config::{Acknowledge, TopicConfig};
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::validation::{self, Refused, Stored};
 use crate::partition::{AppendError, Appended, Full, Outcome, PartitionRef, Wait};
+use crate::shard::admission::{self, AdmissionError, Admitted, Claim};
 use crate::shard::Broker;
 
 /// From this version on topics are named by id.
 const TOPIC_IDS_SINCE: i16 = 13;
+/// From these versions on, clients know TRANSACTION_ABORTABLE, and do not send AddPartitionsToTxn.
+const ABORTABLE_SINCE: i16 = 11;
+const ADDS_PARTITIONS_SINCE: i16 = 12;
 
 /// How often the leader looks whether more replicas than a majority have a batch.
 const COPIES_INTERVAL: Duration = Duration::from_millis(2);
@@ -86,6 +92,9 @@ struct Append {
     /// With LogAppendTime: the time that was stamped into the batch.
     log_append_time_ms: i64,
     until: Until,
+    /// Set if the batch is transactional.
+    claim: Option<Claim>,
+    version: i16,
 }
 
 /// What the producer waits for, and for how long.
@@ -99,6 +108,11 @@ struct Until {
 pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFuture<Answer> {
     let version = request.version;
     let until = until(&body);
+    let adds = version >= ADDS_PARTITIONS_SINCE;
+    let claim = body
+        .transactional_id
+        .as_ref()
+        .map(|id| Claim { transactional_id: id.as_str().into(), adds });
     let mut scatter = Scatter::default();
     let mut names = Vec::with_capacity(body.topic_data.len());
     {
@@ -111,7 +125,7 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
                     (Err(error), _) => Err(Refused::code(error)),
                     (_, Err(error)) => Err(Refused::code(*error)),
                     (Ok(until), Ok(known)) => {
-                        check(&broker, known, config.as_deref(), partition, version, until)
+                        check(&broker, known, config.as_deref(), partition, version, until, &claim)
                     }
                 };
                 match checked {
@@ -142,8 +156,19 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
 
 /// The kind of acknowledgement, or why the whole request is refused.
 fn until(body: &ProduceRequest) -> Result<Until, ErrorCode> {
-    if body.topic_data.iter().flat_map(|topic| &topic.partition_data).any(is_transactional) {
-        return Err(ErrorCode::TransactionalIdAuthorizationFailed);
+    let mut producers = body
+        .topic_data
+        .iter()
+        .flat_map(|topic| &topic.partition_data)
+        .filter_map(transactional_producer);
+    match producers.next() {
+        Some(_) if body.transactional_id.is_none() => {
+            return Err(ErrorCode::TransactionalIdAuthorizationFailed)
+        }
+        Some(first) if producers.any(|other| other != first) => {
+            return Err(ErrorCode::InvalidProducerIdMapping)
+        }
+        _ => {}
     }
     let acks = match body.acks {
         0 => Acks::None,
@@ -154,9 +179,11 @@ fn until(body: &ProduceRequest) -> Result<Until, ErrorCode> {
     Ok(Until { acks, timeout: Duration::from_millis(u64::try_from(body.timeout_ms).unwrap_or(0)) })
 }
 
-fn is_transactional(data: &PartitionProduceData) -> bool {
+fn transactional_producer(data: &PartitionProduceData) -> Option<(i64, i16)> {
     let header = data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
-    header.is_some_and(|header| header.is_transactional())
+    header
+        .filter(BatchHeader::is_transactional)
+        .map(|header| (header.producer_id, header.producer_epoch))
 }
 
 fn topic_of<'a>(
@@ -185,6 +212,7 @@ fn check(
     data: &PartitionProduceData,
     version: i16,
     until: Until,
+    claim: &Option<Claim>,
 ) -> Result<(GroupId, PartitionRequest), Refused> {
     let Some((located, config)) = topic.partition(data.index).zip(config) else {
         return Err(Refused::code(ErrorCode::UnknownTopicOrPartition));
@@ -197,7 +225,8 @@ fn check(
     let name = (&*topic.name, data.index);
     let what = match validation::batch(data.records.as_ref(), config, name, now_ms, version) {
         Ok(Stored { batch, log_append_time_ms }) => {
-            PartitionRequest::Append(Append { batch, log_append_time_ms, until })
+            let claim = claim.clone().filter(|_| batch.header.is_transactional());
+            PartitionRequest::Append(Append { batch, log_append_time_ms, until, claim, version })
         }
         Err(refused) if refused.hides_log_start => return Err(refused),
         Err(refused) => PartitionRequest::Refuse(refused),
@@ -239,6 +268,8 @@ struct Started {
 }
 
 enum Stage {
+    /// It may wait for the transaction coordinator.
+    Admitting(oneshot::Receiver<Admitted>),
     /// It waits for room in the write-ahead log.
     Queued(Place),
     Appended(Appended, Option<Wait>),
@@ -261,14 +292,39 @@ fn start(broker: &Broker, ask: Ask<PartitionRequest>) -> Result<Started, Partiti
         return Err(PartitionAnswer { log_start: partition.borrow().log_start(), ..refused });
     }
     let at = broker.shard().now();
-    let stage = match broker.backlog().append(&partition, &what.batch) {
-        Ok(Begun::Waits(place)) => Stage::Queued(place),
-        Ok(Begun::Appended(appended)) => {
-            Stage::Appended(appended, note_appended(broker, &partition, &what, appended))
+    let stage = match &what.claim {
+        Some(claim) => Stage::Admitting(admission::append(broker, &partition, claim, &what.batch)),
+        None => {
+            let begun = broker.backlog().append(&partition, &what.batch);
+            stage_of(
+                broker,
+                &partition,
+                &what,
+                begun.map_err(|error| refused_by(&partition, &error))?,
+            )
         }
-        Err(error) => return Err(refused_by(&partition, &error)),
     };
     Ok(Started { partition, stage, what, at })
+}
+
+fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Append, begun: Begun) -> Stage {
+    match begun {
+        Begun::Waits(place) => Stage::Queued(place),
+        Begun::Appended(appended) => {
+            Stage::Appended(appended, note_appended(broker, partition, what, appended))
+        }
+    }
+}
+
+fn not_admitted(partition: &PartitionRef, error: AdmissionError, version: i16) -> PartitionAnswer {
+    let code = match (&error, admission_code(&error, version >= ABORTABLE_SINCE)) {
+        (AdmissionError::Partition(error), _) => return refused_by(partition, error),
+        (_, code @ ErrorCode::ConcurrentTransactions) if version >= ADDS_PARTITIONS_SINCE => code,
+        // Every producer retries this code.
+        _ if error.is_temporary() => ErrorCode::NotEnoughReplicas,
+        (_, code) => code,
+    };
+    PartitionAnswer::failed(code, Some(error.to_string()))
 }
 
 fn refused_by(partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
@@ -305,17 +361,26 @@ fn note_appended(
 }
 
 async fn finish(broker: &Broker, started: Started) -> PartitionAnswer {
-    let Started { partition, stage, what, at } = started;
+    let Started { partition, mut stage, what, at } = started;
     let left = |limit: Duration| (at + limit).saturating_since(broker.shard().now());
-    let (appended, wait) = match stage {
-        Stage::Appended(appended, wait) => (appended, wait),
-        // Half of the request's time, so that the client still waits for the answer.
-        Stage::Queued(place) => {
-            match broker.shard().timeout(left(what.until.timeout / 2), place).await {
-                Ok(Ok(appended)) => (appended, note_appended(broker, &partition, &what, appended)),
-                Ok(Err(error)) => return refused_by(&partition, &error),
-                Err(_) => return refused_by(&partition, &AppendError::Full(Full::Log)),
+    let (appended, wait) = loop {
+        let begun = match stage {
+            Stage::Appended(appended, wait) => break (appended, wait),
+            Stage::Admitting(admitted) => {
+                admitted.await.unwrap_or(Err(AppendError::NotLeader.into()))
             }
+            Stage::Queued(place) => {
+                // Half of the request's time, so that the client still waits for the answer.
+                let appended = broker.shard().timeout(left(what.until.timeout / 2), place).await;
+                appended
+                    .unwrap_or(Err(AppendError::Full(Full::Log)))
+                    .map(Begun::Appended)
+                    .map_err(AdmissionError::from)
+            }
+        };
+        match begun {
+            Ok(begun) => stage = stage_of(broker, &partition, &what, begun),
+            Err(error) => return not_admitted(&partition, error, what.version),
         }
     };
     let outcome = match wait {
@@ -387,7 +452,12 @@ pub fn code_of(error: &AppendError) -> ErrorCode {
         AppendError::FencedProducer => ErrorCode::InvalidProducerEpoch,
         // Nothing was appended. Retriable for every client, and clients do not refresh their
         // metadata because of it.
-        AppendError::Full(_) | AppendError::NoMajority => ErrorCode::NotEnoughReplicas,
+        AppendError::Full(_) | AppendError::NoMajority | AppendError::TooManyProducers => {
+            ErrorCode::NotEnoughReplicas
+        }
+        AppendError::NotInTransaction | AppendError::TransactionIsOpen => {
+            ErrorCode::InvalidTxnState
+        }
         AppendError::TooLarge => ErrorCode::MessageTooLarge,
         AppendError::NoSpace | AppendError::Failed(_) => ErrorCode::KafkaStorageError,
     }

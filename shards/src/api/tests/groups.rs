@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use coordinators::consumer_groups::coordinator::GroupsConfig;
-use coordinators::consumer_groups::runtime::{AppendError, Coordinators, OffsetsLog};
+use coordinators::consumer_groups::runtime::{AppendError, CoordinatorLog, Coordinators};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use kafka_protocol::messages as m;
 use rt::Shard;
@@ -22,16 +22,14 @@ struct Node {
 }
 
 /// Forgets everything at once.
-#[derive(Default)]
-struct Void {
-    next_offset: Cell<i64>,
-}
+struct Void;
 
-impl OffsetsLog for Void {
-    fn append(&self, batch: net::batch::Batch) -> net::LocalFuture<Result<i64, AppendError>> {
-        let base = self.next_offset.get();
-        self.next_offset.set(base + i64::from(batch.header.record_count));
-        Box::pin(async move { Ok(base) })
+impl CoordinatorLog for Void {
+    fn append(
+        &self,
+        _: net::batch::Batch,
+    ) -> Result<coordinators::journal::Committing, AppendError> {
+        Ok(Box::pin(async { Ok(()) }))
     }
     fn read(&self, _: i64, _: usize) -> net::LocalFuture<Result<Vec<Bytes>, String>> {
         Box::pin(async { Ok(Vec::new()) })
@@ -40,12 +38,6 @@ impl OffsetsLog for Void {
         Box::pin(async { true })
     }
     fn log_start(&self) -> i64 {
-        0
-    }
-    fn move_log_start(&self, _: i64) -> net::LocalFuture<Result<(), AppendError>> {
-        Box::pin(async { Ok(()) })
-    }
-    fn size_bytes(&self) -> u64 {
         0
     }
     fn has_room(&self) -> bool {
@@ -120,7 +112,7 @@ impl Node {
     fn new(shard: Shard) -> Node {
         let cluster = Rc::new(Cluster::of(1));
         let served = cluster.clone();
-        let topics = move |name: &str| served.image().topic(name).map(|topic| topic.id.0);
+        let topics = crate::shard::coordinator_log::ImageCatalog(Box::new(move || served.image()));
         let coordinators = Coordinators::new(&shard, GroupsConfig::default(), Rc::new(topics));
         Node { cluster, shard, coordinators }
     }
@@ -132,7 +124,7 @@ impl Node {
             made.unwrap();
         }
         for partition in 0..50 {
-            node.coordinators.lead(partition, Rc::new(Void::default()));
+            node.coordinators.lead(partition, Rc::new(Void));
         }
         while !(0..50).all(|partition| node.coordinators.is_ready(partition)) {
             node.shard.sleep(Duration::from_millis(1)).await;

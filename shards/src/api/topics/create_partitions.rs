@@ -80,6 +80,9 @@ fn check(
         let message = "The number of partitions for the offsets topic cannot be changed.";
         return refuse(message.to_owned());
     }
+    if topic.is_internal() {
+        return refuse(format!("The number of partitions of {name} cannot be changed."));
+    }
     let count = asked.count;
     if count == now as i32 {
         return refuse(format!("Topic already has {now} partition(s)."));

@@ -321,13 +321,11 @@ fn default_topic<A: Admin>(
     name: &str,
 ) -> Result<NewTopic, Refusal> {
     check_new_name(image, name)?;
-    let (partitions, replicas, configs) = match name {
-        "__consumer_offsets" => (
-            config.offsets_topic_partitions,
-            // It gets the others when more nodes have joined (`shard/growth.rs`).
-            config.offsets_topic_replication_factor.min(image.staying().count().max(1) as i16),
-            internal_configs(),
-        ),
+    let (partitions, replicas, configs) = match config.internal_topic(name) {
+        // It gets the other replicas when more nodes have joined (`shard/growth.rs`).
+        Some((partitions, replicas)) => {
+            (partitions, replicas.min(image.staying().count().max(1) as i16), internal_configs())
+        }
         _ => (-1, -1, Vec::new()),
     };
     let partitions = place(placer, config, partitions, replicas)?;

@@ -9,6 +9,11 @@ use net::records::DecompressedRecords;
 use super::*;
 use crate::consumer_groups::records::Record;
 use crate::consumer_groups::tests::Topics;
+use crate::led::{LOAD_RETRY_MAX, LOAD_WAIT};
+use bytes::Bytes;
+use net::batch::Batch;
+use net::LocalFuture;
+use std::time::Duration;
 
 const P: i32 = 7;
 
@@ -64,17 +69,17 @@ impl MemoryLog {
     }
 }
 
-impl OffsetsLog for MemoryLog {
-    fn append(&self, batch: Batch) -> LocalFuture<Result<i64, AppendError>> {
+impl CoordinatorLog for MemoryLog {
+    fn append(&self, batch: Batch) -> Result<Committing, AppendError> {
         let (shard, delay, state) = (self.shard.clone(), self.delay.get(), self.state.clone());
         if self.busy.get() {
-            return Box::pin(async { Err(AppendError::Busy("full".into())) });
+            return Err(AppendError::Busy("full".into()));
         }
         if batch.bytes.len() > self.batch_max_bytes.get() {
-            return Box::pin(async { Err(AppendError::Refused("too large".into())) });
+            return Err(AppendError::Refused("too large".into()));
         }
         let lost = self.lost.get();
-        Box::pin(async move {
+        Ok(Box::pin(async move {
             shard.sleep(delay).await;
             if lost {
                 return Err(AppendError::Lost("another leads".into()));
@@ -87,8 +92,8 @@ impl OffsetsLog for MemoryLog {
             let bytes = [&header.encode()[..], &body].concat().into();
             state.next_offset = header.next_offset();
             state.batches.push(Batch { header, bytes });
-            Ok(base_offset)
-        })
+            Ok(())
+        }))
     }
 
     fn read(&self, offset: i64, max_bytes: usize) -> LocalFuture<Result<Vec<Bytes>, String>> {
@@ -119,17 +124,6 @@ impl OffsetsLog for MemoryLog {
         self.state.borrow().log_start
     }
 
-    fn move_log_start(&self, offset: i64) -> LocalFuture<Result<(), AppendError>> {
-        let mut state = self.state.borrow_mut();
-        state.log_start = offset;
-        state.batches.retain(|batch| batch.header.next_offset() > offset);
-        Box::pin(async { Ok(()) })
-    }
-
-    fn size_bytes(&self) -> u64 {
-        self.state.borrow().batches.iter().map(|batch| batch.bytes.len() as u64).sum()
-    }
-
     fn has_room(&self) -> bool {
         !self.busy.get()
     }
@@ -155,7 +149,7 @@ async fn ready(shard: &Shard, coordinators: &Coordinators) {
 
 /// Coordinators of a node where every topic exists.
 fn coordinators(shard: &Shard) -> Coordinators {
-    Coordinators::new(shard, GroupsConfig::default(), Topics::default().ids())
+    Coordinators::new(shard, GroupsConfig::default(), Rc::new(Topics::default()))
 }
 
 async fn led(shard: &Shard, log: &Rc<MemoryLog>) -> Coordinators {
@@ -174,6 +168,7 @@ fn commit(group: &str, offset: i64) -> Commit {
         retention_ms: None,
         knows_group_id_not_found: true,
         offsets: vec![CommittedOffset {
+            topic_id: None,
             topic: "t".to_owned(),
             partition: 0,
             offset,
@@ -213,7 +208,7 @@ fn sync(member_id: &str, generation: i32) -> Sync {
 
 async fn fetched(coordinators: &Coordinators, group: &str) -> Option<i64> {
     let asked = Some(vec![("t".to_owned(), vec![0])]);
-    let topics = coordinators.fetch(P, group.to_owned(), asked).await.unwrap();
+    let topics = coordinators.fetch(P, group.to_owned(), None, asked).await.unwrap();
     topics[0].partitions[0].1.as_ref().map(|value| value.offset)
 }
 
@@ -296,7 +291,7 @@ fn a_request_for_offsets_waits_a_moment_for_the_groups() {
         let stuck = coordinators(&shard);
         stuck.lead(P, log.clone());
         let since = shard.now();
-        let early = stuck.fetch(P, "g".to_owned(), None).await;
+        let early = stuck.fetch(P, "g".to_owned(), None, None).await;
         assert_eq!(early.map(drop), Err(GroupError::CoordinatorLoadInProgress));
         assert!(shard.now() - since <= LOAD_WAIT + Duration::from_millis(1));
     });
@@ -359,34 +354,6 @@ fn a_busy_log_is_tried_again() {
 }
 
 #[test]
-fn the_log_stays_small_and_loses_nothing_live() {
-    sim(|shard| async move {
-        let log = MemoryLog::new(&shard);
-        log.delay.set(Duration::from_micros(50));
-        let coordinators = led(&shard, &log).await;
-        for group in 0..50 {
-            coordinators.commit(P, commit(&format!("idle{group}"), group)).await.unwrap();
-        }
-        coordinators.commit(P, commit("gone", 1)).await.unwrap();
-        coordinators.delete_group(P, "gone".to_owned()).await.unwrap();
-        let mut largest = 0;
-        for offset in 0..30_000 {
-            coordinators.commit(P, commit("busy", offset)).await.unwrap();
-            largest = largest.max(log.size_bytes());
-        }
-        assert!(log.log_start() > 0);
-        assert!(largest < 3 << 19, "{largest} bytes");
-        let next = led(&shard, &log).await;
-        assert_eq!(fetched(&next, "busy").await, Some(29_999));
-        for group in 0..50 {
-            assert_eq!(fetched(&next, &format!("idle{group}")).await, Some(group));
-        }
-        let names = next.list().await.unwrap();
-        assert_eq!(names.len(), 51);
-    });
-}
-
-#[test]
 fn offsets_expire_in_the_background() {
     sim(|shard| async move {
         let log = MemoryLog::new(&shard);
@@ -415,7 +382,7 @@ fn offsets_of_a_topic_that_was_deleted_meanwhile_are_gone() {
         led(&shard, &log).await.commit(P, commit("g", 1)).await.unwrap();
         let topics = Topics::default();
         topics.create("t");
-        let next = Coordinators::new(&shard, GroupsConfig::default(), topics.ids());
+        let next = Coordinators::new(&shard, GroupsConfig::default(), Rc::new(topics.clone()));
         next.lead(P, log.clone());
         ready(&shard, &next).await;
         assert_eq!(fetched(&next, "g").await, None);
@@ -432,7 +399,8 @@ fn a_topic_is_deleted_while_the_log_is_full_and_cleaned_up_later() {
     sim(|shard| async move {
         let log = MemoryLog::new(&shard);
         let topics = Topics::default();
-        let coordinators = Coordinators::new(&shard, GroupsConfig::default(), topics.ids());
+        let coordinators =
+            Coordinators::new(&shard, GroupsConfig::default(), Rc::new(topics.clone()));
         coordinators.lead(P, log.clone());
         ready(&shard, &coordinators).await;
         coordinators.commit(P, commit("g", 1)).await.unwrap();
@@ -511,27 +479,5 @@ fn a_coordinator_whose_batch_is_refused_begins_again_with_what_the_log_holds() {
         coordinators.cease(P);
         shard.sleep(Duration::from_secs(5)).await;
         assert!(!coordinators.is_ready(P), "it does not come back by itself");
-    });
-}
-
-/// The log was made smaller: a compaction cannot copy what it took before.
-#[test]
-fn a_group_that_could_not_be_written_again_stays_where_it_is() {
-    sim(|shard| async move {
-        let log = MemoryLog::new(&shard);
-        log.delay.set(Duration::from_micros(50));
-        let coordinators = led(&shard, &log).await;
-        let joined = coordinators.join(P, join("")).await;
-        let mut large = sync(&joined.member_id, 1);
-        large.assignments[0].1 = vec![b'a'; 100_000].into();
-        assert_eq!(coordinators.sync(P, large).await.error, None);
-        log.batch_max_bytes.set(50_000);
-        for offset in 0..20_000 {
-            coordinators.commit(P, commit("busy", offset)).await.unwrap();
-        }
-        assert!(log.size_bytes() > 1 << 20 && log.log_start() == 0);
-        let next = led(&shard, &log).await;
-        let description = next.describe(P, "g".to_owned()).await.unwrap().expect("it is there");
-        assert_eq!(description.members[0].assignment.len(), 100_000);
     });
 }

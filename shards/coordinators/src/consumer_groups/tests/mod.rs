@@ -1,5 +1,6 @@
 //! Tests of the coordinator: scenarios in text, and random events against its invariants.
 
+mod consumers;
 mod properties;
 mod scenarios;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 use rt::Instant;
 use uuid::Uuid;
 
+use crate::consumer_groups::consumer_protocol::Catalog;
 use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
 use crate::consumer_groups::records::Record;
 use crate::consumer_groups::types::*;
@@ -40,6 +42,29 @@ impl Topics {
     }
 }
 
+/// Members of the consumer protocol read only `t`, which has seven partitions.
+impl Catalog for Topics {
+    fn topic(&self, name: &str) -> Option<(Uuid, i32)> {
+        self.ids()(name).map(|id| (id, 7))
+    }
+
+    fn name(&self, id: Uuid) -> Option<String> {
+        (self.ids()("t") == Some(id)).then(|| "t".to_owned())
+    }
+
+    fn names(&self) -> Vec<String> {
+        vec!["t".to_owned()]
+    }
+
+    fn version(&self) -> u64 {
+        self.ids()("t").map_or(0, |id| id.as_u128() as u64)
+    }
+
+    fn setting(&self, _: &str, _: &str) -> Option<i32> {
+        None
+    }
+}
+
 /// A coordinator with its log and its clock.
 struct World {
     coordinator: Coordinator,
@@ -63,10 +88,12 @@ fn counting_uuids(from: u8) -> Box<dyn FnMut() -> [u8; 16]> {
 
 impl World {
     fn new(config: GroupsConfig) -> World {
-        let coordinator = Coordinator::new(config.clone(), counting_uuids(0));
+        let topics = Topics::default();
+        let coordinator =
+            Coordinator::new(config.clone(), counting_uuids(0), Rc::new(topics.clone()));
         World {
             coordinator,
-            topics: Topics::default(),
+            topics,
             batch_max_bytes: usize::MAX,
             config,
             log: Vec::new(),
@@ -105,7 +132,11 @@ impl World {
 
     /// A coordinator that knows only the log, read through its bytes.
     fn reloaded(&self, first_uuid: u8) -> Coordinator {
-        let mut coordinator = Coordinator::new(self.config.clone(), counting_uuids(first_uuid));
+        let mut coordinator = Coordinator::new(
+            self.config.clone(),
+            counting_uuids(first_uuid),
+            Rc::new(self.topics.clone()),
+        );
         coordinator.set_batch_max_bytes(self.batch_max_bytes);
         for record in &self.log {
             let (key, value) = record.encode();

@@ -173,6 +173,7 @@ impl Model {
                     retention_ms: keep.then_some(20_000),
                     knows_group_id_not_found: true,
                     offsets: vec![CommittedOffset {
+                        topic_id: None,
                         topic: "t".to_owned(),
                         partition,
                         offset,

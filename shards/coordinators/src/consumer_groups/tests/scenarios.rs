@@ -380,6 +380,7 @@ impl Player {
             let (place, offset) = part.split_once(':').expect("topic-partition:offset");
             let (topic, partition) = place.rsplit_once('-').expect("topic-partition");
             CommittedOffset {
+                topic_id: None,
                 topic: topic.to_owned(),
                 partition: partition.parse().expect("a partition"),
                 offset: offset.parse().expect("an offset"),
@@ -503,6 +504,7 @@ fn synced(answer: &SyncAnswer) -> String {
 
 fn recorded(record: &Record) -> String {
     match record {
+        Record::Consumer(group, record) => format!("{group} {record:?}"),
         Record::Offset(key, value) => {
             let place = format!("{} {}-{}", key.group, key.topic, key.partition);
             match value {

@@ -1,4 +1,4 @@
-//! The fields of records in `__consumer_offsets` and of consumers' subscriptions: strings, bytes,
+//! The fields of records in the internal topics and of consumers' subscriptions: strings, bytes,
 //! counts and tagged fields in Kafka's encoding, written and read.
 //!
 //! Nothing is allocated from a number that was read. Pure, on any shard.
@@ -6,7 +6,22 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use net::reader::{LengthWidth, Malformed};
 
-use super::records::RecordError;
+use thiserror::Error;
+
+/// Why bytes are not a record of an internal topic.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum RecordError {
+    /// A kind of key that other coordinators write. Loading skips it.
+    #[error("record key of unknown kind {0}")]
+    UnknownKey(i16),
+    #[error("record value of version {version} for a key of kind {key}")]
+    UnknownValue { key: i16, version: i16 },
+    /// It is truncated, has an invalid length, or is text that is not UTF-8.
+    #[error("the field `{0}` is malformed")]
+    Malformed(&'static str),
+    #[error("{0} unexpected bytes after the last field")]
+    Trailing(usize),
+}
 
 pub(crate) struct Writer(BytesMut);
 
@@ -17,6 +32,26 @@ impl Writer {
 
     pub(crate) fn finish(self) -> Bytes {
         self.0.freeze()
+    }
+
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
+        self.0.put_slice(bytes);
+    }
+
+    pub(crate) fn compact_nullable(&mut self, value: Option<&str>) {
+        match value {
+            Some(value) => self.compact_string(value),
+            None => self.varint(0),
+        }
+    }
+
+    pub(crate) fn compact_array<T>(
+        &mut self,
+        items: impl ExactSizeIterator<Item = T>,
+        mut write: impl FnMut(&mut Writer, T),
+    ) {
+        self.varint(items.len() + 1);
+        items.for_each(|item| write(self, item));
     }
 
     pub(crate) fn i16(&mut self, value: i16) {
@@ -107,6 +142,33 @@ impl<'a> Reader<'a> {
         }
     }
 
+    pub(crate) fn raw<const N: usize>(
+        &mut self,
+        field: &'static str,
+    ) -> Result<[u8; N], RecordError> {
+        exactly(named(field, self.bytes.take(N))?, field)
+    }
+
+    /// The elements of an array; none if it is null.
+    pub(crate) fn array<T>(
+        &mut self,
+        field: &'static str,
+        mut read: impl FnMut(&mut Reader<'a>) -> Result<T, RecordError>,
+    ) -> Result<Vec<T>, RecordError> {
+        let count = named(field, self.bytes.length(self.length_width(LengthWidth::Four)))?;
+        let mut items = Vec::new();
+        for _ in 0..count.unwrap_or(0) {
+            items.push(read(self)?);
+        }
+        Ok(items)
+    }
+
+    /// The bytes of a field; none if it is null.
+    pub(crate) fn bytes_or_none(&mut self, field: &'static str) -> Result<&'a [u8], RecordError> {
+        let width = self.length_width(LengthWidth::Four);
+        Ok(named(field, self.bytes.nullable_bytes(width))?.unwrap_or_default())
+    }
+
     pub(crate) fn i16(&mut self, field: &'static str) -> Result<i16, RecordError> {
         named(field, self.bytes.i16())
     }
@@ -174,4 +236,23 @@ impl<'a> Reader<'a> {
 
 fn named<T>(field: &'static str, read: Result<T, Malformed>) -> Result<T, RecordError> {
     read.map_err(|Malformed| RecordError::Malformed(field))
+}
+
+pub(crate) fn exactly<const N: usize>(
+    bytes: &[u8],
+    field: &'static str,
+) -> Result<[u8; N], RecordError> {
+    bytes.try_into().map_err(|_| RecordError::Malformed(field))
+}
+
+/// Groups items by topic. Those of one topic must follow each other.
+pub fn by_topic<K: PartialEq, V>(items: impl IntoIterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut topics: Vec<(K, Vec<V>)> = Vec::new();
+    for (topic, item) in items {
+        match topics.last_mut().filter(|(last, _)| *last == topic) {
+            Some((_, items)) => items.push(item),
+            None => topics.push((topic, vec![item])),
+        }
+    }
+    topics
 }

@@ -1,0 +1,273 @@
+//! The state of a group of the consumer protocol. Everything that is stored changes only by
+//! [`Group::replay_consumer`], so a coordinator and its successor have the same state. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use rt::Instant;
+use uuid::Uuid;
+
+use super::records::{ConsumerRecord, Progress, Subscriber};
+use super::{Assignor, Catalog, ConsumerDescription, DescribedConsumer, PartitionId, Partitions};
+use crate::consumer_groups::alarms::Alarm;
+use crate::consumer_groups::coordinator::{check_group_id, Coordinator};
+use crate::consumer_groups::group::Group;
+use crate::consumer_groups::types::*;
+use crate::pattern::Pattern;
+
+#[derive(Debug, Default)]
+pub(crate) struct ConsumerGroup {
+    /// Each member's epoch <= `assignment_epoch` <= `epoch`.
+    pub(super) epoch: i32,
+    pub(super) assignment_epoch: i32,
+    /// Of the subscribed topics in this epoch.
+    pub(super) topics_hash: i64,
+    pub(super) members: BTreeMap<Rc<str>, Consumer>,
+    /// How many members hold a partition. More than one only while a compacted log is replayed.
+    pub(super) held: BTreeMap<PartitionId, u32>,
+    /// The version of the catalog from which `topics` and `matches` come; `None` if they are outdated.
+    pub(super) resolved: Option<u64>,
+    /// The subscribed topics that exist.
+    pub(super) topics: BTreeMap<String, (Uuid, i32)>,
+    /// The topics of each regular expression.
+    matches: BTreeMap<String, BTreeSet<String>>,
+    /// When the assignor ran last.
+    pub(super) assigned_at: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Consumer {
+    pub subscriber: Subscriber,
+    pub target: Partitions,
+    pub progress: Progress,
+    pub session: Alarm,
+    pub rebalance: Alarm,
+}
+
+impl Group {
+    /// Applies a record. Compaction removes records one by one, so any of the earlier ones may be missing.
+    pub(crate) fn replay_consumer(&mut self, record: ConsumerRecord) {
+        let group = self.consumers.get_or_insert_default();
+        match record {
+            ConsumerRecord::Epoch(None) => self.consumers = None,
+            ConsumerRecord::Epoch(Some(epoch)) => (group.epoch, group.topics_hash) = epoch,
+            ConsumerRecord::AssignmentEpoch(epoch) => group.assignment_epoch = epoch.unwrap_or(0),
+            ConsumerRecord::Subscriber(id, Some(subscriber)) => {
+                group.members.entry(id.into()).or_default().subscriber = subscriber;
+                group.resolved = None;
+            }
+            ConsumerRecord::Target(id, Some(target)) => {
+                group.members.entry(id.into()).or_default().target = target
+            }
+            ConsumerRecord::Progress(id, Some(progress)) => group.set_progress(&id, progress),
+
+            ConsumerRecord::Target(id, None) => {
+                group.members.get_mut(id.as_str()).into_iter().for_each(|it| it.target.clear())
+            }
+            ConsumerRecord::Subscriber(id, None) | ConsumerRecord::Progress(id, None) => {
+                group.set_progress(&id, Progress::default());
+                group.members.remove(id.as_str());
+                group.resolved = None;
+            }
+        }
+    }
+}
+
+impl ConsumerGroup {
+    pub fn size(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Kafka's name of the state.
+    pub fn state(&self) -> &'static str {
+        if self.members.is_empty() {
+            "Empty"
+        } else if self.epoch > self.assignment_epoch {
+            "Assigning"
+        } else if self.is_stable() {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    pub(super) fn is_stable(&self) -> bool {
+        self.members.values().all(|member| member.progress.is_stable_in(self.epoch))
+    }
+
+    pub fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.topics.contains_key(topic)
+            || self.members.values().any(|it| it.subscriber.topics.contains(topic))
+    }
+
+    /// A member may commit with an older epoch for partitions that it has held since (KIP-1251).
+    pub fn check_committer(&self, topics: &TopicIds, request: &Commit) -> Result<(), GroupError> {
+        let member = self.member(&request.member_id, None)?;
+        let (progress, is_classic) = (&member.progress, member.subscriber.classic.is_some());
+        if !is_classic && !request.knows_group_id_not_found {
+            return Err(GroupError::CommitVersionTooOld);
+        }
+        let has_held = |offset: &CommittedOffset| {
+            let partition = (topics(&offset.topic).unwrap_or_default(), offset.partition);
+            let since = progress.assigned.get(&partition).or(progress.revoking.get(&partition));
+            since.is_some_and(|since| (*since..progress.epoch).contains(&request.generation))
+        };
+        match request.generation == progress.epoch || request.offsets.iter().all(has_held) {
+            true => Ok(()),
+            false => Err(member.stale()),
+        }
+    }
+
+    /// The records that represent this state.
+    pub fn records(&self) -> Vec<ConsumerRecord> {
+        let own = [
+            ConsumerRecord::Epoch(Some((self.epoch, self.topics_hash))),
+            ConsumerRecord::AssignmentEpoch(Some(self.assignment_epoch)),
+        ];
+        own.into_iter()
+            .chain(self.members.iter().flat_map(|(id, member)| member.records(id)))
+            .collect()
+    }
+
+    /// The member from which a request comes.
+    pub(super) fn member(
+        &self,
+        id: &str,
+        instance_id: Option<&str>,
+    ) -> Result<&Consumer, GroupError> {
+        let is_it = |it: &&Consumer| {
+            instance_id.is_none() || it.subscriber.instance_id.as_deref() == instance_id
+        };
+        self.members.get(id).filter(is_it).ok_or_else(|| match self.static_member(instance_id) {
+            Some(_) => GroupError::FencedInstanceId,
+            None => GroupError::UnknownMemberId,
+        })
+    }
+
+    pub(super) fn static_member(&self, instance_id: Option<&str>) -> Option<Rc<str>> {
+        instance_id?;
+        let mut members = self.members.iter();
+        members
+            .find(|(_, it)| it.subscriber.instance_id.as_deref() == instance_id)
+            .map(|(id, _)| id.clone())
+    }
+
+    /// The names to which a member subscribes, directly or by its regular expression.
+    pub(super) fn names_of<'a>(&'a self, member: &'a Consumer) -> impl Iterator<Item = &'a String> {
+        let Subscriber { topics, regex, .. } = &member.subscriber;
+        topics
+            .iter()
+            .chain(self.matches.get(regex).into_iter().flat_map(|names| names.difference(topics)))
+    }
+
+    /// Looks up the subscribed topics, and returns their hash (FNV-1a).
+    pub(super) fn resolve(&mut self, catalog: &dyn Catalog) -> i64 {
+        let expressions: BTreeSet<&String> =
+            self.members.values().map(|it| &it.subscriber.regex).collect();
+        let matches =
+            expressions.into_iter().filter(|it| !it.is_empty()).filter_map(|expression| {
+                let pattern = Pattern::new(expression)?;
+                Some((
+                    expression.clone(),
+                    catalog.names().into_iter().filter(|name| pattern.matches(name)).collect(),
+                ))
+            });
+        self.matches = matches.collect();
+        let names: BTreeSet<&String> =
+            self.members.values().flat_map(|it| self.names_of(it)).collect();
+        self.topics = names
+            .into_iter()
+            .filter_map(|name| Some((name.clone(), catalog.topic(name)?)))
+            .collect();
+        let bytes = self
+            .topics
+            .values()
+            .flat_map(|(id, count)| id.into_bytes().into_iter().chain(count.to_be_bytes()));
+        bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+        }) as i64
+    }
+
+    /// The one that most members name, or else the first of `offered`.
+    pub(super) fn assignor(&self, offered: &[Assignor]) -> Assignor {
+        let named = || self.members.values().filter_map(|it| it.subscriber.assignor.as_deref());
+        let votes = |assignor: &Assignor| named().filter(|name| *name == assignor.name()).count();
+        offered.iter().copied().rev().max_by_key(votes).unwrap_or(Assignor::Uniform)
+    }
+
+    fn set_progress(&mut self, id: &str, progress: Progress) {
+        progress.held().for_each(|partition| *self.held.entry(*partition).or_default() += 1);
+        let before =
+            std::mem::replace(&mut self.members.entry(id.into()).or_default().progress, progress);
+        for partition in before.held() {
+            let others = self.held.remove(partition).expect("it was counted") - 1;
+            self.held.extend((others > 0).then_some((*partition, others)));
+        }
+    }
+}
+
+impl Consumer {
+    pub fn records(&self, id: &str) -> [ConsumerRecord; 3] {
+        [
+            ConsumerRecord::Subscriber(id.to_owned(), Some(self.subscriber.clone())),
+            ConsumerRecord::Target(id.to_owned(), Some(self.target.clone())),
+            ConsumerRecord::Progress(id.to_owned(), Some(self.progress.clone())),
+        ]
+    }
+
+    pub fn assigned(&self) -> Partitions {
+        self.progress.assigned.keys().copied().collect()
+    }
+
+    /// The error for a request with a wrong epoch.
+    fn stale(&self) -> GroupError {
+        match self.subscriber.classic {
+            Some(_) => GroupError::IllegalGeneration,
+            None => GroupError::StaleMemberEpoch,
+        }
+    }
+}
+
+impl Progress {
+    pub(super) fn is_stable_in(&self, epoch: i32) -> bool {
+        self.epoch == epoch && self.revoking.is_empty() && !self.waits
+    }
+
+    fn held(&self) -> impl Iterator<Item = &PartitionId> {
+        self.assigned.keys().chain(self.revoking.keys())
+    }
+}
+
+impl Coordinator {
+    /// Checks the member id and epoch of an OffsetFetch.
+    pub fn check_fetch(
+        &self,
+        group: &str,
+        member: Option<(String, i32)>,
+    ) -> Result<(), GroupError> {
+        let consumers = self.groups.get(group).and_then(|group| group.consumers.as_ref());
+        let Some((consumers, (id, epoch))) = consumers.zip(member) else { return Ok(()) };
+        let member = consumers.member(&id, None)?;
+        (member.progress.epoch == epoch).then_some(()).ok_or(member.stale())
+    }
+
+    pub fn describe_consumers(&self, group: &str) -> Result<ConsumerDescription, GroupError> {
+        check_group_id(group)?;
+        let group = self.groups.get(group).ok_or(GroupError::GroupIdNotFound)?;
+        let group = group.consumers.as_ref().ok_or(GroupError::ClassicGroup(""))?;
+        let members = group.members.iter().map(|(id, member)| DescribedConsumer {
+            member_id: id.to_string(),
+            epoch: member.progress.epoch,
+            subscriber: member.subscriber.clone(),
+            assigned: member.assigned(),
+            target: member.target.clone(),
+        });
+        Ok(ConsumerDescription {
+            state: group.state(),
+            epoch: group.epoch,
+            assignment_epoch: group.assignment_epoch,
+            assignor: group.assignor(&self.config.consumer.assignors),
+            members: members.collect(),
+        })
+    }
+}

@@ -1,0 +1,152 @@
+//! ConsumerGroupHeartbeat: the one request with which members of the consumer protocol join, stay and
+//! leave. Part of the coordinator; pure.
+
+use std::rc::Rc;
+
+use super::records::{ConsumerRecord, Holdings, Progress, Subscriber};
+use super::{ConsumerAnswer, ConsumerConfig, ConsumerHeartbeat, AWAY, JOIN, LEAVE};
+use crate::consumer_groups::coordinator::{Coordinator, Turn};
+use crate::consumer_groups::types::*;
+use crate::pattern::Pattern;
+
+impl Coordinator {
+    pub fn consumer_heartbeat(
+        &mut self,
+        now: Now,
+        request: ConsumerHeartbeat,
+    ) -> Result<ConsumerAnswer, GroupError> {
+        check_form(&request, &self.config.consumer)?;
+        if request.epoch == JOIN {
+            self.group_or_new(&request.group);
+        }
+        // GROUP_ID_NOT_FOUND would end a consumer that was suspended until its group had expired.
+        let unknown = if request.epoch > JOIN {
+            GroupError::UnknownMemberId
+        } else {
+            GroupError::GroupIdNotFound
+        };
+        let mut turn = self.turn(&request.group, now).ok_or(unknown)?;
+        match (request.epoch, &turn.group.consumers) {
+            (JOIN, None) => turn.upgrade().and_then(|()| turn.stay(request)),
+            (_, None) => Err(GroupError::ClassicGroup("")),
+            (LEAVE | AWAY, _) => turn.depart(&request),
+            _ => turn.stay(request),
+        }
+    }
+}
+
+/// The messages are Kafka's.
+fn check_form(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<(), GroupError> {
+    let is_blank = |text: &String| text.trim().is_empty();
+    let joins = request.epoch == JOIN;
+    let faults = [
+        (is_blank(&request.member_id), "MemberId can't be empty."),
+        (is_blank(&request.group), "GroupId can't be empty."),
+        (request.instance_id.as_ref().is_some_and(is_blank), "InstanceId can't be empty."),
+        (request.rack.as_ref().is_some_and(is_blank), "RackId can't be empty."),
+        (
+            joins && request.rebalance_timeout_ms.is_none(),
+            "RebalanceTimeoutMs must be provided in first request.",
+        ),
+        (
+            joins && request.owned.as_ref().is_none_or(|owned| !owned.is_empty()),
+            "TopicPartitions must be empty when (re-)joining.",
+        ),
+        (
+            joins && request.topics.is_none() && request.regex.is_none(),
+            "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
+             (re-)joining.",
+        ),
+        (request.epoch == AWAY && request.instance_id.is_none(), "InstanceId can't be null."),
+        (request.epoch < AWAY, "MemberEpoch is invalid."),
+    ];
+    if let Some((_, message)) = faults.into_iter().find(|(is_so, _)| *is_so) {
+        return Err(GroupError::InvalidRequest(message));
+    }
+    if request
+        .assignor
+        .as_ref()
+        .is_some_and(|name| config.assignors.iter().all(|it| it.name() != name))
+    {
+        return Err(GroupError::UnsupportedAssignor);
+    }
+    match &request.regex {
+        Some(expression) if Pattern::new(expression).is_none() => Err(GroupError::InvalidRegex),
+        _ => Ok(()),
+    }
+}
+
+impl Turn<'_> {
+    fn stay(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
+        let (replaces, id) = (self.check_member(&request)?, request.member_id.as_str());
+        // Clients send all fields after an error, when they may have missed an answer.
+        let is_full = request.rebalance_timeout_ms.is_some()
+            && request.owned.is_some()
+            && (request.topics.is_some() || request.regex.is_some());
+        let known = self.consumers().members.get(id).filter(|_| request.epoch != JOIN);
+        let known = known.map(|member| member.subscriber.clone()).unwrap_or_default();
+        let subscriber = Subscriber {
+            instance_id: request.instance_id.or(known.instance_id),
+            rack: request.rack.or(known.rack),
+            client_id: request.client_id,
+            client_host: request.client_host,
+            topics: request.topics.unwrap_or(known.topics),
+            regex: request.regex.unwrap_or(known.regex),
+            rebalance_timeout_ms: request
+                .rebalance_timeout_ms
+                .unwrap_or(known.rebalance_timeout_ms),
+            assignor: request.assignor.or(known.assignor),
+            classic: None,
+        };
+        self.subscribe(id, replaces, subscriber)?;
+        let has_changed = self.reconcile(id, request.owned.as_ref());
+        self.prolong_session(id);
+        let member = &self.consumers().members[id];
+        Ok(ConsumerAnswer {
+            epoch: member.progress.epoch,
+            heartbeat_interval_ms: self.setting(
+                "consumer.heartbeat.interval.ms",
+                self.config.consumer.heartbeat_interval_ms,
+            ),
+            assignment: (has_changed || is_full).then(|| member.assigned()),
+        })
+    }
+
+    /// Checks the id and the epoch. Returns the static member that this one replaces.
+    fn check_member(&self, request: &ConsumerHeartbeat) -> Result<Option<Rc<str>>, GroupError> {
+        let (group, instance_id) = (self.consumers(), request.instance_id.as_deref());
+        if request.epoch == JOIN {
+            let other = group.static_member(instance_id).filter(|id| **id != request.member_id);
+            let Some(owner) = other.as_ref().map(|id| &group.members[id]) else { return Ok(None) };
+            let is_free = owner.progress.epoch == AWAY || owner.subscriber.classic.is_some();
+            let is_new = !group.members.contains_key(request.member_id.as_str());
+            return (is_free && is_new).then_some(other).ok_or(GroupError::UnreleasedInstanceId);
+        }
+        let progress = &group.member(&request.member_id, instance_id)?.progress;
+        let owns_no_more = || {
+            request
+                .owned
+                .as_ref()
+                .is_some_and(|owned| owned.iter().all(|it| progress.assigned.contains_key(it)))
+        };
+        let has_missed_answer =
+            request.epoch == progress.previous_epoch && request.epoch < progress.epoch;
+        (request.epoch == progress.epoch || has_missed_answer && owns_no_more())
+            .then_some(None)
+            .ok_or(GroupError::FencedMemberEpoch)
+    }
+
+    fn depart(&mut self, request: &ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
+        let id = &request.member_id;
+        let member = self.consumers().member(id, request.instance_id.as_deref())?;
+        if request.epoch == AWAY {
+            let progress =
+                Progress { epoch: AWAY, revoking: Holdings::new(), ..member.progress.clone() };
+            self.write(ConsumerRecord::Progress(id.clone(), Some(progress)));
+            self.time_rebalance(id, false);
+        } else {
+            self.remove_consumer(id);
+        }
+        Ok(ConsumerAnswer { epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
+    }
+}

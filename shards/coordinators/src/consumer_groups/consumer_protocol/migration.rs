@@ -1,0 +1,145 @@
+//! Converts a group between the protocols while its members consume (KIP-848). The generation becomes
+//! the epoch and the other way round, and the offsets stay. Part of the coordinator; pure.
+
+use std::rc::Rc;
+
+use super::group::Consumer;
+use super::records::{Classic, ConsumerRecord, Progress, Subscriber};
+use crate::consumer_groups::coordinator::Turn;
+use crate::consumer_groups::group::{millis, Member, State, CONSUMER};
+use crate::consumer_groups::records::{GroupValue, MemberValue};
+use crate::consumer_groups::subscription;
+use crate::consumer_groups::types::*;
+use crate::journal::max_bytes;
+
+/// The epoch of a group before its first member. A member epoch of 0 would mean "join".
+const FIRST_EPOCH: i32 = 1;
+
+impl Turn<'_> {
+    /// Makes a classic or new group one of the consumer protocol.
+    pub(super) fn upgrade(&mut self) -> Result<(), GroupError> {
+        let (size, was_stable) = (self.group.size(), self.group.state() == State::Stable);
+        if size > 0 && (!self.config.consumer.upgrades || size > self.config.consumer.max_size) {
+            return Err(GroupError::ClassicGroup(
+                ", and group.consumer.migration.policy or max.size forbids an upgrade",
+            ));
+        }
+        let epoch = if size > 0 { self.group.generation.max(FIRST_EPOCH) } else { FIRST_EPOCH };
+        let members =
+            self.group.members().iter().map(|(id, member)| self.converted(id, member, epoch));
+        let members: Option<Vec<_>> = members.collect();
+        let members =
+            members.ok_or(GroupError::ClassicGroup(" with a custom assignor or protocol type"))?;
+        for id in self.group.member_ids() {
+            let again = GroupError::RebalanceInProgress;
+            self.out.answers.extend(
+                self.group.end_join(&id).map(|it| Answer::Join(it, JoinAnswer::error(&id, again))),
+            );
+            self.out.answers.extend(
+                self.group.end_sync(&id).map(|it| Answer::Sync(it, SyncAnswer::error(again))),
+            );
+            self.remove_member(&id);
+        }
+        self.alarms.cancel(&mut self.group.join_alarm);
+        self.alarms.cancel(&mut self.group.sync_alarm);
+        self.delete();
+        self.group.clear_classic();
+        members.into_iter().flatten().for_each(|record| self.write(record));
+        self.write(ConsumerRecord::AssignmentEpoch(Some(epoch)));
+        // If a rebalance was under way, the wrong hash causes a new assignment.
+        let catalog = self.catalog;
+        let hash = if was_stable { self.consumers_mut().resolve(catalog) } else { 0 };
+        self.write(ConsumerRecord::Epoch(Some((epoch, hash))));
+        self.resume_consumers();
+        Ok(())
+    }
+
+    /// The records of a classic member; `None` if it is no ordinary consumer.
+    fn converted(&self, id: &str, member: &Member, epoch: i32) -> Option<[ConsumerRecord; 3]> {
+        let classic = Classic {
+            session_timeout_ms: millis(member.session_timeout),
+            protocols: member.protocols.clone(),
+        };
+        let (subscriber, owned) =
+            self.read_subscription(classic).filter(|_| self.group.is_consumer_group())?;
+        let subscriber = Subscriber {
+            instance_id: member.instance_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            rebalance_timeout_ms: millis(member.rebalance_timeout),
+            ..subscriber
+        };
+        // An interrupted rebalance has cleared the assignment, but cooperative members keep their partitions.
+        let target = match member.assignment.is_empty() {
+            true => owned,
+            false => self.by_id(subscription::assigned(&member.assignment)?),
+        };
+        let assigned = target.iter().map(|partition| (*partition, epoch)).collect();
+        let progress = Progress { epoch, previous_epoch: epoch, assigned, ..Progress::default() };
+        let records = Consumer { subscriber, target, progress, ..Consumer::default() }.records(id);
+        records
+            .iter()
+            .all(|it| max_bytes(&it.encode(&self.group.id)) <= self.batch_max_bytes)
+            .then_some(records)
+    }
+
+    /// Makes the group a stable classic one, if all members but the `leaving` one are classic. That one
+    /// is stored too and removed by the caller, so that the next coordinator would also rebalance.
+    pub(super) fn downgrade(&mut self, leaving: Option<&str>) -> bool {
+        let group = self.consumers();
+        let staying = group.members.iter().filter(|(id, _)| Some(&***id) != leaving);
+        let classic: Option<Vec<(Rc<str>, Classic)>> =
+            staying.map(|(id, it)| Some((id.clone(), it.subscriber.classic.clone()?))).collect();
+        let classic = classic.unwrap_or_default();
+        let Some(protocol) =
+            classic.first().and_then(|(_, first)| self.common_protocol(&first.protocols))
+        else {
+            return false;
+        };
+        let value = GroupValue {
+            protocol_type: CONSUMER.to_owned(),
+            generation: group.epoch,
+            leader: Some(classic[0].0.to_string()),
+            state_timestamp: self.now.wall_ms,
+            members: group
+                .members
+                .iter()
+                .map(|(id, member)| self.classic_value(id, member, &protocol))
+                .collect(),
+            protocol: Some(protocol),
+        };
+        if !self.config.consumer.downgrades
+            || classic.len() > self.config.max_size
+            || !self.fits(&value)
+        {
+            return false;
+        }
+        self.dissolve_consumers();
+        self.group.restore(value);
+        self.store();
+        for (id, classic) in classic {
+            self.group.set_protocols(&id, classic.protocols);
+            self.heard_from(&id);
+        }
+        true
+    }
+
+    fn classic_value(&self, id: &str, member: &Consumer, protocol: &str) -> MemberValue {
+        let Subscriber {
+            instance_id, client_id, client_host, rebalance_timeout_ms, classic, ..
+        } = member.subscriber.clone();
+        let session_timeout_ms = classic.as_ref().map_or(0, |classic| classic.session_timeout_ms);
+        let chosen =
+            classic.into_iter().flat_map(|it| it.protocols).find(|(name, _)| name == protocol);
+        MemberValue {
+            member_id: id.to_owned(),
+            instance_id,
+            client_id,
+            client_host,
+            rebalance_timeout_ms,
+            session_timeout_ms,
+            subscription: chosen.unwrap_or_default().1,
+            assignment: self.classic_assignment(member),
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! The steps that members of both protocols share in a consumer group: a new epoch, a new target
+//! assignment, the way of a member to its target, and its removal. Part of the coordinator; pure.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::assignors::Topic;
+use super::group::{Consumer, ConsumerGroup};
+use super::records::{ConsumerRecord, Holdings, Progress, Subscriber};
+use super::{Partitions, JOIN};
+use crate::consumer_groups::alarms::AlarmKey;
+use crate::consumer_groups::coordinator::Turn;
+use crate::consumer_groups::group::duration;
+use crate::consumer_groups::records::Record;
+use crate::consumer_groups::types::*;
+use crate::journal::max_bytes;
+
+impl Turn<'_> {
+    pub(super) fn consumers(&self) -> &ConsumerGroup {
+        self.group.consumers.as_ref().expect("the group uses the consumer protocol")
+    }
+
+    pub(super) fn consumers_mut(&mut self) -> &mut ConsumerGroup {
+        self.group.consumers.as_mut().expect("the group uses the consumer protocol")
+    }
+
+    /// Changes the group, and writes the change to the log.
+    pub(super) fn write(&mut self, record: ConsumerRecord) {
+        self.out.records.push(Record::Consumer(self.group.id.to_string(), record.clone()));
+        self.group.replay_consumer(record);
+    }
+
+    pub(super) fn setting(&self, name: &str, default: i32) -> i32 {
+        self.catalog.setting(&self.group.id, name).unwrap_or(default)
+    }
+
+    /// Adds or changes a member, and brings the targets up to date. A static member takes over
+    /// the partitions of the one that it `replaces`.
+    pub(super) fn subscribe(
+        &mut self,
+        id: &str,
+        replaces: Option<Rc<str>>,
+        subscriber: Subscriber,
+    ) -> Result<(), GroupError> {
+        let known = self
+            .consumers()
+            .members
+            .get(replaces.as_deref().unwrap_or(id))
+            .map(|it| &it.subscriber);
+        if known.is_none() && self.consumers().size() >= self.config.consumer.max_size {
+            return Err(GroupError::GroupMaxSizeReached);
+        }
+        let has_news = known
+            .is_none_or(|it| (&it.topics, &it.regex) != (&subscriber.topics, &subscriber.regex));
+        // A member must not keep a topic that it has left until the next assignment is due.
+        let is_urgent = has_news && known.is_some();
+        if known != Some(&subscriber) || replaces.is_some() {
+            let record = ConsumerRecord::Subscriber(id.to_owned(), Some(subscriber));
+            if max_bytes(&record.encode(&self.group.id)) > self.batch_max_bytes {
+                return Err(GroupError::GroupTooLarge);
+            }
+            replaces.into_iter().for_each(|old| self.rename_consumer(&old, id));
+            self.write(record);
+        }
+        self.refresh(has_news);
+        let interval = self.setting(
+            "consumer.assignment.interval.ms",
+            self.config.consumer.assignment_interval_ms,
+        );
+        let group = self.consumers();
+        let is_due =
+            group.assigned_at.is_none_or(|last| self.now.mono >= last + duration(interval));
+        if group.epoch > group.assignment_epoch && (is_due || is_urgent) {
+            self.assign_targets();
+        }
+        Ok(())
+    }
+
+    fn rename_consumer(&mut self, old: &str, new: &str) {
+        let Consumer { subscriber, target, progress, .. } = &self.consumers().members[old];
+        let assigned = progress.assigned.keys().map(|partition| (*partition, JOIN)).collect();
+        let progress = Progress { assigned, ..Progress::default() };
+        let member = Consumer {
+            subscriber: subscriber.clone(),
+            target: target.clone(),
+            progress,
+            ..Consumer::default()
+        };
+        self.forget_consumer(old);
+        member.records(new).into_iter().for_each(|record| self.write(record));
+    }
+
+    /// Begins a new group epoch if members or subscribed topics have changed.
+    pub(super) fn refresh(&mut self, members_have_changed: bool) {
+        let (catalog, version) = (self.catalog, Some(self.catalog.version()));
+        let group = self.consumers_mut();
+        let is_current = std::mem::replace(&mut group.resolved, version) == version;
+        let hash = if is_current { group.topics_hash } else { group.resolve(catalog) };
+        if members_have_changed || hash != group.topics_hash {
+            let epoch = group.epoch.saturating_add(1);
+            self.write(ConsumerRecord::Epoch(Some((epoch, hash))));
+        }
+    }
+
+    fn assign_targets(&mut self) {
+        let group = self.consumers();
+        let mut members: Vec<(&Rc<str>, &Consumer)> = group.members.iter().collect();
+        // A static member keeps its place when it returns with another id.
+        members.sort_by_key(|(_, it)| {
+            (it.subscriber.instance_id.is_none(), &it.subscriber.instance_id)
+        });
+        let mut topics = BTreeMap::new();
+        for (number, (_, member)) in members.iter().enumerate() {
+            for &(id, partitions) in
+                group.names_of(member).filter_map(|name| group.topics.get(name))
+            {
+                topics
+                    .entry(id)
+                    .or_insert(Topic { id, partitions, subscribers: Vec::new() })
+                    .subscribers
+                    .push(number);
+            }
+        }
+        let previous: Vec<&Partitions> = members.iter().map(|(_, member)| &member.target).collect();
+        let targets = group
+            .assignor(&self.config.consumer.assignors)
+            .assign(topics.into_values().collect(), &previous);
+        let changed =
+            members.iter().zip(targets).filter(|((_, member), target)| member.target != *target);
+        let mut records: Vec<_> = changed
+            .map(|((id, _), target)| ConsumerRecord::Target(id.to_string(), Some(target)))
+            .collect();
+        records.push(ConsumerRecord::AssignmentEpoch(Some(group.epoch)));
+        records.into_iter().for_each(|record| self.write(record));
+        self.consumers_mut().assigned_at = Some(self.now.mono);
+    }
+
+    /// Moves a member towards its target. `owned` is what it says that it owns. Returns whether its
+    /// assignment has changed.
+    pub(super) fn reconcile(&mut self, id: &str, owned: Option<&Partitions>) -> bool {
+        let group = self.consumers();
+        let Consumer { target, progress, .. } = &group.members[id];
+        // Silence confirms nothing.
+        let may_own =
+            |some: &Holdings| some.keys().any(|it| owned.is_none_or(|owned| owned.contains(it)));
+        if progress.is_stable_in(group.assignment_epoch) || may_own(&progress.revoking) {
+            return false;
+        }
+        let (assigned, revoking) =
+            progress.assigned.iter().partition(|(it, _)| target.contains(it));
+        let mut next = Progress { assigned, revoking, waits: false, ..*progress };
+        if !may_own(&next.revoking) {
+            next.revoking.clear();
+            if next.epoch != group.assignment_epoch {
+                (next.previous_epoch, next.epoch) = (next.epoch, group.assignment_epoch);
+            }
+            let free = target
+                .iter()
+                .filter(|it| !group.held.contains_key(it) || progress.revoking.contains_key(it));
+            next.assigned.extend(free.map(|partition| (*partition, group.assignment_epoch)));
+            next.waits = next.assigned.len() < target.len();
+        }
+        let (has_changed, revokes) =
+            (!next.assigned.keys().eq(progress.assigned.keys()), !next.revoking.is_empty());
+        if next != *progress {
+            self.write(ConsumerRecord::Progress(id.to_owned(), Some(next)));
+            self.time_rebalance(id, revokes);
+        }
+        has_changed
+    }
+
+    /// The member has sent something: its session timeout starts again.
+    pub(super) fn prolong_session(&mut self, id: &str) {
+        let usual_ms =
+            self.setting("consumer.session.timeout.ms", self.config.consumer.session_timeout_ms);
+        let Some(member) = self.group.consumers.as_mut().and_then(|it| it.members.get_mut(id))
+        else {
+            return;
+        };
+        let timeout_ms =
+            member.subscriber.classic.as_ref().map_or(usual_ms, |it| it.session_timeout_ms);
+        let key = || AlarmKey::Session(self.group.id.clone(), id.into());
+        self.alarms.set(&mut member.session, self.now.mono + duration(timeout_ms), key);
+    }
+
+    /// Starts or stops the rebalance timeout of a member.
+    pub(super) fn time_rebalance(&mut self, id: &str, runs: bool) {
+        let Some(member) = self.group.consumers.as_mut().and_then(|it| it.members.get_mut(id))
+        else {
+            return;
+        };
+        let due = self.now.mono + duration(member.subscriber.rebalance_timeout_ms);
+        match runs {
+            true => self.alarms.set(&mut member.rebalance, due, || {
+                AlarmKey::Rebalance(self.group.id.clone(), id.into())
+            }),
+            false => self.alarms.cancel(&mut member.rebalance),
+        }
+    }
+
+    /// Starts the timers of all members, after the group was loaded or converted.
+    pub(crate) fn resume_consumers(&mut self) {
+        let Some(group) = &mut self.group.consumers else { return };
+        group.resolve(self.catalog);
+        let members =
+            group.members.iter().map(|(id, it)| (id.clone(), !it.progress.revoking.is_empty()));
+        for (id, revokes) in members.collect::<Vec<_>>() {
+            self.prolong_session(&id);
+            self.time_rebalance(&id, revokes);
+        }
+    }
+
+    pub(crate) fn consumer_alarm(&mut self, id: &Rc<str>, key: AlarmKey) {
+        let Some(member) = self.group.consumers.as_mut().and_then(|it| it.members.get_mut(id))
+        else {
+            return;
+        };
+        let alarm = if matches!(key, AlarmKey::Session(..)) {
+            &mut member.session
+        } else {
+            &mut member.rebalance
+        };
+        if self.alarms.rings(alarm, self.now.mono, key) {
+            self.remove_consumer(id);
+        }
+    }
+
+    /// A member has left or has timed out. The group may use the classic protocol afterwards.
+    pub(super) fn remove_consumer(&mut self, id: &str) {
+        if self.group.consumers.is_none() || self.downgrade(Some(id)) {
+            self.remove_member(id);
+            return self.rebalance();
+        }
+        self.forget_consumer(id);
+        self.refresh(true);
+    }
+
+    /// Removes all records of the consumer protocol, if the group has any.
+    pub(crate) fn dissolve_consumers(&mut self) {
+        let Some(group) = &self.group.consumers else { return };
+        for id in group.members.keys().cloned().collect::<Vec<_>>() {
+            self.forget_consumer(&id);
+        }
+        self.write(ConsumerRecord::AssignmentEpoch(None));
+        self.write(ConsumerRecord::Epoch(None));
+    }
+
+    fn forget_consumer(&mut self, id: &str) {
+        let Some(member) = self.group.consumers.as_mut().and_then(|it| it.members.get_mut(id))
+        else {
+            return;
+        };
+        self.alarms.cancel(&mut member.session);
+        self.alarms.cancel(&mut member.rebalance);
+        self.write(ConsumerRecord::Progress(id.to_owned(), None));
+        self.write(ConsumerRecord::Target(id.to_owned(), None));
+        self.write(ConsumerRecord::Subscriber(id.to_owned(), None));
+    }
+}

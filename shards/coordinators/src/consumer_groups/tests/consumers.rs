@@ -1,0 +1,104 @@
+//! Members of the consumer protocol under random events: answers get lost, members leave or fall silent,
+//! the topic is created again, and a successor takes over from a compacted log.
+//!
+//! No partition ever has two owners, and in the end each has one. `tests/differential` compares the
+//! single steps with Apache Kafka.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proptest::prelude::*;
+
+use super::World;
+use crate::consumer_groups::consumer_protocol::{ConsumerHeartbeat, Partitions, AWAY, JOIN, LEAVE};
+use crate::consumer_groups::coordinator::GroupsConfig;
+
+const MEMBERS: usize = 4;
+
+#[derive(Clone, Default)]
+struct Client {
+    life: u32,
+    epoch: i32,
+    owned: Partitions,
+}
+
+impl World {
+    /// Member 0 is static, and member 1 subscribes by a regular expression.
+    fn beat(&mut self, number: usize, client: &Client) -> Client {
+        let request = ConsumerHeartbeat {
+            group: "g".to_owned(),
+            member_id: format!("{number}-{}", client.life),
+            epoch: client.epoch,
+            instance_id: (number == 0).then(|| "static".to_owned()),
+            rebalance_timeout_ms: Some(300_000),
+            topics: (number != 1).then(|| ["t".to_owned()].into()),
+            regex: (number == 1).then(|| "t.*".to_owned()),
+            owned: Some(client.owned.clone()),
+            ..ConsumerHeartbeat::default()
+        };
+        match self.coordinator.consumer_heartbeat(self.now(), request) {
+            Ok(answer) if answer.epoch > JOIN => {
+                Client { epoch: answer.epoch, owned: answer.assignment.unwrap(), ..*client }
+            }
+            left => Client {
+                life: client.life + u32::from(left.is_ok() && number == 0),
+                ..Client::default()
+            },
+        }
+    }
+
+    /// Removes the records that are replaced by one of the first `percent` of the log.
+    fn compact_and_take_over(&mut self, percent: usize) {
+        self.settle();
+        let (rest, mut keys) =
+            (self.log.split_off(self.log.len() * percent / 100), BTreeSet::new());
+        self.log.reverse();
+        self.log.retain(|record| keys.insert(record.encode().0));
+        self.log.reverse();
+        self.log.extend(rest);
+        let before = self.live();
+        self.coordinator = self.reloaded(0);
+        self.coordinator.loaded(self.now());
+        assert_eq!(self.live(), before);
+    }
+}
+
+proptest! {
+    #[test]
+    fn each_partition_has_one_owner(events in prop::collection::vec((0..24, 0..MEMBERS), 0..150)) {
+        check(&events);
+    }
+}
+
+fn check(events: &[(i32, usize)]) {
+    let (mut world, mut clients) =
+        (World::new(GroupsConfig::default()), vec![Client::default(); MEMBERS]);
+    let calm = (0..4 * MEMBERS).map(|turn| (i32::MAX, turn % MEMBERS));
+    for (event, number) in events.iter().copied().chain(calm) {
+        match event {
+            0..=3 => drop(world.beat(number, &clients[number])),
+            4..=5 => {
+                clients[number].epoch = if number == 0 && event == 4 { AWAY } else { LEAVE };
+                clients[number] = world.beat(number, &clients[number]);
+            }
+            6 => world.topics.create("t"),
+            7..=8 => world.compact_and_take_over(25 * (number + 1)),
+            9 => {
+                clients[number].owned.clear();
+                for other in
+                    (0..2 * MEMBERS).map(|turn| turn % MEMBERS).filter(|other| *other != number)
+                {
+                    clients[other] = world.beat(other, &clients[other]);
+                    world.elapsed += Duration::from_secs(8);
+                    world.coordinator.tick(world.now());
+                }
+            }
+            _ => clients[number] = world.beat(number, &clients[number]),
+        }
+        let owned = || clients.iter().flat_map(|client| &client.owned);
+        assert_eq!(owned().collect::<BTreeSet<_>>().len(), owned().count(), "two owners");
+    }
+    let mut sizes: Vec<usize> = clients.iter().map(|client| client.owned.len()).collect();
+    sizes.sort_unstable();
+    assert_eq!((sizes, world.coordinator.list()[0].state), (vec![1, 2, 2, 2], "Stable"));
+}

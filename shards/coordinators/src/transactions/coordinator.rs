@@ -1,0 +1,360 @@
+//! The transactional ids of one partition of `__transaction_state`: a synchronous state machine.
+//!
+//! Events: `init`, `add`, `end`, `time_out`, `marked`, `complete`, `expire`. After each one the owner
+//! takes `records` for the log, and `decided` to write markers once these records are committed. State
+//! changes before its record is in the log, so every answer must wait for that too.
+//!
+//! An event that lacks a new producer id changes nothing and fails with `Unavailable`. The owner then
+//! sets `spare_id` and repeats it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use net::builder::Marker;
+use rt::Instant;
+
+use super::{records, Producer, State, TopicPartition, Transaction, TransactionError};
+use crate::journal::{max_bytes, RawRecord};
+use crate::Now;
+
+/// The last epoch that a client gets. The one above it is for the markers that fence this one.
+const EPOCH_MAX: i16 = i16::MAX - 1;
+
+#[derive(Default)]
+pub(super) struct Coordinator {
+    transactions: BTreeMap<String, Transaction>,
+    /// When the ongoing transactions time out. A jump of the wall clock does not move that.
+    deadlines: BTreeMap<String, Instant>,
+    /// A producer id that was never used.
+    pub spare_id: Option<i64>,
+    pub records: Vec<RawRecord>,
+    /// The ids whose transactions need markers.
+    pub decided: Vec<String>,
+}
+
+impl Coordinator {
+    /// Continues from the last record of each id.
+    pub fn restore(now: Now, transactions: BTreeMap<String, Transaction>) -> Coordinator {
+        let mut coordinator = Coordinator::default();
+        transactions.into_iter().for_each(|(id, found)| coordinator.apply(now, &id, found));
+        coordinator
+    }
+
+    pub fn transactions(&self) -> &BTreeMap<String, Transaction> {
+        &self.transactions
+    }
+
+    /// InitProducerId: fences earlier producers of this id. `expected` is what a producer has that
+    /// wants to recover (KIP-360).
+    pub fn init(
+        &mut self,
+        now: Now,
+        id: &str,
+        timeout_ms: i32,
+        expected: Option<Producer>,
+    ) -> Result<Producer, TransactionError> {
+        let (producer, former_id) = match self.transactions.get(id).cloned() {
+            None => (self.new_producer()?, None),
+            Some(known) if known.state.is_ending() => return Err(TransactionError::Concurrent),
+            Some(known) if expected.is_some_and(|expected| expected != known.producer) => {
+                if !known.allows_retry
+                    || known.state == State::Ongoing
+                    || expected != known.previous()
+                {
+                    return Err(TransactionError::Fenced);
+                }
+                (known.producer, known.former_id)
+            }
+            Some(known) if known.state == State::Ongoing => {
+                let known = Transaction { allows_retry: expected.is_some(), ..known };
+                self.decide(now, id, known, Marker::Abort, true)?;
+                return Err(TransactionError::Concurrent);
+            }
+            Some(known) if known.producer.epoch >= EPOCH_MAX => {
+                (self.new_producer()?, Some(known.producer.id))
+            }
+            Some(known) => {
+                (Producer { epoch: known.producer.epoch + 1, ..known.producer }, known.former_id)
+            }
+        };
+        let empty = Transaction {
+            producer,
+            timeout_ms,
+            state: State::Empty,
+            partitions: BTreeSet::new(),
+            updated_ms: now.wall_ms,
+            started_ms: -1,
+            former_id,
+            next_id: None,
+            allows_retry: expected.is_some(),
+        };
+        self.store(now, id, empty);
+        Ok(producer)
+    }
+
+    /// Adds partitions to the transaction; the first one begins it.
+    pub fn add(
+        &mut self,
+        now: Now,
+        (id, producer): (&str, Producer),
+        partitions: &[TopicPartition],
+        batch_max_bytes: usize,
+    ) -> Result<(), TransactionError> {
+        let mut next = match self.verify(id, producer, partitions) {
+            Err(TransactionError::NotAdded) => self.transactions[id].clone(),
+            outcome => return outcome,
+        };
+        if next.state != State::Ongoing {
+            (next.state, next.started_ms, next.allows_retry) = (State::Ongoing, now.wall_ms, false);
+        }
+        next.partitions.extend(partitions.iter().cloned());
+        if max_bytes(&records::encode(id, Some(&next))) > batch_max_bytes {
+            return Err(TransactionError::TooLarge);
+        }
+        self.store(now, id, next);
+        Ok(())
+    }
+
+    /// Checks that these partitions belong to the ongoing transaction of this producer.
+    pub fn verify(
+        &self,
+        id: &str,
+        producer: Producer,
+        partitions: &[TopicPartition],
+    ) -> Result<(), TransactionError> {
+        let known = self.settled(id)?;
+        known.check(producer)?;
+        let has_all = partitions.iter().all(|partition| known.partitions.contains(partition));
+        (known.state == State::Ongoing && has_all).then_some(()).ok_or(TransactionError::NotAdded)
+    }
+
+    /// EndTxn. With `bumps` (version 5, KIP-890) each transaction has an epoch of its own. Returns the
+    /// producer of the next transaction.
+    pub fn end(
+        &mut self,
+        now: Now,
+        (id, producer): (&str, Producer),
+        marker: Marker,
+        bumps: bool,
+    ) -> Result<Producer, TransactionError> {
+        let known = self.settled(id)?.clone();
+        let completed = match known.state {
+            State::CompleteCommit => Some(Marker::Commit),
+            State::CompleteAbort => Some(Marker::Abort),
+            _ => None,
+        };
+        let repeat = (completed == Some(marker))
+            .then_some(known.producer)
+            .ok_or(TransactionError::InvalidState);
+        if bumps && Some(producer) == known.previous() {
+            return if completed.is_some() && known.allows_retry {
+                repeat
+            } else {
+                Err(TransactionError::Fenced)
+            };
+        }
+        known.check(producer)?;
+        if known.state == State::Ongoing || (bumps && marker == Marker::Abort) {
+            return self.decide(
+                now,
+                id,
+                Transaction { allows_retry: bumps, ..known },
+                marker,
+                bumps,
+            );
+        }
+        if bumps {
+            Err(TransactionError::InvalidState)
+        } else {
+            repeat
+        }
+    }
+
+    /// Aborts the transactions whose time is over, and fences their producers.
+    pub fn time_out(&mut self, now: Now) -> Result<(), TransactionError> {
+        let late = self.deadlines.iter().filter(|(_, deadline)| **deadline <= now.mono);
+        for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            let known = Transaction { allows_retry: true, ..self.transactions[&id].clone() };
+            let timeout_ms = known.timeout_ms;
+            self.decide(now, &id, known, Marker::Abort, true)?;
+            tracing::info!(
+                "the transaction of {id:?} is aborted after its timeout of {timeout_ms} ms"
+            );
+        }
+        Ok(())
+    }
+
+    /// A partition has its marker. This is not stored: the next coordinator writes all markers again.
+    pub fn marked(&mut self, id: &str, partition: &TopicPartition) {
+        self.transactions.get_mut(id).expect("it is ending").partitions.remove(partition);
+    }
+
+    /// All partitions have their markers.
+    pub fn complete(&mut self, now: Now, id: &str) {
+        let mut next = self.transactions[id].clone();
+        assert!(next.state.is_ending() && next.partitions.is_empty(), "all markers are written");
+        next.state = if next.state == State::PrepareCommit {
+            State::CompleteCommit
+        } else {
+            State::CompleteAbort
+        };
+        if let Some(id) = next.next_id.take() {
+            (next.former_id, next.producer) = (Some(next.producer.id), Producer { id, epoch: 0 });
+        }
+        self.store(now, id, next);
+    }
+
+    /// Forgets the ids that have had no transaction for this long.
+    pub fn expire(&mut self, now: Now, expiration_ms: i64) {
+        self.transactions.retain(|id, known| {
+            let is_idle = known.state != State::Ongoing && !known.state.is_ending();
+            let expires = is_idle && now.wall_ms.saturating_sub(known.updated_ms) >= expiration_ms;
+            self.records.extend(expires.then(|| records::encode(id, None)));
+            !expires
+        });
+    }
+
+    /// While markers are written, the id and epoch may be about to change, so nothing is compared with them.
+    fn settled(&self, id: &str) -> Result<&Transaction, TransactionError> {
+        let known = self.transactions.get(id).ok_or(TransactionError::UnknownProducer)?;
+        if known.state.is_ending() {
+            Err(TransactionError::Concurrent)
+        } else {
+            Ok(known)
+        }
+    }
+
+    fn decide(
+        &mut self,
+        now: Now,
+        id: &str,
+        mut next: Transaction,
+        marker: Marker,
+        bumps: bool,
+    ) -> Result<Producer, TransactionError> {
+        next.producer.epoch = next.producer.epoch.saturating_add(bumps.into());
+        let mut successor = next.producer;
+        if successor.epoch > EPOCH_MAX {
+            successor = self.new_producer()?;
+            next.next_id = Some(successor.id);
+        }
+        if next.state != State::Ongoing {
+            next.started_ms = now.wall_ms;
+        }
+        next.state =
+            if marker == Marker::Commit { State::PrepareCommit } else { State::PrepareAbort };
+        self.store(now, id, next);
+        Ok(successor)
+    }
+
+    fn new_producer(&mut self) -> Result<Producer, TransactionError> {
+        self.spare_id
+            .take()
+            .map(|id| Producer { id, epoch: 0 })
+            .ok_or(TransactionError::Unavailable)
+    }
+
+    fn store(&mut self, now: Now, id: &str, mut next: Transaction) {
+        next.updated_ms = now.wall_ms;
+        self.records.push(records::encode(id, Some(&next)));
+        self.apply(now, id, next);
+    }
+
+    fn apply(&mut self, now: Now, id: &str, next: Transaction) {
+        if next.state == State::Ongoing {
+            let passed_ms = now.wall_ms.saturating_sub(next.started_ms).max(0);
+            let left_ms = i64::from(next.timeout_ms).saturating_sub(passed_ms).max(0);
+            self.deadlines
+                .entry(id.to_owned())
+                .or_insert(now.mono + Duration::from_millis(left_ms as u64));
+        } else if next.state.is_ending() {
+            self.deadlines.remove(id);
+            self.decided.push(id.to_owned());
+        }
+        self.transactions.insert(id.to_owned(), next);
+    }
+}
+
+impl Transaction {
+    /// The producer before the last change of the epoch.
+    fn previous(&self) -> Option<Producer> {
+        match self.producer.epoch {
+            ..=0 => self.former_id.map(|id| Producer { id, epoch: EPOCH_MAX }),
+            epoch => Some(Producer { epoch: epoch - 1, ..self.producer }),
+        }
+    }
+
+    fn check(&self, producer: Producer) -> Result<(), TransactionError> {
+        if producer == self.producer {
+            Ok(())
+        } else if producer.id == self.producer.id || Some(producer.id) == self.former_id {
+            Err(TransactionError::Fenced)
+        } else {
+            Err(TransactionError::UnknownProducer)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Now = Now { mono: Instant::ZERO, wall_ms: 0 };
+    const LAST: Producer = Producer { id: 1, epoch: EPOCH_MAX };
+    const NEXT: Producer = Producer { id: 2, epoch: 0 };
+
+    fn at_the_last_epoch() -> Coordinator {
+        let mut coordinator = Coordinator { spare_id: Some(1), ..Coordinator::default() };
+        while coordinator.init(NOW, "t", 1000, None).unwrap() != LAST {}
+        coordinator
+    }
+
+    /// The coordinator after a fail-over, once it has written the missing markers.
+    fn successor(before: &Coordinator) -> Coordinator {
+        let (key, value) = before.records.last().unwrap();
+        let (id, found) = records::decode(key, value.as_deref()).unwrap();
+        let mut next = Coordinator::restore(NOW, [(id, found.unwrap())].into());
+        assert_eq!(next.transactions, before.transactions);
+        if next.decided.pop().is_some() {
+            assert_eq!(next.transactions["t"].producer, Producer { id: 1, epoch: i16::MAX });
+            assert_eq!(next.verify("t", NEXT, &[]), Err(TransactionError::Concurrent));
+            next.complete(NOW, "t");
+            return successor(&next);
+        }
+        next
+    }
+
+    #[test]
+    fn a_commit_at_the_last_epoch_is_repeated_after_a_fail_over() {
+        let mut first = at_the_last_epoch();
+        first.add(NOW, ("t", LAST), &[], 1000).unwrap();
+        let commit = |at: &mut Coordinator| at.end(NOW, ("t", LAST), Marker::Commit, true);
+        assert_eq!(commit(&mut first), Err(TransactionError::Unavailable));
+        first.spare_id = Some(2);
+        assert_eq!(commit(&mut first), Ok(NEXT));
+        assert_eq!(commit(&mut successor(&first)), Ok(NEXT));
+    }
+
+    #[test]
+    fn a_producer_recovers_from_a_timeout_at_the_last_epoch() {
+        let mut first = Coordinator { spare_id: Some(2), ..at_the_last_epoch() };
+        first.add(NOW, ("t", LAST), &[], 1000).unwrap();
+        first.time_out(Now { wall_ms: 3_600_000, ..NOW }).unwrap();
+        assert!(first.decided.is_empty(), "only the wall clock has moved");
+        first.time_out(Now { mono: NOW.mono + Duration::from_secs(1), ..NOW }).unwrap();
+        assert_eq!(successor(&first).end(NOW, ("t", LAST), Marker::Abort, true), Ok(NEXT));
+        assert_eq!(successor(&first).init(NOW, "t", 1000, Some(LAST)), Ok(NEXT));
+    }
+
+    #[test]
+    fn only_idle_ids_expire() {
+        let (mut idle, mut busy) = (at_the_last_epoch(), at_the_last_epoch());
+        busy.add(NOW, ("t", LAST), &[], 1000).unwrap();
+        idle.expire(Now { wall_ms: 9, ..NOW }, 10);
+        assert_eq!(idle.transactions.len(), 1);
+        [&mut idle, &mut busy].into_iter().for_each(|it| it.expire(Now { wall_ms: 10, ..NOW }, 10));
+        assert_eq!(idle.records.last().unwrap().1, None);
+        assert_eq!(idle.verify("t", LAST, &[]), Err(TransactionError::UnknownProducer));
+        assert_eq!(busy.verify("t", LAST, &[]), Ok(()));
+    }
+}

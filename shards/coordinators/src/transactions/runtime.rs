@@ -1,0 +1,370 @@
+//! The transaction coordinators of one shard: loading, requests, timers and markers.
+//!
+//! Every answer waits until the state on which it rests is committed. An answer without a record of
+//! its own also waits until a majority has confirmed the leader: a replaced coordinator could end a
+//! producer with a wrong error, or admit a write to a transaction that has ended.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::builder::Marker;
+use net::LocalFuture;
+use rt::{Mutation, Notify, Shard};
+
+use super::coordinator::Coordinator;
+use super::{
+    records, Producer, State, TopicPartition, Transaction, TransactionError, TRANSACTIONS_TOPIC,
+};
+use crate::journal::{read_all, CoordinatorLog, Journal};
+use crate::led::{Absent, Led, Running};
+use crate::Now;
+
+/// How long a request waits for the markers of the previous transaction. They usually take a
+/// millisecond, and a client that is refused pauses for 20 to 100.
+const MARKERS_WAIT: Duration = Duration::from_millis(100);
+/// The first and the longest pause before a marker is sent again.
+const MARKER_RETRY: Duration = Duration::from_millis(10);
+const MARKER_RETRY_MAX: Duration = Duration::from_millis(250);
+
+/// The broker's settings for transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TransactionsConfig {
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`
+    pub timeout_check: Duration,
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`
+    pub expiry_check: Duration,
+    /// `transactional.id.expiration.ms`
+    pub expiration_ms: i64,
+}
+
+/// How a transaction ends: the contents of its markers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Decision {
+    pub producer: Producer,
+    pub marker: Marker,
+    /// The leader epoch of the coordinator's partition.
+    pub coordinator_epoch: i32,
+    /// Rises with each decision in that epoch, so that a partition recognises a late repetition.
+    /// 0 if an operator has decided.
+    pub serial: u64,
+}
+
+/// Why a partition has not written a marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MarkerError {
+    /// It may or may not be written. The same marker can be sent again.
+    Unavailable,
+    /// The partition has a higher epoch of the producer, so the transaction is not open there.
+    ProducerFenced,
+    /// The partition has a marker of this producer with this higher coordinator epoch.
+    CoordinatorFenced(i32),
+}
+
+/// The rest of the cluster, as a coordinator needs it.
+pub trait Cluster {
+    /// A producer id that was never used; `None` if there is none at the moment.
+    fn producer_id(&self) -> LocalFuture<Option<i64>>;
+
+    /// Makes one attempt. Succeeds when the marker is committed, or if the topic is deleted.
+    fn write_marker(
+        &self,
+        partition: &TopicPartition,
+        decision: Decision,
+    ) -> LocalFuture<Result<(), MarkerError>>;
+}
+
+/// A request that partitions belong to a transaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Addition {
+    pub id: String,
+    pub producer: Producer,
+    pub partitions: Vec<TopicPartition>,
+    /// They are not added; they must have been added before.
+    pub verify_only: bool,
+}
+
+/// All transaction coordinators of a shard. `partition` is always a number in `__transaction_state`.
+pub struct Transactions {
+    shard: Shard,
+    config: TransactionsConfig,
+    led: Rc<Led<PartitionTransactions>>,
+    /// Of the last decision. It outlives a coordinator that is loaded again in the same epoch.
+    serial: Rc<Cell<u64>>,
+}
+
+impl From<Absent> for TransactionError {
+    fn from(absent: Absent) -> TransactionError {
+        match absent {
+            Absent::NotLeader => TransactionError::NotCoordinator,
+            Absent::Loading => TransactionError::Loading,
+        }
+    }
+}
+
+impl Transactions {
+    pub fn new(shard: &Shard, config: TransactionsConfig) -> Transactions {
+        Transactions { shard: shard.clone(), config, led: Led::new(shard), serial: Rc::default() }
+    }
+
+    /// This shard leads the partition in this leader epoch, and knows its high watermark.
+    pub fn lead(
+        &self,
+        partition: i32,
+        epoch: i32,
+        log: Rc<dyn CoordinatorLog>,
+        cluster: Rc<dyn Cluster>,
+    ) {
+        let (shard, config, serial) = (self.shard.clone(), self.config, self.serial.clone());
+        self.led.lead(partition, log, async move |journal| {
+            let coordinator = RefCell::new(load(&shard, journal.log()).await?);
+            let running = Rc::new(PartitionTransactions {
+                shard: shard.clone(),
+                epoch,
+                journal,
+                coordinator,
+                cluster: cluster.clone(),
+                serial: serial.clone(),
+                completed: Notify::new(),
+            });
+            running.settle();
+            shard.spawn(running.clone().keep_time(config)).detach();
+            Ok(running)
+        });
+    }
+
+    /// This shard does not lead the partition any more.
+    pub fn cease(&self, partition: i32) {
+        self.led.cease(partition);
+    }
+
+    /// InitProducerId. `expected` is the producer that the client has, if any.
+    pub async fn init(
+        &self,
+        partition: i32,
+        id: &str,
+        timeout_ms: i32,
+        expected: Option<Producer>,
+    ) -> Result<Producer, TransactionError> {
+        let running = self.led.wait_for(partition).await?;
+        running
+            .request(id, |coordinator, now| coordinator.init(now, id, timeout_ms, expected))
+            .await
+    }
+
+    /// AddPartitionsToTxn, AddOffsetsToTxn, and the first write to a partition.
+    pub async fn add(&self, partition: i32, addition: Addition) -> Result<(), TransactionError> {
+        let running = self.led.wait_for(partition).await?;
+        let Addition { id, producer, partitions, verify_only } = &addition;
+        let (producer, max_bytes) =
+            (running.as_seen(id, *producer), running.journal.batch_max_bytes());
+        let event = |coordinator: &mut Coordinator, now| match verify_only {
+            true => coordinator.verify(id, producer, partitions),
+            false => coordinator.add(now, (id, producer), partitions, max_bytes),
+        };
+        running.request(id, event).await
+    }
+
+    /// EndTxn; `bumps` from version 5 on. Resolves when the decision is committed, with the producer of
+    /// the next transaction. The markers follow.
+    pub async fn end(
+        &self,
+        partition: i32,
+        (id, producer): (&str, Producer),
+        marker: Marker,
+        bumps: bool,
+    ) -> Result<Producer, TransactionError> {
+        let running = self.led.wait_for(partition).await?;
+        let producer = running.as_seen(id, producer);
+        running
+            .request(id, |coordinator, now| coordinator.end(now, (id, producer), marker, bumps))
+            .await
+    }
+
+    /// `None` if the id is unknown.
+    pub async fn describe(
+        &self,
+        partition: i32,
+        id: &str,
+    ) -> Result<Option<Transaction>, TransactionError> {
+        let running = self.led.wait_for(partition).await?;
+        running.request(id, |coordinator, _| Ok(coordinator.transactions().get(id).cloned())).await
+    }
+
+    /// Collects something of each transactional id of this shard.
+    pub fn list<T>(
+        &self,
+        select: impl Fn(&str, &Transaction) -> Option<T>,
+    ) -> Result<Vec<T>, TransactionError> {
+        let mut all = Vec::new();
+        for partition in self.led.partitions() {
+            let running = self.led.find(partition)?;
+            let coordinator = running.coordinator.borrow();
+            all.extend(
+                coordinator.transactions().iter().filter_map(|(id, known)| select(id, known)),
+            );
+        }
+        Ok(all)
+    }
+}
+
+async fn load(shard: &Shard, log: &dyn CoordinatorLog) -> Result<Coordinator, String> {
+    let mut transactions = BTreeMap::new();
+    let reading = read_all(shard, log, |batch, record| {
+        match records::decode(record.key.unwrap_or_default(), record.value) {
+            _ if batch.header.is_control() => {}
+            Ok((id, Some(found))) => drop(transactions.insert(id, found)),
+            Ok((id, None)) => drop(transactions.remove(&id)),
+            Err(error) => {
+                tracing::error!(record.offset, "skipped a record of {TRANSACTIONS_TOPIC}: {error}")
+            }
+        }
+    });
+    reading.await?;
+    Ok(Coordinator::restore(Now::on(shard), transactions))
+}
+
+/// The coordinator of one partition. Its tasks end when they see that the journal has ended.
+struct PartitionTransactions {
+    shard: Shard,
+    epoch: i32,
+    journal: Journal,
+    coordinator: RefCell<Coordinator>,
+    cluster: Rc<dyn Cluster>,
+    serial: Rc<Cell<u64>>,
+    /// A transaction has got all its markers.
+    completed: Notify,
+}
+
+impl Running for PartitionTransactions {
+    const TOPIC: &'static str = TRANSACTIONS_TOPIC;
+
+    fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
+    fn end(&self) {
+        self.journal.end();
+    }
+}
+
+impl PartitionTransactions {
+    async fn request<T>(
+        self: &Rc<Self>,
+        id: &str,
+        event: impl Fn(&mut Coordinator, Now) -> Result<T, TransactionError>,
+    ) -> Result<T, TransactionError> {
+        if self.journal.is_behind() {
+            return Err(TransactionError::Unavailable);
+        }
+        let until = self.shard.now() + MARKERS_WAIT;
+        let is_ending = || {
+            self.coordinator.borrow().transactions().get(id).is_some_and(|it| it.state.is_ending())
+        };
+        while is_ending() && self.shard.now() < until {
+            rt::either(self.completed.notified(), self.shard.sleep_until(until)).await;
+        }
+        let (outcome, has_written) = self.event(event).await;
+        match self.journal.committed().await
+            && (has_written || self.journal.log().is_leader().await)
+        {
+            true => outcome,
+            false => Err(TransactionError::NotCoordinator),
+        }
+    }
+
+    /// Returns the outcome, and whether the event has written a record.
+    async fn event<T>(
+        self: &Rc<Self>,
+        event: impl Fn(&mut Coordinator, Now) -> Result<T, TransactionError>,
+    ) -> (Result<T, TransactionError>, bool) {
+        loop {
+            let outcome = event(&mut self.coordinator.borrow_mut(), Now::on(&self.shard));
+            let has_written = self.settle();
+            if !matches!(outcome, Err(TransactionError::Unavailable)) {
+                return (outcome, has_written);
+            }
+            let Some(id) = self.cluster.producer_id().await else { return (outcome, has_written) };
+            self.coordinator.borrow_mut().spare_id = Some(id);
+        }
+    }
+
+    /// Carries out the actions of an event. Returns whether there were records.
+    fn settle(self: &Rc<Self>) -> bool {
+        let mut coordinator = self.coordinator.borrow_mut();
+        let has_records = !coordinator.records.is_empty();
+        self.journal.push(std::mem::take(&mut coordinator.records));
+        // Clients wait for each record in turn, so none waits for a batch. The journal's task handles errors.
+        let _ = self.journal.flush();
+        for id in coordinator.decided.drain(..) {
+            self.shard.spawn(self.clone().write_markers(id)).detach();
+        }
+        has_records
+    }
+
+    async fn write_markers(self: Rc<Self>, id: String) {
+        if !self.shard.broken(Mutation::MarkerBeforeDecision) && !self.journal.committed().await {
+            return;
+        }
+        let Transaction { producer, state, partitions, .. } =
+            self.coordinator.borrow().transactions()[&id].clone();
+        let marker = if state == State::PrepareCommit { Marker::Commit } else { Marker::Abort };
+        self.serial.set(self.serial.get() + 1);
+        let decision =
+            Decision { producer, marker, coordinator_epoch: self.epoch, serial: self.serial.get() };
+        rt::join_all(
+            partitions.iter().map(|partition| self.write_marker(&id, partition, decision)),
+        )
+        .await;
+        if !self.journal.has_ended() {
+            self.coordinator.borrow_mut().complete(Now::on(&self.shard), &id);
+            self.settle();
+            self.completed.notify_all();
+        }
+    }
+
+    /// Tries until the partition has its marker, or until this coordinator ends.
+    async fn write_marker(&self, id: &str, partition: &TopicPartition, mut decision: Decision) {
+        let mut pause = MARKER_RETRY;
+        while !self.journal.has_ended() {
+            match self.cluster.write_marker(partition, decision).await {
+                Ok(()) | Err(MarkerError::ProducerFenced) => {
+                    return self.coordinator.borrow_mut().marked(id, partition)
+                }
+                // There is no later coordinator, so an operator has written that marker.
+                Err(MarkerError::CoordinatorFenced(epoch))
+                    if self.journal.log().is_leader().await =>
+                {
+                    decision = Decision { coordinator_epoch: epoch, serial: 0, ..decision };
+                }
+                Err(_) => {}
+            }
+            self.shard.sleep(pause).await;
+            pause = (pause * 2).min(MARKER_RETRY_MAX);
+        }
+    }
+
+    async fn keep_time(self: Rc<Self>, config: TransactionsConfig) {
+        let mut expiry_due = self.shard.now() + config.expiry_check;
+        while !self.journal.has_ended() {
+            // After an error the next check tries again.
+            let _ = self.event(Coordinator::time_out).await;
+            let (now, log) = (Now::on(&self.shard), self.journal.log());
+            if now.mono >= expiry_due && log.has_room() && log.trusts_clock() {
+                expiry_due = now.mono + config.expiry_check;
+                self.coordinator.borrow_mut().expire(now, config.expiration_ms);
+                self.settle();
+            }
+            self.shard.sleep(config.timeout_check.min(config.expiry_check)).await;
+        }
+    }
+
+    /// The producer of a request. The simulator can make a fenced one pass for the current one.
+    fn as_seen(&self, id: &str, producer: Producer) -> Producer {
+        if !self.shard.broken(Mutation::AcceptFencedEpoch) {
+            return producer;
+        }
+        self.coordinator.borrow().transactions().get(id).map_or(producer, |known| known.producer)
+    }
+}

@@ -1,0 +1,213 @@
+//! Replaces closed segments with their copy, atomically also across a crash. FORMAT.md section 7.
+//!
+//! 1. The copy is durable under temporary names, which contain the number of the swap.
+//! 2. The file `compaction` is replaced with one that has this number. That decides the swap.
+//! 3. The copy gets the names of the first old segment, and the other ones are removed.
+//!
+//! A start repeats step 3, and removes a copy for which step 2 is missing. Belongs to one shard.
+
+use std::io;
+use std::ops::Range;
+
+use rt::Dir;
+use wal::Index;
+
+use crate::codec::{preamble, seal, FormatError};
+use crate::context::LogContext;
+use crate::files::{existing, file_name, parse_name, FileKind};
+use crate::map::SegmentMap;
+use crate::partition::PartitionInner;
+use crate::read::ReadError;
+use crate::state::ClosedSegment;
+use crate::syncs::is_full;
+use crate::types::{Offset, PartitionIdentity};
+
+const FILE_NAME: &str = "compaction";
+const MAGIC: u32 = u32::from_le_bytes(*b"CKCP");
+const VERSION: u16 = 1;
+/// The permits of `PartitionInner::readers`: a reader takes one, and a swap takes all.
+pub(crate) const READERS_MAX: u64 = 1 << 32;
+
+/// How far a log is compacted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Compacted {
+    /// The number of the last swap. While it stays the same, no batch of the log changes.
+    pub swaps: u64,
+    /// Below this offset each key has one record at most, and none is aborted.
+    pub clean: Offset,
+    /// The earliest delete horizon below `clean`; `i64::MAX` for none.
+    pub horizon_ms: i64,
+    /// The last Raft entry whose segment was replaced, and the offset after it.
+    pub entries_start: (Index, Offset),
+}
+
+impl Compacted {
+    /// The state of a log that was never compacted.
+    pub const NEVER: Compacted = Compacted {
+        swaps: 0,
+        clean: Offset(0),
+        horizon_ms: i64::MAX,
+        entries_start: (Index(0), Offset(0)),
+    };
+
+    /// `copy` is the base offset of the last swap's segment.
+    fn encode(&self, identity: &PartitionIdentity, copy: Offset) -> Vec<u8> {
+        let mut out = [
+            &MAGIC.to_le_bytes()[..],
+            &VERSION.to_le_bytes(),
+            &[0; 2],
+            &identity.topic,
+            &identity.partition.to_le_bytes(),
+            &self.swaps.to_le_bytes(),
+            &self.clean.0.to_le_bytes(),
+            &self.horizon_ms.to_le_bytes(),
+            &self.entries_start.0 .0.to_le_bytes(),
+            &self.entries_start.1 .0.to_le_bytes(),
+            &copy.0.to_le_bytes(),
+        ]
+        .concat();
+        seal(&mut out);
+        out
+    }
+
+    fn decode(
+        bytes: &[u8],
+        identity: &PartitionIdentity,
+    ) -> Result<(Compacted, Offset), FormatError> {
+        let (_, mut fields) = preamble(bytes, MAGIC, VERSION, Some(identity))?;
+        let compacted = Compacted {
+            swaps: fields.u64()?,
+            clean: Offset(fields.i64()?),
+            horizon_ms: fields.i64()?,
+            entries_start: (Index(fields.u64()?), Offset(fields.i64()?)),
+        };
+        Ok((compacted, Offset(fields.i64()?)))
+    }
+}
+
+pub(super) fn temporary_name(swap: u64, kind: FileKind) -> String {
+    format!("{swap}{}.copy", kind.suffix())
+}
+
+/// Puts the segment of a `SegmentWriter` in the place of those that have its offsets. `next` is the
+/// state after that, except for the number of swaps.
+pub(crate) async fn swap(
+    log: &PartitionInner,
+    segment: ClosedSegment,
+    next: Compacted,
+) -> Result<(), ReadError> {
+    // Retention gives no segment up while this is held.
+    let _turn = log.files_turn.acquire(1).await;
+    let (base, context) = (segment.base_offset, &log.context);
+    if log.removed.get() || log.state.borrow().has_given_up_segment(base) {
+        discard(log).await;
+        return Err(ReadError::Removed);
+    }
+    let dir = context.files.dir(&log.identity).await?;
+    let next = Compacted { swaps: log.state.borrow().compacted.swaps + 1, ..next };
+    let decision = next.encode(&log.identity, base);
+    let finished = match dir.replace(FILE_NAME, &decision).await {
+        Ok(()) => finish(log, &dir, segment, next).await,
+        Err(error) if is_full(&error) && is_undecided(&dir, &decision).await => {
+            discard(log).await;
+            return Err(error.into());
+        }
+        Err(error) => Err(error),
+    };
+    finished.map_err(|error| {
+        // The files may not match the state in memory. The process ends, and its next start
+        // completes the swap.
+        log.removed.set(true);
+        context.fail(error);
+        ReadError::Removed
+    })
+}
+
+async fn is_undecided(dir: &Dir, decision: &[u8]) -> bool {
+    existing(dir.read(FILE_NAME).await).is_ok_and(|found| found.as_deref() != Some(decision))
+}
+
+async fn finish(
+    log: &PartitionInner,
+    dir: &Dir,
+    segment: ClosedSegment,
+    next: Compacted,
+) -> io::Result<()> {
+    let offsets = segment.base_offset..segment.next_offset;
+    {
+        let _alone = log.readers.acquire(READERS_MAX).await;
+        rename(dir, next.swaps, offsets.start).await?;
+        log.context.files.forget_segment(&log.identity, offsets.start);
+        log.rebuilt.borrow_mut().retain(|base| !offsets.contains(base));
+        log.state.borrow_mut().swap(segment, next);
+    }
+    remove_merged(&log.context, &log.identity, offsets).await?;
+    dir.sync().await
+}
+
+async fn rename(dir: &Dir, swap: u64, base: Offset) -> io::Result<()> {
+    for kind in FileKind::ALL {
+        existing(dir.rename(&temporary_name(swap, kind), &file_name(base, kind)).await)?;
+    }
+    Ok(())
+}
+
+/// Removes the segments that begin within another one, which has these offsets.
+async fn remove_merged(
+    context: &LogContext,
+    identity: &PartitionIdentity,
+    offsets: Range<Offset>,
+) -> io::Result<()> {
+    let listed = context.files.list(identity).await?;
+    let mut bases: Vec<Offset> =
+        listed.iter().filter_map(|it| Some(parse_name(&it.name)?.0)).collect();
+    bases.dedup();
+    for base in bases.into_iter().filter(|base| offsets.start < *base && *base < offsets.end) {
+        context.files.remove_segment(identity, base).await?;
+    }
+    Ok(())
+}
+
+/// Removes the files of a swap that is not decided. If that fails, the next attempt or start does it.
+pub(super) async fn discard(log: &PartitionInner) {
+    let swap = log.state.borrow().compacted.swaps + 1;
+    let Ok(dir) = log.context.files.dir(&log.identity).await else { return };
+    for kind in FileKind::ALL {
+        let _ = dir.unlink(&temporary_name(swap, kind)).await;
+    }
+}
+
+/// Completes the last swap of a log that is being opened, and returns how far it is compacted.
+pub(crate) async fn recover(
+    context: &LogContext,
+    identity: &PartitionIdentity,
+) -> io::Result<Compacted> {
+    let Some(dir) = existing(context.files.dir(identity).await)? else {
+        return Ok(Compacted::NEVER);
+    };
+    let found = existing(dir.read(FILE_NAME).await)?;
+    let compacted = match found.map(|bytes| Compacted::decode(&bytes, identity)) {
+        None => Compacted::NEVER,
+        Some(Err(error)) => {
+            let path = identity.path();
+            tracing::warn!("{path}/{FILE_NAME} is damaged, so compaction starts again: {error}");
+            return Ok(Compacted::NEVER);
+        }
+        Some(Ok((compacted, base))) => {
+            // A process that was killed may not have synced its decision.
+            dir.sync().await?;
+            rename(&dir, compacted.swaps, base).await?;
+            let map = existing(dir.read(&file_name(base, FileKind::Map)).await)?;
+            let map = map.and_then(|map| SegmentMap::decode(&map, Some(identity)).ok());
+            if let Some(facts) =
+                map.filter(|map| map.base_offset == base).and_then(|map| map.closed)
+            {
+                remove_merged(context, identity, base..facts.next_offset).await?;
+            }
+            dir.sync().await?;
+            compacted
+        }
+    };
+    existing(dir.unlink(&temporary_name(compacted.swaps + 1, FileKind::Segment)).await)?;
+    Ok(compacted)
+}

@@ -1,0 +1,48 @@
+//! InitProducerId (key 22), versions 0 to 5. KIP-98, KIP-360 (the expected epoch, 3), KIP-588
+//! (PRODUCER_FENCED, 4).
+//!
+//! Without a transactional id any broker answers, with a new producer id.
+
+use coordinators::transactions::Producer;
+use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use net::ErrorCode;
+
+use super::{code, on_coordinator};
+use crate::shard::Broker;
+
+pub async fn handle(
+    broker: &Broker,
+    version: i16,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
+    let outcome = init(broker, version, request).await;
+    let Producer { id, epoch } = outcome.unwrap_or(Producer { id: -1, epoch: -1 });
+    InitProducerIdResponse::default()
+        .with_error_code(outcome.err().map_or(0, ErrorCode::code))
+        .with_producer_id(id.into())
+        .with_producer_epoch(epoch)
+}
+
+async fn init(
+    broker: &Broker,
+    version: i16,
+    request: InitProducerIdRequest,
+) -> Result<Producer, ErrorCode> {
+    let expected = match (request.producer_id.0, request.producer_epoch) {
+        (-1, -1) => None,
+        (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
+        (id, epoch) => Some(Producer { id, epoch }),
+    };
+    let Some(id) = &request.transactional_id else {
+        let id = broker.new_producer_id().await.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+        return Ok(Producer { id, epoch: 0 });
+    };
+    let timeout_ms = request.transaction_timeout_ms;
+    if !id.is_empty() && !(1..=broker.config().transaction_max_timeout_ms).contains(&timeout_ms) {
+        return Err(ErrorCode::InvalidTransactionTimeout);
+    }
+    let init = async move |broker: Broker, home, id: String| {
+        broker.transactions().init(home, &id, timeout_ms, expected).await
+    };
+    on_coordinator(broker, id, init).await.map_err(|error| code(error, version >= 4))
+}

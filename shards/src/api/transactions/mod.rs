@@ -1,0 +1,80 @@
+//! APIs of transactions, one file each.
+//!
+//! A transactional id belongs to a partition of `__transaction_state`. Handlers send the request to
+//! the shard that owns that partition, and map its errors. They run on the shard of the connection.
+
+pub mod add_offsets_to_txn;
+pub mod add_partitions_to_txn;
+pub mod describe_transactions;
+pub mod end_txn;
+pub mod init_producer_id;
+pub mod list_transactions;
+pub mod txn_offset_commit;
+pub mod write_txn_markers;
+
+use coordinators::transactions::runtime::Addition;
+use coordinators::transactions::{Producer, TopicPartition, TransactionError, TRANSACTIONS_TOPIC};
+use net::ErrorCode;
+
+use crate::partition::AppendError;
+use crate::shard::admission::AdmissionError;
+use crate::shard::leader_calls::home_of;
+use crate::shard::Broker;
+
+/// Runs `call` on the shard of a transactional id, with the number of its partition and the id.
+async fn on_coordinator<T: Send + 'static>(
+    broker: &Broker,
+    id: &str,
+    call: impl AsyncFnOnce(Broker, i32, String) -> Result<T, TransactionError> + Send + 'static,
+) -> Result<T, TransactionError> {
+    if id.is_empty() {
+        return Err(TransactionError::InvalidId);
+    }
+    // Without the topic there are no transactions; FindCoordinator creates it.
+    let (group, number) =
+        home_of(&broker.image(), TRANSACTIONS_TOPIC, id).ok_or(TransactionError::NotCoordinator)?;
+    let id = id.to_owned();
+    broker.call(broker.shard_of(group), async move |broker| call(broker, number, id).await).await
+}
+
+async fn add(
+    broker: &Broker,
+    (id, producer): (&str, Producer),
+    partitions: Vec<TopicPartition>,
+    verify_only: bool,
+) -> Result<(), TransactionError> {
+    let adding = async move |broker: Broker, home, id| {
+        broker.transactions().add(home, Addition { id, producer, partitions, verify_only }).await
+    };
+    on_coordinator(broker, id, adding).await
+}
+
+/// `knows_fenced`: the version of the request has PRODUCER_FENCED (KIP-588).
+fn code(error: TransactionError, knows_fenced: bool) -> ErrorCode {
+    use TransactionError as E;
+    match error {
+        E::NotCoordinator => ErrorCode::NotCoordinator,
+        E::Loading => ErrorCode::CoordinatorLoadInProgress,
+        E::Unavailable => ErrorCode::CoordinatorNotAvailable,
+        E::InvalidId => ErrorCode::InvalidRequest,
+        E::UnknownProducer => ErrorCode::InvalidProducerIdMapping,
+        E::Fenced if knows_fenced => ErrorCode::ProducerFenced,
+        E::Fenced => ErrorCode::InvalidProducerEpoch,
+        E::Concurrent => ErrorCode::ConcurrentTransactions,
+        E::InvalidState => ErrorCode::InvalidTxnState,
+        E::NotAdded => ErrorCode::TransactionAbortable,
+        E::TooLarge => ErrorCode::UnknownServerError,
+    }
+}
+
+/// The code of a write that was not admitted. `knows_abortable`: its version has TRANSACTION_ABORTABLE.
+pub(super) fn admission_code(error: &AdmissionError, knows_abortable: bool) -> ErrorCode {
+    match error {
+        AdmissionError::Partition(AppendError::FencedProducer) => ErrorCode::InvalidProducerEpoch,
+        AdmissionError::Partition(_) => ErrorCode::NotCoordinator,
+        AdmissionError::Coordinator(TransactionError::NotAdded) if !knows_abortable => {
+            ErrorCode::InvalidTxnState
+        }
+        AdmissionError::Coordinator(error) => code(*error, false),
+    }
+}

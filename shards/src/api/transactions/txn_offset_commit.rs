@@ -1,0 +1,107 @@
+//! TxnOffsetCommit (key 28), versions 0 to 6. KIP-98, KIP-447 (member and generation, 3), KIP-890 (it
+//! adds the group to the transaction, 5), KIP-1319 (topic ids, and the errors of OffsetCommit, 6).
+//!
+//! It goes to the coordinator of the group, whose partition asks that of the transaction.
+
+use coordinators::consumer_groups::types::{Commit, CommittedOffset, GroupError};
+use coordinators::transactions::Producer;
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use net::ErrorCode;
+
+use super::admission_code;
+use crate::api::groups::offset_commit::{Offsets, Outcomes};
+use crate::api::groups::{self, home_of_members, owned, owned_option};
+use crate::api::names::topic_in;
+use crate::shard::admission::{admit, Claim};
+use crate::shard::Broker;
+
+const ABORTABLE_SINCE: i16 = 4;
+const ADDS_GROUP_SINCE: i16 = 5;
+const TOPIC_IDS_SINCE: i16 = 6;
+
+pub async fn handle(
+    broker: &Broker,
+    version: i16,
+    request: TxnOffsetCommitRequest,
+) -> TxnOffsetCommitResponse {
+    let (image, mut offsets) = (broker.image(), Offsets::default());
+    let mut response = TxnOffsetCommitResponse::default();
+    for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+        let known =
+            topic_in(&image, &topic.name, &topic.unknown_tagged_fields, version >= TOPIC_IDS_SINCE);
+        let partitions = topic.partitions.iter().map(|it| {
+            let error = offsets.add(
+                known,
+                it.partition_index,
+                (it.committed_offset, it.committed_leader_epoch),
+                &it.committed_metadata,
+            );
+            TxnOffsetCommitResponsePartition::default()
+                .with_partition_index(it.partition_index)
+                .with_error_code(error.code())
+        });
+        let answer = TxnOffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_unknown_tagged_fields(topic.unknown_tagged_fields.clone());
+        response.topics.push(answer.with_partitions(partitions.collect()));
+    }
+    let codes = response
+        .topics
+        .iter_mut()
+        .flat_map(|topic| &mut topic.partitions)
+        .map(|it| &mut it.error_code);
+    offsets.commit(codes, |offsets| commit(broker, version, &request, offsets)).await;
+    response
+}
+
+async fn commit(
+    broker: &Broker,
+    version: i16,
+    request: &TxnOffsetCommitRequest,
+    offsets: Vec<CommittedOffset>,
+) -> Outcomes {
+    let commit = Commit {
+        group: owned(&request.group_id),
+        generation: request.generation_id,
+        member_id: owned(&request.member_id),
+        instance_id: owned_option(&request.group_instance_id),
+        retention_ms: None,
+        knows_group_id_not_found: true,
+        offsets,
+    };
+    let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
+    let claim = Claim {
+        transactional_id: request.transactional_id.as_str().into(),
+        adds: version >= ADDS_GROUP_SINCE,
+    };
+    let (group, number) = home_of_members(broker, &commit.group).map_err(groups::code)?;
+    let committing = async move |broker: Broker| {
+        let partition = broker.partition(group).ok_or(ErrorCode::NotCoordinator.code())?;
+        admit(&broker, &partition, &claim, producer).await.map_err(
+            |error| match admission_code(&error, version >= ABORTABLE_SINCE) {
+                code @ ErrorCode::ConcurrentTransactions if claim.adds => code.code(),
+                _ if error.is_temporary() => code(GroupError::CoordinatorLoadInProgress, version),
+                code => code.code(),
+            },
+        )?;
+        broker
+            .coordinators()
+            .commit_in_transaction(number, producer, commit)
+            .await
+            .map_err(|error| code(error, version))
+    };
+    broker.call(broker.shard_of(group), committing).await
+}
+
+fn code(error: GroupError, version: i16) -> i16 {
+    groups::code(match error {
+        GroupError::CoordinatorLoadInProgress if version < 2 => GroupError::CoordinatorNotAvailable,
+        GroupError::GroupIdNotFound | GroupError::StaleMemberEpoch if version < TOPIC_IDS_SINCE => {
+            GroupError::IllegalGeneration
+        }
+        error => error,
+    })
+}

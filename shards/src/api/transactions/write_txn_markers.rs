@@ -1,0 +1,98 @@
+//! WriteTxnMarkers (key 27), versions 1 and 2. KIP-98, KIP-664, KIP-1228 (the transaction version, 2).
+//!
+//! Operators abort hanging transactions with it. Our coordinators do not use it (`shard/markers.rs`).
+
+use std::time::Duration;
+
+use coordinators::transactions::runtime::{Decision, MarkerError};
+use coordinators::transactions::Producer;
+use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use kafka_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use net::builder::Marker;
+use net::schema::newer::FIRST_FIELD;
+use net::ErrorCode;
+use wal::GroupId;
+
+use crate::shard::{markers, Broker};
+
+/// How long the commit of a marker may take. The request has no time limit.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+pub async fn handle(broker: &Broker, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    let mut response = WriteTxnMarkersResponse::default();
+    for marker in request.markers {
+        response.markers.push(one(broker, marker).await);
+    }
+    response
+}
+
+async fn one(broker: &Broker, request: WritableTxnMarker) -> WritableTxnMarkerResult {
+    let decision = Decision {
+        producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
+        marker: if request.transaction_result { Marker::Commit } else { Marker::Abort },
+        coordinator_epoch: request.coordinator_epoch,
+        serial: 0,
+    };
+    let must_bump = request
+        .unknown_tagged_fields
+        .get(&FIRST_FIELD)
+        .is_some_and(|version| matches!(version[..], [2..=127]));
+    let mut result = WritableTxnMarkerResult::default().with_producer_id(request.producer_id);
+    for topic in request.topics {
+        let mut partitions = Vec::new();
+        for number in topic.partition_indexes {
+            let outcome = match broker
+                .image()
+                .topic(&topic.name)
+                .and_then(|it| Some(it.partition(number)?.group))
+            {
+                None => Err(ErrorCode::UnknownTopicOrPartition),
+                Some(_) if decision.producer.id < 0 => Err(ErrorCode::InvalidRequest),
+                Some(group) => {
+                    broker
+                        .call(broker.shard_of(group), move |broker| {
+                            write(broker, group, decision, must_bump)
+                        })
+                        .await
+                }
+            };
+            partitions.push(
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(number)
+                    .with_error_code(outcome.err().map_or(0, ErrorCode::code)),
+            );
+        }
+        result.topics.push(
+            WritableTxnMarkerTopicResult::default()
+                .with_name(topic.name)
+                .with_partitions(partitions),
+        );
+    }
+    result
+}
+
+/// Runs on the shard that owns the partition. With `must_bump` the epoch must be above that of an open transaction.
+async fn write(
+    broker: Broker,
+    group: GroupId,
+    decision: Decision,
+    must_bump: bool,
+) -> Result<(), ErrorCode> {
+    let partition = broker.find_partition(group)?;
+    let status = partition.borrow().producers().status(decision.producer.id);
+    if must_bump
+        && status.is_some_and(|it| it.open_since.is_some() && it.epoch == decision.producer.epoch)
+    {
+        return Err(ErrorCode::InvalidProducerEpoch);
+    }
+    let written =
+        broker.shard().timeout(PATIENCE, markers::write(&broker, &partition, decision)).await;
+    written.map_err(|_| ErrorCode::RequestTimedOut)?.map_err(|error| match error {
+        MarkerError::Unavailable => ErrorCode::NotLeaderOrFollower,
+        MarkerError::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        MarkerError::CoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
+    })
+}

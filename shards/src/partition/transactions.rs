@@ -1,0 +1,165 @@
+//! A partition's side of transactions: which producers may write, markers, and what read_committed
+//! consumers see (KIP-98, KIP-890).
+//!
+//! A batch may open a transaction only if the coordinator will end it with a marker. So the leader takes
+//! a [`Ticket`], asks the coordinator, and then *admits* the producer. Any marker of that producer
+//! in between voids the ticket, and a later one ends the admission.
+
+use std::collections::BTreeMap;
+
+use coordinators::transactions::runtime::{Decision, MarkerError};
+use coordinators::transactions::Producer;
+use log::AbortedTransaction;
+use net::builder::BatchBuilder;
+use rt::Mutation;
+use wal::{Index, Term};
+
+use super::producers::{BatchInfo, Kind};
+use super::{AppendError, Partition, Wait};
+
+/// For how many producers without state a leader remembers the first sequence.
+const EXPECTED_MAX: usize = 1024;
+
+/// The end of the log before the coordinator was asked.
+#[derive(Clone, Copy, Debug)]
+pub struct Ticket {
+    term: Term,
+    index: Index,
+}
+
+/// What a leader knows besides its log, by producer id. It is dropped when the term ends.
+#[derive(Default)]
+pub(super) struct Admissions {
+    /// The epoch in which a producer may open a transaction.
+    admitted: BTreeMap<i64, i16>,
+    /// An epoch, and the highest sequence that may come first in it.
+    expected: BTreeMap<i64, (i16, i32)>,
+    /// The coordinator epoch and serial number of the last marker.
+    decided: BTreeMap<i64, (i32, u64)>,
+}
+
+impl Partition {
+    /// The first offset that a read_committed consumer may not see.
+    pub fn last_stable_offset(&self) -> i64 {
+        if self.producers.committed_index() > self.committed_index {
+            // After a start or a snapshot, the producers describe a later log than this one.
+            return self.log_start().min(self.high_watermark());
+        }
+        let open = self
+            .producers
+            .first_open_offset()
+            .filter(|_| !self.groups.broken(Mutation::StableOffsetAhead));
+        open.map_or(self.high_watermark(), |first| first.max(self.log_start()))
+    }
+
+    /// The aborted transactions among the records from `from` to `end`, which were read just now.
+    /// Those that compaction has removed are left out: their markers may be gone too, and consumers
+    /// would drop the later records of these producers.
+    pub fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
+        self.producers.aborted_between(from.max(self.log.compacted().clean.0), end)
+    }
+
+    /// Frees the memory of aborted transactions whose records are gone.
+    pub fn forget_aborted(&mut self) {
+        self.producers.forget_aborted(self.log_start().max(self.log.compacted().clean.0));
+    }
+
+    /// Waits until the last stable offset exceeds `offset`.
+    pub fn wait_for_stable(&mut self, offset: i64) -> Wait {
+        self.waiters.wait_for_stable(offset, self.last_stable_offset(), self.deleted)
+    }
+
+    /// `None` if the producer may write to its transaction without a question to the coordinator.
+    pub fn ticket(&self, producer: Producer) -> Result<Option<Ticket>, AppendError> {
+        let (term, status) = (self.check_open()?, self.producers.status(producer.id));
+        if status.is_some_and(|status| producer.epoch < status.epoch) {
+            return Err(AppendError::FencedProducer);
+        }
+        let is_open =
+            status.is_some_and(|it| it.open_since.is_some() && it.epoch == producer.epoch);
+        let may_write =
+            is_open || self.admissions.admitted.get(&producer.id) == Some(&producer.epoch);
+        Ok((!may_write).then(|| Ticket { term, index: self.producers.last_index() }))
+    }
+
+    /// The coordinator has confirmed that this partition is in the producer's transaction. Nothing
+    /// happens if the ticket is void.
+    pub fn admit(&mut self, producer: Producer, ticket: Ticket) {
+        if self.check_open() == Ok(ticket.term)
+            && !self.producers.has_changed_since(producer.id, ticket.index)
+        {
+            self.admissions.admitted.insert(producer.id, producer.epoch);
+        }
+    }
+
+    /// The first batch of a producer that is new here must not have a higher sequence. The client
+    /// sends a refused batch again, and its later ones must not overtake it.
+    pub fn expect_sequence(&mut self, producer: Producer, sequence: i32) {
+        let expected = &mut self.admissions.expected;
+        if expected.len() >= EXPECTED_MAX {
+            expected.pop_first();
+        }
+        let lowest = expected
+            .get(&producer.id)
+            .filter(|(epoch, _)| *epoch == producer.epoch)
+            .map_or(sequence, |it| it.1);
+        expected.insert(producer.id, (producer.epoch, lowest.min(sequence)));
+    }
+
+    /// Checks a new batch against its producer's transaction.
+    pub(super) fn check_transaction(&self, info: &BatchInfo) -> Result<(), AppendError> {
+        let (id, epoch) = (info.producer_id, info.epoch);
+        let skips = |expected: &(i16, i32)| expected.0 == epoch && expected.1 < info.first_sequence;
+        match (info.kind, self.producers.status(id)) {
+            (Kind::Marker(..), _) => Ok(()),
+            (_, None) if self.producers.is_full() => Err(AppendError::TooManyProducers),
+            (_, None) if self.admissions.expected.get(&id).is_some_and(skips) => {
+                Err(AppendError::OutOfOrderSequence)
+            }
+            (Kind::Plain, Some(status)) if status.open_since.is_some() => {
+                Err(AppendError::TransactionIsOpen)
+            }
+            (Kind::Transactional, _) if self.ticket(Producer { id, epoch })?.is_some() => {
+                Err(AppendError::NotInTransaction)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Appends a marker; false if the log has it already. The outcome rests on uncommitted entries,
+    /// so the caller must wait for [`Partition::wait_for_producers`].
+    pub fn append_marker(&mut self, decision: Decision, now_ms: i64) -> Result<bool, MarkerError> {
+        let Decision { producer, marker, coordinator_epoch, serial } = decision;
+        self.check_open().map_err(|_| MarkerError::Unavailable)?;
+        match self.producers.status(producer.id) {
+            Some(known) if producer.epoch < known.epoch => return Err(MarkerError::ProducerFenced),
+            Some(known) if coordinator_epoch < known.coordinator_epoch => {
+                return Err(MarkerError::CoordinatorFenced(known.coordinator_epoch))
+            }
+            _ => {}
+        }
+        // Before KIP-890 the next transaction has the same epoch, and a late repetition would end it.
+        if serial > 0
+            && self.admissions.decided.get(&producer.id) >= Some(&(coordinator_epoch, serial))
+        {
+            return Ok(false);
+        }
+        let batch =
+            BatchBuilder::marker(marker, producer.id, producer.epoch, coordinator_epoch, now_ms);
+        self.append(&batch.expect("a marker has one short record"))
+            .map_err(|_| MarkerError::Unavailable)?;
+        let Admissions { admitted, expected, decided } = &mut self.admissions;
+        admitted.remove(&producer.id);
+        expected.remove(&producer.id);
+        decided.extend((serial > 0).then_some((producer.id, (coordinator_epoch, serial))));
+        if decided.len() > 2 * self.producers.len() {
+            decided.retain(|id, _| self.producers.status(*id).is_some());
+        }
+        Ok(true)
+    }
+
+    /// Waits until all batches and markers of producers are committed that the log has now.
+    pub fn wait_for_producers(&mut self) -> Wait {
+        self.wait_for_commit(self.producers.last_index())
+    }
+}

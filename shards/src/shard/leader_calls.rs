@@ -1,0 +1,57 @@
+//! Calls to the leader of a partition, on whichever node and shard that is. Transactions use them.
+//!
+//! A question begins with the group u64 and the term u64 in which the caller believes it to be led.
+//! A leader of another term does not answer, so a question that was delayed has no effect there.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use coordinators::partition_of;
+use metadata::Image;
+use replication::Place;
+use wal::{Fields, GroupId, Term};
+
+use super::{admission, markers, Broker};
+
+pub(super) const ADMIT: u16 = 6;
+pub(super) const MARK: u16 = 7;
+
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The partition of an internal topic that keeps a group or a transactional id: its Raft group and its number.
+pub fn home_of(image: &Image, topic: &str, id: &str) -> Option<(GroupId, i32)> {
+    let partitions = &image.topic(topic)?.partitions;
+    let number = partition_of(id, partitions.len() as i32);
+    Some((partitions[number as usize].group, number))
+}
+
+/// `None` if the leader is not known or does not answer; the call may have had its effect.
+pub(super) async fn ask(
+    broker: &Broker,
+    group: GroupId,
+    kind: u16,
+    fields: &[&[u8]],
+) -> Option<Bytes> {
+    let question = |term: Term| {
+        Bytes::from([&group.0.to_le_bytes()[..], &term.0.to_le_bytes(), &fields.concat()].concat())
+    };
+    if let Some(question) = broker.led_in(group).map(question) {
+        let call = broker.call(broker.shard_of(group), async move |broker| {
+            answer(&broker, kind, &question).await
+        });
+        return broker.shard().timeout(PATIENCE, call).await.ok()?;
+    }
+    let (leader, network) = (broker.nodes().leader_of(group)?, broker.nodes().network()?);
+    network.call(leader.node, Place::Group(group), kind, question(leader.term), PATIENCE).await.ok()
+}
+
+/// Runs on the partition's shard.
+pub(super) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
+    let mut fields = Fields::new(question);
+    let (group, term) = (GroupId(fields.u64().ok()?), Term(fields.u64().ok()?));
+    let partition = broker.partition(group).filter(|it| it.borrow().check_open() == Ok(term))?;
+    match kind {
+        ADMIT => admission::answer(broker, &partition, fields).await.ok(),
+        _ => markers::answer(broker, &partition, fields).await.ok(),
+    }
+}

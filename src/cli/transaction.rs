@@ -1,0 +1,149 @@
+//! `chronik-server transaction`: list, describe and abort transactions.
+//!
+//! An abort does what a new instance of the producer would do: it takes the transactional id over.
+
+use clap::{Arg, ArgMatches, Command};
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
+};
+use net::ErrorCode;
+
+use super::connect::{checked, in_session, no_answer, text, with_bootstrap, Session};
+use super::coordinator::{coordinator, with_retries, Coordinated};
+use super::output::{list, or_dash, print, Table};
+use crate::failure::{Exit, Failure};
+
+const ONGOING: &str = "Ongoing";
+
+pub fn command() -> Command {
+    let id =
+        || Arg::new("id").value_name("ID").required(true).help("The producer's transactional.id");
+    with_bootstrap(Command::new("transaction"))
+        .about("List, describe and abort transactions")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommand(Command::new("list").about("List all transactional ids with their states"))
+        .subcommand(
+            Command::new("describe")
+                .about("Show the state, age and partitions of a transaction")
+                .arg(id()),
+        )
+        .subcommand(
+            Command::new("abort")
+                .about("Abort an ongoing transaction; its producer must start again")
+                .arg(id()),
+        )
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (name, matches) = matches.subcommand().expect("clap requires one");
+    if name == "list" {
+        return in_session(matches, list_ids);
+    }
+    let id: String = matches.get_one("id").cloned().expect("clap requires it");
+    match name {
+        "abort" => in_session(matches, move |session| abort(session, id)),
+        _ => in_session(matches, move |session| describe(session, id)),
+    }
+}
+
+/// Asks every broker, because each one knows only the ids that it coordinates.
+async fn list_ids(mut session: Session) -> Result<(), Failure> {
+    let mut rows = Vec::new();
+    for node in
+        session.metadata(Some(&[]), false).await?.brokers.iter().map(|broker| broker.node_id.0)
+    {
+        let ask = async |session: &mut Session| {
+            session.at(node, &ListTransactionsRequest::default(), 0).await
+        };
+        let answer = with_retries(&mut session, ask, |answer| answer.error_code).await?;
+        checked(&format!("transactions of broker {node}"), answer.error_code, None)?;
+        rows.extend(answer.transaction_states.iter().map(|it| {
+            [
+                it.transactional_id.to_string(),
+                it.transaction_state.to_string(),
+                it.producer_id.to_string(),
+                node.to_string(),
+            ]
+        }));
+    }
+    rows.sort();
+    let mut table = Table::new(&["ID", "STATE", "PRODUCER", "COORDINATOR"]);
+    rows.into_iter().for_each(|row| table.row(row));
+    print(&table.to_string());
+    Ok(())
+}
+
+/// The coordinator of an id, and what it knows.
+async fn described(session: &mut Session, id: &str) -> Result<(i32, TransactionState), Failure> {
+    let what = format!("transactional id `{id}`");
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+    let ask = async |session: &mut Session| {
+        let node = coordinator(session, Coordinated::Transaction, id).await?;
+        Ok((
+            node,
+            session
+                .at(node, &request, 0)
+                .await?
+                .transaction_states
+                .pop()
+                .ok_or_else(|| no_answer(&what))?,
+        ))
+    };
+    let (node, found) = with_retries(session, ask, |(_, found)| found.error_code).await?;
+    if found.error_code == ErrorCode::TransactionalIdNotFound.code() {
+        return Err(Failure::new(Exit::Failed, format!("there is no {what}"))
+            .hint("`chronik-server transaction list` shows the ids"));
+    }
+    checked(&what, found.error_code, None).map(|()| (node, found))
+}
+
+async fn describe(mut session: Session, id: String) -> Result<(), Failure> {
+    let (node, found) = described(&mut session, &id).await?;
+    let is_open = !found.topics.is_empty();
+    let age_ms = (session.shard().wall_ms() - found.transaction_start_time_ms).max(0);
+    let partitions = found
+        .topics
+        .iter()
+        .flat_map(|it| it.partitions.iter().map(|number| format!("{}-{number}", *it.topic)));
+    let lines = [
+        ("state", found.transaction_state.to_string()),
+        ("coordinator", node.to_string()),
+        ("producer", format!("{}, epoch {}", *found.producer_id, found.producer_epoch)),
+        ("timeout", format!("{} ms", found.transaction_timeout_ms)),
+        ("open for", or_dash(is_open.then(|| format!("{age_ms} ms")))),
+        ("partitions", or_dash(is_open.then(|| list(partitions)))),
+    ];
+    print(&format!(
+        "transaction {id}\n{}",
+        lines.map(|(name, value)| format!("  {name:<12} {value}\n")).concat()
+    ));
+    Ok(())
+}
+
+async fn abort(mut session: Session, id: String) -> Result<(), Failure> {
+    let (node, found) = described(&mut session, &id).await?;
+    if found.transaction_state.as_str() != ONGOING {
+        let state = found.transaction_state;
+        return Err(Failure::new(
+            Exit::Failed,
+            format!("`{id}` has no ongoing transaction: its state is {state}"),
+        ));
+    }
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(text(&id).into()))
+        .with_transaction_timeout_ms(found.transaction_timeout_ms);
+    let answer = with_retries(
+        &mut session,
+        async |session| session.at(node, &request, 4).await,
+        |it| it.error_code,
+    )
+    .await?;
+    checked(&format!("transactional id `{id}`"), answer.error_code, None)?;
+    print(&format!(
+        "transaction {id}: the producer is fenced, and what it had not committed is aborted\n"
+    ));
+    Ok(())
+}
