@@ -14,26 +14,44 @@ const EDGES: &[(&str, &[&str])] = &[
     ("wal", &["rt"]),
     ("raft/proto", &[]),
     ("raft", &["rt", "wal", "raft-proto"]),
-    ("net", &["rt"]),
-    ("shards/replication", &["rt", "wal", "raft"]),
+    ("security", &["rt"]),
+    ("net", &["rt", "security"]),
+    ("shards/replication", &["rt", "security", "wal", "raft"]),
     ("shards/metadata", &["wal", "raft", "log"]),
     ("shards/log", &["rt", "wal", "net"]),
     ("shards/coordinators", &["rt", "net"]),
-    ("shards", &["rt", "wal", "raft", "net", "replication", "metadata", "log", "coordinators"]),
+    (
+        "shards",
+        &["rt", "security", "wal", "raft", "net", "replication", "metadata", "log", "coordinators"],
+    ),
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
     ("bootstrap/registries", &["rt", "net"]),
     (
         "bootstrap",
-        &["rt", "wal", "raft", "net", "replication", "shards", "founding", "gossip", "registries"],
+        &[
+            "rt",
+            "security",
+            "wal",
+            "raft",
+            "net",
+            "replication",
+            "shards",
+            "founding",
+            "gossip",
+            "registries",
+        ],
     ),
     ("perf", &["net"]),
     ("tests/differential", &[]),
-    (".", &["rt", "wal", "raft", "net", "replication", "shards", "founding", "bootstrap"]),
+    (
+        ".",
+        &["rt", "security", "wal", "raft", "net", "replication", "shards", "founding", "bootstrap"],
+    ),
 ];
 
 /// Crates that run whole under the seeded simulator.
-const SIMULATED: &[&str] = &["wal", "raft", "net", "shards", "bootstrap"];
+const SIMULATED: &[&str] = &["wal", "raft", "security", "net", "shards", "bootstrap"];
 
 /// What the simulated crates must not name, and what they use instead.
 const BANNED: &[(&str, &str)] = &[
