@@ -1,0 +1,93 @@
+//! SASL mechanisms: the tokens that a client and a broker exchange, without Kafka's requests.
+//!
+//! PLAIN (RFC 4616) is verified against the SCRAM credentials, so no password is stored. An unknown
+//! user gets a made-up credential and fails at the same step as a wrong password.
+
+mod credential;
+mod scram;
+
+pub use credential::{Credential, Hash, ITERATIONS};
+pub use scram::{ScramClient, ScramServer};
+
+use crate::Secret;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mechanism {
+    Plain,
+    Scram(Hash),
+}
+
+impl Mechanism {
+    pub const ALL: &[Mechanism] =
+        &[Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512)];
+
+    pub fn named(name: &str) -> Option<Mechanism> {
+        Mechanism::ALL.iter().copied().find(|mechanism| mechanism.name() == name)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Mechanism::Plain => "PLAIN",
+            Mechanism::Scram(Hash::Sha256) => "SCRAM-SHA-256",
+            Mechanism::Scram(Hash::Sha512) => "SCRAM-SHA-512",
+        }
+    }
+}
+
+/// Why a login has failed. The texts are Kafka's, and clients are told them.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refused {
+    #[error("Authentication failed during authentication due to invalid credentials with SASL mechanism {}", .0.name())]
+    Credentials(Mechanism),
+    #[error("Authentication failed: Invalid username or password")]
+    Password,
+    #[error("Authentication failed: Client requested an authorization id that is different from username")]
+    AuthorizationId,
+    #[error("Invalid SASL/PLAIN response: expected 3 tokens, got {0}")]
+    PlainParts(usize),
+    #[error("Authentication failed: {0} not specified")]
+    Missing(&'static str),
+    #[error("Cannot change principals during re-authentication from User.{from}: User.{to}")]
+    OtherUser { from: String, to: String },
+}
+
+/// The users that a broker knows now.
+pub trait Users {
+    fn credential(&self, user: &str, hash: Hash) -> Option<Credential>;
+
+    /// A secret that all nodes share, from which the salts of unknown users are derived.
+    fn decoy_key(&self) -> [u8; 16];
+}
+
+/// A PLAIN token whose password has not been checked yet.
+pub struct PlainLogin {
+    pub user: String,
+    password: Secret,
+    credential: Credential,
+}
+
+impl PlainLogin {
+    pub fn parse(token: &[u8], users: &dyn Users) -> Result<PlainLogin, Refused> {
+        let text = std::str::from_utf8(token).map_err(|_| Refused::Password)?;
+        let parts: Vec<&str> = text.splitn(4, '\0').collect();
+        let (user, password) = match parts[..] {
+            [_, "", _] => return Err(Refused::Missing("username")),
+            [_, _, ""] => return Err(Refused::Missing("password")),
+            [id, user, password] if id.is_empty() || id == user => (user, password),
+            [_, _, _] => return Err(Refused::AuthorizationId),
+            _ => return Err(Refused::PlainParts(parts.len())),
+        };
+        let known = Hash::ALL.into_iter().find_map(|hash| users.credential(user, hash));
+        let decoy = Credential::decoy(Hash::Sha512, &users.decoy_key(), user);
+        let credential = known.unwrap_or(decoy);
+        Ok(PlainLogin { user: user.to_owned(), password: Secret::new(password), credential })
+    }
+
+    /// Returns the user. It takes milliseconds, so it must not run on a shard.
+    pub fn verify(self) -> Result<String, Refused> {
+        self.credential.has_password(&self.password).then_some(self.user).ok_or(Refused::Password)
+    }
+}
+
+#[cfg(test)]
+mod tests;

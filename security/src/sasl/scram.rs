@@ -1,0 +1,148 @@
+//! Both sides of SCRAM (RFC 5802, RFC 7677) as Kafka uses it: without SASLprep and channel binding.
+//!
+//! Each side is made with the first message and ends with the last one. Nonces are arguments.
+
+use data_encoding::BASE64;
+
+use super::{Credential, Hash, Mechanism, Refused, Users, ITERATIONS};
+use crate::Secret;
+
+/// Parts of a client's first message are kept several times.
+const FIRST_MAX_BYTES: usize = 2048;
+
+/// A broker that waits for the client's proof.
+pub struct ScramServer {
+    pub user: String,
+    credential: Credential,
+    /// What the client's last message must repeat.
+    binding: String,
+    client_nonce: String,
+    nonce: String,
+    /// The first two messages, as they are signed.
+    transcript: String,
+}
+
+impl ScramServer {
+    /// Takes the client's first message, and returns the answer.
+    pub fn begin(
+        hash: Hash,
+        token: &[u8],
+        users: &dyn Users,
+        own_nonce: &str,
+    ) -> Result<(ScramServer, String), Refused> {
+        let first = First::parse(token).ok_or(Refused::Credentials(Mechanism::Scram(hash)))?;
+        if first.authorization_id.is_some_and(|id| id != first.user) {
+            return Err(Refused::AuthorizationId);
+        }
+        let decoy = Credential::decoy(hash, &users.decoy_key(), &first.user);
+        let credential = users.credential(&first.user, hash).unwrap_or(decoy);
+        let nonce = format!("{}{own_nonce}", first.nonce);
+        let salt = BASE64.encode(&credential.salt);
+        let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
+        let server = ScramServer {
+            user: first.user,
+            credential,
+            binding: BASE64.encode(&token[..token.len() - first.bare.len()]),
+            client_nonce: first.nonce.to_owned(),
+            nonce,
+            transcript: format!("{},{answer}", first.bare),
+        };
+        Ok((server, answer))
+    }
+
+    /// Takes the client's proof, and returns that of the broker.
+    pub fn finish(&self, token: &[u8], users: &dyn Users) -> Result<String, Refused> {
+        let hash = self.credential.hash;
+        let is_current =
+            |_: &String| users.credential(&self.user, hash).as_ref() == Some(&self.credential);
+        self.verify(token).filter(is_current).ok_or(Refused::Credentials(Mechanism::Scram(hash)))
+    }
+
+    fn verify(&self, token: &[u8]) -> Option<String> {
+        let (signed, proof) = std::str::from_utf8(token).ok()?.rsplit_once(",p=")?;
+        let mut fields = signed.split(',');
+        let binding = fields.next()?.strip_prefix("c=")?;
+        let nonce = fields.next()?.strip_prefix("r=")?;
+        // Older versions of librdkafka send their own nonce twice.
+        let before = nonce.strip_suffix(&self.nonce)?;
+        let is_fresh = before.is_empty() || before == self.client_nonce;
+        let Credential { hash, stored_key, server_key, .. } = &self.credential;
+        let proof =
+            BASE64.decode(proof.as_bytes()).ok().filter(|it| it.len() == hash.output_bytes())?;
+        let transcript = format!("{},{signed}", self.transcript);
+        let client_key = xor(&proof, &hash.sign(stored_key, &transcript));
+        (is_fresh && binding == self.binding && self.credential.has_client_key(&client_key))
+            .then(|| format!("v={}", BASE64.encode(&hash.sign(server_key, &transcript))))
+    }
+}
+
+struct First<'a> {
+    authorization_id: Option<String>,
+    user: String,
+    nonce: &'a str,
+    /// The message without its header.
+    bare: &'a str,
+}
+
+impl First<'_> {
+    fn parse(token: &[u8]) -> Option<First<'_>> {
+        let text = std::str::from_utf8(token).ok().filter(|text| text.len() <= FIRST_MAX_BYTES)?;
+        let (id, bare) = text.strip_prefix("n,")?.split_once(',')?;
+        let authorization_id = match id {
+            "" => None,
+            id => Some(unescape(id.strip_prefix("a=")?)?),
+        };
+        let mut fields = bare.split(',');
+        let user = unescape(fields.next()?.strip_prefix("n=")?)?;
+        let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| !nonce.is_empty())?;
+        Some(First { authorization_id, user, nonce, bare })
+    }
+}
+
+/// A client that waits for the salt.
+pub struct ScramClient {
+    hash: Hash,
+    nonce: String,
+    bare: String,
+}
+
+impl ScramClient {
+    /// Returns the first message.
+    pub fn begin(hash: Hash, user: &str, nonce: &str) -> (ScramClient, String) {
+        let bare = format!("n={},r={nonce}", escape(user));
+        let first = format!("n,,{bare}");
+        (ScramClient { hash, nonce: nonce.to_owned(), bare }, first)
+    }
+
+    /// Returns the proof, and the answer that the broker must give to it. None if the broker's
+    /// message is malformed.
+    pub fn prove(&self, token: &[u8], password: &Secret) -> Option<(String, String)> {
+        let (hash, text) = (self.hash, std::str::from_utf8(token).ok()?);
+        let mut fields = text.split(',');
+        let mut field = |name| fields.next()?.strip_prefix(name);
+        let nonce = field("r=").filter(|nonce| nonce.starts_with(&self.nonce))?;
+        let salt = BASE64.decode(field("s=")?.as_bytes()).ok()?;
+        let iterations = field("i=")?.parse().ok().filter(|count| ITERATIONS.contains(count))?;
+        let salted = hash.salted_password(password, &salt, iterations);
+        let keys = Credential::of_salted(hash, &salted, &salt, iterations);
+        let signed = format!("c=biws,r={nonce}");
+        let transcript = format!("{},{text},{signed}", self.bare);
+        let proof =
+            xor(&hash.sign(&salted, "Client Key"), &hash.sign(&keys.stored_key, &transcript));
+        let expected = BASE64.encode(&hash.sign(&keys.server_key, &transcript));
+        Some((format!("{signed},p={}", BASE64.encode(&proof)), format!("v={expected}")))
+    }
+}
+
+fn escape(name: &str) -> String {
+    name.replace('=', "=3D").replace(',', "=2C")
+}
+
+fn unescape(text: &str) -> Option<String> {
+    let name = text.replace("=2C", ",").replace("=3D", "=");
+    (!name.is_empty() && escape(&name) == text).then_some(name)
+}
+
+fn xor(left: &[u8], right: &[u8]) -> Vec<u8> {
+    left.iter().zip(right).map(|(left, right)| left ^ right).collect()
+}

@@ -1,0 +1,16 @@
+//! TLS 1.2 and 1.3: rustls over `rt` streams.
+//!
+//! Keys, random numbers and the time for checking certificates come from the operating system. So a
+//! connection under TLS is never the same twice, in the simulator either.
+
+mod authority;
+mod config;
+mod failure;
+mod principal;
+mod stream;
+
+pub use authority::{Authority, Role};
+pub use config::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Trust, NODE_NAME};
+pub use failure::explain;
+pub use principal::PrincipalRules;
+pub use stream::{Detached, Transport};

@@ -1,0 +1,294 @@
+//! The bytes of a connection, plain or under TLS, with the interface of `rt::Stream`.
+//!
+//! One task may read while another writes, and dropping a future loses no bytes. Only the writer
+//! sends: what rustls has to say after a read goes out with the next write. Callers set time limits.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, BufRead, IoSlice, Write};
+use std::rc::Rc;
+use std::task::Poll;
+
+use bytes::{Buf, Bytes, BytesMut};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConnection, Connection, ServerConnection};
+
+use super::{principal, Acceptor, Trust};
+
+/// The smallest buffer for a read from the socket, and the only one for strangers.
+const READ_MIN_BYTES: usize = 2 << 10;
+/// So much is encrypted or decrypted at a time.
+const PIECE_MAX_BYTES: usize = 256 << 10;
+/// What a peer may send in all before [`Transport::lift_limit`]. It bounds the buffers of rustls.
+const STRANGER_MAX_BYTES: usize = 24 << 10;
+
+/// A connection. Clones are the same connection.
+#[derive(Clone)]
+pub struct Transport {
+    socket: rt::Stream,
+    tls: Option<Rc<Tls>>,
+}
+
+/// A connection on its way to another shard.
+pub struct Detached(rt::AcceptedStream, Option<Box<Tls>>);
+
+struct Tls {
+    session: RefCell<Connection>,
+    /// Encrypted bytes that the session has not taken yet.
+    arrived: RefCell<BytesMut>,
+    /// Encrypted bytes that the socket has not taken yet.
+    unsent: RefCell<Vec<Bytes>>,
+    /// What a stranger may still send.
+    allowed_bytes: Cell<Option<usize>>,
+}
+
+impl From<rt::Stream> for Transport {
+    fn from(socket: rt::Stream) -> Transport {
+        Transport { socket, tls: None }
+    }
+}
+
+impl Transport {
+    /// Proves that the other side is `host`, a name or an IP address.
+    pub async fn connect(socket: rt::Stream, host: &str, trust: &Trust) -> io::Result<Transport> {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let session = ClientConnection::new(trust.0.clone(), name).map_err(io::Error::other)?;
+        Tls::new(session.into(), None).handshake(socket).await
+    }
+
+    /// The peer can send only a few KiB until [`Transport::lift_limit`] is called.
+    pub async fn accept(socket: rt::Stream, acceptor: &Acceptor) -> io::Result<Transport> {
+        let session = ServerConnection::new(acceptor.config.clone()).map_err(io::Error::other)?;
+        Tls::new(session.into(), Some(STRANGER_MAX_BYTES)).handshake(socket).await
+    }
+
+    /// The peer has authenticated, or does not need to.
+    pub fn lift_limit(&self) {
+        self.tls.iter().for_each(|tls| tls.allowed_bytes.set(None));
+    }
+
+    /// For addresses and for closing. Reading from it or writing to it would break TLS.
+    pub fn socket(&self) -> &rt::Stream {
+        &self.socket
+    }
+
+    /// The subject of the peer's verified certificate, if it has shown one.
+    pub fn peer_subject(&self) -> io::Result<Option<String>> {
+        let unreadable = || io::Error::other("the subject of its certificate is malformed");
+        let shown = self.peer_certificate();
+        shown.map(|shown| principal::subject(&shown).ok_or_else(unreadable)).transpose()
+    }
+
+    pub(super) fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
+        self.tls.as_ref()?.session.borrow().peer_certificates()?.first().cloned()
+    }
+
+    /// See `rt::Stream::read_into`. Under TLS, an end without the peer's notice is an error.
+    #[inline]
+    pub async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
+        match &self.tls {
+            None => self.socket.read_into(buffer).await,
+            Some(tls) => tls.read_into(&self.socket, buffer).await,
+        }
+    }
+
+    /// See `rt::Stream::write_all`. A dropped call must be repeated, even if no parts are left.
+    #[inline]
+    pub async fn write_all(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
+        match &self.tls {
+            None => self.socket.write_all(parts).await,
+            Some(tls) => tls.write_all(&self.socket, parts).await,
+        }
+    }
+
+    /// Shuts the connection down. TLS tells the peer so, if that needs no waiting.
+    pub async fn close(&self) {
+        if let Some(tls) = &self.tls {
+            tls.session.borrow_mut().send_close_notify();
+            rt::either(tls.flush(&self.socket, 0), std::future::ready(())).await;
+        }
+        self.socket.shutdown();
+    }
+
+    /// # Panics
+    /// If the connection has other clones.
+    pub fn detach(self) -> io::Result<Detached> {
+        let sole = |tls| Box::new(Rc::into_inner(tls).expect("the connection has no other clones"));
+        Ok(Detached(self.socket.detach()?, self.tls.map(sole)))
+    }
+
+    pub fn adopt(shard: &rt::Shard, Detached(socket, tls): Detached) -> Transport {
+        Transport { socket: shard.adopt(socket), tls: tls.map(Rc::from) }
+    }
+}
+
+impl Tls {
+    fn new(mut session: Connection, allowed_bytes: Option<usize>) -> Rc<Tls> {
+        // `write_all` sends each piece before it encrypts the next one.
+        session.set_buffer_limit(None);
+        let (arrived, unsent) = Default::default();
+        Rc::new(Tls {
+            session: session.into(),
+            arrived,
+            unsent,
+            allowed_bytes: allowed_bytes.into(),
+        })
+    }
+
+    async fn handshake(self: Rc<Tls>, socket: rt::Stream) -> io::Result<Transport> {
+        loop {
+            // The last part of the handshake may be one that this side sends.
+            self.flush(&socket, 0).await?;
+            if !self.session.borrow().is_handshaking() {
+                return Ok(Transport { socket, tls: Some(self) });
+            }
+            self.receive(&socket, 0).await?;
+            if let Err(error) = self.decrypt() {
+                // A Kafka client without TLS would take an alert for a frame of 352 MB.
+                let reason = error.get_ref().and_then(|inner| inner.downcast_ref());
+                if !matches!(reason, Some(rustls::Error::InvalidMessage(_))) {
+                    let _ = self.flush(&socket, 0).await;
+                }
+                return Err(error);
+            }
+        }
+    }
+
+    async fn read_into(&self, socket: &rt::Stream, buffer: &mut BytesMut) -> io::Result<usize> {
+        if buffer.capacity() == buffer.len() {
+            buffer.reserve(4096);
+        }
+        let before = buffer.len();
+        while buffer.len() < buffer.capacity() {
+            match self.take_plaintext(buffer) {
+                Ok(0) => break,
+                Ok(_) => continue,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(error),
+            }
+            if buffer.len() > before && self.arrived.borrow().is_empty() {
+                break;
+            }
+            self.receive(socket, buffer.capacity() - buffer.len()).await?;
+            self.decrypt()?;
+        }
+        Ok(buffer.len() - before)
+    }
+
+    fn take_plaintext(&self, buffer: &mut BytesMut) -> io::Result<usize> {
+        let mut session = self.session.borrow_mut();
+        let mut reader = session.reader();
+        let chunk = reader.fill_buf()?;
+        let count = chunk.len().min(buffer.capacity() - buffer.len());
+        buffer.extend_from_slice(&chunk[..count]);
+        reader.consume(count);
+        Ok(count)
+    }
+
+    /// Waits until `arrived` has bytes. Its size follows that of the caller's buffer.
+    async fn receive(&self, socket: &rt::Stream, wanted_bytes: usize) -> io::Result<()> {
+        if !self.arrived.borrow().is_empty() {
+            return Ok(());
+        }
+        let mut arrived = self.arrived.take();
+        arrived.reserve(match self.allowed_bytes.get() {
+            Some(_) => READ_MIN_BYTES,
+            None => wanted_bytes.clamp(READ_MIN_BYTES, PIECE_MAX_BYTES),
+        });
+        if socket.read_into(&mut arrived).await? == 0 {
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "it has closed the connection",
+            ));
+        }
+        if let Some(allowed) = self.allowed_bytes.get() {
+            let too_much = || io::Error::other("it has sent too much before it authenticated");
+            self.allowed_bytes.set(Some(allowed.checked_sub(arrived.len()).ok_or_else(too_much)?));
+        }
+        self.arrived.replace(arrived);
+        Ok(())
+    }
+
+    /// Gives the session a part of what has arrived.
+    fn decrypt(&self) -> io::Result<()> {
+        let mut session = self.session.borrow_mut();
+        if session.read_tls(&mut (&mut *self.arrived.borrow_mut()).reader())? == 0 {
+            // It takes nothing after the peer's notice of the end.
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        session.process_new_packets().map(drop).map_err(io::Error::other)
+    }
+
+    async fn write_all(&self, socket: &rt::Stream, parts: &mut Vec<Bytes>) -> io::Result<()> {
+        self.flush(socket, 0).await?;
+        loop {
+            let bytes = self.encrypt(parts)?;
+            self.flush(socket, bytes).await?;
+            if parts.is_empty() {
+                return Ok(());
+            }
+            let_others_run().await;
+        }
+    }
+
+    /// Moves a piece from the front of `parts` into the session. Short parts share a record.
+    fn encrypt(&self, parts: &mut Vec<Bytes>) -> io::Result<usize> {
+        let mut room = PIECE_MAX_BYTES;
+        let slices = parts.iter().map_while(|part| {
+            let slice = (room > 0).then(|| IoSlice::new(&part[..part.len().min(room)]))?;
+            room -= slice.len();
+            Some(slice)
+        });
+        let slices: Vec<_> = slices.collect();
+        let taken = self.session.borrow_mut().writer().write_vectored(&slices)?;
+        let mut left = taken;
+        parts.retain_mut(|part| {
+            let count = left.min(part.len());
+            part.advance(count);
+            left -= count;
+            !part.is_empty()
+        });
+        match taken == 0 && !parts.is_empty() {
+            true => Err(io::ErrorKind::WriteZero.into()),
+            false => Ok(taken),
+        }
+    }
+
+    /// Sends what the session has to say, which contains `plain_bytes` of the caller.
+    async fn flush(&self, socket: &rt::Stream, plain_bytes: usize) -> io::Result<()> {
+        let mut sending = Sending { parts: self.unsent.take(), home: &self.unsent };
+        if self.session.borrow().wants_write() {
+            // Each record of 16 KiB grows by less than 32 bytes.
+            let mut sealed = Vec::with_capacity(plain_bytes + plain_bytes / 512 + 32);
+            while self.session.borrow_mut().write_tls(&mut sealed)? > 0 {}
+            sending.parts.push(sealed.into());
+        }
+        match sending.parts.is_empty() {
+            true => Ok(()),
+            false => socket.write_all(&mut sending.parts).await,
+        }
+    }
+}
+
+/// Keeps what a dropped write has not sent.
+struct Sending<'a> {
+    parts: Vec<Bytes>,
+    home: &'a RefCell<Vec<Bytes>>,
+}
+
+impl Drop for Sending<'_> {
+    fn drop(&mut self) {
+        self.home.replace(std::mem::take(&mut self.parts));
+    }
+}
+
+async fn let_others_run() {
+    let mut has_waited = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await
+}
