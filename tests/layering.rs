@@ -17,7 +17,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("security", &["rt"]),
     ("net", &["rt", "security"]),
     ("shards/replication", &["rt", "security", "wal", "raft"]),
-    ("shards/metadata", &["wal", "raft", "log"]),
+    ("shards/metadata", &["security", "wal", "raft", "log"]),
     ("shards/log", &["rt", "wal", "net"]),
     ("shards/coordinators", &["rt", "net"]),
     (

@@ -20,6 +20,7 @@
 //! 13 FinishMove       group u64, began u64
 //! 14 Drain            node i32, step u8: 1 begin | 2 cancel | 3 finish
 //! 15 KeepOnly         node i32, term u64, list<group u64>
+//! 16 ChangeAccess     list<change>, see `access/codec.rs`
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -28,6 +29,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 use wal::{FieldError, Fields};
 
+use super::access;
 use super::codec::{DecodeError, Writer};
 use super::error::MetaError;
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
@@ -79,6 +81,8 @@ pub enum Command {
     /// All other nodes are lost for good, and so is what they had. Partitions of which this node has nothing
     /// begin anew. Only a forced founding writes this. No client has seen a leader epoch above `term`.
     KeepOnly { node: NodeId, term: Term, empty: Vec<GroupId> },
+    /// Changes users, ACLs and quotas, all at once.
+    ChangeAccess { changes: Vec<access::Change> },
 }
 
 /// See [`Command::Drain`].
@@ -202,6 +206,7 @@ impl Command {
             Command::FinishMove { .. } => 13,
             Command::Drain { .. } => 14,
             Command::KeepOnly { .. } => 15,
+            Command::ChangeAccess { .. } => 16,
         }
     }
 
@@ -262,6 +267,7 @@ impl Command {
                     DrainStep::Finish => 3,
                 });
             }
+            Command::ChangeAccess { changes } => w.list(changes, access::codec::write_change),
             Command::KeepOnly { node, term, empty } => {
                 w.i32(node.0);
                 w.u64(term.0);
@@ -303,6 +309,7 @@ impl Command {
                 term: Term(r.u64()?),
                 empty: r.list(|r| r.u64().map(GroupId))?,
             },
+            16 => Command::ChangeAccess { changes: r.list(access::codec::read_change)? },
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }

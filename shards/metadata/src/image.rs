@@ -15,6 +15,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 use wal::Owner;
 
+use super::access::Access;
 use super::command::{Assignment, ConfigResource, Endpoint};
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 
@@ -42,6 +43,7 @@ pub struct Image {
     pub(super) leaving: Arc<BTreeSet<NodeId>>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
+    pub(super) access: Arc<Access>,
     pub(super) configs: Arc<BTreeMap<ConfigResource, Arc<Configs>>>,
     /// Version of the image that last changed a broker's or all brokers' configuration.
     pub(super) broker_configs_version: u64,
@@ -79,7 +81,11 @@ pub const RAFT_ENDPOINT: &str = "RAFT";
 impl Broker {
     /// Where other nodes reach it; none if it stands alone.
     pub fn raft_endpoint(&self) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.name == RAFT_ENDPOINT)
+        self.endpoint(RAFT_ENDPOINT)
+    }
+
+    pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
+        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
     }
 }
 
@@ -168,6 +174,7 @@ impl Image {
             leaving: Arc::default(),
             brokers: Arc::default(),
             topics: Arc::default(),
+            access: Arc::default(),
             configs: Arc::default(),
             broker_configs_version: 0,
             next_group: META_GROUP.next(),
@@ -179,6 +186,11 @@ impl Image {
     /// Grows by one with every command that changed the image.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    /// Users, ACLs and quotas.
+    pub fn access(&self) -> &Access {
+        &self.access
     }
 
     pub fn is_founded(&self) -> bool {

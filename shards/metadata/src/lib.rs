@@ -8,6 +8,7 @@
 //! published to every shard. Nothing here reads a clock, draws a random number or does I/O: time
 //! and ids arrive in commands.
 
+pub mod access;
 mod codec;
 mod command;
 mod error;

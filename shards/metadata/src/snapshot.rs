@@ -14,6 +14,7 @@
 //!        partition: group u64, first term u64, list<replica{id u64, node i32}>, list<first voter u64>,
 //!                   option<move{began u64, from list<node i32>, to list<node i32>}>
 //!   list<{resource, list<config{str, str}>}>                                                     by resource
+//!   list<change>: users, ACLs and quotas (access/codec.rs)                  from version 3 on
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -25,6 +26,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 use wal::{FieldError, Fields};
 
+use super::access::codec::{read_change, write_change};
 use super::codec::{DecodeError, Writer};
 use super::command::{
     read_assignment, read_config, read_endpoint, read_member, read_resource, read_topic_id,
@@ -34,10 +36,13 @@ use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic, Topics};
 use super::state::State;
 
-/// The version this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 2;
+/// The newest version that this build writes. It reads this one and all before.
+pub const SNAPSHOT_VERSION: u32 = 3;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
+/// The first version with users, ACLs and quotas. A state without any is written in the version
+/// before, which older releases read.
+const HAS_ACCESS: u32 = 3;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -46,10 +51,15 @@ impl State {
     pub fn snapshot(&self) -> Bytes {
         let mut body = Writer::default();
         self.encode_body(&mut body);
+        let access = self.image.access.as_changes();
+        let version = if access.is_empty() { HAS_LEAVING } else { HAS_ACCESS };
+        if version >= HAS_ACCESS {
+            body.list(&access, write_change);
+        }
         let body = body.finish();
         let mut w = Writer::default();
         w.raw(MAGIC);
-        w.u32(SNAPSHOT_VERSION);
+        w.u32(version);
         w.u64(body.len() as u64);
         w.raw(&body);
         w.u32(crc32c::crc32c(w.written()));
@@ -180,6 +190,10 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     let configs =
         r.list(|r| Ok::<_, DecodeError>((read_resource(r)?, Arc::new(read_configs(r)?))))?;
     image.configs = Arc::new(configs.into_iter().collect());
+    if version >= HAS_ACCESS {
+        let access = Arc::make_mut(&mut image.access);
+        r.list(read_change)?.into_iter().for_each(|change| access.apply(change));
+    }
     let image = Arc::new(image);
     Ok(State { image, next_group, next_replica, next_producer_id, first_term })
 }

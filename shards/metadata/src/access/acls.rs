@@ -1,0 +1,239 @@
+//! Access control lists with Kafka's semantics (KIP-11, KIP-290): a matching DENY denies, otherwise a
+//! matching ALLOW allows.
+//!
+//! Departure: hosts are compared as addresses, and may be CIDR blocks. A decision allocates nothing,
+//! and looks only at the ACLs of its resource. The numbers of the enums are those of Kafka's protocol.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::Bound;
+
+use ipnet::IpNet;
+
+/// The name of the only resource of the type [`Resource::Cluster`].
+pub const CLUSTER_NAME: &str = "kafka-cluster";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Resource {
+    Topic = 2,
+    Group,
+    Cluster,
+    TransactionalId,
+    DelegationToken,
+    User,
+}
+
+impl Resource {
+    pub fn from_code(code: i8) -> Option<Resource> {
+        use Resource::*;
+        [Topic, Group, Cluster, TransactionalId, DelegationToken, User]
+            .into_iter()
+            .find(|it| *it as i8 == code)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Operation {
+    All = 2,
+    Read,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    ClusterAction,
+    DescribeConfigs,
+    AlterConfigs,
+    IdempotentWrite,
+    CreateTokens,
+    DescribeTokens,
+    TwoPhaseCommit,
+}
+
+impl Operation {
+    pub fn from_code(code: i8) -> Option<Operation> {
+        use Operation::*;
+        let all = [
+            All,
+            Read,
+            Write,
+            Create,
+            Delete,
+            Alter,
+            Describe,
+            ClusterAction,
+            DescribeConfigs,
+            AlterConfigs,
+            IdempotentWrite,
+            CreateTokens,
+            DescribeTokens,
+            TwoPhaseCommit,
+        ];
+        all.into_iter().find(|it| *it as i8 == code)
+    }
+
+    /// Whether allowing this operation allows the other one too.
+    fn implies(self, other: Operation) -> bool {
+        use Operation::*;
+        matches!(
+            (self, other),
+            (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
+        )
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Acl {
+    pub resource: Resource,
+    /// Otherwise the name is literal, and `*` stands for all.
+    pub is_prefix: bool,
+    pub name: String,
+    pub grant: Grant,
+}
+
+impl Acl {
+    pub fn applies_to(&self, name: &str) -> bool {
+        match self.is_prefix {
+            true => name.starts_with(&self.name),
+            false => self.name == name || self.name == "*",
+        }
+    }
+}
+
+/// What an ACL says about its resources.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Grant {
+    /// Such as `User:alice`, or `User:*` for all.
+    pub principal: String,
+    pub host: Host,
+    pub operation: Operation,
+    pub allows: bool,
+}
+
+impl Grant {
+    fn covers(&self, client: Client<'_>, operation: Operation) -> bool {
+        let is_implied = self.allows && self.operation.implies(operation);
+        (is_implied || self.operation == operation || self.operation == Operation::All)
+            && (self.principal == client.principal || self.principal == "User:*")
+            && self.host.block.is_none_or(|block| block.contains(&client.address.to_canonical()))
+    }
+}
+
+/// `*`, an IP address or a CIDR block, as it was written.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Host {
+    text: String,
+    block: Option<IpNet>,
+}
+
+impl Host {
+    pub fn parse(text: &str) -> Option<Host> {
+        let block = match text.parse::<IpAddr>() {
+            Ok(address) => Some(address.to_canonical().into()),
+            Err(_) if text == "*" => None,
+            Err(_) => Some(text.parse().ok()?),
+        };
+        Some(Host { text: text.to_owned(), block })
+    }
+
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+}
+
+/// Who asks.
+#[derive(Clone, Copy, Debug)]
+pub struct Client<'a> {
+    pub principal: &'a str,
+    pub address: IpAddr,
+}
+
+type ByName = BTreeMap<String, BTreeSet<Grant>>;
+
+/// By type of resource, and by whether the names are prefixes. No map or set in it is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acls(BTreeMap<(Resource, bool), ByName>);
+
+impl Acls {
+    /// Whether the operation is allowed. None if the resource has no ACL for anybody.
+    pub fn decide(
+        &self,
+        client: Client<'_>,
+        operation: Operation,
+        resource: Resource,
+        name: &str,
+    ) -> Option<bool> {
+        let mut decision = None;
+        for grant in self.literal(resource, name).chain(self.patterns(resource, name)) {
+            match grant.covers(client, operation) {
+                true if !grant.allows => return Some(false),
+                true => decision = Some(true),
+                false => decision = decision.or(Some(false)),
+            }
+        }
+        decision
+    }
+
+    /// Whether the operation is allowed on some resource of this type, which need not exist (KIP-679).
+    pub fn allows_any(&self, client: Client<'_>, operation: Operation, resource: Resource) -> bool {
+        let allows = |grant: &Grant| grant.allows && grant.covers(client, operation);
+        let denies = |grant: &Grant| !grant.allows && grant.covers(client, operation);
+        let mut all =
+            [false, true].into_iter().filter_map(|it| self.0.get(&(resource, it))).flatten();
+        all.any(|(name, grants)| {
+            grants.iter().any(allows)
+                && !grants.iter().chain(self.patterns(resource, name)).any(denies)
+        })
+    }
+
+    /// In sorted order.
+    pub fn iter(&self) -> impl Iterator<Item = Acl> + '_ {
+        self.0.iter().flat_map(|(&(resource, is_prefix), names)| {
+            names.iter().flat_map(move |(name, grants)| {
+                grants.iter().cloned().map(move |grant| Acl {
+                    resource,
+                    is_prefix,
+                    name: name.clone(),
+                    grant,
+                })
+            })
+        })
+    }
+
+    pub(super) fn insert(&mut self, acl: Acl) {
+        let names = self.0.entry((acl.resource, acl.is_prefix)).or_default();
+        names.entry(acl.name).or_default().insert(acl.grant);
+    }
+
+    pub(super) fn remove(&mut self, acl: &Acl) {
+        let Some(names) = self.0.get_mut(&(acl.resource, acl.is_prefix)) else { return };
+        if names.get_mut(&acl.name).is_some_and(|it| it.remove(&acl.grant) && it.is_empty()) {
+            names.remove(&acl.name);
+        }
+        self.0.retain(|_, names| !names.is_empty());
+    }
+
+    fn literal(&self, resource: Resource, name: &str) -> impl Iterator<Item = &Grant> {
+        self.0.get(&(resource, false)).and_then(|names| names.get(name)).into_iter().flatten()
+    }
+
+    /// The grants of `*` and of all prefixes of a name.
+    fn patterns<'a>(
+        &'a self,
+        resource: Resource,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a Grant> {
+        let (names, mut end) = (self.0.get(&(resource, true)), Bound::Included(name));
+        let prefixes = std::iter::from_fn(move || loop {
+            let (found, grants) = names?.range::<str, _>((Bound::Unbounded, end)).next_back()?;
+            if name.starts_with(found) {
+                end = Bound::Excluded(found);
+                return Some(grants);
+            }
+            // A prefix of the name that sorts before `found` is a prefix of both.
+            let common = name.chars().zip(found.chars()).take_while(|(left, right)| left == right);
+            end = Bound::Included(&name[..common.map(|(it, _)| it.len_utf8()).sum()]);
+        });
+        prefixes.flatten().chain(self.literal(resource, "*"))
+    }
+}
