@@ -6,6 +6,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use security::tls::NodeTls;
+use security::Reloadable;
+
 use crate::ids::Identity;
 
 /// The longest body of a call, and of its answer.
@@ -27,11 +30,13 @@ pub struct Config {
     /// caller must make sure that no other process uses it.
     pub bind: SocketAddr,
     pub limits: Limits,
+    /// None: connections are neither encrypted nor authenticated.
+    pub tls: Option<Reloadable<NodeTls>>,
 }
 
 impl Config {
     pub fn new(identity: Identity, bind: SocketAddr) -> Config {
-        Config { identity, bind, limits: Limits::default() }
+        Config { identity, bind, limits: Limits::default(), tls: None }
     }
 }
 

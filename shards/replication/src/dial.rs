@@ -37,6 +37,8 @@ pub enum ConnectError {
     Stranger { address: SocketAddr, stranger: Stranger },
     #[error("the connection to {address} was closed during the handshake: {error}")]
     Cut { address: SocketAddr, error: io::Error },
+    #[error("the TLS handshake with {address} failed: {}", security::tls::explain(.error))]
+    Tls { address: SocketAddr, error: io::Error },
 }
 
 impl ConnectError {
@@ -125,7 +127,11 @@ impl Inner {
             Ok(connected) => connected.map_err(ConnectError::Connect)?,
             Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
         };
-        let wire = Wire::connected(stream);
+        let patience = limits.handshake;
+        let wire = match shard.timeout(patience, Wire::connected(stream, &self.config)).await {
+            Ok(wire) => wire.map_err(|error| ConnectError::Tls { address, error })?,
+            Err(rt::Elapsed) => return Err(ConnectError::Timeout { address, patience }),
+        };
         let deadline = shard.now() + limits.handshake;
         let answer = self.greet(&wire, address, deadline, destination).await?;
         self.verify(&answer, destination)?;

@@ -97,7 +97,7 @@ impl Inner {
 
     /// Reads a hello and hands the connection over.
     async fn read_hello(self: Rc<Inner>, id: u64, accepted: AcceptedStream) {
-        let wire = Wire::accepted(&self.shard, accepted);
+        let Some(wire) = self.secure(accepted).await else { return self.handshakes.leave(id) };
         let mut buffer = BytesMut::new();
         let reading = read_handshake(&wire, Message::Hello, &mut buffer);
         let read = self.shard.timeout(self.config.limits.handshake, reading).await;
@@ -119,6 +119,25 @@ impl Inner {
             }
         }
         self.handshakes.leave(id);
+    }
+
+    /// Performs the TLS handshake, if there is one, and logs why it fails.
+    async fn secure(&self, accepted: AcceptedStream) -> Option<Wire> {
+        let peer = accepted.peer_addr();
+        let accepting = Wire::accepted(self.shard.adopt(accepted), &self.config);
+        match self.shard.timeout(self.config.limits.handshake, accepting).await {
+            Ok(Ok(wire)) => return Some(wire),
+            Ok(Err(error)) if error.kind() == std::io::ErrorKind::Other => {
+                self.stats.stranger(Stranger::Unknown);
+                let reason = security::tls::explain(&error);
+                self.warn_rarely("certificate", || {
+                    format!("refused a connection from {peer} to the Raft port: {reason}")
+                });
+            }
+            Ok(Err(_)) => self.report_stranger(peer, Stranger::Silent),
+            Err(rt::Elapsed) => self.report_stranger(peer, Stranger::Slow),
+        }
+        None
     }
 
     /// Hands the connection to the shard that must serve it.

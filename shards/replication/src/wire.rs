@@ -1,64 +1,62 @@
 //! The byte stream of a connection, and how whole messages are read from it and written to it.
 //!
-//! Encryption will be added here: today there is only [`Wire::Plain`]. Mutual TLS becomes a second
-//! variant whose session is created in [`Wire::accepted`] and [`Wire::connected`], moves to another
-//! shard with its socket in [`Parked`], and encrypts in `read_into` and `write_all`. No other
-//! module of this crate uses a stream directly. One task can read while another writes.
+//! A TLS session moves to another shard with its socket. No other module of this crate uses a stream
+//! directly. One task can read while another writes.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use rt::{AcceptedStream, Shard, Stream};
+use rt::{Shard, Stream};
+use security::tls::{Detached, Transport};
 
+use crate::config::Config;
 use crate::frame::{self, FrameError, Header, Kind, HEADER_BYTES};
 use crate::hello::{HelloError, Message, BODY_MAX_BYTES, PREAMBLE_BYTES};
 
 /// The buffer for one read.
 const READ_BYTES: usize = 64 << 10;
 
-pub(crate) enum Wire {
-    Plain(Stream),
-}
+pub(crate) struct Wire(Transport);
 
 /// A connection that is being moved to another shard.
-pub(crate) enum Parked {
-    Plain(AcceptedStream),
-}
+pub(crate) struct Parked(Detached);
 
 impl Wire {
-    /// The stream of a connection that another node has opened.
-    pub(crate) fn accepted(shard: &Shard, accepted: AcceptedStream) -> Wire {
-        Wire::Plain(shard.adopt(accepted))
+    /// A connection that another node has opened, after the TLS handshake if there is one.
+    pub(crate) async fn accepted(stream: Stream, config: &Config) -> io::Result<Wire> {
+        match &config.tls {
+            Some(tls) => Box::pin(tls.current().accept(stream)).await.map(Wire),
+            None => Ok(Wire(stream.into())),
+        }
     }
 
-    /// The stream of a connection that this node has opened.
-    pub(crate) fn connected(stream: Stream) -> Wire {
-        Wire::Plain(stream)
+    /// The same for a connection that this node has opened.
+    pub(crate) async fn connected(stream: Stream, config: &Config) -> io::Result<Wire> {
+        match &config.tls {
+            Some(tls) => Box::pin(tls.current().connect(stream)).await.map(Wire),
+            None => Ok(Wire(stream.into())),
+        }
     }
 
     pub(crate) fn park(self) -> io::Result<Parked> {
-        match self {
-            Wire::Plain(stream) => stream.detach().map(Parked::Plain),
-        }
+        self.0.detach().map(Parked)
     }
 
     pub(crate) fn unpark(shard: &Shard, parked: Parked) -> Wire {
-        match parked {
-            Parked::Plain(accepted) => Wire::Plain(shard.adopt(accepted)),
-        }
+        Wire(Transport::adopt(shard, parked.0))
     }
 
     pub(crate) fn peer_addr(&self) -> SocketAddr {
-        match self {
-            Wire::Plain(stream) => stream.peer_addr(),
-        }
+        self.0.socket().peer_addr()
     }
 
     pub(crate) async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
-        match self {
-            Wire::Plain(stream) => stream.read_into(buffer).await,
+        match self.0.read_into(buffer).await {
+            // Nodes do not announce the end of a TLS session: frames show whether they are complete.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
+            read => read,
         }
     }
 
@@ -69,7 +67,7 @@ impl Wire {
         parts: &mut Vec<Bytes>,
         patience: Duration,
     ) -> io::Result<()> {
-        let Wire::Plain(stream) = self;
+        let Wire(stream) = self;
         let mut left = usize::MAX;
         loop {
             if let Ok(written) = shard.timeout(patience, stream.write_all(parts)).await {
