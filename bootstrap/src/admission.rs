@@ -21,7 +21,6 @@ use wal::{NodeId, ReplicaId};
 
 use crate::formation::FormationError;
 use crate::places::Contacts;
-use crate::CLIENTS;
 
 /// The time in which a member has to answer. It waits for the consent of a majority.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -163,7 +162,8 @@ async fn register(broker: &Broker, from: &Sender) -> Option<()> {
     if is_listed || known.and_then(|known| known.raft_endpoint()) == Some(&raft) {
         return Some(());
     }
-    let endpoints = vec![endpoint(CLIENTS, *kafka_port), raft];
+    // The node registers its own listeners before it serves clients.
+    let endpoints = vec![endpoint(&broker.options().listeners()[0].name, *kafka_port), raft];
     let (node_uuid, rack) = (from.uuid, known.and_then(|known| known.rack.clone()));
     let command = Command::RegisterBroker { node, node_uuid, endpoints, rack };
     let registered = broker.submit(command).await;

@@ -26,8 +26,8 @@ use std::time::Duration;
 use founding::{Cluster, Peer};
 use rt::{Dir, Mesh, Shard, ShardId};
 use shards::config::{batches, BrokerView, FlushMode, Options};
-use shards::connections::listener;
 use shards::connections::waiting::{Reason, WaitingRoom};
+use shards::connections::{listener, users};
 use shards::metadata::{Command, Endpoint, NodeId, SubmitError, FEATURE_LEVEL};
 use shards::nodes::Membership;
 use shards::{lifecycle, Broker};
@@ -42,8 +42,6 @@ pub use formation::FormationError;
 pub use identity::{Identity, IdentityError};
 pub use membership::check_peers;
 
-/// The name of the endpoint for clients.
-const CLIENTS: &str = "PLAINTEXT";
 /// Between two reports of a node that waits for others.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often it looks which ones are missing.
@@ -366,9 +364,12 @@ async fn wait_after(broker: &Broker, error: SubmitError) -> Result<(), StartErro
 
 async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError> {
     let options = broker.options();
-    let host = options.advertised_addr.clone().unwrap_or_default();
-    let port = options.advertised_port.unwrap_or(options.kafka_port);
-    let mut endpoints = vec![Endpoint { name: CLIENTS.to_owned(), host, port }];
+    let endpoints = options.listeners().into_iter().map(|listener| Endpoint {
+        name: listener.name,
+        host: listener.advertised_host.unwrap_or_default(),
+        port: listener.advertised_port,
+    });
+    let mut endpoints: Vec<_> = endpoints.collect();
     endpoints.extend(membership::raft_endpoint(options));
     let command = Command::RegisterBroker {
         node: NodeId(identity.node_id),
@@ -379,6 +380,10 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
     submit(broker, command).await?;
     let node = identity.node_id;
     tracing::info!("Successfully registered broker {node} in Raft metadata");
+    let changes = users::missing_at_start(broker);
+    if !changes.is_empty() {
+        submit(broker, Command::ChangeAccess { changes }).await?;
+    }
     Ok(())
 }
 
@@ -408,8 +413,7 @@ async fn open_ports(broker: &Broker) -> Result<Option<u16>, StartError> {
         bound.map_err(|error| StartError::AdminPort { port, error })
     };
     let admin_port = broker.options().admin_port.map(admin).transpose()?;
-    let port = broker.options().kafka_port;
-    let opened = broker.call_all(move |broker| async move { listener::open(&broker, port) }).await;
+    let opened = broker.call_all(move |broker| async move { listener::open(&broker) }).await;
     for one in opened {
         one.map_err(StartError::Port)?;
     }

@@ -209,6 +209,7 @@ fn open_network(
     let port = raft_port(options);
     let bind = SocketAddr::new(options.bind_addr, port);
     let mut config = replication::Config::new(own, bind);
+    config.tls = options.security.node_tls.clone();
     let ReplicationOptions { heartbeat_interval, election_timeout, .. } = options.replication;
     config.limits.beat_every = heartbeat_interval / 2;
     // Others may hear it a little longer than this node.

@@ -8,10 +8,15 @@
 use std::net::SocketAddr;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{
+    RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
 use kafka_protocol::protocol::{
     encode_request_header_into_buffer, Decodable, HeaderVersion, Request, StrBytes,
 };
+use security::sasl::{Mechanism, ScramClient};
+use security::tls::Transport;
+use security::Secret;
 
 use crate::registry::FRAME_MAX_BYTES;
 
@@ -31,6 +36,8 @@ pub enum ClientError {
     WrongCorrelation { expected: i32, actual: i32 },
     #[error("the answer has an invalid length of {0} bytes")]
     BadLength(i32),
+    #[error("the login has failed: {0}")]
+    Login(String),
 }
 
 /// Encodes a request: length, header, body. [`ClientError::Encode`] if a field does not exist in
@@ -58,7 +65,7 @@ pub fn encode_frame<R: Request>(
 
 /// A connection to one broker.
 pub struct Client {
-    stream: rt::Stream,
+    stream: Transport,
     buffer: BytesMut,
     client_id: StrBytes,
     next_correlation_id: i32,
@@ -78,13 +85,53 @@ impl Client {
     }
 
     /// Uses an existing connection.
-    pub fn over(stream: rt::Stream, client_id: &str) -> Client {
+    pub fn over(stream: impl Into<Transport>, client_id: &str) -> Client {
         Client {
-            stream,
+            stream: stream.into(),
             buffer: BytesMut::new(),
             client_id: StrBytes::from_string(client_id.to_owned()),
             next_correlation_id: 1,
             next_answer_id: 1,
+        }
+    }
+
+    /// Logs in, or renews the session. Returns its lifetime in milliseconds, 0 if it has no limit.
+    pub async fn log_in(
+        &mut self,
+        shard: &rt::Shard,
+        mechanism: Mechanism,
+        user: &str,
+        password: &Secret,
+    ) -> Result<i64, ClientError> {
+        let handshake = SaslHandshakeRequest::default().with_mechanism(mechanism.name().into());
+        let answer = self.call(&handshake, 1).await?;
+        if answer.error_code != 0 {
+            let (name, offered) = (mechanism.name(), answer.mechanisms);
+            return Err(ClientError::Login(format!(
+                "the listener refuses {name}; it offers {offered:?}"
+            )));
+        }
+        let hash = match mechanism {
+            Mechanism::Scram(hash) => hash,
+            Mechanism::Plain => {
+                return Ok(self.send_token(format!("\0{user}\0{}", password.reveal())).await?.1)
+            }
+        };
+        let impostor = || ClientError::Login("the broker has not proved who it is".into());
+        let (scram, first) = ScramClient::begin(hash, user, &crate::login::nonce(shard));
+        let (salt, _) = self.send_token(first).await?;
+        let (proof, expected) = scram.prove(&salt, password).ok_or_else(impostor)?;
+        let (signature, lifetime_ms) = self.send_token(proof).await?;
+        (signature == expected).then_some(lifetime_ms).ok_or_else(impostor)
+    }
+
+    /// Returns the broker's token and the lifetime of the session.
+    async fn send_token(&mut self, token: String) -> Result<(Bytes, i64), ClientError> {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
+        let answer = self.call(&request, 2).await?;
+        match answer.error_code {
+            0 => Ok((answer.auth_bytes, answer.session_lifetime_ms)),
+            _ => Err(ClientError::Login(answer.error_message.unwrap_or_default().to_string())),
         }
     }
 
@@ -150,7 +197,7 @@ impl Client {
 
     /// The stream under the client.
     pub fn stream(&self) -> &rt::Stream {
-        &self.stream
+        self.stream.socket()
     }
 
     /// Encodes a complete frame, with its length field and the correlation id of the next request.

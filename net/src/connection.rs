@@ -17,17 +17,31 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestKind};
 use rt::Either;
 
-use crate::frames::{Ended, FrameReader, Idleness};
+use crate::frames::{Ended, Expected, FrameReader, Idleness};
 use crate::header::{self, HeaderError, RequestHeader};
 use crate::limits::{Charge, Network};
+use crate::listener::Listener;
+use crate::login::Login;
 use crate::pipeline::{Entry, Pipeline, State};
 use crate::registry::{self, Api};
 use crate::service::{Answer, ConnectionContext, Request, Service};
 use crate::stats::add;
+use crate::tls::Transport;
 use crate::{api_versions, http, schema};
 
+/// Serves a connection without TLS and SASL; see [`serve_on_listener`].
+pub fn serve_connection(
+    shard: rt::Shard,
+    stream: rt::Stream,
+    network: Network,
+    service: Rc<dyn Service>,
+) -> impl Future<Output = ()> {
+    serve_on_listener(Rc::new(Listener::plaintext()), shard, stream, network, service)
+}
+
 /// Serves a connection until either side ends it. Dropping the future ends it at once.
-pub async fn serve_connection(
+pub async fn serve_on_listener(
+    listener: Rc<Listener>,
     shard: rt::Shard,
     stream: rt::Stream,
     network: Network,
@@ -36,12 +50,16 @@ pub async fn serve_connection(
     add(&network.stats.connections_accepted, 1);
     add(&network.stats.connections_open, 1);
     let open = Open(network.clone());
-    let context = Rc::new(ConnectionContext {
-        id: network.connection_id(),
-        peer: stream.peer_addr(),
-        local: stream.local_addr(),
-        software: RefCell::new(None),
-    });
+    let (peer, local) = (stream.peer_addr(), stream.local_addr());
+    let context = Rc::new(ConnectionContext::new(
+        network.connection_id(),
+        peer,
+        local,
+        listener.name.clone(),
+    ));
+    let Some(stream) = listener.greet(&shard, stream, &network, &context).await else { return };
+    let login =
+        listener.sasl.clone().map(|sasl| Box::new(Login::new(&shard, &network, &context, sasl)));
     let mut frames = FrameReader::new(&shard, &stream, &network);
     let connection = Connection {
         shard,
@@ -52,17 +70,19 @@ pub async fn serve_connection(
         pipeline: RefCell::default(),
         progress: Cell::new(false),
     };
-    let ended = match connection.sniff(&mut frames).await {
-        Ok(Speaks::Kafka) => connection.run(frames).await,
-        Ok(Speaks::Http) => return connection.serve_http(frames).await,
-        Ok(Speaks::Tls) => {
-            connection.refuse_tls();
-            Ended::BadLength(0)
-        }
-        Err(ended) => ended,
+    let ended = match login {
+        Some(login) => Box::pin(connection.run_with_login(frames, login)).await,
+        None => match connection.sniff(&mut frames).await {
+            Ok(Speaks::Http) if listener.tls.is_none() => {
+                return connection.serve_http(frames).await
+            }
+            Ok(Speaks::Kafka | Speaks::Http) => connection.run(frames, None).await,
+            Ok(Speaks::Tls) => connection.refuse_tls(),
+            Err(ended) => ended,
+        },
     };
     connection.report(&ended);
-    connection.stream.shutdown();
+    connection.stream.close().await;
     drop(open);
 }
 
@@ -84,7 +104,7 @@ enum Speaks {
 
 struct Connection {
     shard: rt::Shard,
-    stream: rt::Stream,
+    stream: Transport,
     network: Network,
     service: Rc<dyn Service>,
     context: Rc<ConnectionContext>,
@@ -111,6 +131,10 @@ const ELEMENTS_FREE: u32 = 1024;
 /// The approximate memory for an array element in the decoded request and its answer.
 const ELEMENT_BYTES: usize = 512;
 
+/// The tagged fields of a request before authentication. Decoded, they take far more than their bytes.
+const LOGIN_ELEMENTS_MAX: u32 = 16;
+const LOGIN_FAILED: &str = "the login has failed";
+
 /// If a request waits longer than this, the connection notices when its client goes away.
 const HANGUP_WATCH_AFTER: Duration = Duration::from_millis(100);
 
@@ -124,26 +148,51 @@ impl Connection {
         })
     }
 
-    fn refuse_tls(&self) {
+    fn refuse_tls(&self) -> Ended {
         add(&self.network.stats.tls_hellos, 1);
         if self.network.should_warn_of_tls(self.shard.wall_ms()) {
             tracing::warn!(peer = %self.context.peer, "TLS client on a plaintext port");
         }
+        Ended::BadLength(0)
     }
 
     async fn serve_http(&self, mut frames: FrameReader) {
         let first = frames.take_buffer();
-        http::serve(&self.shard, &self.stream, first, &self.network, Rc::clone(&self.service))
-            .await;
+        http::serve(
+            &self.shard,
+            self.stream.socket(),
+            first,
+            &self.network,
+            Rc::clone(&self.service),
+        )
+        .await;
+    }
+
+    /// Closes the connection if the client has not logged in within the time limit.
+    async fn run_with_login(&self, mut frames: FrameReader, login: Box<Login>) -> Ended {
+        frames.expected = Expected::Login;
+        let running = async {
+            match self.sniff(&mut frames).await {
+                Ok(Speaks::Tls) => self.refuse_tls(),
+                Ok(Speaks::Kafka | Speaks::Http) => self.run(frames, Some(login)).await,
+                Err(ended) => ended,
+            }
+        };
+        let mut running = pin!(running);
+        match self.shard.timeout(self.network.limits.login, running.as_mut()).await {
+            Ok(ended) => ended,
+            Err(rt::Elapsed) if self.context.is_authenticated() => running.await,
+            Err(rt::Elapsed) => Ended::Stopped("the client has not logged in in time"),
+        }
     }
 
     /// Runs both halves until reading has ended and all requests in flight are answered, or until
     /// their time is over.
-    async fn run(&self, frames: FrameReader) -> Ended {
+    async fn run(&self, frames: FrameReader, login: Option<Box<Login>>) -> Ended {
         let ended = Cell::new(None);
         let halves = async {
             let mut reading = pin!(async {
-                ended.set(Some(self.read_requests(frames).await));
+                ended.set(Some(self.read_requests(frames, login).await));
                 self.pipeline.borrow_mut().closed = true;
             });
             let mut writing = pin!(self.write_answers());
@@ -189,7 +238,7 @@ impl Connection {
 
     // ---- Reading ----
 
-    async fn read_requests(&self, mut frames: FrameReader) -> Ended {
+    async fn read_requests(&self, mut frames: FrameReader, mut login: Option<Box<Login>>) -> Ended {
         let mut bytes_in_turn = 0;
         loop {
             if bytes_in_turn >= TURN_MAX_BYTES {
@@ -205,13 +254,43 @@ impl Connection {
                 }
             };
             bytes_in_turn += frame.len();
-            if let Err(ended) = self.start(frame, charge).await {
+            let started = match login.as_deref_mut() {
+                Some(login) if login.expects_bare_token() => {
+                    Box::pin(self.answer_bare_token(login, &frame)).await
+                }
+                login => self.start(frame, charge, login).await,
+            };
+            if let Err(ended) = started {
                 return ended;
             }
+            frames.expected = match &login {
+                None => continue,
+                Some(login) if login.has_failed() => return Ended::Stopped(LOGIN_FAILED),
+                Some(login) if login.expects_bare_token() => Expected::BareToken,
+                Some(login) if !login.is_authenticated() => Expected::Login,
+                Some(_) => {
+                    self.stream.lift_limit();
+                    Expected::Request
+                }
+            };
         }
     }
 
-    async fn start(&self, frame: Bytes, mut charge: Charge) -> Result<(), Ended> {
+    async fn answer_bare_token(&self, login: &mut Login, token: &[u8]) -> Result<(), Ended> {
+        // After this the writing half has nothing to send.
+        self.turn(false, token.len()).await?;
+        let answer = login.exchange(token).await.map_err(|_| Ended::Stopped(LOGIN_FAILED))?;
+        let mut frame = (answer.len() as u32).to_be_bytes().to_vec();
+        frame.extend(answer);
+        Ok(self.stream.write_all(&mut vec![frame.into()]).await?)
+    }
+
+    async fn start(
+        &self,
+        frame: Bytes,
+        mut charge: Charge,
+        mut login: Option<&mut Login>,
+    ) -> Result<(), Ended> {
         let size_bytes = frame.len();
         let mut body = frame;
         let header = match header::decode_request_header(&mut body) {
@@ -222,7 +301,14 @@ impl Connection {
             Err(error) => return Err(Ended::Header(error)),
         };
         let RequestHeader { api, version, correlation_id, client_id } = header;
+        if let Some(login) = &mut login {
+            login.admit(api.key).map_err(Ended::Stopped)?;
+        }
         let elements = schema::check(api, version, &body).map_err(|_| Ended::BadBody)?;
+        if elements > LOGIN_ELEMENTS_MAX && login.as_ref().is_some_and(|it| !it.is_authenticated())
+        {
+            return Err(Ended::BadBody);
+        }
         self.afford(&mut charge, elements).await;
         let body =
             schema::newer::decode_request(api, version, &mut body).map_err(|_| Ended::BadBody)?;
@@ -234,11 +320,18 @@ impl Connection {
         }
         let is_produce = api.key == ApiKey::Produce;
         self.turn(is_produce, size_bytes).await?;
+        if let Some(until) = self.context.muted_until.take() {
+            Box::pin(self.stay_muted(until)).await?;
+        }
         if api.key == ApiKey::Fetch && self.pipeline.borrow().hung_up {
             // It would end at once, but its reads on other shards would continue.
             return Ok(());
         }
         let started = self.shard.now();
+        let of_login = match login {
+            Some(login) => login.answer(&body, version).await.map(Box::new),
+            None => None,
+        };
         let request = Request {
             api_key: api.key,
             version,
@@ -248,7 +341,10 @@ impl Connection {
             size_bytes: size_bytes as u32,
             context: Rc::clone(&self.context),
         };
-        let mut answer = self.service.call(request);
+        let mut answer = match of_login {
+            Some(response) => Box::pin(std::future::ready(Answer::Message(*response))),
+            None => self.service.call(request),
+        };
         // The first poll happens here, in order of arrival. The writing half does all others.
         let state = match poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await {
             Poll::Ready(answer) => State::Done(answer),
@@ -257,6 +353,20 @@ impl Connection {
         let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
         self.pipeline.borrow_mut().started(entry, is_produce);
         Ok(())
+    }
+
+    /// Waits for the end of a throttle, which may be far away, unless the client leaves.
+    async fn stay_muted(&self, until: rt::Instant) -> Result<(), Ended> {
+        let gone = async {
+            self.shard.sleep(HANGUP_WATCH_AFTER).await;
+            self.stream.socket().closed().await;
+            // A producer with acks=0 leaves while its last requests wait here.
+            self.shard.sleep(self.network.limits.linger).await;
+        };
+        match rt::either(self.shard.sleep_until(until), gone).await {
+            Either::Left(()) => Ok(()),
+            Either::Right(()) => Err(Ended::Eof),
+        }
     }
 
     async fn answer_unknown_api_versions(
@@ -311,7 +421,7 @@ impl Connection {
             return result;
         }
         if !self.pipeline.borrow().hung_up {
-            match rt::either(turn(), self.stream.closed()).await {
+            match rt::either(turn(), self.stream.socket().closed()).await {
                 Either::Left(result) => return result,
                 Either::Right(()) => self.pipeline.borrow_mut().hung_up = true,
             }
@@ -342,7 +452,7 @@ impl Connection {
             }
             self.progress.set(true);
             if self.pipeline.borrow().stopped.is_some() {
-                self.stream.shutdown();
+                self.stream.close().await;
                 return;
             }
         }
@@ -445,7 +555,7 @@ impl Connection {
                 Err(_) => {
                     self.pipeline.borrow_mut().hung_up = true;
                     // This ends the reading half too.
-                    self.stream.shutdown();
+                    self.stream.socket().shutdown();
                 }
             }
             drop(held);

@@ -13,6 +13,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::header::{self, HeaderError};
 use crate::limits::{Charge, Network};
 use crate::stats::add;
+use crate::tls::Transport;
 
 /// Why a connection has no next frame.
 #[derive(Debug, thiserror::Error)]
@@ -57,19 +58,32 @@ const FIRST_GROWTH_BYTES: usize = 64 * 1024;
 /// The buffer that a waiting connection keeps after [`SHRINK_AFTER`].
 const IDLE_BUFFER_BYTES: usize = 1024;
 const SHRINK_AFTER: Duration = Duration::from_secs(5);
+/// The longest frame before authentication.
+const LOGIN_FRAME_MAX_BYTES: u32 = 12 * 1024;
 
 const _: () = assert!(READ_MIN_BYTES <= LARGE_FRAME_BYTES);
 const _: () = assert!(FIRST_GROWTH_BYTES <= READ_AHEAD_MAX_BYTES);
 
 pub(crate) struct FrameReader {
     shard: rt::Shard,
-    stream: rt::Stream,
+    stream: Transport,
     network: Network,
     buffer: BytesMut,
     /// The memory of the buffer, including what is reserved for the present frame.
     charge: Charge,
     /// The size of the last frame. The next one is expected to be similar.
     last_frame_bytes: usize,
+    pub(crate) expected: Expected,
+}
+
+/// What the next frame may be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Expected {
+    Request,
+    /// A short request of a client that has not authenticated.
+    Login,
+    /// A SASL token without a header, as short as those.
+    BareToken,
 }
 
 /// Whether a wait for the first byte of a frame may end the connection.
@@ -79,7 +93,7 @@ pub(crate) trait Idleness {
 }
 
 impl FrameReader {
-    pub(crate) fn new(shard: &rt::Shard, stream: &rt::Stream, network: &Network) -> FrameReader {
+    pub(crate) fn new(shard: &rt::Shard, stream: &Transport, network: &Network) -> FrameReader {
         FrameReader {
             shard: shard.clone(),
             stream: stream.clone(),
@@ -87,6 +101,7 @@ impl FrameReader {
             buffer: BytesMut::new(),
             charge: network.memory.charge(0),
             last_frame_bytes: 0,
+            expected: Expected::Request,
         }
     }
 
@@ -111,7 +126,10 @@ impl FrameReader {
     ) -> Result<(Bytes, Charge), Ended> {
         let started = self.begin(idleness).await?;
         let length = (&self.buffer[..LENGTH_BYTES]).get_i32();
-        let max = self.network.limits.frame_max_bytes;
+        let max = match self.expected {
+            Expected::Request => self.network.limits.frame_max_bytes,
+            Expected::Login | Expected::BareToken => LOGIN_FRAME_MAX_BYTES,
+        };
         if length <= 0 {
             return Err(Ended::BadLength(length));
         }
@@ -125,6 +143,7 @@ impl FrameReader {
         let peeked = &self.buffer[LENGTH_BYTES..whole.min(LENGTH_BYTES + header::PEEK_BYTES)];
         match header::peek(peeked) {
             Ok(_) | Err(HeaderError::UnknownApiVersions { .. }) => {}
+            Err(_) if self.expected == Expected::BareToken => {}
             Err(error) => return Err(Ended::Header(error)),
         }
         self.fill(whole, whole, started, idleness).await?;
@@ -151,6 +170,7 @@ impl FrameReader {
         let ready = self.last_frame_bytes.clamp(READ_MIN_BYTES, READ_AHEAD_MAX_BYTES);
         let mut since = self.shard.now();
         let mut reserve = match self.network.memory.has_plenty(ready) {
+            _ if self.expected != Expected::Request => IDLE_BUFFER_BYTES,
             true => ready,
             false => READ_MIN_BYTES,
         };

@@ -17,7 +17,7 @@ use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 use hyper::service::service_fn;
 
-use crate::http_stream::{HttpStream, Transport};
+use crate::http_stream::HttpStream;
 use crate::limits::Network;
 use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Service};
 use crate::stats::add;
@@ -38,7 +38,7 @@ pub async fn serve(
     service: Rc<dyn Service>,
 ) {
     let activity = Rc::new(Activity::default());
-    let io = HttpStream::new(Transport::Plain(stream.clone()), first);
+    let io = HttpStream::new(stream.clone().into(), first);
     let writing = io.writing();
     let peer = stream.peer_addr();
     let answering = service_fn(|request| {
@@ -123,12 +123,19 @@ async fn answer(
         peer,
         host: host(&head),
         has_origin: head.headers.contains_key(header::ORIGIN),
+        token: token(&head),
     };
     activity.running.set(activity.running.get() + 1);
     let answer = service.http(request).await;
     activity.running.set(activity.running.get() - 1);
     activity.completed.set(activity.completed.get() + 1);
     answer
+}
+
+fn token(head: &Parts) -> Option<security::Secret> {
+    let (scheme, token) =
+        head.headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| security::Secret::new(token.trim()))
 }
 
 /// The host in the request's target, otherwise the one in the `Host` header.

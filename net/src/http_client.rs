@@ -5,7 +5,6 @@
 
 use std::fmt;
 use std::io;
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,8 +13,8 @@ use hyper::client::conn::http1;
 use hyper::header::{HeaderValue, HOST};
 use hyper::Uri;
 
-use crate::http_stream::{HttpStream, Transport};
-use crate::tls::{TlsStream, Trust};
+use crate::http_stream::HttpStream;
+use crate::tls::{Transport, Trust};
 
 const ANSWER_MAX_BYTES: usize = 16 << 20;
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
@@ -104,10 +103,10 @@ async fn connect(shard: &rt::Shard, uri: &Uri, trust: Option<&Trust>) -> io::Res
         match shard.timeout(CONNECT_LIMIT, shard.connect(address)).await {
             Ok(Ok(stream)) if is_secure => {
                 let trust = trust.ok_or_else(|| io::Error::other("nobody is trusted"))?;
-                let stream = TlsStream::connect(stream, host, trust).await?;
-                return Ok(Transport::Tls(Rc::new(stream)));
+
+                return Transport::connect(stream, host, trust).await;
             }
-            Ok(Ok(stream)) => return Ok(Transport::Plain(stream)),
+            Ok(Ok(stream)) => return Ok(stream.into()),
             Ok(Err(error)) => failure = error,
             Err(elapsed) => failure = io::Error::other(format!("connect {address}: {elapsed}")),
         }

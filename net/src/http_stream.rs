@@ -10,32 +10,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use hyper::rt::ReadBufCursor;
 
 use crate::service::LocalFuture;
-use crate::tls::TlsStream;
+use crate::tls::Transport;
 
 const READ_BYTES: usize = 8 * 1024;
-
-/// What carries the bytes of a connection.
-#[derive(Clone)]
-pub enum Transport {
-    Plain(rt::Stream),
-    Tls(Rc<TlsStream>),
-}
-
-impl Transport {
-    async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
-        match self {
-            Transport::Plain(stream) => stream.read_into(buffer).await,
-            Transport::Tls(stream) => stream.read_into(buffer).await,
-        }
-    }
-
-    async fn write_all(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
-        match self {
-            Transport::Plain(stream) => stream.write_all(parts).await,
-            Transport::Tls(stream) => stream.write_all(parts).await,
-        }
-    }
-}
 
 /// A transport with hyper's traits. At most one read and one write are in progress.
 pub struct HttpStream {

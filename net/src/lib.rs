@@ -19,6 +19,8 @@ pub mod http;
 pub mod http_client;
 mod http_stream;
 pub mod limits;
+pub mod listener;
+mod login;
 mod pipeline;
 pub mod reader;
 pub mod record_scan;
@@ -28,14 +30,14 @@ pub mod rewrite;
 pub mod schema;
 pub mod service;
 pub mod stats;
-pub mod tls;
 pub mod wire;
 
-pub use connection::serve_connection;
+pub use connection::{serve_connection, serve_on_listener};
 pub use error::ErrorCode;
 pub use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 pub use kafka_protocol::protocol::StrBytes;
 pub use limits::{Limits, Network};
+pub use security::tls;
 pub use service::{
     Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request, Service, Software,
 };

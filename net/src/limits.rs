@@ -38,6 +38,8 @@ pub struct Limits {
     pub stall_when_short: Duration,
     /// How long requests in flight may run after the client has gone or was refused.
     pub linger: Duration,
+    /// The time for a TLS handshake, and again for the first SASL login.
+    pub login: Duration,
     /// Whether GET, POST and HEAD on the Kafka port are answered as HTTP.
     pub http_sniffing: bool,
     pub http_body_max_bytes: usize,
@@ -58,6 +60,7 @@ impl Default for Limits {
             write_stall: Duration::from_secs(600),
             stall_when_short: Duration::from_secs(10),
             linger: Duration::from_secs(30),
+            login: Duration::from_secs(10),
             http_sniffing: true,
             http_body_max_bytes: 1024 * 1024,
             http_idle: Duration::from_secs(120),
@@ -71,6 +74,12 @@ pub struct Network {
     pub limits: Rc<Limits>,
     pub stats: Rc<Stats>,
     pub memory: MemoryBudget,
+    /// For failed handshakes and logins.
+    pub(crate) refusal_lines: Rc<LineBudget>,
+    /// For requests that ACLs deny.
+    pub denial_lines: Rc<LineBudget>,
+    /// Passwords are hashed one at a time, because file operations need the same threads.
+    pub(crate) password_checks: Rc<rt::Semaphore>,
     next_connection: Rc<Cell<u64>>,
     tls_warned_at_ms: Rc<Cell<Option<i64>>>,
 }
@@ -81,6 +90,9 @@ impl Network {
             limits: Rc::new(limits),
             stats: Rc::new(Stats::new()),
             memory: MemoryBudget::new(memory_max_bytes),
+            refusal_lines: Rc::default(),
+            denial_lines: Rc::default(),
+            password_checks: Rc::new(rt::Semaphore::new(1)),
             next_connection: Rc::default(),
             tls_warned_at_ms: Rc::default(),
         }
@@ -100,6 +112,24 @@ impl Network {
             self.tls_warned_at_ms.set(Some(now_ms));
         }
         due
+    }
+}
+
+/// Limits the log lines of one kind, so that clients cannot flood the log. Metrics count all events.
+#[derive(Default)]
+pub struct LineBudget {
+    second: Cell<u64>,
+    lines: Cell<u32>,
+}
+
+impl LineBudget {
+    const PER_SECOND: u32 = 20;
+
+    pub fn allows(&self, now: rt::Instant) -> bool {
+        let second = now.saturating_since(rt::Instant::ZERO).as_secs();
+        let before = if self.second.replace(second) == second { self.lines.get() } else { 0 };
+        self.lines.set(before.saturating_add(1));
+        before < LineBudget::PER_SECOND
     }
 }
 

@@ -4,7 +4,7 @@
 //! which returns an [`Answer`]. All of this stays on the shard of the connection: the service sends
 //! copies to other shards if they need data.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -77,6 +77,38 @@ pub struct ConnectionContext {
     /// The name and version of the client, from the last well-formed ApiVersions request of version
     /// 3 or higher.
     pub software: RefCell<Option<Software>>,
+    /// The name of the listener that has accepted the connection.
+    pub listener: Rc<str>,
+    /// Set by the broker if the client exceeds a quota: no request is started before this time.
+    pub muted_until: Cell<Option<rt::Instant>>,
+    /// None until the client has authenticated.
+    principal: std::cell::OnceCell<String>,
+}
+
+impl ConnectionContext {
+    pub fn new(id: u64, peer: SocketAddr, local: SocketAddr, listener: Rc<str>) -> Self {
+        let (software, muted_until, principal) = Default::default();
+        ConnectionContext { id, peer, local, software, listener, muted_until, principal }
+    }
+
+    /// The client as ACLs name it.
+    pub fn principal(&self) -> &str {
+        self.principal.get().map_or("User:ANONYMOUS", String::as_str)
+    }
+
+    /// The principal without its type.
+    pub fn user(&self) -> &str {
+        &self.principal()["User:".len()..]
+    }
+
+    pub fn is_authenticated(&self) -> bool {
+        self.principal.get().is_some()
+    }
+
+    /// The first user of a connection stays.
+    pub(crate) fn set_user(&self, user: &str) {
+        self.principal.get_or_init(|| format!("User:{user}"));
+    }
 }
 
 /// The name and version that a client has sent (KIP-511). Copies, not slices.
@@ -102,6 +134,8 @@ pub struct HttpRequest {
     pub host: Option<String>,
     /// Whether there is an `Origin` header: a browser sent the request on behalf of a web page.
     pub has_origin: bool,
+    /// From the header `Authorization: Bearer`.
+    pub token: Option<security::Secret>,
 }
 
 /// An HTTP answer. Length, date and connection headers are added when it is sent.

@@ -17,6 +17,11 @@ pub trait Admin {
     /// The operator's settings of this node.
     fn settings(&self) -> &Settings;
 
+    /// Whether requests are authorized by ACLs.
+    fn has_acls(&self) -> bool {
+        false
+    }
+
     /// The metadata that this shard serves now.
     fn image(&self) -> Arc<Image>;
 

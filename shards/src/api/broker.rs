@@ -22,6 +22,10 @@ impl Admin for Broker {
         &self.options().settings
     }
 
+    fn has_acls(&self) -> bool {
+        self.options().security.has_acls
+    }
+
     fn image(&self) -> Arc<Image> {
         Broker::image(self)
     }
@@ -87,17 +91,16 @@ impl Admin for Broker {
 
     fn host(&self, broker: &metadata::Broker, context: &ConnectionContext) -> Option<Host> {
         if broker.id != self.node_id() {
-            let endpoint = broker.endpoints.first().filter(|endpoint| !endpoint.host.is_empty())?;
+            let endpoint =
+                broker.endpoint(&context.listener).filter(|endpoint| !endpoint.host.is_empty())?;
             return Some(Host { name: endpoint.host.clone(), port: endpoint.port });
         }
-        let options = self.options();
+        let own =
+            self.options().listeners().into_iter().find(|it| *it.name == *context.listener)?;
         // If advertised_addr is not set, the address to which this client has connected is one that
         // works for it, also through containers and tunnels.
         let reached = || context.local.ip().to_canonical().to_string();
-        Some(Host {
-            name: options.advertised_addr.clone().unwrap_or_else(reached),
-            port: options.advertised_port.unwrap_or_else(|| self.port()),
-        })
+        Some(Host { name: own.advertised_host.unwrap_or_else(reached), port: own.advertised_port })
     }
 
     fn batch_max_bytes(&self) -> u64 {

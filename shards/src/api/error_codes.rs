@@ -135,6 +135,8 @@ fn of_things(response: &ResponseKind, note: &mut impl FnMut(i16)) {
         R::AlterConfigs(r) => things!(r.responses),
         R::IncrementalAlterConfigs(r) => things!(r.responses),
         R::DescribeLogDirs(r) => things!(r.results),
+        R::AlterClientQuotas(r) => things!(r.entries),
+        R::AlterUserScramCredentials(r) => things!(r.results),
         R::CreateAcls(r) => things!(r.results),
         R::DeleteAcls(r) => things!(r.filter_results),
         R::DescribeUserScramCredentials(r) => things!(r.results),

@@ -6,6 +6,7 @@
 //! of the connection.
 
 pub mod admin;
+mod authorization;
 pub(crate) mod broker;
 pub mod cluster;
 pub mod configs;
@@ -14,6 +15,7 @@ mod errors;
 pub mod groups;
 mod items;
 mod names;
+pub(crate) mod quotas;
 pub mod records;
 pub mod scatter;
 pub mod security;
@@ -22,7 +24,7 @@ pub mod topics;
 pub mod transactions;
 
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
-pub use table::answer;
+pub use authorization::answer;
 
 #[cfg(test)]
 mod tests;

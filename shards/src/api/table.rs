@@ -1,7 +1,8 @@
 //! The one table of the APIs that this broker serves: which handler answers which request.
 //!
-//! To add an API, add a line here, its versions in `net::registry`, and its file in one of the
-//! folders beside this one. There is one table for each kind of access that a handler needs: the
+//! To add an API, add a line here, its versions in `net::registry`, what it needs in
+//! `authorization/table.rs`, and its file in one of the folders beside this one.
+//! There is one table for each kind of access that a handler needs: the
 //! whole broker, its consumer groups ([`Groups`]), or its metadata ([`Admin`]). Runs on the shard
 //! of the connection.
 
@@ -205,7 +206,10 @@ pub async fn answer_of_metadata<A: Admin>(
         Q::UpdateFeatures(q) => {
             R::UpdateFeatures(cluster::update_features::handle(admin, version, &q))
         }
-        other => return answer_without_feature(other).map_err(|body| *body),
+        other => match Box::pin(security::answer(admin, context, &other)).await {
+            Some(response) => response,
+            None => return answer_without_feature(other).map_err(|body| *body),
+        },
     })
 }
 
@@ -215,15 +219,6 @@ fn answer_without_feature(body: RequestKind) -> Result<ResponseKind, Box<Request
     use RequestKind as Q;
     use ResponseKind as R;
     Ok(match body {
-        Q::DescribeAcls(_) => R::DescribeAcls(security::acls::describe()),
-        Q::CreateAcls(q) => R::CreateAcls(security::acls::create(&q)),
-        Q::DeleteAcls(q) => R::DeleteAcls(security::acls::delete(&q)),
-        Q::DescribeClientQuotas(_) => {
-            R::DescribeClientQuotas(security::quotas_and_credentials::describe_quotas())
-        }
-        Q::DescribeUserScramCredentials(q) => {
-            R::DescribeUserScramCredentials(security::quotas_and_credentials::describe_scram(&q))
-        }
         Q::CreateDelegationToken(_) => {
             R::CreateDelegationToken(security::delegation_tokens::create())
         }

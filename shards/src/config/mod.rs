@@ -20,9 +20,11 @@ mod file_option;
 pub mod group;
 mod layers;
 pub mod options;
+mod security;
 pub mod topic;
 mod topic_table;
 
+pub use self::security::{ListenerOptions, SecurityOptions};
 pub use broker::{BrokerConfig, Settings};
 pub use definition::{Definition, Effect, Rule, Type};
 pub use derived::{

@@ -11,7 +11,7 @@ use std::time::Duration;
 use metadata::NodeId;
 use wal::{Flush, WalOptions};
 
-use crate::config::Settings;
+use crate::config::{SecurityOptions, Settings};
 
 /// The budget per shard is searched in these steps. With a larger budget than the last step, log
 /// files do not become larger.
@@ -159,6 +159,7 @@ pub struct Options {
     /// None for a node that stands alone.
     pub cluster: Option<ClusterOptions>,
     pub replication: ReplicationOptions,
+    pub security: SecurityOptions,
     pub data_dir: PathBuf,
     pub bind_addr: IpAddr,
     pub kafka_port: u16,
@@ -238,6 +239,7 @@ impl Options {
         Options {
             cluster: None,
             replication: ReplicationOptions::default(),
+            security: SecurityOptions::default(),
             data_dir,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             kafka_port: 9092,

@@ -6,6 +6,8 @@
 //! also sends a POST to any other host before it checks whether the page may: so a request that
 //! would change something is refused if it has an `Origin` header.
 //!
+//! ACLs do not apply here. If they are enabled, or if there is an admin token, changes need that token.
+//!
 //! `/health/live`: the process answers. `/health/ready`: clients may use this node. Orchestrators send
 //! nobody to a node that is not ready, so one damaged partition or a full disk is no reason: the other
 //! partitions, consumers and deletions would go offline too. Both answers name what is damaged, and
@@ -16,6 +18,7 @@ use std::net::IpAddr;
 use metadata::NodeId;
 use net::{HttpAnswer, HttpRequest};
 
+use crate::config::SecurityOptions;
 use crate::connections::orders::{self, Order};
 use crate::connections::{cluster_status, leader_requests, member_requests};
 use crate::shard::partition_table::PartitionFault;
@@ -23,13 +26,18 @@ use crate::shard::{Broker, META_SHARD};
 
 const METRICS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const JSON: &str = "application/json";
+const TOKEN_MISSING: &str =
+    "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
+                             CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that change something.
 const CHANGES: [&str; 3] = ["/admin/transfer-leader", "/admin/rebalance", "/cluster/remove"];
 /// So many damaged partitions are described; `/metrics` has all of them.
 const FAULTS_SHOWN_MAX: usize = 100;
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
-    if let Some(refusal) = refusal(&request, &broker.options().http_hosts) {
+    if let Some(refusal) =
+        refusal(&request, &broker.options().http_hosts, &broker.options().security)
+    {
         return refusal;
     }
     match Order::parse(&request) {
@@ -73,7 +81,11 @@ async fn carry_out(broker: &Broker, order: Order) -> HttpAnswer {
     orders::answer(outcome.await)
 }
 
-pub(super) fn refusal(request: &HttpRequest, names: &[String]) -> Option<HttpAnswer> {
+pub(super) fn refusal(
+    request: &HttpRequest,
+    names: &[String],
+    security: &SecurityOptions,
+) -> Option<HttpAnswer> {
     let host = request.host.as_deref().filter(|host| !is_known(host, names));
     if let Some(host) = host {
         let text = format!(
@@ -83,8 +95,14 @@ pub(super) fn refusal(request: &HttpRequest, names: &[String]) -> Option<HttpAns
         return Some(HttpAnswer::text(421, text));
     }
     let reads = ["GET", "HEAD"].contains(&request.method.as_str());
-    let refusal = || HttpAnswer::text(403, "requests with an Origin header can only read\n");
-    (!reads && request.has_origin).then(refusal)
+    let (status, text) = match &security.admin_token {
+        _ if reads => return None,
+        _ if request.has_origin => (403, "requests with an Origin header can only read\n"),
+        Some(token) if request.token.as_ref() != Some(token) => (401, TOKEN_MISSING),
+        None if security.has_acls => (403, "changes need an admin token: set admin_token_file\n"),
+        _ => return None,
+    };
+    Some(HttpAnswer::text(status, text))
 }
 
 /// An IP address is safe: a page with that host was loaded from that address.
@@ -213,8 +231,9 @@ mod tests {
                 peer: ([127, 0, 0, 1], 1).into(),
                 host: host.map(str::to_owned),
                 has_origin,
+                token: None,
             };
-            refusal(&request, &names).map(|answer| answer.status)
+            refusal(&request, &names, &SecurityOptions::default()).map(|answer| answer.status)
         };
         for host in ["127.0.0.1", "::1", "localhost", "LocalHost", "Kafka.example.com."] {
             assert_eq!(status("GET", Some(host), true), None, "{host}");

@@ -209,6 +209,7 @@ mod tests {
             peer: ([127, 0, 0, 1], 1).into(),
             host: None,
             has_origin: false,
+            token: None,
         })
     }
 

@@ -9,12 +9,16 @@ use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rt::{AcceptedStream, Instant, ListenOptions, Listener, Semaphore};
 
+use crate::api::quotas;
+use crate::config::ListenerOptions;
 use crate::connections::dispatch::Service;
 use crate::connections::limits::{Admitted, ConnectionCounts};
+use crate::connections::users;
 use crate::shard::Broker;
 
 /// The pause after a failed accept, for example because too many files are open.
@@ -29,12 +33,13 @@ fn listen_options(addr: SocketAddr, reuse_port: bool) -> ListenOptions {
     ListenOptions { reuse_port, ..ListenOptions::new(addr) }
 }
 
-/// Binds this shard's listener and accepts on it until the broker stops.
-pub fn open(broker: &Broker, port: u16) -> io::Result<()> {
-    broker.set_port(port);
-    let addr = SocketAddr::new(broker.options().bind_addr, port);
-    let listener = broker.shard().listen(listen_options(addr, true))?;
-    broker.shard().spawn(accept(broker.clone(), listener)).detach();
+/// Binds this shard's listeners and accepts on them until the broker stops.
+pub fn open(broker: &Broker) -> io::Result<()> {
+    broker.set_port(broker.options().kafka_port);
+    for options in broker.options().listeners() {
+        let listener = broker.shard().listen(listen_options(options.bind, true))?;
+        broker.shard().spawn(accept(broker.clone(), listener, Arc::new(options))).detach();
+    }
     Ok(())
 }
 
@@ -85,7 +90,7 @@ async fn accept_http(broker: Broker, listener: Listener) {
     }
 }
 
-async fn accept(broker: Broker, listener: Listener) {
+async fn accept(broker: Broker, listener: Listener, options: Arc<ListenerOptions>) {
     let connections = ConnectionCounts::of(&broker);
     let mut told = RefusalLog::default();
     while let Some(accepted) = next_accepted(&broker, &listener).await {
@@ -98,6 +103,14 @@ async fn accept(broker: Broker, listener: Listener) {
             broker.shard().sleep(delay).await;
         }
         let (here, peer) = (broker.shard().id(), accepted.peer_addr().ip());
+        if !quotas::admits_connection(&broker, peer) {
+            told.refused(
+                peer,
+                "its address exceeds its connection_creation_rate",
+                broker.shard().now(),
+            );
+            continue;
+        }
         let admitted = match connections.admit(here, peer, &broker.connection_limits()) {
             Ok(admitted) => admitted,
             Err(refusal) => {
@@ -107,10 +120,11 @@ async fn accept(broker: Broker, listener: Listener) {
             }
         };
         if admitted.shard == here {
-            serve(&broker, accepted, admitted);
+            serve(&broker, &options, accepted, admitted);
         } else {
-            let to = admitted.shard;
-            let served = move |broker: Broker| async move { serve(&broker, accepted, admitted) };
+            let (to, options) = (admitted.shard, options.clone());
+            let served =
+                move |broker: Broker| async move { serve(&broker, &options, accepted, admitted) };
             let taken = broker.call(to, served);
             broker.shard().spawn(taken).detach();
         }
@@ -142,11 +156,21 @@ impl RefusalLog {
 }
 
 /// Serves one connection on this shard until it ends.
-fn serve(broker: &Broker, accepted: AcceptedStream, admitted: Admitted) {
+fn serve(
+    broker: &Broker,
+    listener: &ListenerOptions,
+    accepted: AcceptedStream,
+    admitted: Admitted,
+) {
     let stream = broker.shard().adopt(accepted);
     let service = Rc::new(Service::new(broker.clone()));
-    let connection =
-        net::serve_connection(broker.shard().clone(), stream, broker.network().clone(), service);
+    let connection = net::serve_on_listener(
+        users::demands(broker, listener),
+        broker.shard().clone(),
+        stream,
+        broker.network().clone(),
+        service,
+    );
     let stopping = broker.clone();
     let served = async move {
         rt::either(connection, stopping.stopped()).await;

@@ -76,6 +76,7 @@ mod tests {
                 peer: ([127, 0, 0, 1], 1).into(),
                 host: None,
                 has_origin: false,
+                token: None,
             })
         };
         assert_eq!(parse("node=3"), Ok((NodeId(3), Action::Drain)));

@@ -10,4 +10,5 @@ pub mod listener;
 mod member_requests;
 pub mod orders;
 mod parameters;
+pub mod users;
 pub mod waiting;

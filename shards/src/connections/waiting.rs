@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::http;
 use super::orders::{self, Order};
-use crate::config::Options;
+use crate::config::{Options, SecurityOptions};
 use crate::shard::orders::Orders;
 
 /// One more closes the oldest.
@@ -60,7 +60,7 @@ impl WaitingRoom {
         let reuse_port = kafka.is_some();
         let listener = shard.listen(ListenOptions { reuse_port, ..ListenOptions::new(addr) })?;
         let (node, hosts) = (options.settings.node().0, options.http_hosts.clone());
-        let answers = Answers { node, hosts, reason, orders };
+        let answers = Answers { node, hosts, security: options.security.clone(), reason, orders };
         let closing = Notify::new();
         let accepting = accept(shard.clone(), listener, Rc::new(answers));
         let (closed, closing) = (closing.clone(), closing);
@@ -99,13 +99,14 @@ struct Answers {
     node: i32,
     /// Host names that requests may use.
     hosts: Vec<String>,
+    security: SecurityOptions,
     reason: Reason,
     orders: Rc<dyn Orders>,
 }
 
 impl Answers {
     fn answer(&self, request: &HttpRequest) -> HttpAnswer {
-        if let Some(refusal) = http::refusal(request, &self.hosts) {
+        if let Some(refusal) = http::refusal(request, &self.hosts, &self.security) {
             return refusal;
         }
         let reason = self.reason.0.borrow();
@@ -128,7 +129,7 @@ impl net::Service for Answers {
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        let refusal = http::refusal(&request, &self.hosts);
+        let refusal = http::refusal(&request, &self.hosts, &self.security);
         match Order::parse(&request).filter(|_| refusal.is_none()) {
             None => Box::pin(std::future::ready(self.answer(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),

@@ -114,6 +114,10 @@ fn connections(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     counter("chronik_connections_stalled_closed_total", help, counts.connections_stalled_closed);
     let help = "TLS connections to the plaintext port.";
     counter("chronik_tls_hellos_total", help, counts.tls_hellos);
+    counter("chronik_tls_failures_total", "Failed TLS handshakes of clients.", counts.tls_failures);
+    counter("chronik_login_failures_total", "Failed SASL logins.", counts.login_failures);
+    counter("chronik_denials_total", "Uses of resources that ACLs have denied.", counts.denials);
+    counter("chronik_throttles_total", "Times that a client was over a quota.", counts.throttles);
     let help = "HTTP requests on the Kafka port.";
     counter("chronik_http_requests_total", help, counts.http_requests);
     let help = "Requests that had to wait for memory (request_memory_bytes).";

@@ -26,13 +26,20 @@ pub struct Node {
     /// Omitted if the file system does not report it.
     space: Option<Space>,
     usage: Option<ProcessUsage>,
+    /// When the first of this node's certificates expires, if it has any.
+    certificate_expires_s: Option<u64>,
 }
 
 impl Node {
     pub async fn gather(broker: &Broker) -> Node {
         let (reachable, members) = reachable(broker);
+        let security = &broker.options().security;
+        let for_clients =
+            security.listeners.iter().filter_map(|it| Some(it.tls.as_ref()?.current()));
+        let acceptors = for_clients.chain(security.node_tls.iter().map(|it| it.current().acceptor));
         Node {
             members,
+            certificate_expires_s: acceptors.map(|it| it.keystore.expires_s).min(),
             reachable,
             topics: broker.image().topics().len(),
             acknowledge: broker.options().acknowledge,
@@ -51,6 +58,10 @@ impl Node {
         gauge("chronik_topics", "Topics, internal ones included.", self.topics as f64);
         let help = "1 while produce is refused because of disk_reserve_bytes.";
         gauge("chronik_disk_full", help, f64::from(u8::from(self.disk_full)));
+        if let Some(seconds) = self.certificate_expires_s {
+            let help = "When the first certificate of this node expires, in seconds since 1970.";
+            gauge("chronik_certificate_expiry_time_seconds", help, seconds as f64);
+        }
         if let Some(space) = &self.space {
             let help = "Size of the file system of the data folder.";
             gauge("chronik_disk_size_bytes", help, space.total_bytes as f64);

@@ -147,6 +147,12 @@ impl Broker {
         self.inner.image.borrow().clone()
     }
 
+    /// The same if it has any quota. Otherwise the reference count, which all shards share, is not touched.
+    pub fn image_with_quotas(&self) -> Option<Arc<Image>> {
+        let image = self.inner.image.borrow();
+        (!image.access().quotas.is_empty()).then(|| image.clone())
+    }
+
     /// The broker's current configuration.
     pub fn config(&self) -> Rc<BrokerConfig> {
         self.inner.config.borrow().clone()

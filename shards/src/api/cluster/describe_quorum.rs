@@ -89,7 +89,7 @@ fn nodes<A: Admin>(
         .filter_map(|voter| {
             let broker = image.broker(voter.node)?;
             let host = admin.host(broker, context)?;
-            let name = broker.endpoints.first().map_or("PLAINTEXT", |e| e.name.as_str());
+            let name = &*context.listener;
             let listener = Listener::default()
                 .with_name(text(name))
                 .with_host(StrBytes::from_string(host.name))

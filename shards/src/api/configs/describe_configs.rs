@@ -23,7 +23,7 @@ use crate::config::topic::{self, Described};
 use crate::config::{broker, client_metrics, group, BrokerView, Type};
 
 /// Kafka's numbers for the types of resources.
-pub(super) mod resource_type {
+pub(in crate::api) mod resource_type {
     pub const TOPIC: i8 = 2;
     pub const BROKER: i8 = 4;
     pub const BROKER_LOGGER: i8 = 8;

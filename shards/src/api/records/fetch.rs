@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use metadata::access::Rate;
 use metadata::{Image, NodeId, Topic, TopicId};
 use net::limits::Charge;
 use net::wire::{
@@ -20,6 +21,8 @@ use net::{Answer, ApiKey, ErrorCode, Request};
 use rt::ShardId;
 use uuid::Uuid;
 
+use crate::api::authorization::Caller;
+use crate::api::quotas;
 use crate::api::records::current_leaders::CurrentLeaders;
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
 use crate::fetch::{self, FetchedPartition, Item};
@@ -47,9 +50,14 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
         Ok(plan) => plan,
         Err(refused) => return refuse(&broker, refused.0, version),
     };
-    let limits = Limits::of(&body, broker.config().fetch_max_bytes);
+    let burst_bytes =
+        quotas::Quota::of(&broker, &request, Rate::Fetch).map_or(u32::MAX, |it| it.burst() as u32);
+    let limits = Limits::of(&body, broker.config().fetch_max_bytes.min(burst_bytes));
     let read_committed = body.isolation_level == 1;
     let mut slots = Slots::resolve(&broker, &plan, read_committed, version >= FOLLOWERS_SINCE);
+    if let Some(caller) = Caller::of(&broker, &request) {
+        slots.deny(&plan, |topic| !caller.may_fetch(topic, stranger));
+    }
     if !body.rack_id.is_empty() {
         slots.send_to_rack(&broker, &body.rack_id);
     }
@@ -120,6 +128,7 @@ fn answer(
             }
         }
     }
+    answer.throttle_time_ms = quotas::charge(broker, request, Rate::Fetch, bytes);
     broker.stats().fetched(bytes as u64);
     answer.node_endpoints = leaders.endpoints();
     Answer::Encoded(encode_fetch(answer, request.version))
@@ -251,6 +260,19 @@ impl Slots {
             }
         }
         slots
+    }
+
+    /// Refuses topics, also those that only the session names: ACLs may have changed since.
+    fn deny(&mut self, plan: &Plan, is_denied: impl Fn(&TopicKey) -> bool) {
+        for (slot, (topic, ..)) in plan.partitions.iter().enumerate() {
+            if is_denied(topic) {
+                self.found[slot] =
+                    Some(FetchedPartition::failed(slot, ErrorCode::TopicAuthorizationFailed));
+            }
+        }
+        for items in self.items.values_mut() {
+            items.retain(|item| self.found[item.slot].is_none());
+        }
     }
 
     /// Names a follower in the consumer's rack for each partition that this node leads from another rack.

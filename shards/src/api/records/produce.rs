@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, TopicName};
+use metadata::access::Rate;
 use metadata::{Image, Topic, TopicId};
 use net::batch::{Batch, BatchHeader};
 use net::wire::{encode_produce, ProduceAnswer, ProducePartition, ProduceTopic, RefusedRecord};
@@ -25,6 +26,8 @@ use raft::driver::Follower;
 use rt::local::oneshot;
 use wal::{GroupId, Index};
 
+use crate::api::authorization::Caller;
+use crate::api::quotas;
 use crate::api::records::current_leaders::CurrentLeaders;
 use crate::api::scatter::{Ask, Scatter};
 use crate::api::transactions::admission_code;
@@ -107,18 +110,23 @@ struct Until {
 /// Starts at once: the batches have been sent to their shards when this returns.
 pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFuture<Answer> {
     let version = request.version;
-    let until = until(&body);
     let adds = version >= ADDS_PARTITIONS_SINCE;
     let claim = body
         .transactional_id
         .as_ref()
         .map(|id| Claim { transactional_id: id.as_str().into(), adds });
+    let caller = Caller::of(&broker, &request);
+    let until = caller.iter().try_for_each(|it| it.check_transaction(&body)).and(until(&body));
+    let throttle_time_ms =
+        quotas::charge(&broker, &request, Rate::Produce, request.size_bytes as usize);
     let mut scatter = Scatter::default();
     let mut names = Vec::with_capacity(body.topic_data.len());
     {
         let image = broker.image();
         for topic in &body.topic_data {
-            let known = topic_of(&image, topic, version);
+            let allowed =
+                caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
+            let known = allowed.and(topic_of(&image, topic, version));
             let config = known.as_ref().ok().and_then(|known| broker.topic_config(known.id));
             for partition in &topic.partition_data {
                 let checked = match (until, &known) {
@@ -150,7 +158,7 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
                 false => Answer::Close { reason: "a produce with acks=0 failed" },
             };
         }
-        answer(&broker, &request, names, told)
+        answer(&broker, &request, throttle_time_ms, names, told)
     })
 }
 
@@ -468,6 +476,7 @@ type AskedTopic = (TopicName, uuid::Uuid, Vec<i32>);
 fn answer(
     broker: &Broker,
     request: &Request,
+    throttle_time_ms: i32,
     topics: Vec<AskedTopic>,
     told: Vec<PartitionAnswer>,
 ) -> Answer {
@@ -487,7 +496,7 @@ fn answer(
         ProduceTopic { name: name.0, id, partitions }
     });
     let topics = topics.collect();
-    let answer = ProduceAnswer { topics, throttle_time_ms: 0, node_endpoints: leaders.endpoints() };
+    let answer = ProduceAnswer { topics, throttle_time_ms, node_endpoints: leaders.endpoints() };
     Answer::Encoded(encode_produce(&answer, request.version))
 }
 

@@ -1,31 +1,197 @@
 //! DescribeAcls, CreateAcls and DeleteAcls (keys 29 to 31), versions 1 to 3. KIP-140, KIP-290.
 //!
-//! There is no authorizer: each is answered SECURITY_DISABLED, as Kafka does without one.
+//! Departures: everything that is invalid gets INVALID_REQUEST, and so does a host name, which would
+//! never match. An ACL that several filters delete is listed for the first one.
 
+use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
-use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter as Filter;
+use kafka_protocol::messages::delete_acls_response::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
+use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
-    DescribeAclsResponse,
+    DescribeAclsRequest, DescribeAclsResponse,
 };
-use kafka_protocol::protocol::StrBytes;
-use net::ErrorCode;
+use metadata::access::{Acl, Change, Grant, Host, Operation, Resource, CLUSTER_NAME};
+use net::{ConnectionContext, ErrorCode, StrBytes};
 
-const CODE: i16 = ErrorCode::SecurityDisabled.code();
-const MESSAGE: Option<StrBytes> =
-    Some(StrBytes::from_static_str("No Authorizer is configured on the broker"));
+use super::{carry_out, code_and_message, invalid, newest_image, Planned};
+use crate::api::errors::Refusal;
+use crate::api::names::text;
+use crate::api::Admin;
 
-pub fn describe() -> DescribeAclsResponse {
-    DescribeAclsResponse::default().with_error_code(CODE).with_error_message(MESSAGE)
+/// In each field of a filter.
+const ANY: i8 = 1;
+/// Types of patterns.
+const MATCH: i8 = 2;
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+/// Types of permissions.
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+
+pub fn describe<A: Admin>(admin: &A, request: &DescribeAclsRequest) -> DescribeAclsResponse {
+    let filter = Filter::default()
+        .with_resource_type_filter(request.resource_type_filter)
+        .with_resource_name_filter(request.resource_name_filter.clone())
+        .with_pattern_type_filter(request.pattern_type_filter)
+        .with_principal_filter(request.principal_filter.clone())
+        .with_host_filter(request.host_filter.clone())
+        .with_operation(request.operation)
+        .with_permission_type(request.permission_type);
+    let (code, message) = code_and_message(&enabled(admin).and_then(|()| check(&filter)));
+    let response =
+        DescribeAclsResponse::default().with_error_code(code).with_error_message(message);
+    if code != 0 {
+        return response;
+    }
+    let found: Vec<_> =
+        admin.image().access().acls.iter().filter(|acl| matches(&filter, acl)).collect();
+    let is_same =
+        |a: &Acl, b: &Acl| (a.resource, a.is_prefix, &a.name) == (b.resource, b.is_prefix, &b.name);
+    let resources = found.chunk_by(is_same).map(|acls| {
+        let grants = acls.iter().map(|acl| {
+            AclDescription::default()
+                .with_principal(text(&acl.grant.principal))
+                .with_host(text(acl.grant.host.text()))
+                .with_operation(acl.grant.operation as i8)
+                .with_permission_type(permission(acl))
+        });
+        DescribeAclsResource::default()
+            .with_resource_type(acls[0].resource as i8)
+            .with_resource_name(text(&acls[0].name))
+            .with_pattern_type(pattern(&acls[0]))
+            .with_acls(grants.collect())
+    });
+    response.with_resources(resources.collect())
 }
 
-pub fn create(request: &CreateAclsRequest) -> CreateAclsResponse {
-    let result = AclCreationResult::default().with_error_code(CODE).with_error_message(MESSAGE);
-    CreateAclsResponse::default().with_results(vec![result; request.creations.len()])
+pub async fn create<A: Admin>(
+    admin: &A,
+    context: &ConnectionContext,
+    request: &CreateAclsRequest,
+) -> CreateAclsResponse {
+    let plan = |creation| enabled(admin).and_then(|()| Ok(vec![Change::AddAcl(parse(creation)?)]));
+    let mut items: Vec<Planned> = request.creations.iter().map(plan).collect();
+    carry_out(admin, context, &mut items).await;
+    let results = items.iter().map(code_and_message).map(|(code, message)| {
+        AclCreationResult::default().with_error_code(code).with_error_message(message)
+    });
+    CreateAclsResponse::default().with_results(results.collect())
 }
 
-pub fn delete(request: &DeleteAclsRequest) -> DeleteAclsResponse {
-    let result =
-        DeleteAclsFilterResult::default().with_error_code(CODE).with_error_message(MESSAGE);
-    DeleteAclsResponse::default().with_filter_results(vec![result; request.filters.len()])
+pub async fn delete<A: Admin>(
+    admin: &A,
+    context: &ConnectionContext,
+    request: &DeleteAclsRequest,
+) -> DeleteAclsResponse {
+    let mut left: Result<Vec<Acl>, Refusal> = match enabled(admin) {
+        Ok(()) => newest_image(admin).await.map(|image| image.access().acls.iter().collect()),
+        Err(refusal) => Err(refusal),
+    };
+    let plan = |filter| {
+        let left = left.as_mut().map_err(|refusal| refusal.clone())?;
+        check(filter)?;
+        Ok(left.extract_if(.., |acl| matches(filter, acl)).map(Change::RemoveAcl).collect())
+    };
+    let mut items: Vec<Planned> = request.filters.iter().map(plan).collect();
+    carry_out(admin, context, &mut items).await;
+    let results = items.iter().map(|item| {
+        let (code, message) = code_and_message(item);
+        DeleteAclsFilterResult::default()
+            .with_error_code(code)
+            .with_error_message(message)
+            .with_matching_acls(item.iter().flatten().filter_map(deleted).collect())
+    });
+    DeleteAclsResponse::default().with_filter_results(results.collect())
+}
+
+fn deleted(change: &Change) -> Option<DeleteAclsMatchingAcl> {
+    let Change::RemoveAcl(acl) = change else { return None };
+    let shown = DeleteAclsMatchingAcl::default()
+        .with_error_message(None)
+        .with_resource_type(acl.resource as i8)
+        .with_resource_name(text(&acl.name))
+        .with_pattern_type(pattern(acl))
+        .with_principal(text(&acl.grant.principal))
+        .with_host(text(acl.grant.host.text()))
+        .with_operation(acl.grant.operation as i8)
+        .with_permission_type(permission(acl));
+    Some(shown)
+}
+
+fn enabled<A: Admin>(admin: &A) -> Result<(), Refusal> {
+    let message = "No Authorizer is configured on the broker";
+    admin.has_acls().then_some(()).ok_or_else(|| Refusal::new(ErrorCode::SecurityDisabled, message))
+}
+
+fn parse(creation: &AclCreation) -> Result<Acl, Refusal> {
+    let (name, principal) = (creation.resource_name.to_string(), creation.principal.to_string());
+    let known =
+        Resource::from_code(creation.resource_type).zip(Operation::from_code(creation.operation));
+    let (pattern, permission) = (creation.resource_pattern_type, creation.permission_type);
+    let (Some((resource, operation)), LITERAL | PREFIXED, DENY | ALLOW) =
+        (known, pattern, permission)
+    else {
+        return Err(invalid(
+            "An ACL needs one resource type, pattern type, operation and permission.",
+        ));
+    };
+    if name.is_empty() {
+        return Err(invalid("Invalid empty resource name"));
+    }
+    if resource == Resource::Cluster && name != CLUSTER_NAME {
+        return Err(invalid("The only valid name for the CLUSTER resource is kafka-cluster"));
+    }
+    if !principal.contains(':') {
+        return Err(invalid("Write the principal as User:NAME."));
+    }
+    let host = Host::parse(&creation.host)
+        .ok_or_else(|| invalid("Write the host as an IP address, a CIDR block, or *."))?;
+    let grant = Grant { principal, host, operation, allows: permission == ALLOW };
+    Ok(Acl { resource, is_prefix: pattern == PREFIXED, name, grant })
+}
+
+fn check(filter: &Filter) -> Result<(), Refusal> {
+    let (resource, operation) = (filter.resource_type_filter, filter.operation);
+    let is_known = (resource == ANY || Resource::from_code(resource).is_some())
+        && (operation == ANY || Operation::from_code(operation).is_some())
+        && (ANY..=PREFIXED).contains(&filter.pattern_type_filter)
+        && (ANY..=ALLOW).contains(&filter.permission_type);
+    is_known.then_some(()).ok_or_else(|| invalid("The filter contains an unknown element."))
+}
+
+fn matches(filter: &Filter, acl: &Acl) -> bool {
+    let is_code = |wanted, code| wanted == ANY || wanted == code;
+    let is_text =
+        |wanted: &Option<StrBytes>, text: &str| wanted.as_deref().is_none_or(|it| it == text);
+    let name = &filter.resource_name_filter;
+    let has_pattern = match filter.pattern_type_filter {
+        MATCH => name.as_deref().is_none_or(|name| acl.applies_to(name)),
+        wanted => is_code(wanted, pattern(acl)) && is_text(name, &acl.name),
+    };
+    has_pattern
+        && is_code(filter.resource_type_filter, acl.resource as i8)
+        && is_code(filter.operation, acl.grant.operation as i8)
+        && is_code(filter.permission_type, permission(acl))
+        && is_text(&filter.principal_filter, &acl.grant.principal)
+        && is_text(&filter.host_filter, acl.grant.host.text())
+}
+
+fn pattern(acl: &Acl) -> i8 {
+    if acl.is_prefix {
+        PREFIXED
+    } else {
+        LITERAL
+    }
+}
+
+fn permission(acl: &Acl) -> i8 {
+    if acl.grant.allows {
+        ALLOW
+    } else {
+        DENY
+    }
 }

@@ -1,7 +1,71 @@
-//! APIs of authentication, authorisation and quotas: these features do not exist yet, and requests
-//! are answered as by Kafka with the feature switched off.
+//! The APIs that administer users, ACLs, quotas and delegation tokens. Every change is logged.
 
 pub mod acls;
 pub mod delegation_tokens;
-pub mod quotas_and_credentials;
+pub mod quotas;
 pub mod sasl;
+pub mod users;
+
+use std::sync::Arc;
+
+use metadata::access::Change;
+use metadata::{Command, Image};
+use net::{ConnectionContext, RequestKind, ResponseKind, StrBytes};
+
+use super::admin::{Admin, SUBMIT_TIMEOUT};
+use super::errors::Refusal;
+
+/// Handles a request for users, ACLs or quotas; none if it is another one.
+pub async fn answer<A: Admin>(
+    admin: &A,
+    context: &ConnectionContext,
+    body: &RequestKind,
+) -> Option<ResponseKind> {
+    use RequestKind as Q;
+    Some(match body {
+        Q::DescribeAcls(q) => acls::describe(admin, q).into(),
+        Q::CreateAcls(q) => acls::create(admin, context, q).await.into(),
+        Q::DeleteAcls(q) => acls::delete(admin, context, q).await.into(),
+        Q::DescribeClientQuotas(q) => quotas::describe(&admin.image(), q).into(),
+        Q::AlterClientQuotas(q) => quotas::alter(admin, context, q).await.into(),
+        Q::DescribeUserScramCredentials(q) => users::describe(&admin.image(), q).into(),
+        Q::AlterUserScramCredentials(q) => users::alter(admin, context, q).await.into(),
+        _ => return None,
+    })
+}
+
+/// What one item of a request changes, or why it is refused.
+type Planned = Result<Vec<Change>, Refusal>;
+
+/// Carries out all valid items with one command. If that fails, they become its refusal.
+async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut [Planned]) {
+    let changes: Vec<_> = items.iter().flatten().flatten().cloned().collect();
+    if changes.is_empty() {
+        return;
+    }
+    let outcome = admin.submit(Command::ChangeAccess { changes }, SUBMIT_TIMEOUT).await;
+    let (principal, confirmed) = (context.principal(), outcome.is_ok());
+    for change in items.iter().flatten().flatten() {
+        tracing::info!(target: "audit", peer = %context.peer, principal, confirmed, "{change:?}");
+    }
+    if let Err(error) = outcome {
+        items
+            .iter_mut()
+            .filter(|item| item.is_ok())
+            .for_each(|item| *item = Err(error.clone().into()));
+    }
+}
+
+/// An image with everything that any node has confirmed: a removal must not miss what was just added.
+async fn newest_image<A: Admin>(admin: &A) -> Result<Arc<Image>, Refusal> {
+    admin.submit(Command::ChangeAccess { changes: Vec::new() }, SUBMIT_TIMEOUT).await?;
+    Ok(admin.image())
+}
+
+fn code_and_message<T>(item: &Result<T, Refusal>) -> (i16, Option<StrBytes>) {
+    item.as_ref().err().map_or((0, None), |refusal| (refusal.code.code(), refusal.text()))
+}
+
+fn invalid(message: impl Into<String>) -> Refusal {
+    Refusal::new(net::ErrorCode::InvalidRequest, message)
+}

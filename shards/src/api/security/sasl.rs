@@ -1,5 +1,5 @@
 //! SaslHandshake (key 17), versions 0 and 1, and SaslAuthenticate (key 36), versions 0 to 2, on a
-//! listener without SASL. KIP-43, KIP-152.
+//! listener without SASL or after a login. Logins are in `net`. KIP-43, KIP-152.
 
 use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
 use kafka_protocol::protocol::StrBytes;

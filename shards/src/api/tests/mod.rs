@@ -147,7 +147,7 @@ impl Admin for Cluster {
 
 fn context() -> ConnectionContext {
     let address: SocketAddr = "127.0.0.1:9092".parse().unwrap();
-    ConnectionContext { id: 1, peer: address, local: address, software: RefCell::new(None) }
+    ConnectionContext::new(1, address, address, net::listener::PLAINTEXT.into())
 }
 
 /// Runs a future that never waits.

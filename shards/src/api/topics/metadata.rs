@@ -39,7 +39,8 @@ pub async fn handle<A: Admin>(
     }
     let refused = create_missing(admin, version, &request).await;
     let image = admin.image();
-    let builder = Builder { admin, image: &image, version, request: &request };
+    let builder =
+        Builder { admin, image: &image, version, request: &request, listener: &context.listener };
     let topics = match &request.topics {
         Some(asked) if !(version == 0 && asked.is_empty()) => {
             let mut seen = BTreeSet::new();
@@ -157,6 +158,7 @@ struct Builder<'a, A> {
     image: &'a Image,
     version: i16,
     request: &'a MetadataRequest,
+    listener: &'a str,
 }
 
 impl<A: Admin> Builder<'_, A> {
@@ -226,7 +228,15 @@ impl<A: Admin> Builder<'_, A> {
     }
 
     fn partition(&self, number: i32, partition: &Partition) -> MetadataResponsePartition {
-        let status = PartitionStatus::of(self.admin, partition);
+        let mut status = PartitionStatus::of(self.admin, partition);
+        let leader = self.image.broker(NodeId(status.leader.0));
+        if leader.is_some_and(|leader| leader.endpoint(self.listener).is_none()) {
+            status.leader = BrokerId(-1);
+            status.code = match self.version {
+                6.. => ErrorCode::ListenerNotFound,
+                _ => ErrorCode::LeaderNotAvailable,
+            };
+        }
         let mut answer = MetadataResponsePartition::default()
             .with_error_code(status.code.code())
             .with_partition_index(number)

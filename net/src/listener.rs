@@ -1,0 +1,89 @@
+//! What a listener demands of its clients, and the TLS handshake with which a connection begins.
+//!
+//! A [`Listener`] stays on the shard of its connection.
+
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use security::sasl::{Mechanism, Users};
+use security::tls::{explain, Acceptor, PrincipalRules, Transport};
+use security::Reloadable;
+
+use crate::limits::Network;
+use crate::service::ConnectionContext;
+use crate::stats::add;
+
+/// The name of the only listener of a broker without such settings.
+pub const PLAINTEXT: &str = "PLAINTEXT";
+
+pub struct Listener {
+    /// In capitals.
+    pub name: Rc<str>,
+    pub tls: Option<Reloadable<Acceptor>>,
+    pub principal_rules: PrincipalRules,
+    pub sasl: Option<Rc<Sasl>>,
+}
+
+/// How clients log in.
+pub struct Sasl {
+    pub mechanisms: Vec<Mechanism>,
+    /// After this time a client must log in again (KIP-368).
+    pub session_max: Option<Duration>,
+    pub users: Rc<dyn Users>,
+}
+
+impl Listener {
+    pub fn plaintext() -> Listener {
+        let principal_rules = PrincipalRules::default();
+        Listener { name: PLAINTEXT.into(), tls: None, principal_rules, sasl: None }
+    }
+
+    /// Performs the TLS handshake, if there is one, and sets the principal of a certificate. A
+    /// failure is logged here.
+    pub(crate) async fn greet(
+        &self,
+        shard: &rt::Shard,
+        stream: rt::Stream,
+        network: &Network,
+        context: &ConnectionContext,
+    ) -> Option<Transport> {
+        let Some(tls) = &self.tls else { return Some(stream.into()) };
+        let handshake = Box::pin(self.handshake(stream, tls.current(), context));
+        let reason = match shard.timeout(network.limits.login, handshake).await {
+            Ok(Ok(transport)) => return Some(transport),
+            // Load balancers connect and close to check the port.
+            Ok(Err(error)) if error.kind() != io::ErrorKind::Other => return None,
+            Ok(Err(error)) => explain(&error),
+            Err(rt::Elapsed) => "it has not completed the handshake in time".to_owned(),
+        };
+        add(&network.stats.tls_failures, 1);
+        if network.refusal_lines.allows(shard.now()) {
+            let (peer, name) = (context.peer, &self.name);
+            tracing::warn!(target: "audit", %peer, "TLS handshake with a client of {name} failed: {reason}");
+        }
+        None
+    }
+
+    async fn handshake(
+        &self,
+        stream: rt::Stream,
+        acceptor: Acceptor,
+        context: &ConnectionContext,
+    ) -> io::Result<Transport> {
+        let transport = Transport::accept(stream, &acceptor).await?;
+        if self.sasl.is_some() {
+            return Ok(transport);
+        }
+        if let Some(subject) = transport.peer_subject()? {
+            let unmatched = || {
+                io::Error::other(format!(
+                    "no rule in ssl_principal_mapping_rules matches {subject:?}"
+                ))
+            };
+            context.set_user(&self.principal_rules.user(&subject).ok_or_else(unmatched)?);
+        }
+        transport.lift_limit();
+        Ok(transport)
+    }
+}

@@ -1,0 +1,235 @@
+//! The SASL state of one connection: SaslHandshake (key 17) and SaslAuthenticate (key 36). KIP-43,
+//! KIP-152, KIP-368 (re-authentication).
+//!
+//! The connection asks [`Login::admit`] before it decodes a request, and has SASL requests answered
+//! here before it reads the next frame. Until a login succeeds, only one ApiVersions request reaches
+//! the broker. Departure: other requests during an exchange close the connection without an answer.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use security::sasl::{Mechanism, PlainLogin, Refused, ScramServer};
+
+use crate::listener::Sasl;
+use crate::stats::add;
+use crate::{ApiKey, ConnectionContext, ErrorCode, Network, RequestKind, ResponseKind, StrBytes};
+
+/// Slows down the guessing of passwords.
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
+/// The shortest time between two renewals of a session.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct Login {
+    shard: rt::Shard,
+    network: Network,
+    context: Rc<ConnectionContext>,
+    sasl: Rc<Sasl>,
+    step: Step,
+    has_asked_versions: bool,
+    /// After version 0 of the handshake, tokens are frames without a header.
+    has_bare_tokens: bool,
+    /// The name that the client has claimed, for the log.
+    claimed: String,
+    session: Option<Session>,
+}
+
+/// What the broker waits for.
+enum Step {
+    Handshake,
+    FirstToken(Mechanism),
+    Proof(Mechanism, ScramServer),
+    Requests,
+    Failed,
+}
+
+struct Session {
+    user: String,
+    mechanism: Mechanism,
+    began: rt::Instant,
+    lifetime: Option<Duration>,
+    is_renewed: bool,
+}
+
+impl Login {
+    pub(crate) fn new(
+        shard: &rt::Shard,
+        network: &Network,
+        context: &Rc<ConnectionContext>,
+        sasl: Rc<Sasl>,
+    ) -> Login {
+        Login {
+            shard: shard.clone(),
+            network: network.clone(),
+            context: context.clone(),
+            sasl,
+            step: Step::Handshake,
+            has_asked_versions: false,
+            has_bare_tokens: false,
+            claimed: String::new(),
+            session: None,
+        }
+    }
+
+    pub(crate) fn is_authenticated(&self) -> bool {
+        matches!(self.step, Step::Requests)
+    }
+
+    /// The connection must be closed after the last answer.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.step, Step::Failed)
+    }
+
+    pub(crate) fn expects_bare_token(&self) -> bool {
+        self.has_bare_tokens && !self.is_authenticated()
+    }
+
+    /// Fails with the reason if the connection must be closed because of such a request.
+    pub(crate) fn admit(&mut self, api: ApiKey) -> Result<(), &'static str> {
+        let reason = match (&self.step, api) {
+            (Step::Handshake | Step::Requests, ApiKey::SaslHandshake) => return Ok(()),
+            (Step::Requests, _) if !self.is_expired() => return Ok(()),
+            (Step::Requests, _) => "its session has expired, and it has not authenticated again",
+            (Step::Handshake, ApiKey::ApiVersions) if !self.has_asked_versions => {
+                self.has_asked_versions = true;
+                return Ok(());
+            }
+            (Step::Handshake, _) => "the client does not authenticate; configure SASL for it",
+            (_, ApiKey::SaslAuthenticate) => return Ok(()),
+            _ => "it has sent another request during the SASL exchange",
+        };
+        self.fail(reason);
+        Err(reason)
+    }
+
+    /// Answers an admitted request, unless it is for the broker.
+    pub(crate) async fn answer(
+        &mut self,
+        body: &RequestKind,
+        version: i16,
+    ) -> Option<ResponseKind> {
+        match body {
+            RequestKind::SaslHandshake(request) => {
+                let code = self.handshake(&request.mechanism, version).code();
+                let names =
+                    self.sasl.mechanisms.iter().map(|it| StrBytes::from_static_str(it.name()));
+                let response = SaslHandshakeResponse::default().with_mechanisms(names.collect());
+                Some(response.with_error_code(code).into())
+            }
+            RequestKind::SaslAuthenticate(request) if !self.is_authenticated() => {
+                let response = SaslAuthenticateResponse::default();
+                Some(ResponseKind::from(match Box::pin(self.exchange(&request.auth_bytes)).await {
+                    Ok(token) => {
+                        response.with_auth_bytes(token).with_session_lifetime_ms(self.lifetime_ms())
+                    }
+                    Err(refused) => response
+                        .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
+                        .with_error_message(Some(refused.to_string().into())),
+                }))
+            }
+            _ => None,
+        }
+    }
+
+    /// Takes a token of the client, and returns that of the broker.
+    pub(crate) async fn exchange(&mut self, token: &[u8]) -> Result<Bytes, Refused> {
+        let outcome = self.advance(token).await;
+        if let Err(refused) = &outcome {
+            self.fail(&refused.to_string().escape_debug().to_string());
+            self.shard.sleep(FAILURE_DELAY).await;
+        }
+        outcome.map(Bytes::from)
+    }
+
+    fn handshake(&mut self, name: &str, version: i16) -> ErrorCode {
+        if let Some(session) = &self.session {
+            let is_early = session.is_renewed && self.shard.now() < session.began + RENEWAL_PAUSE;
+            if session.lifetime.is_none() || is_early || version == 0 {
+                return ErrorCode::IllegalSaslState;
+            }
+        }
+        let is_allowed = |mechanism: &Mechanism| match &self.session {
+            Some(session) => session.mechanism == *mechanism,
+            None => self.sasl.mechanisms.contains(mechanism),
+        };
+        let Some(mechanism) = Mechanism::named(name).filter(is_allowed) else {
+            self.fail(&format!(
+                "it cannot use the mechanism {:?}; see sasl_enabled_mechanisms",
+                shortened(name)
+            ));
+            return ErrorCode::UnsupportedSaslMechanism;
+        };
+        (self.step, self.has_bare_tokens) = (Step::FirstToken(mechanism), version == 0);
+        ErrorCode::None
+    }
+
+    async fn advance(&mut self, token: &[u8]) -> Result<String, Refused> {
+        let users = self.sasl.users.clone();
+        match std::mem::replace(&mut self.step, Step::Failed) {
+            Step::FirstToken(Mechanism::Plain) => {
+                let login = PlainLogin::parse(token, &*users)?;
+                self.claimed = shortened(&login.user);
+                let _turn = self.network.password_checks.acquire(1).await;
+                let verified = self.shard.blocking(move || login.verify()).await;
+                self.accept(verified.unwrap_or(Err(Refused::Password))?, Mechanism::Plain)?;
+                Ok(String::new())
+            }
+            Step::FirstToken(mechanism @ Mechanism::Scram(hash)) => {
+                let (server, answer) =
+                    ScramServer::begin(hash, token, &*users, &nonce(&self.shard))?;
+                self.claimed = shortened(&server.user);
+                self.step = Step::Proof(mechanism, server);
+                Ok(answer)
+            }
+            Step::Proof(mechanism, server) => {
+                let answer = server.finish(token, &*users)?;
+                self.accept(server.user, mechanism)?;
+                Ok(answer)
+            }
+            Step::Handshake | Step::Requests | Step::Failed => Err(Refused::Missing("mechanism")),
+        }
+    }
+
+    fn accept(&mut self, user: String, mechanism: Mechanism) -> Result<(), Refused> {
+        if let Some(session) = self.session.as_ref().filter(|session| session.user != user) {
+            return Err(Refused::OtherUser { from: session.user.clone(), to: user });
+        }
+        tracing::debug!(target: "audit", peer = %self.context.peer, user, "logged in with {}", mechanism.name());
+        self.context.set_user(&user);
+        let (began, is_renewed) = (self.shard.now(), self.session.is_some());
+        let lifetime = self.sasl.session_max;
+        self.session = Some(Session { user, mechanism, began, lifetime, is_renewed });
+        self.step = Step::Requests;
+        Ok(())
+    }
+
+    fn fail(&mut self, reason: &str) {
+        self.step = Step::Failed;
+        add(&self.network.stats.login_failures, 1);
+        if self.network.refusal_lines.allows(self.shard.now()) {
+            let ConnectionContext { peer, listener, .. } = &*self.context;
+            tracing::warn!(target: "audit", %peer, user = self.claimed, "login on {listener} failed: {reason}");
+        }
+    }
+
+    fn is_expired(&self) -> bool {
+        let end = self.session.as_ref().and_then(|session| Some(session.began + session.lifetime?));
+        end.is_some_and(|end| self.shard.now() >= end)
+    }
+
+    /// Zero if there is no limit, and while the exchange goes on.
+    fn lifetime_ms(&self) -> i64 {
+        let session = self.session.as_ref().filter(|_| self.is_authenticated());
+        session.and_then(|session| session.lifetime).map_or(0, |time| time.as_millis() as i64)
+    }
+}
+
+pub(crate) fn nonce(shard: &rt::Shard) -> String {
+    format!("{:032x}", u128::from_le_bytes(shard.entropy()))
+}
+
+/// As much of a stranger's text as is logged.
+fn shortened(text: &str) -> String {
+    text.chars().take(100).collect()
+}

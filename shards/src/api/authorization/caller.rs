@@ -1,0 +1,129 @@
+//! The client of one request, and what it may do according to one image of the metadata.
+//!
+//! `may` is for what the client has asked for, and logs a denial. `sees` and `has` are silent: they
+//! filter answers, and try one of several permissions.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use metadata::access::{Client, Operation, Resource, CLUSTER_NAME};
+use metadata::Image;
+use net::{ApiKey, ConnectionContext, ErrorCode, Request};
+
+use super::table;
+use crate::api::topics::metadata::NO_OPERATIONS;
+use crate::shard::Broker;
+
+pub(super) const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
+pub(super) const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed.code();
+pub(super) const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed.code();
+pub(super) const TRANSACTION_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed.code();
+
+#[derive(Clone)]
+pub struct Caller {
+    pub(super) broker: Broker,
+    pub(super) image: Arc<Image>,
+    pub(super) api: ApiKey,
+    pub(super) version: i16,
+    context: Rc<ConnectionContext>,
+    is_super_user: bool,
+}
+
+impl Caller {
+    /// None if ACLs are not enabled.
+    pub fn of(broker: &Broker, request: &Request) -> Option<Caller> {
+        let security = &broker.options().security;
+        security.has_acls.then(|| Caller {
+            broker: broker.clone(),
+            image: broker.image(),
+            api: request.api_key,
+            version: request.version,
+            context: request.context.clone(),
+            is_super_user: security.super_users.iter().any(|it| it == request.context.principal()),
+        })
+    }
+
+    /// Whether the caller has what this API needs on a resource.
+    pub fn may(&self, resource: Resource, name: &str) -> bool {
+        let is_allowed = self.sees(resource, name);
+        if !is_allowed {
+            self.note_denial(resource, name);
+        }
+        is_allowed
+    }
+
+    pub fn may_use_cluster(&self) -> bool {
+        self.may(Resource::Cluster, CLUSTER_NAME)
+    }
+
+    /// For APIs that need a permission on the cluster or on the topic.
+    pub(super) fn may_use_cluster_or_topic(&self, name: &str) -> bool {
+        self.sees(Resource::Cluster, CLUSTER_NAME) || self.may(Resource::Topic, name)
+    }
+
+    /// The same caller, if it sent a request of another API.
+    pub(super) fn asking(&self, api: ApiKey) -> Caller {
+        Caller { api, ..self.clone() }
+    }
+
+    pub(super) fn sees(&self, resource: Resource, name: &str) -> bool {
+        self.needs(resource).any(|operation| self.has(operation, resource, name))
+    }
+
+    pub(super) fn sees_any(&self, resource: Resource) -> bool {
+        let acls = &self.image.access().acls;
+        // No resource has the empty name, so it stands for those without ACLs of their own.
+        self.sees(resource, "")
+            || self.needs(resource).any(|it| acls.allows_any(self.client(), it, resource))
+    }
+
+    pub fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
+        // Each of these would make everybody an administrator.
+        let is_open = self.broker.options().security.allows_without_acl
+            && !matches!(resource, Resource::Cluster | Resource::User | Resource::DelegationToken);
+        let acls = &self.image.access().acls;
+        self.is_super_user
+            || acls.decide(self.client(), operation, resource, name).unwrap_or(is_open)
+    }
+
+    /// Clears the bits of the operations that the caller may not perform (KIP-430).
+    pub(super) fn mask(&self, operations: &mut i32, resource: Resource, name: &str) {
+        if *operations != NO_OPERATIONS {
+            let all = (0..31).filter_map(Operation::from_code);
+            *operations &= all
+                .filter(|it| self.has(*it, resource, name))
+                .map(|it| 1 << it as i32)
+                .sum::<i32>();
+        }
+    }
+
+    pub(super) fn mask_cluster(&self, operations: &mut i32) {
+        match self.has(Operation::Describe, Resource::Cluster, CLUSTER_NAME) {
+            false if *operations != NO_OPERATIONS => *operations = 0,
+            _ => self.mask(operations, Resource::Cluster, CLUSTER_NAME),
+        }
+    }
+
+    fn needs(&self, resource: Resource) -> impl Iterator<Item = Operation> {
+        let row = table::needs(self.api).unwrap_or_default().iter();
+        row.filter(move |(_, kind)| *kind == resource).map(|(operation, _)| *operation)
+    }
+
+    fn client(&self) -> Client<'_> {
+        Client { principal: self.context.principal(), address: self.context.peer.ip() }
+    }
+
+    fn note_denial(&self, resource: Resource, name: &str) {
+        let network = self.broker.network();
+        network.stats.denials.update(|count| count + 1);
+        if network.denial_lines.allows(self.broker.shard().now()) {
+            let (api, principal) = (self.api, self.context.principal());
+            let operation = self.needs(resource).next().unwrap_or(Operation::All);
+            let name = format!("{name:.255}");
+            tracing::info!(
+                target: "audit", peer = %self.context.peer,
+                "{principal:?} is denied {operation:?} on {resource:?} {name:?} in {api:?}"
+            );
+        }
+    }
+}

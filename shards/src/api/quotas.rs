@@ -1,0 +1,228 @@
+//! Enforces quotas (KIP-13, KIP-219, KIP-599, KIP-612). They hold for each broker, also for super users.
+//!
+//! Each quota is a token bucket that all shards share, behind a lock that only clients with a quota
+//! take. A client that overdraws its bucket is answered at once with the time that repays the debt, and
+//! its connection starts no request for that time. Departure: such a Fetch still gets its records.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
+use kafka_protocol::messages::{
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse,
+};
+use metadata::access::QuotaName::{self, Absent, Exact};
+use metadata::access::{QuotaEntity, Rate};
+use metadata::Image;
+use net::{
+    Answer, ApiKey, ConnectionContext, ErrorCode, LocalFuture, Request, RequestKind, ResponseKind,
+};
+use rt::Instant;
+
+use super::table;
+use crate::shard::Broker;
+
+/// How often full buckets are forgotten.
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
+
+/// The quota that applies to a client.
+pub struct Quota {
+    broker: Broker,
+    /// Who shares the bucket.
+    key: (QuotaEntity, Rate),
+    per_second: f64,
+}
+
+#[derive(Default)]
+struct Buckets {
+    all: BTreeMap<(QuotaEntity, Rate), Bucket>,
+    sweep_at: Option<Instant>,
+}
+
+struct Bucket {
+    used: f64,
+    at: Instant,
+    per_second: f64,
+}
+
+impl Bucket {
+    fn used_at(&self, now: Instant) -> f64 {
+        (self.used - now.saturating_since(self.at).as_secs_f64() * self.per_second).max(0.0)
+    }
+}
+
+impl Quota {
+    /// The most specific quota of the client of a request. The user counts more than the client id.
+    pub fn of(broker: &Broker, request: &Request, rate: Rate) -> Option<Quota> {
+        let image = broker.image_with_quotas()?;
+        let (user, client) = (request.context.user(), request.client_id.as_deref().unwrap_or(""));
+        let choices = |name: &str| [Exact(name.to_owned()), QuotaName::Default, Absent];
+        let sharing = |chosen: &QuotaName, name: &str| {
+            if *chosen == Absent {
+                Absent
+            } else {
+                Exact(name.to_owned())
+            }
+        };
+        let mut wanted = (QuotaEntity::default(), rate);
+        for of_user in choices(user) {
+            wanted.0.user = of_user;
+            for of_client in choices(client) {
+                wanted.0.client_id = of_client;
+                let Some(limit) = image.access().quotas.get(&wanted) else { continue };
+                let (user, client_id) =
+                    (sharing(&wanted.0.user, user), sharing(&wanted.0.client_id, client));
+                let key = (QuotaEntity { user, client_id, ip: Absent }, rate);
+                return Some(Quota { broker: broker.clone(), key, per_second: limit.per_second() });
+            }
+        }
+        None
+    }
+
+    /// What a client that was idle may use at once. The times are those of Kafka's windows.
+    pub fn burst(&self) -> f64 {
+        let seconds = match self.key.1 {
+            Rate::Produce | Rate::Fetch => 10.0,
+            Rate::Mutations => 11.0,
+            Rate::Connections => 1.0,
+        };
+        self.per_second * seconds
+    }
+
+    /// Charges an amount, mutes the connection if it is too much, and returns `throttle_time_ms`.
+    pub fn charge(&self, context: &ConnectionContext, amount: usize) -> i32 {
+        let throttle_ms = self.add(amount as f64);
+        if throttle_ms > 0 {
+            let until = self.broker.shard().now() + Duration::from_millis(throttle_ms as u64);
+            context.muted_until.set(Some(until));
+        }
+        throttle_ms
+    }
+
+    /// Returns the milliseconds that repay the debt.
+    fn add(&self, amount: f64) -> i32 {
+        let (shard, per_second) = (self.broker.shard(), self.per_second);
+        let shared = shard.common(Arc::<Mutex<Buckets>>::default);
+        let mut buckets = shared.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let now = shard.now();
+        if buckets.sweep_at.is_none_or(|at| at <= now) {
+            buckets.all.retain(|_, bucket| bucket.used_at(now) > 0.0);
+            buckets.sweep_at = Some(now + SWEEP_EVERY);
+        }
+        let bucket = buckets.all.entry(self.key.clone()).or_insert(Bucket {
+            used: 0.0,
+            at: now,
+            per_second,
+        });
+        *bucket = Bucket { used: bucket.used_at(now) + amount, at: now.max(bucket.at), per_second };
+        let throttle_ms = ((bucket.used - self.burst()) / per_second * 1e3).max(0.0) as i32;
+        self.broker.network().stats.throttles.update(|count| count + u64::from(throttle_ms > 0));
+        throttle_ms
+    }
+}
+
+/// Charges the bytes of a Produce or a Fetch, and returns `throttle_time_ms`.
+pub fn charge(broker: &Broker, request: &Request, rate: Rate, bytes: usize) -> i32 {
+    Quota::of(broker, request, rate).map_or(0, |quota| quota.charge(&request.context, bytes))
+}
+
+/// Whether an address may open one more connection now. Refused ones do not count.
+pub fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
+    let Some(image) = broker.image_with_quotas() else { return true };
+    let key_of = |ip| (QuotaEntity { ip, ..QuotaEntity::default() }, Rate::Connections);
+    let (key, quotas) = (key_of(Exact(address.to_canonical().to_string())), &image.access().quotas);
+    let Some(limit) = quotas.get(&key).or(quotas.get(&key_of(QuotaName::Default))) else {
+        return true;
+    };
+    let quota = Quota { broker: broker.clone(), key, per_second: limit.per_second() };
+    let is_admitted = quota.add(1.0) == 0;
+    if !is_admitted {
+        quota.add(-1.0);
+    }
+    is_admitted
+}
+
+/// Starts to handle a request, and charges the partitions that it creates or deletes.
+pub(super) fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
+    let strict_since = match request.api_key {
+        ApiKey::CreateTopics => 6,
+        ApiKey::DeleteTopics => 5,
+        ApiKey::CreatePartitions => 3,
+        _ => return table::answer(broker, request),
+    };
+    let Some(quota) = Quota::of(&broker, &request, Rate::Mutations) else {
+        return table::answer(broker, request);
+    };
+    let is_strict = request.version >= strict_since;
+    Box::pin(async move {
+        let (context, before) = (request.context.clone(), broker.image());
+        let refusal = (is_strict && quota.add(0.0) > 0).then(|| refusal(&request.body)).flatten();
+        let is_told = !is_strict || refusal.is_some();
+        let mut answer = match refusal {
+            Some(response) => Answer::Message(response),
+            None => table::answer(broker.clone(), request).await,
+        };
+        if let Some((count, throttle_ms)) = mutations(&mut answer, &before, &broker.image()) {
+            // A client of a strict version learns of its debt when its next request is refused.
+            quota.add(count as f64);
+            *throttle_ms = if is_told { quota.charge(&context, 0) } else { 0 };
+        }
+        answer
+    })
+}
+
+/// The number of partitions that an answer confirms, and its field for the throttle time.
+fn mutations<'a>(
+    answer: &'a mut Answer,
+    before: &Image,
+    after: &Image,
+) -> Option<(usize, &'a mut i32)> {
+    let size = |image: &Image, name: &str| image.topic(name).map_or(0, |it| it.partitions.len());
+    let changed =
+        |code: i16, name: &str| (code == 0).then(|| size(before, name).abs_diff(size(after, name)));
+    let Answer::Message(response) = answer else { return None };
+    Some(match response {
+        ResponseKind::CreateTopics(r) => (
+            r.topics.iter().filter_map(|it| changed(it.error_code, &it.name)).sum(),
+            &mut r.throttle_time_ms,
+        ),
+        ResponseKind::CreatePartitions(r) => (
+            r.results.iter().filter_map(|it| changed(it.error_code, &it.name)).sum(),
+            &mut r.throttle_time_ms,
+        ),
+        ResponseKind::DeleteTopics(r) => (
+            r.responses.iter().filter_map(|it| changed(it.error_code, it.name.as_ref()?)).sum(),
+            &mut r.throttle_time_ms,
+        ),
+        _ => return None,
+    })
+}
+
+fn refusal(body: &RequestKind) -> Option<ResponseKind> {
+    let code = ErrorCode::ThrottlingQuotaExceeded.code();
+    Some(match body {
+        RequestKind::CreateTopics(q) => {
+            let refused = || CreatableTopicResult::default().with_error_code(code);
+            let topics = q.topics.iter().map(|it| refused().with_name(it.name.clone()));
+            CreateTopicsResponse::default().with_topics(topics.collect()).into()
+        }
+        RequestKind::CreatePartitions(q) => {
+            let refused = || CreatePartitionsTopicResult::default().with_error_code(code);
+            let topics = q.topics.iter().map(|it| refused().with_name(it.name.clone()));
+            CreatePartitionsResponse::default().with_results(topics.collect()).into()
+        }
+        RequestKind::DeleteTopics(q) => {
+            let refused =
+                |name| DeletableTopicResult::default().with_error_code(code).with_name(name);
+            let by_name = q.topic_names.iter().map(|name| refused(Some(name.clone())));
+            let others =
+                q.topics.iter().map(|it| refused(it.name.clone()).with_topic_id(it.topic_id));
+            DeleteTopicsResponse::default().with_responses(by_name.chain(others).collect()).into()
+        }
+        _ => return None,
+    })
+}

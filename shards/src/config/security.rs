@@ -1,0 +1,62 @@
+//! The listeners of a broker, and who may use them. The server has read all files by now.
+//!
+//! None of this can be changed through Kafka's protocol. Shared by all shards.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use security::sasl::Mechanism;
+use security::tls::{Acceptor, NodeTls, PrincipalRules};
+use security::{Reloadable, Secret};
+
+use super::Options;
+
+/// The default is a broker that is open to everybody.
+#[derive(Clone, Debug, Default)]
+pub struct SecurityOptions {
+    /// Empty: one plaintext listener on the Kafka port. Otherwise the first one is the Kafka port.
+    pub listeners: Vec<ListenerOptions>,
+    pub principal_rules: PrincipalRules,
+    pub mechanisms: Vec<Mechanism>,
+    /// After this time a client must log in again.
+    pub session_max: Option<Duration>,
+    /// Created at a start if the cluster has no user.
+    pub initial_user: Option<(String, Secret)>,
+    pub has_acls: bool,
+    /// Principals to which no ACL applies.
+    pub super_users: Vec<String>,
+    /// Whether everybody may use resources without any ACL, except for the cluster.
+    pub allows_without_acl: bool,
+    /// What HTTP requests must show to change something.
+    pub admin_token: Option<Secret>,
+    pub node_tls: Option<Reloadable<NodeTls>>,
+}
+
+#[derive(Clone, Debug)]
+pub struct ListenerOptions {
+    /// In capitals.
+    pub name: String,
+    pub bind: SocketAddr,
+    /// None: the address to which the client has connected.
+    pub advertised_host: Option<String>,
+    pub advertised_port: u16,
+    pub tls: Option<Reloadable<Acceptor>>,
+    pub has_sasl: bool,
+}
+
+impl Options {
+    /// There is at least one.
+    pub fn listeners(&self) -> Vec<ListenerOptions> {
+        if !self.security.listeners.is_empty() {
+            return self.security.listeners.clone();
+        }
+        vec![ListenerOptions {
+            name: net::listener::PLAINTEXT.to_owned(),
+            bind: SocketAddr::new(self.bind_addr, self.kafka_port),
+            advertised_host: self.advertised_addr.clone(),
+            advertised_port: self.advertised_port.unwrap_or(self.kafka_port),
+            tls: None,
+            has_sasl: false,
+        }]
+    }
+}
