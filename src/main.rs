@@ -13,6 +13,7 @@ mod logging;
 mod port;
 mod run;
 mod screen;
+mod secrets;
 
 use std::process::ExitCode;
 

@@ -28,7 +28,7 @@ pub enum Use {
 impl Use {
     fn change(self) -> &'static str {
         match self {
-            Use::Kafka => "choose another port with --kafka-port",
+            Use::Kafka => "choose another port with --kafka-port, or in listeners",
             Use::Raft => {
                 "choose another raft_port for this node in [[peers]], on every node; without such a \
                  list, the Raft port follows --kafka-port, so change that instead"

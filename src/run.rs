@@ -15,7 +15,7 @@ use rt::preflight::Severity;
 use rt::signals::Signal;
 use rt::thread_channel::{channel, ThreadReceiver, ThreadSender};
 use rt::{uring, Shard};
-use shards::config::{Acknowledge, Options, Settings};
+use shards::config::{Acknowledge, ListenerOptions, Options, SecurityOptions, Settings};
 use shards::metadata::NodeId;
 use shards::META_SHARD;
 
@@ -27,6 +27,7 @@ use crate::folder::{self, DataFolder};
 use crate::logging::Logging;
 use crate::port::{PortClaim, Use};
 use crate::screen::Screen;
+use crate::secrets;
 
 /// A stop takes at most 10 s. This is the part of it for writing data to segments.
 const FLUSH_LIMIT: Duration = Duration::from_secs(8);
@@ -72,6 +73,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     if !batches.fit() {
         return Err(Failure::new(Exit::Usage, batches.text()).hint(batches.change()));
     }
+    let (mut security, reloader) = secrets::load(&config)?;
     preflight()?;
     let _folder = DataFolder::claim(&config.data_dir)?;
     if config.force_bootstrap {
@@ -81,16 +83,17 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         tracing::warn!("{warning}");
     }
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
+    let others = claim_listeners(&mut security.listeners, &port)?;
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
     let claim = |port| PortClaim::new(config.bind_addr, port, Use::Raft);
     let raft_claim = raft_port.map(claim).transpose()?;
     let launch = uring::Options { shards: config.shards, ..uring::Options::default() };
     let descriptors = Descriptors::share(open_files, launch.shard_count());
-    let options = Arc::new(broker_options(&config, port.address(), descriptors)?);
+    let options = Arc::new(broker_options(&config, security, port.address(), descriptors)?);
     warn_of_unknown_name(options.advertised_addr.clone(), port.address().port());
 
     let stop = StopSwitch::default();
-    deliver_signals(stop.clone(), logging, sources)?;
+    deliver_signals(stop.clone(), logging, sources, reloader)?;
     let screen = Screen {
         shards: launch.shard_count(),
         cpus: launch.cpu_list(),
@@ -101,11 +104,57 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         connections_max: descriptors.connections,
         http_on_kafka_port: config.http_on_kafka_port,
         raft_port,
+        listeners: bound_listeners(&config, &options.security.listeners),
+        access: config.access(),
         relaxed: options.acknowledge == Acknowledge::Relaxed,
     };
-    let ports = [Some(port), raft_claim].into_iter().flatten().collect();
+    let ports = [Some(port), raft_claim].into_iter().flatten().chain(others).collect();
     let start = Start { options, stop, screen, ports: Arc::new(Mutex::new(ports)) };
     serve(launch, start)
+}
+
+/// Reserves the ports of the listeners after the first one, and gives all their bound addresses.
+fn claim_listeners(
+    listeners: &mut [ListenerOptions],
+    first: &PortClaim,
+) -> Result<Vec<PortClaim>, Failure> {
+    let others =
+        listeners.iter().skip(1).map(|it| PortClaim::new(it.bind.ip(), it.bind.port(), Use::Kafka));
+    let others: Vec<_> = others.collect::<Result<_, _>>()?;
+    for (listener, claim) in listeners.iter_mut().zip([first].into_iter().chain(&others)) {
+        listener.bind = claim.address();
+        if listener.advertised_port == 0 {
+            listener.advertised_port = listener.bind.port();
+        }
+    }
+    Ok(others)
+}
+
+/// The option `listeners`, with the ports that were bound.
+fn bound_listeners(config: &Config, bound: &[ListenerOptions]) -> String {
+    let all = config.security.listeners.iter().zip(bound).map(|(set, bound)| {
+        format!("{}://{}", set.name, SocketAddr::new(set.bind.ip(), bound.bind.port()))
+    });
+    all.collect::<Vec<_>>().join(",")
+}
+
+/// What DescribeConfigs shows of the listeners and of authorization, if they are configured.
+fn security_facts(config: &Config, security: &SecurityOptions) -> Vec<(&'static str, String)> {
+    let advertised = security.listeners.iter().filter_map(|it| {
+        Some(format!(
+            "{}://{}",
+            it.name,
+            host_and_port(it.advertised_host.as_ref()?, it.advertised_port)
+        ))
+    });
+    // Consoles look for this name before they show ACLs.
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let facts = [
+        ("listeners", bound_listeners(config, &security.listeners)),
+        ("advertised.listeners", advertised.collect::<Vec<_>>().join(",")),
+        ("authorizer.class.name", if security.has_acls { authorizer } else { "" }.to_owned()),
+    ];
+    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
 /// The arguments with which every shard starts.
@@ -218,7 +267,15 @@ enum Thrown {
     Again,
 }
 
-fn deliver_signals(stop: StopSwitch, logging: Logging, sources: Sources) -> Result<(), Failure> {
+fn deliver_signals(
+    stop: StopSwitch,
+    logging: Logging,
+    sources: Sources,
+    reloader: secrets::Reloader,
+) -> Result<(), Failure> {
+    let reload = reloader
+        .start()
+        .map_err(|error| machine("the thread for reloading cannot be started", &error))?;
     let deliver = move |signal| match signal {
         Signal::Interrupt | Signal::Terminate => match stop.throw(Instant::now()) {
             Thrown::First => tracing::info!("stopping; a second signal stops at once"),
@@ -228,7 +285,11 @@ fn deliver_signals(stop: StopSwitch, logging: Logging, sources: Sources) -> Resu
                 std::process::exit(Exit::Failed as i32);
             }
         },
-        Signal::Hangup => reload_filter(&logging, &sources),
+        Signal::Hangup => {
+            // Without certificates nobody receives this.
+            let _ = reload.send(());
+            reload_filter(&logging, &sources);
+        }
         Signal::User1 => {}
     };
     rt::signals::deliver(deliver)
@@ -282,6 +343,7 @@ fn http_hosts(config: &Config) -> Vec<String> {
 /// listen.
 fn broker_options(
     config: &Config,
+    security: SecurityOptions,
     bound: SocketAddr,
     descriptors: Descriptors,
 ) -> Result<Options, Failure> {
@@ -297,6 +359,7 @@ fn broker_options(
         ("log.dirs", absolute(&config.data_dir).display().to_string()),
     ];
     facts.extend(advertised.map(|listener| ("advertised.listeners", listener)));
+    facts.extend(security_facts(config, &security));
     facts.extend(config.kafka.iter().map(|(name, value)| (*name, value.clone())));
     for (name, value) in facts {
         settings = settings
@@ -314,6 +377,7 @@ fn broker_options(
         advertised_addr: config.advertised_addr.clone(),
         advertised_port: config.advertised_port,
         settings,
+        security,
         wal_flush: config.wal_flush,
         acknowledge: config.acknowledge,
         wal_budget_bytes: config.wal_budget_bytes,

@@ -26,6 +26,10 @@ pub struct Screen {
     /// `None`: the node stands alone.
     pub raft_port: Option<u16>,
     pub http_on_kafka_port: bool,
+    /// Empty unless `listeners` is set.
+    pub listeners: String,
+    /// Who can do what.
+    pub access: String,
 }
 
 impl Screen {
@@ -52,11 +56,15 @@ impl Screen {
         line("durability", self.durability(ready));
         let both = if self.dual_stack { " (IPv4 and IPv6)" } else { "" };
         line("kafka", format!("{}{both}", self.bind));
+        if !self.listeners.is_empty() {
+            line("listeners", self.listeners.clone());
+        }
         if let Some(port) = self.raft_port {
             line("raft", format!("{}, for the other nodes", SocketAddr::new(self.bind.ip(), port)));
         }
         let told = self.advertised.clone();
         line("advertised", told.unwrap_or("the address to which each client connected".into()));
+        line("access", self.access.clone());
         line("connections", format!("at most {} (limit of open files)", self.connections_max));
         line("metrics", self.metrics(ready));
         out
@@ -90,6 +98,7 @@ impl Screen {
         let kafka = self.http_on_kafka_port.then_some(self.bind.port());
         match ready.admin_port.or(kafka) {
             Some(port) => format!("http://{}/metrics", self.local(port)),
+            None if !self.listeners.is_empty() => "off: set admin_port".into(),
             None => "off: http_on_kafka_port is false and admin_port is not set".into(),
         }
     }

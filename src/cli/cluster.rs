@@ -46,6 +46,7 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
         Some(("status", matches)) => {
+            super::credentials::load(matches)?;
             let bootstrap = bootstrap(matches);
             on_shard(move |shard| status(shard, bootstrap))
         }

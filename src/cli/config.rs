@@ -45,6 +45,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let resolved = options::resolve(&options::sources(matches))?;
     logging::check(&resolved.config.log_filter)?;
+    crate::secrets::load(&resolved.config)?;
     for warning in &resolved.warnings {
         eprintln!("warning: {warning}");
     }

@@ -20,6 +20,7 @@ use net::client::{Client, ClientError};
 use net::{ErrorCode, StrBytes};
 use rt::{uring, Shard};
 
+use super::credentials;
 use crate::failure::{Exit, Failure};
 
 const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
@@ -40,7 +41,7 @@ const VARIABLE: &str = "CHRONIK_BOOTSTRAP_SERVER";
 
 /// Adds `--bootstrap-server` to a command and the commands below it.
 pub fn with_bootstrap(command: Command) -> Command {
-    command.arg(
+    command.arg(credentials::flag()).arg(
         Arg::new("bootstrap")
             .long("bootstrap-server")
             .short('b')
@@ -98,6 +99,7 @@ where
     F: Future<Output = Result<T, Failure>> + 'static,
     T: Send + 'static,
 {
+    credentials::load(matches)?;
     let bootstrap = bootstrap(matches);
     on_shard(move |shard| async move { body(Session::open(shard, &bootstrap).await?).await })
 }
@@ -376,6 +378,7 @@ fn what_to_do(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             "stop the group's consumers first; `group describe` shows them"
         }
+ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => "the broker's log names the missing permission, and kafka-acls grants it",
         ErrorCode::GroupIdNotFound => "`chronik-server group list` shows the groups",
         ErrorCode::OffsetOutOfRange => "`topic describe` shows the first and the next offset",
         ErrorCode::MessageTooLarge => {
@@ -422,10 +425,10 @@ pub fn broken(address: &str, error: &ClientError) -> Failure {
     match error {
         ClientError::Closed => failure.disconnect().hint(
             "the broker may still wait for its cluster: see `cluster status` and its log. This \
-             command needs a plaintext listener of a broker with Kafka 3.0 or newer",
+             command needs Kafka 3.0 or newer, and --command-config for TLS or SASL",
         ),
         ClientError::Io(_) => failure.disconnect(),
-        _ => failure.hint("check that this is the plaintext Kafka port of a broker"),
+        _ => failure.hint("check that this is the Kafka port of a broker"),
     }
 }
 
@@ -453,9 +456,12 @@ async fn connect(shard: &Shard, host: &str, port: u16) -> Result<Client, String>
     let addresses = addresses.map_err(|error| format!("{host}:{port}: {error}"))?;
     let mut reason = format!("{host}:{port}: the name has no address");
     for address in addresses {
-        let opened = Client::connect(shard, address, "chronik-cli");
+        let opened = credentials::connect(shard, host, address);
         reason = match shard.timeout(CONNECT_LIMIT, opened).await {
             Ok(Ok(client)) => return Ok(client),
+            Ok(Err(error @ ClientError::Login(_))) => {
+                return Err(format!("{host}:{port}: {error}; check --command-config"))
+            }
             // The error names the address.
             Ok(Err(error)) if host.parse() == Ok(address.ip()) => error.to_string(),
             Ok(Err(error)) => format!("{host}:{port}: {error}"),

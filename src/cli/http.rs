@@ -27,8 +27,17 @@ pub async fn request(
     path: &str,
 ) -> std::io::Result<Answer> {
     let stream = shard.connect(address).await?;
+    let file =
+        std::env::var_os("CHRONIK_ADMIN_TOKEN_FILE").filter(|it| method != "GET" && !it.is_empty());
+    let token = file
+        .map(|file| crate::secrets::token(file.as_ref()))
+        .transpose()
+        .map_err(std::io::Error::other)?;
+    let token =
+        token.map(|it| format!("Authorization: Bearer {}\r\n", it.reveal())).unwrap_or_default();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{token}Content-Length: 0\r\n\
+         Connection: close\r\n\r\n"
     );
     stream.write_all(&mut vec![Bytes::from(head)]).await?;
     let mut answer = BytesMut::new();
@@ -82,8 +91,8 @@ pub async fn of_any(
                 Err(_) => format!("no answer within {} s", limit.as_secs()),
             };
             return Err(Failure::new(Exit::Failed, format!("broker {place}: {reason}")).hint(
-                "this command uses HTTP: if http_on_kafka_port is false, name the admin port with \
-                 --bootstrap-server",
+                "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or \
+                 SASL, name the admin port with --bootstrap-server",
             ));
         }
     }

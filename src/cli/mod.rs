@@ -3,12 +3,14 @@
 //! The flags of `standalone` come from the option registry. Each subcommand has its own file, with
 //! a `command()` that describes it and a function that runs it.
 
+mod certs;
 mod cluster;
 mod config;
 mod confirm;
 mod connect;
 mod consume;
 mod coordinator;
+mod credentials;
 mod doctor;
 pub mod force;
 mod group;
@@ -49,6 +51,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure>
         Some(("produce", matches)) => produce::run(matches),
         Some(("consume", matches)) => consume::run(matches),
         Some(("cluster", matches)) => cluster::run(matches),
+        Some(("certs", matches)) => certs::run(matches),
         Some(("config", matches)) => config::run(matches),
         Some(("inspect", matches)) => inspect::run(matches),
         Some(("doctor", matches)) => doctor::run(matches),
@@ -114,6 +117,7 @@ fn command() -> Command {
         .subcommand(consume::command())
         .subcommand(cluster::command())
         .subcommand(config::command())
+        .subcommand(certs::command())
         .subcommand(inspect::command())
         .subcommand(doctor::command())
         .subcommand(repair::command())

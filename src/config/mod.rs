@@ -7,9 +7,11 @@
 mod cluster;
 mod file;
 mod keys;
+mod listeners;
 mod peers;
 mod reference;
 mod registry;
+mod security;
 mod value;
 
 use std::collections::BTreeMap;
@@ -22,6 +24,7 @@ use shards::config::{Acknowledge, Bootstrap, FlushMode, PeerOptions, Replication
 use shards::metadata::NodeId;
 
 pub use keys::KEYS;
+pub use listeners::Listener;
 pub use reference::{listing, reference};
 pub use registry::{nearest_of, not_yet, Default, Key, Target};
 pub use value::{Kind, Value};
@@ -30,7 +33,7 @@ pub use value::{Kind, Value};
 pub const FILE_VARIABLES: [&str; 2] = ["CHRONIK_CONFIG", "CHRONIK_CLUSTER_CONFIG"];
 
 /// Variables with our prefix that belong to the commands that talk to a broker.
-pub const TOOL_VARIABLES: [&str; 1] = ["CHRONIK_BOOTSTRAP_SERVER"];
+pub const TOOL_VARIABLES: [&str; 2] = ["CHRONIK_BOOTSTRAP_SERVER", "CHRONIK_COMMAND_CONFIG"];
 
 /// Everything that can be set, checked. Fields are named as in the file; units end their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +91,7 @@ pub struct Config {
     pub request_memory_bytes: u64,
     pub consumer_lag_series_max: u32,
     pub log_filter: String,
+    pub security: security::Security,
     /// What the operator set of Kafka's own settings, under Kafka's names. The rest have the
     /// defaults of [`shards::config::broker`].
     pub kafka: BTreeMap<&'static str, String>,
@@ -421,12 +425,22 @@ impl Resolver {
             values.push((key.name, value, origin));
         }
         if self.mistakes.is_empty() {
+            let is_set = |name: &str| {
+                values.iter().any(|(key, _, origin)| {
+                    *key == name
+                        && !matches!(origin, Origin::Default | Origin::Peers | Origin::Member)
+                })
+            };
+            self.mistakes.extend(
+                security::resolve(&mut config, is_set).into_iter().map(Mistake::Contradiction),
+            );
             self.mistakes.extend(contradictions(&config, &values));
         }
         if !self.mistakes.is_empty() {
             return Err(self.mistakes);
         }
         self.warnings.extend(cluster::warnings(&config));
+        self.warnings.extend(security::warnings(&config));
         Ok(Resolved { config, file, values, warnings: self.warnings })
     }
 }
@@ -538,6 +552,7 @@ impl Config {
             request_memory_bytes: 0,
             consumer_lag_series_max: 0,
             log_filter: String::new(),
+            security: security::Security::default(),
             kafka: BTreeMap::new(),
         }
     }

@@ -19,6 +19,7 @@ pub enum Section {
     Groups,
     Transactions,
     Limits,
+    Security,
     Operations,
 }
 
@@ -32,6 +33,7 @@ impl Section {
             Section::Groups => "Groups and offsets",
             Section::Transactions => "Transactions",
             Section::Limits => "Limits",
+            Section::Security => "Security",
             Section::Operations => "Operations",
         }
     }

@@ -1,0 +1,93 @@
+//! Reads `listeners`, `advertised_listeners` and `listener_security_protocol_map`, in Kafka's syntax.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use shards::metadata::RAFT_ENDPOINT;
+
+use super::security::Security;
+
+const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listener {
+    /// In capitals.
+    pub name: String,
+    pub protocol: &'static str,
+    pub bind: SocketAddr,
+    pub advertised: Option<(String, u16)>,
+}
+
+impl Listener {
+    pub fn has_tls(&self) -> bool {
+        self.protocol.ends_with("SSL")
+    }
+
+    pub fn has_sasl(&self) -> bool {
+        self.protocol.starts_with("SASL")
+    }
+}
+
+/// Empty if `listeners` is not set. The error is the first mistake.
+pub fn parse(set: &Security) -> Result<Vec<Listener>, String> {
+    let mut listeners: Vec<Listener> = Vec::new();
+    for entry in entries(&set.listeners_text) {
+        let (name, host, port) = endpoint(entry)?;
+        let address = match host {
+            "" => Ipv4Addr::UNSPECIFIED.into(),
+            "localhost" => Ipv4Addr::LOCALHOST.into(),
+            _ => host.parse().map_err(|_| format!("listeners: write an IP address in `{entry}`, and the name in advertised_listeners"))?,
+        };
+        if name == RAFT_ENDPOINT {
+            return Err(format!("listeners: the name {name} is reserved; choose another one"));
+        }
+        if listeners.iter().any(|it| it.name == name || (port != 0 && it.bind.port() == port)) {
+            return Err(format!("listeners: give `{entry}` a name and a port of its own"));
+        }
+        let (protocol, bind) =
+            (protocol(&name, &set.protocol_map)?, SocketAddr::new(address, port));
+        listeners.push(Listener { name, protocol, bind, advertised: None });
+    }
+    for entry in entries(&set.advertised_text) {
+        let (name, host, port) = endpoint(entry)?;
+        if host.is_empty() || port == 0 || host.parse().is_ok_and(|it: IpAddr| it.is_unspecified())
+        {
+            return Err(format!(
+                "advertised_listeners: replace `{entry}` with an address that clients can reach"
+            ));
+        }
+        let listener = listeners.iter_mut().find(|it| it.name == name && it.advertised.is_none());
+        let unknown =
+            || format!("advertised_listeners: name {name} once here, and once in listeners");
+        listener.ok_or_else(unknown)?.advertised = Some((host.to_owned(), port));
+    }
+    Ok(listeners)
+}
+
+pub fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
+    let parts = || {
+        let (name, address) = entry.split_once("://").filter(|(name, _)| !name.is_empty())?;
+        let (host, port) = address.rsplit_once(':')?;
+        Some((name.to_ascii_uppercase(), host.trim_matches(['[', ']']), port.parse().ok()?))
+    };
+    parts().ok_or_else(|| format!("write the listener `{entry}` as NAME://HOST:PORT"))
+}
+
+fn protocol(name: &str, map: &str) -> Result<&'static str, String> {
+    let mut wanted = name;
+    for entry in entries(map) {
+        let malformed =
+            || format!("listener_security_protocol_map: write `{entry}` as NAME:PROTOCOL");
+        let (listener, protocol) = entry.split_once(':').ok_or_else(malformed)?;
+        if listener.trim().eq_ignore_ascii_case(name) {
+            wanted = protocol.trim();
+        }
+    }
+    PROTOCOLS.into_iter().find(|known| known.eq_ignore_ascii_case(wanted)).ok_or_else(|| {
+        let known = PROTOCOLS.join(", ");
+        format!("add {name}:PROTOCOL to listener_security_protocol_map, with one of {known}")
+    })
+}

@@ -1,0 +1,235 @@
+//! What the security settings mean together. Incomplete ones prevent the start, and so do settings
+//! that promise a protection which no listener gives.
+//!
+//! Secrets are only in files that the settings name; `crate::secrets` reads them.
+
+use std::path::PathBuf;
+
+use security::sasl::Mechanism;
+use security::tls::PrincipalRules;
+
+use super::listeners::{self, Listener};
+use super::Config;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Security {
+    pub listeners_text: String,
+    pub advertised_text: String,
+    pub protocol_map: String,
+    /// What those three say; empty if they are not set.
+    pub listeners: Vec<Listener>,
+    pub keystore: Option<PathBuf>,
+    pub truststore: Option<PathBuf>,
+    pub client_auth: String,
+    pub principal_rules: String,
+    pub mechanisms: String,
+    pub reauth_ms: u64,
+    pub initial_user: String,
+    pub initial_password_file: Option<PathBuf>,
+    pub acls_enabled: Option<bool>,
+    pub super_users: Vec<String>,
+    pub allows_without_acl: bool,
+    pub admin_token_file: Option<PathBuf>,
+    pub node_keystore: Option<PathBuf>,
+    pub node_truststore: Option<PathBuf>,
+    pub node_name: String,
+}
+
+impl Security {
+    pub fn has_acls(&self) -> bool {
+        self.acls_enabled.unwrap_or(self.has_sasl() || self.client_auth != "none")
+    }
+
+    pub fn mechanisms(&self) -> Result<Vec<Mechanism>, String> {
+        let named = self.mechanisms.split(',').map(|name| Mechanism::named(name.trim()));
+        named.collect::<Option<_>>().ok_or_else(|| {
+            let known: Vec<_> = Mechanism::ALL.iter().map(|it| it.name()).collect();
+            format!("sasl_enabled_mechanisms: choose from {}", known.join(", "))
+        })
+    }
+
+    pub fn principal_rules(&self) -> Result<PrincipalRules, String> {
+        PrincipalRules::parse(&self.principal_rules)
+            .map_err(|why| format!("ssl_principal_mapping_rules: {why}"))
+    }
+
+    fn has_sasl(&self) -> bool {
+        self.listeners.iter().any(Listener::has_sasl)
+    }
+
+    fn admits_anonymous(&self, listener: &Listener) -> bool {
+        !(listener.has_sasl() || listener.has_tls() && self.client_auth == "required")
+    }
+}
+
+/// Reads the listeners, makes the first one the Kafka port, and returns the mistakes.
+pub fn resolve(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Vec<String> {
+    match listeners::parse(&config.security) {
+        Ok(listeners) => config.security.listeners = listeners,
+        Err(mistake) => return vec![mistake],
+    }
+    if let Some(first) = config.security.listeners.first() {
+        (config.bind_addr, config.kafka_port) = (first.bind.ip(), first.bind.port());
+        let (host, port) = first.advertised.clone().unzip();
+        (config.advertised_addr, config.advertised_port) =
+            (host.or(config.advertised_addr.take()), port);
+        config.http_on_kafka_port &= first.protocol == "PLAINTEXT";
+    }
+    let (set, mut found) = (&config.security, Vec::new());
+    for (short, long) in [
+        ("kafka_port", "listeners"),
+        ("bind_addr", "listeners"),
+        ("advertised_port", "listeners"),
+        ("advertised_addr", "advertised_listeners"),
+    ] {
+        if is_set(short) && is_set(long) {
+            found.push(format!("{short} and {long} are both set; remove {short}"));
+        }
+    }
+    let taken = [config.admin_port, config.own_peer().map(|peer| peer.raft_port)];
+    for Listener { name, bind, .. } in set.listeners.iter().skip(1) {
+        if bind.port() != 0 && taken.contains(&Some(bind.port())) {
+            found.push(format!("listeners: {name} has the Raft or admin port; choose another one"));
+        }
+    }
+    if set.super_users.iter().any(|user| !user.starts_with("User:") || user.contains(",User:")) {
+        found.push("super_users: write them as \"User:NAME;User:NAME\"".into());
+    }
+    found.extend(set.mechanisms().err().into_iter().chain(set.principal_rules().err()));
+    found.extend(incomplete(set, &is_set));
+    found
+}
+
+fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
+    let (has_tls, asks) = (set.listeners.iter().any(Listener::has_tls), set.client_auth != "none");
+    let has_ssl = set.listeners.iter().any(|listener| listener.protocol == "SSL");
+    let option = |name| (is_set(name), name);
+    let tls = (has_tls, "a listener with SSL or SASL_SSL");
+    let sasl = (set.has_sasl(), "a listener with SASL_SSL or SASL_PLAINTEXT");
+    let certificates = (asks, "ssl_client_auth = \"required\" or \"requested\"");
+    let needs = [
+        (tls, option("ssl_keystore_location")),
+        (option("ssl_keystore_location"), tls),
+        (certificates, option("ssl_truststore_location")),
+        (certificates, (has_ssl, "a listener with the protocol SSL")),
+        (option("ssl_truststore_location"), certificates),
+        (option("initial_password_file"), sasl),
+        (
+            option("super_users"),
+            (
+                set.has_acls() || is_set("acls_enabled"),
+                "a listener that authenticates, or acls_enabled",
+            ),
+        ),
+        (option("raft.ssl_keystore_location"), option("raft.ssl_truststore_location")),
+        (option("raft.ssl_truststore_location"), option("raft.ssl_keystore_location")),
+    ];
+    let unmet = needs.into_iter().filter(|((is_there, _), (is_met, _))| *is_there && !is_met);
+    unmet.map(|((_, what), (_, needed))| format!("{what} needs {needed}; add that")).collect()
+}
+
+pub fn warnings(config: &Config) -> Vec<String> {
+    let set = &config.security;
+    let is_readable = set.listeners.iter().any(|it| it.has_sasl() && !it.has_tls());
+    let sends_secrets =
+        set.mechanisms().iter().flatten().any(|it| !matches!(it, Mechanism::Scram(_)));
+    let all = [
+        (
+            set.has_acls() && set.super_users.is_empty(),
+            "ACLs are enabled, and nobody can create the first one: set super_users",
+        ),
+        (
+            is_readable && sends_secrets,
+            "clients send their secrets without encryption: use SASL_SSL, or only SCRAM",
+        ),
+        (
+            config.has_open_raft_port(),
+            "whoever reaches the Raft port can bypass all ACLs: set raft.ssl_keystore_location",
+        ),
+    ];
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
+}
+
+impl Config {
+    /// Who can do what, in one line.
+    pub fn access(&self) -> String {
+        let set = &self.security;
+        let anonymous = set.listeners.iter().filter(|it| set.admits_anonymous(it));
+        let mut open: Vec<_> = anonymous.map(|it| it.bind.ip()).collect();
+        open.extend(set.listeners.is_empty().then_some(self.bind_addr));
+        let is_unlimited =
+            !set.has_acls() || set.super_users.iter().any(|it| it == "User:ANONYMOUS");
+        if is_unlimited && open.iter().any(|address| !address.is_loopback()) {
+            return "OPEN: anybody on the network may do everything (README, \"Secure it\")".into();
+        }
+        let who = match open.is_empty() {
+            true => "clients must authenticate",
+            false if is_unlimited => "anybody on this machine may do everything",
+            false => "anonymous clients may connect",
+        };
+        let mut parts = vec![who.to_owned()];
+        match set.has_acls() {
+            true if set.super_users.is_empty() => parts.push("ACLs apply to all".into()),
+            true => parts.push(format!("ACLs apply to all but {}", set.super_users.join(", "))),
+            false if set.listeners.is_empty() => {}
+            false => parts.push("there are no ACLs".into()),
+        }
+        let is_lenient = set.has_acls() && set.allows_without_acl;
+        parts.extend(is_lenient.then(|| "what has no ACL is open to all".into()));
+        parts.extend(self.has_open_raft_port().then(|| "the Raft port is OPEN".into()));
+        parts.join("; ")
+    }
+
+    fn has_open_raft_port(&self) -> bool {
+        self.security.has_acls()
+            && self.cluster().is_some()
+            && self.security.node_keystore.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::{resolve, Config, Sources};
+
+    fn with(settings: &str) -> Result<Config, String> {
+        let flags = settings.split(' ').filter_map(|setting| setting.split_once('='));
+        let flags = flags.map(|(name, text)| (name.into(), text.into())).collect();
+        let resolved = resolve(&Sources { flags, host: "one".into(), ..Sources::default() });
+        resolved.map(|it| it.config).map_err(|mistakes| mistakes[0].to_string())
+    }
+
+    #[test]
+    fn incomplete_settings_say_what_to_change() {
+        for (settings, expected) in [
+            ("listeners=SSL://:1", "needs ssl_keystore_location"),
+            ("ssl_keystore_location=a", "needs a listener with SSL"),
+            ("super_users=User:a", "needs a listener that authenticates"),
+            ("listeners=OUT://:1", "add OUT:PROTOCOL"),
+            ("listeners=PLAINTEXT://:1,SSL://:1", "a port of its own"),
+            ("listeners=PLAINTEXT://:1 kafka_port=1", "remove kafka_port"),
+            ("listeners=PLAINTEXT://:1 advertised_listeners=SSL://a:1", "once in listeners"),
+            ("listeners=SSL://:1 advertised_listeners=SSL://0.0.0.0:1", "clients can reach"),
+            ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 bootstrap=true", "Raft or admin port"),
+            ("sasl_enabled_mechanisms=GSSAPI", "choose from PLAIN"),
+            ("raft.ssl_keystore_location=a", "needs raft.ssl_truststore_location"),
+        ] {
+            let mistake = with(settings).unwrap_err();
+            assert!(mistake.contains(expected), "{settings}: {mistake}");
+        }
+    }
+
+    #[test]
+    fn one_line_says_who_can_do_what() {
+        for (settings, expected) in [
+            ("", "OPEN: anybody"),
+            ("bind_addr=::1", "anybody on this machine"),
+            ("listeners=SSL://:1 ssl_keystore_location=a", "OPEN: anybody"),
+            ("listeners=SASL_PLAINTEXT://:1", "must authenticate; ACLs apply to all"),
+            ("listeners=SASL_PLAINTEXT://:1 bootstrap=true", "the Raft port is OPEN"),
+            ("acls_enabled=true super_users=User:ANONYMOUS", "OPEN: anybody"),
+        ] {
+            let line = with(settings).unwrap().access();
+            assert!(line.contains(expected), "{settings}: {line}");
+        }
+    }
+}

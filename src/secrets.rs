@@ -1,0 +1,190 @@
+//! Reads the files that the security settings name, and reloads certificates while the broker runs.
+//!
+//! A file is parsed completely before it replaces the old one, and only new connections use it. If it
+//! is invalid, the old one stays. Runs on the main thread, then on a thread of its own.
+
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::{Duration, SystemTime};
+
+use security::tls::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls};
+use security::{Reloadable, Secret};
+use shards::config::{ListenerOptions, SecurityOptions};
+
+use crate::config::{Config, Listener};
+use crate::failure::{Exit, Failure};
+
+const RELOAD_EVERY: Duration = Duration::from_secs(60);
+/// Nothing slows down the guessing of a token.
+const TOKEN_MIN_BYTES: usize = 16;
+
+/// Reloads what was made from files, if these have changed.
+#[derive(Default)]
+pub struct Reloader(Vec<Box<dyn FnMut() + Send>>);
+
+/// The listeners have their configured addresses, in which the port may be 0.
+pub fn load(config: &Config) -> Result<(SecurityOptions, Reloader), Failure> {
+    let mut reloader = Reloader::default();
+    match options(config, &mut reloader) {
+        Ok(options) => Ok((options, reloader)),
+        Err(reason) => Err(Failure::new(Exit::Usage, reason)),
+    }
+}
+
+fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, String> {
+    let set = &config.security;
+    let listeners = set.listeners.iter().map(|it| listener(config, it, reloader));
+    let password = set.initial_password_file.as_deref().map(|path| secret(path, 1)).transpose()?;
+    Ok(SecurityOptions {
+        listeners: listeners.collect::<Result<_, _>>()?,
+        principal_rules: set.principal_rules()?,
+        mechanisms: set.mechanisms()?,
+        session_max: (set.reauth_ms > 0).then(|| Duration::from_millis(set.reauth_ms)),
+        initial_user: password.map(|password| (set.initial_user.clone(), password)),
+        has_acls: set.has_acls(),
+        super_users: set.super_users.clone(),
+        allows_without_acl: set.allows_without_acl,
+        admin_token: set.admin_token_file.as_deref().map(token).transpose()?,
+        node_tls: node_tls(config, reloader).transpose()?,
+    })
+}
+
+fn listener(
+    config: &Config,
+    listener: &Listener,
+    reloader: &mut Reloader,
+) -> Result<ListenerOptions, String> {
+    let set = &config.security;
+    let (host, port) = listener.advertised.clone().unzip();
+    let host = host.or(config.advertised_addr.clone());
+    let tls = set.keystore.clone().filter(|_| listener.has_tls()).map(|own| {
+        // As in Kafka, a listener with SASL asks for no certificate.
+        let trusted = set.truststore.clone().filter(|_| !listener.has_sasl());
+        let mode = if set.client_auth == "required" {
+            ClientAuth::Required
+        } else {
+            ClientAuth::Requested
+        };
+        let (files, host) =
+            ([own.clone()].into_iter().chain(trusted.clone()).collect(), host.clone());
+        reloader.watch(files, move || {
+            let trusted =
+                trusted.as_deref().map(|it| parsed(it, Authorities::parse)).transpose()?;
+            let keystore = keystore(&own)?;
+            if let Some(host) = host.as_ref().filter(|host| !keystore.is_valid_for(host)) {
+                tracing::warn!(
+                    "clients will refuse {}: add the advertised name {host} to it",
+                    own.display()
+                );
+            }
+            Acceptor::new(keystore, &trusted.map_or(ClientAuth::None, mode))
+                .map_err(|error| at(&own, error))
+        })
+    });
+    Ok(ListenerOptions {
+        name: listener.name.clone(),
+        bind: listener.bind,
+        advertised_host: host,
+        advertised_port: port.unwrap_or(listener.bind.port()),
+        tls: tls.transpose()?,
+        has_sasl: listener.has_sasl(),
+    })
+}
+
+fn node_tls(
+    config: &Config,
+    reloader: &mut Reloader,
+) -> Option<Result<Reloadable<NodeTls>, String>> {
+    let set = &config.security;
+    let (own, trusted, name) =
+        (set.node_keystore.clone()?, set.node_truststore.clone()?, set.node_name.clone());
+    Some(reloader.watch(vec![own.clone(), trusted.clone()], move || {
+        NodeTls::new(keystore(&own)?, parsed(&trusted, Authorities::parse)?, &name)
+            .map_err(|error| at(&own, error))
+    }))
+}
+
+impl Reloader {
+    /// Looks at the files every minute, and whenever something is sent to the result.
+    pub fn start(mut self) -> io::Result<mpsc::Sender<()>> {
+        let (sender, asked) = mpsc::channel();
+        if !self.0.is_empty() {
+            std::thread::Builder::new().name("reload".into()).spawn(move || {
+                while asked.recv_timeout(RELOAD_EVERY) != Err(mpsc::RecvTimeoutError::Disconnected)
+                {
+                    self.0.iter_mut().for_each(|reload| reload());
+                }
+            })?;
+        }
+        Ok(sender)
+    }
+
+    fn watch<T: Clone + Send + Sync + 'static>(
+        &mut self,
+        files: Vec<PathBuf>,
+        make: impl Fn() -> Result<T, String> + Send + 'static,
+    ) -> Result<Reloadable<T>, String> {
+        let names = Vec::from_iter(files.iter().map(|it| it.display().to_string())).join(" and ");
+        let contents = move || Vec::from_iter(files.iter().map(|it| std::fs::read(it).ok()));
+        let mut loaded = contents();
+        let value = Reloadable::new(make()?);
+        let shared = value.clone();
+        self.0.push(Box::new(move || {
+            let found = contents();
+            match (found != loaded).then(&make) {
+                None => {}
+                Some(Ok(new)) => {
+                    shared.replace(new);
+                    loaded = found;
+                    tracing::info!("reloaded {names}");
+                }
+                Some(Err(reason)) => tracing::warn!("the previous file stays in use: {reason}"),
+            }
+        }));
+        Ok(value)
+    }
+}
+
+pub fn token(path: &Path) -> Result<Secret, String> {
+    secret(path, TOKEN_MIN_BYTES)
+}
+
+/// The first line of a file.
+fn secret(path: &Path, min_bytes: usize) -> Result<Secret, String> {
+    check_private(path)?;
+    let text = std::fs::read_to_string(path).map_err(|error| at(path, error))?;
+    let line = text.lines().next().filter(|line| line.len() >= min_bytes);
+    line.map(Secret::new).ok_or_else(|| {
+        at(path, format!("write a secret of {min_bytes} or more characters into it"))
+    })
+}
+
+fn keystore(path: &Path) -> Result<Keystore, String> {
+    let keystore = parsed(path, Keystore::parse)?;
+    check_private(path)?;
+    match keystore.expires_s < since_1970().as_secs() {
+        true => Err(at(path, "its certificate has expired; renew it")),
+        false => Ok(keystore),
+    }
+}
+
+pub fn since_1970() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+pub fn parsed<T>(path: &Path, parse: impl FnOnce(&[u8]) -> io::Result<T>) -> Result<T, String> {
+    std::fs::read(path).and_then(|bytes| parse(&bytes)).map_err(|error| at(path, error))
+}
+
+fn check_private(path: &Path) -> Result<(), String> {
+    match path.metadata().map_err(|error| at(path, error))?.permissions().mode() & 0o006 {
+        0 => Ok(()),
+        _ => Err(at(path, "all users have access to this secret; run `chmod o-rw` on it")),
+    }
+}
+
+fn at(path: &Path, reason: impl std::fmt::Display) -> String {
+    format!("{}: {reason}", path.display())
+}
