@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
+use security::sasl::{Issuer, KeySet};
 use security::tls::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls};
 use security::{Reloadable, Secret};
 use shards::config::{ListenerOptions, SecurityOptions};
@@ -43,6 +44,9 @@ fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, 
         mechanisms: set.mechanisms()?,
         session_max: (set.reauth_ms > 0).then(|| Duration::from_millis(set.reauth_ms)),
         initial_user: password.map(|password| (set.initial_user.clone(), password)),
+        issuer: issuer(config, reloader)?,
+        key_set_url: Some(set.key_set_url.clone()).filter(|url| url.starts_with("https://")),
+        delegation_key: set.delegation_key_file.as_deref().map(token).transpose()?,
         has_acls: set.has_acls(),
         super_users: set.super_users.clone(),
         allows_without_acl: set.allows_without_acl,
@@ -91,6 +95,17 @@ fn listener(
         tls: tls.transpose()?,
         has_sasl: listener.has_sasl(),
     })
+}
+
+fn issuer(config: &Config, reloader: &mut Reloader) -> Result<Option<Issuer>, String> {
+    let set = &config.security;
+    let keys = match set.key_set_url.strip_prefix("file:").map(PathBuf::from) {
+        Some(path) => reloader.watch(vec![path.clone()], move || parsed(&path, KeySet::parse))?,
+        None if set.key_set_url.is_empty() => return Ok(None),
+        // The broker fetches them.
+        None => Reloadable::new(KeySet::default()),
+    };
+    Ok(Some(Issuer { name: set.issuer.clone(), audiences: set.audiences.clone(), keys }))
 }
 
 fn node_tls(

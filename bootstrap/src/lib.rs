@@ -164,6 +164,7 @@ pub async fn start(
             wait_after(&broker, error).await?;
         }
         warn_of_batches(&broker);
+        Box::pin(users::follow_keys(&broker)).await;
         if let Some(room) = waiting_room {
             room.close().await;
         }

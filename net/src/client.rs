@@ -96,6 +96,7 @@ impl Client {
     }
 
     /// Logs in, or renews the session. Returns its lifetime in milliseconds, 0 if it has no limit.
+    /// For OAUTHBEARER the password is the token.
     pub async fn log_in(
         &mut self,
         shard: &rt::Shard,
@@ -113,6 +114,13 @@ impl Client {
         }
         let hash = match mechanism {
             Mechanism::Scram(hash) => hash,
+            Mechanism::OauthBearer => {
+                let (error, lifetime_ms) = self
+                    .send_token(format!("n,,\x01auth=Bearer {}\x01\x01", password.reveal()))
+                    .await?;
+                let refused = || ClientError::Login("the broker refuses the token".into());
+                return error.is_empty().then_some(lifetime_ms).ok_or_else(refused);
+            }
             Mechanism::Plain => {
                 return Ok(self.send_token(format!("\0{user}\0{}", password.reveal())).await?.1)
             }

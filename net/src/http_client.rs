@@ -55,6 +55,12 @@ pub async fn send(
     answered.unwrap_or_else(|_| Err(io::Error::other(format!("no answer within {limit:?}"))))
 }
 
+/// Fetches a document from a server that the authorities of this machine vouch for.
+pub async fn fetch(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<Bytes> {
+    let request = hyper::Request::get(url).body(Bytes::new()).map_err(io::Error::other)?;
+    send(shard, request, Some(&Trust::of_machine(shard).await?), limit).await?.success()
+}
+
 async fn exchange(
     shard: &rt::Shard,
     mut request: hyper::Request<Bytes>,

@@ -79,7 +79,7 @@ pub struct Network {
     /// For requests that ACLs deny.
     pub denial_lines: Rc<LineBudget>,
     /// Passwords are hashed one at a time, because file operations need the same threads.
-    pub(crate) password_checks: Rc<rt::Semaphore>,
+    pub password_checks: Rc<rt::Semaphore>,
     next_connection: Rc<Cell<u64>>,
     tls_warned_at_ms: Rc<Cell<Option<i64>>>,
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use security::sasl::{Mechanism, Users};
+use security::sasl::{Issuer, Mechanism, Users};
 use security::tls::{explain, Acceptor, PrincipalRules, Transport};
 use security::Reloadable;
 
@@ -31,6 +31,8 @@ pub struct Sasl {
     /// After this time a client must log in again (KIP-368).
     pub session_max: Option<Duration>,
     pub users: Rc<dyn Users>,
+    /// For OAUTHBEARER.
+    pub issuer: Option<Issuer>,
 }
 
 impl Listener {

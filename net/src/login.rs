@@ -39,7 +39,9 @@ pub(crate) struct Login {
 enum Step {
     Handshake,
     FirstToken(Mechanism),
-    Proof(Mechanism, ScramServer),
+    Proof(Mechanism, Box<ScramServer>),
+    /// The client must confirm that its bearer token was refused.
+    Confirmation,
     Requests,
     Failed,
 }
@@ -136,7 +138,9 @@ impl Login {
     pub(crate) async fn exchange(&mut self, token: &[u8]) -> Result<Bytes, Refused> {
         let outcome = self.advance(token).await;
         if let Err(refused) = &outcome {
-            self.fail(&refused.to_string().escape_debug().to_string());
+            if *refused != Refused::BearerToken {
+                self.fail(&refused.to_string().escape_debug().to_string());
+            }
             self.shard.sleep(FAILURE_DELAY).await;
         }
         outcome.map(Bytes::from)
@@ -172,33 +176,57 @@ impl Login {
                 self.claimed = shortened(&login.user);
                 let _turn = self.network.password_checks.acquire(1).await;
                 let verified = self.shard.blocking(move || login.verify()).await;
-                self.accept(verified.unwrap_or(Err(Refused::Password))?, Mechanism::Plain)?;
+                self.accept(verified.unwrap_or(Err(Refused::Password))?, Mechanism::Plain, None)?;
                 Ok(String::new())
             }
             Step::FirstToken(mechanism @ Mechanism::Scram(hash)) => {
                 let (server, answer) =
                     ScramServer::begin(hash, token, &*users, &nonce(&self.shard))?;
                 self.claimed = shortened(&server.user);
-                self.step = Step::Proof(mechanism, server);
+                self.step = Step::Proof(mechanism, Box::new(server));
                 Ok(answer)
             }
             Step::Proof(mechanism, server) => {
-                let answer = server.finish(token, &*users)?;
-                self.accept(server.user, mechanism)?;
+                let (account, answer) = server.finish(token, &*users)?;
+                self.accept(account.user, mechanism, account.token_left)?;
+                self.context.has_delegation_token.set(account.token_left.is_some());
                 Ok(answer)
             }
+            Step::FirstToken(Mechanism::OauthBearer) => self.take_bearer_token(token),
+            Step::Confirmation => Err(Refused::BearerToken),
             Step::Handshake | Step::Requests | Step::Failed => Err(Refused::Missing("mechanism")),
         }
     }
 
-    fn accept(&mut self, user: String, mechanism: Mechanism) -> Result<(), Refused> {
+    fn take_bearer_token(&mut self, token: &[u8]) -> Result<String, Refused> {
+        let issuer = self.sasl.issuer.as_ref().ok_or(Refused::Missing("issuer"))?;
+        match issuer.verify(token, self.shard.wall_ms()) {
+            Ok((user, left)) => {
+                self.accept(user, Mechanism::OauthBearer, Some(left)).map(|()| String::new())
+            }
+            Err(reason) => {
+                // Logged now, because the client may leave without a confirmation.
+                self.fail(&shortened(&reason).escape_debug().to_string());
+                self.step = Step::Confirmation;
+                Ok(Refused::BearerToken.to_string())
+            }
+        }
+    }
+
+    /// `left` is the time for which the client's token is valid.
+    fn accept(
+        &mut self,
+        user: String,
+        mechanism: Mechanism,
+        left: Option<Duration>,
+    ) -> Result<(), Refused> {
         if let Some(session) = self.session.as_ref().filter(|session| session.user != user) {
             return Err(Refused::OtherUser { from: session.user.clone(), to: user });
         }
         tracing::debug!(target: "audit", peer = %self.context.peer, user, "logged in with {}", mechanism.name());
         self.context.set_user(&user);
         let (began, is_renewed) = (self.shard.now(), self.session.is_some());
-        let lifetime = self.sasl.session_max;
+        let lifetime = self.sasl.session_max.into_iter().chain(left).min();
         self.session = Some(Session { user, mechanism, began, lifetime, is_renewed });
         self.step = Step::Requests;
         Ok(())

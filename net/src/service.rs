@@ -81,14 +81,25 @@ pub struct ConnectionContext {
     pub listener: Rc<str>,
     /// Set by the broker if the client exceeds a quota: no request is started before this time.
     pub muted_until: Cell<Option<rt::Instant>>,
+    /// Whether the client has logged in with a delegation token.
+    pub has_delegation_token: Cell<bool>,
     /// None until the client has authenticated.
     principal: std::cell::OnceCell<String>,
 }
 
 impl ConnectionContext {
     pub fn new(id: u64, peer: SocketAddr, local: SocketAddr, listener: Rc<str>) -> Self {
-        let (software, muted_until, principal) = Default::default();
-        ConnectionContext { id, peer, local, software, listener, muted_until, principal }
+        let (software, muted_until, has_delegation_token, principal) = Default::default();
+        ConnectionContext {
+            id,
+            peer,
+            local,
+            software,
+            listener,
+            muted_until,
+            has_delegation_token,
+            principal,
+        }
     }
 
     /// The client as ACLs name it.

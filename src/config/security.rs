@@ -23,6 +23,10 @@ pub struct Security {
     pub client_auth: String,
     pub principal_rules: String,
     pub mechanisms: String,
+    pub key_set_url: String,
+    pub issuer: String,
+    pub audiences: Vec<String>,
+    pub delegation_key_file: Option<PathBuf>,
     pub reauth_ms: u64,
     pub initial_user: String,
     pub initial_password_file: Option<PathBuf>,
@@ -107,7 +111,16 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
     let tls = (has_tls, "a listener with SSL or SASL_SSL");
     let sasl = (set.has_sasl(), "a listener with SASL_SSL or SASL_PLAINTEXT");
     let certificates = (asks, "ssl_client_auth = \"required\" or \"requested\"");
+    let oauth = (set.mechanisms.contains("OAUTHBEARER"), "OAUTHBEARER in sasl_enabled_mechanisms");
+    let url = option("sasl_oauthbearer_jwks_endpoint_url");
+    let is_safe = ["https://", "file:"].iter().any(|scheme| set.key_set_url.starts_with(scheme));
     let needs = [
+        (oauth, url),
+        (url, oauth),
+        (url, (is_safe, "https:// or file: at its beginning")),
+        (oauth, option("sasl_oauthbearer_expected_issuer")),
+        (oauth, option("sasl_oauthbearer_expected_audience")),
+        (option("sasl_enabled_mechanisms"), sasl),
         (tls, option("ssl_keystore_location")),
         (option("ssl_keystore_location"), tls),
         (certificates, option("ssl_truststore_location")),
@@ -210,6 +223,7 @@ mod tests {
             ("listeners=PLAINTEXT://:1 advertised_listeners=SSL://a:1", "once in listeners"),
             ("listeners=SSL://:1 advertised_listeners=SSL://0.0.0.0:1", "clients can reach"),
             ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 bootstrap=true", "Raft or admin port"),
+            ("sasl_enabled_mechanisms=OAUTHBEARER", "needs sasl_oauthbearer_jwks_endpoint_url"),
             ("sasl_enabled_mechanisms=GSSAPI", "choose from PLAIN"),
             ("raft.ssl_keystore_location=a", "needs raft.ssl_truststore_location"),
         ] {

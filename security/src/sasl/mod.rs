@@ -4,9 +4,13 @@
 //! user gets a made-up credential and fails at the same step as a wrong password.
 
 mod credential;
+mod delegation;
+mod oauth;
 mod scram;
 
 pub use credential::{Credential, Hash, ITERATIONS};
+pub use delegation::TokenHmac;
+pub use oauth::{Issuer, KeySet};
 pub use scram::{ScramClient, ScramServer};
 
 use crate::Secret;
@@ -15,11 +19,16 @@ use crate::Secret;
 pub enum Mechanism {
     Plain,
     Scram(Hash),
+    OauthBearer,
 }
 
 impl Mechanism {
-    pub const ALL: &[Mechanism] =
-        &[Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512)];
+    pub const ALL: &[Mechanism] = &[
+        Mechanism::Plain,
+        Mechanism::Scram(Hash::Sha256),
+        Mechanism::Scram(Hash::Sha512),
+        Mechanism::OauthBearer,
+    ];
 
     pub fn named(name: &str) -> Option<Mechanism> {
         Mechanism::ALL.iter().copied().find(|mechanism| mechanism.name() == name)
@@ -30,6 +39,7 @@ impl Mechanism {
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(Hash::Sha256) => "SCRAM-SHA-256",
             Mechanism::Scram(Hash::Sha512) => "SCRAM-SHA-512",
+            Mechanism::OauthBearer => "OAUTHBEARER",
         }
     }
 }
@@ -49,6 +59,8 @@ pub enum Refused {
     Missing(&'static str),
     #[error("Cannot change principals during re-authentication from User.{from}: User.{to}")]
     OtherUser { from: String, to: String },
+    #[error(r#"{{"status":"invalid_token"}}"#)]
+    BearerToken,
 }
 
 /// The users that a broker knows now.
@@ -57,6 +69,18 @@ pub trait Users {
 
     /// A secret that all nodes share, from which the salts of unknown users are derived.
     fn decoy_key(&self) -> [u8; 16];
+
+    /// A delegation token that is valid now.
+    fn delegation(&self, id: &str, hash: Hash) -> Option<Account>;
+}
+
+/// What a name in a SCRAM exchange stands for.
+#[derive(Debug)]
+pub struct Account {
+    pub user: String,
+    pub credential: Credential,
+    /// For a delegation token: the time until it expires.
+    pub token_left: Option<std::time::Duration>,
 }
 
 /// A PLAIN token whose password has not been checked yet.

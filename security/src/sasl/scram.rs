@@ -4,7 +4,7 @@
 
 use data_encoding::BASE64;
 
-use super::{Credential, Hash, Mechanism, Refused, Users, ITERATIONS};
+use super::{Account, Credential, Hash, Mechanism, Refused, Users, ITERATIONS};
 use crate::Secret;
 
 /// Parts of a client's first message are kept several times.
@@ -12,7 +12,9 @@ const FIRST_MAX_BYTES: usize = 2048;
 
 /// A broker that waits for the client's proof.
 pub struct ScramServer {
+    /// The name of a user, or the id of a delegation token.
     pub user: String,
+    is_token: bool,
     credential: Credential,
     /// What the client's last message must repeat.
     binding: String,
@@ -35,12 +37,14 @@ impl ScramServer {
             return Err(Refused::AuthorizationId);
         }
         let decoy = Credential::decoy(hash, &users.decoy_key(), &first.user);
-        let credential = users.credential(&first.user, hash).unwrap_or(decoy);
+        let credential =
+            account(users, &first.user, first.is_token, hash).map_or(decoy, |it| it.credential);
         let nonce = format!("{}{own_nonce}", first.nonce);
         let salt = BASE64.encode(&credential.salt);
         let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
         let server = ScramServer {
             user: first.user,
+            is_token: first.is_token,
             credential,
             binding: BASE64.encode(&token[..token.len() - first.bare.len()]),
             client_nonce: first.nonce.to_owned(),
@@ -51,11 +55,12 @@ impl ScramServer {
     }
 
     /// Takes the client's proof, and returns that of the broker.
-    pub fn finish(&self, token: &[u8], users: &dyn Users) -> Result<String, Refused> {
+    pub fn finish(&self, token: &[u8], users: &dyn Users) -> Result<(Account, String), Refused> {
         let hash = self.credential.hash;
-        let is_current =
-            |_: &String| users.credential(&self.user, hash).as_ref() == Some(&self.credential);
-        self.verify(token).filter(is_current).ok_or(Refused::Credentials(Mechanism::Scram(hash)))
+        // The user may have been deleted or changed since the first message.
+        let current = account(users, &self.user, self.is_token, hash)
+            .filter(|it| it.credential == self.credential);
+        current.zip(self.verify(token)).ok_or(Refused::Credentials(Mechanism::Scram(hash)))
     }
 
     fn verify(&self, token: &[u8]) -> Option<String> {
@@ -76,9 +81,21 @@ impl ScramServer {
     }
 }
 
+fn account(users: &dyn Users, name: &str, is_token: bool, hash: Hash) -> Option<Account> {
+    if is_token {
+        return users.delegation(name, hash);
+    }
+    Some(Account {
+        user: name.to_owned(),
+        credential: users.credential(name, hash)?,
+        token_left: None,
+    })
+}
+
 struct First<'a> {
     authorization_id: Option<String>,
     user: String,
+    is_token: bool,
     nonce: &'a str,
     /// The message without its header.
     bare: &'a str,
@@ -95,7 +112,8 @@ impl First<'_> {
         let mut fields = bare.split(',');
         let user = unescape(fields.next()?.strip_prefix("n=")?)?;
         let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| !nonce.is_empty())?;
-        Some(First { authorization_id, user, nonce, bare })
+        let is_token = fields.any(|extension| extension == "tokenauth=true");
+        Some(First { authorization_id, user, is_token, nonce, bare })
     }
 }
 

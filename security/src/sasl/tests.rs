@@ -16,6 +16,10 @@ impl Users for Only {
         (user == self.0).then(|| Credential::of_salted(hash, &salted, &salt, 4096))
     }
 
+    fn delegation(&self, _: &str, _: Hash) -> Option<Account> {
+        None
+    }
+
     fn decoy_key(&self) -> [u8; 16] {
         [7; 16]
     }
@@ -36,7 +40,7 @@ fn scram_follows_the_rfc_and_a_proof_is_valid_for_one_exchange() {
     let users = Only("user");
     let (server, proof) = prove("user", "pencil", &users);
     assert!(proof.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{proof}");
-    let answer = server.finish(proof.as_bytes(), &users).unwrap();
+    let (_, answer) = server.finish(proof.as_bytes(), &users).unwrap();
     assert_eq!(answer, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
     assert!(server.finish(proof.as_bytes(), &Only("other")).is_err(), "the user was deleted");
     for (header, nonce) in [("n,,", "another"), ("n,a=user,", SERVER_NONCE)] {

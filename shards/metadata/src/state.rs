@@ -122,7 +122,7 @@ impl State {
             Command::FinishMove { group, began } => self.finish_move(group, began),
             Command::Drain { node, step } => self.drain(node, step),
             Command::KeepOnly { node, term, empty } => self.keep_only(node, term, &empty),
-            Command::ChangeAccess { changes } => Ok(self.change_access(changes)),
+            Command::ChangeAccess { changes } => Ok(self.change_access(changes, now_ms)),
         }
     }
 

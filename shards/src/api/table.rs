@@ -12,6 +12,7 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
 
 use super::groups::Groups;
+use super::security::delegation_tokens as tokens;
 use super::{
     cluster, configs, error_codes, groups, records, security, topics, transactions, Admin,
 };
@@ -41,6 +42,9 @@ pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
         }
         RequestKind::DescribeLogDirs(body) => {
             counted(broker.clone(), key, cluster::describe_log_dirs::handle(broker, request, body))
+        }
+        other if tokens::is_served(key) && request.context.is_authenticated() => {
+            counted(broker.clone(), key, tokens::handle(broker, request, other))
         }
         other => counted(broker.clone(), key, groups_and_admin(broker, request, other)),
     }
@@ -208,29 +212,7 @@ pub async fn answer_of_metadata<A: Admin>(
         }
         other => match Box::pin(security::answer(admin, context, &other)).await {
             Some(response) => response,
-            None => return answer_without_feature(other).map_err(|body| *body),
+            None => return Err(other),
         },
-    })
-}
-
-/// APIs of features that do not exist: answered as by Kafka with the feature switched off, since
-/// some tools call them before they do something else.
-fn answer_without_feature(body: RequestKind) -> Result<ResponseKind, Box<RequestKind>> {
-    use RequestKind as Q;
-    use ResponseKind as R;
-    Ok(match body {
-        Q::CreateDelegationToken(_) => {
-            R::CreateDelegationToken(security::delegation_tokens::create())
-        }
-        Q::RenewDelegationToken(_) => R::RenewDelegationToken(security::delegation_tokens::renew()),
-        Q::ExpireDelegationToken(_) => {
-            R::ExpireDelegationToken(security::delegation_tokens::expire())
-        }
-        Q::DescribeDelegationToken(_) => {
-            R::DescribeDelegationToken(security::delegation_tokens::describe())
-        }
-        Q::SaslHandshake(_) => R::SaslHandshake(security::sasl::handshake()),
-        Q::SaslAuthenticate(_) => R::SaslAuthenticate(security::sasl::authenticate()),
-        other => return Err(Box::new(other)),
     })
 }

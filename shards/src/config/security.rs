@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use security::sasl::Mechanism;
+use security::sasl::{Issuer, Mechanism};
 use security::tls::{Acceptor, NodeTls, PrincipalRules};
 use security::{Reloadable, Secret};
 
@@ -22,6 +22,12 @@ pub struct SecurityOptions {
     pub session_max: Option<Duration>,
     /// Created at a start if the cluster has no user.
     pub initial_user: Option<(String, Secret)>,
+    /// For OAUTHBEARER.
+    pub issuer: Option<Issuer>,
+    /// Where the keys of the issuer are fetched, unless they are in a file.
+    pub key_set_url: Option<String>,
+    /// None: there are no delegation tokens.
+    pub delegation_key: Option<Secret>,
     pub has_acls: bool,
     /// Principals to which no ACL applies.
     pub super_users: Vec<String>,

@@ -1,13 +1,18 @@
-//! Connects the SASL mechanisms to the users in the metadata of this shard.
+//! Connects the SASL mechanisms to the users in the metadata of this shard, and to an issuer's keys.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use metadata::access::Change;
 use net::listener::{Listener, Sasl};
-use security::sasl::{Credential, Hash, Users};
+use security::sasl::{Account, Credential, Hash, KeySet, TokenHmac, Users};
 
 use crate::config::ListenerOptions;
 use crate::shard::Broker;
+
+const KEYS_EVERY: Duration = Duration::from_secs(60);
+/// The time limit of an attempt to fetch keys, and the pause after one that has failed.
+const KEYS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What a listener demands of the clients of this shard.
 pub(super) fn demands(broker: &Broker, listener: &ListenerOptions) -> Rc<Listener> {
@@ -16,6 +21,7 @@ pub(super) fn demands(broker: &Broker, listener: &ListenerOptions) -> Rc<Listene
         mechanisms: security.mechanisms.clone(),
         session_max: security.session_max,
         users: Rc::new(broker.clone()),
+        issuer: security.issuer.clone(),
     };
     Rc::new(Listener {
         name: listener.name.as_str().into(),
@@ -43,6 +49,7 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
             tracing::info!(target: "audit", "the cluster has no users, so {user:?} is created");
             changes.push(Change::AddFirstUser(user.clone(), credentials.into()));
         }
+        None if security.issuer.is_some() => {}
         None => {
             tracing::warn!("no user has a password yet: set initial_password_file to create one")
         }
@@ -50,9 +57,49 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
     changes
 }
 
+/// Fetches the keys of the issuer now, and then regularly. While that fails, the last keys stay.
+pub async fn follow_keys(broker: &Broker) {
+    if broker.options().security.key_set_url.is_none() {
+        return;
+    }
+    let (mut pause, following) = (fetch_keys(broker).await, broker.clone());
+    let follow = async move {
+        while following.shard().timeout(pause, following.stopped()).await.is_err() {
+            pause = fetch_keys(&following).await;
+        }
+    };
+    broker.shard().spawn(follow).detach();
+}
+
+/// Returns the time until the next attempt.
+async fn fetch_keys(broker: &Broker) -> Duration {
+    let security = &broker.options().security;
+    if let Some((issuer, url)) = security.issuer.as_ref().zip(security.key_set_url.as_ref()) {
+        let fetched = net::http_client::fetch(broker.shard(), url, KEYS_PATIENCE).await;
+        match fetched.and_then(|json| KeySet::parse(&json)) {
+            Ok(keys) => issuer.keys.replace(keys),
+            Err(error) => {
+                tracing::warn!("cannot use sasl_oauthbearer_jwks_endpoint_url: {error}");
+                return KEYS_PATIENCE;
+            }
+        }
+    }
+    KEYS_EVERY
+}
+
 impl Users for Broker {
     fn credential(&self, user: &str, hash: Hash) -> Option<Credential> {
         self.image().access().credential(user, hash).cloned()
+    }
+
+    fn delegation(&self, id: &str, hash: Hash) -> Option<Account> {
+        let (image, key) = (self.image(), self.options().security.delegation_key.as_ref()?);
+        let fingerprint = TokenHmac::new(key, id).fingerprint();
+        let token = image.access().tokens.get(id).filter(|it| it.fingerprint == fingerprint)?;
+        let left_ms = token.expires_ms.saturating_sub(self.shard().wall_ms());
+        let credential = token.credentials.iter().find(|it| it.hash == hash)?.clone();
+        let token_left = Some(Duration::from_millis(left_ms.unsigned_abs()));
+        (left_ms > 0).then(|| Account { user: token.owner.clone(), credential, token_left })
     }
 
     fn decoy_key(&self) -> [u8; 16] {

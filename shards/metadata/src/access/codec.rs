@@ -7,6 +7,9 @@
 //! 5 AddFirstUser         user str, list<credential>
 //! 6 SetDecoyKey          key [16]
 //! 7 SetQuota             user name, client id name, ip name, rate u8, option<f64>
+//! 8 AddToken             id str, owner str, requester str, list<renewer str>, issued, expires and max i64,
+//!                        fingerprint str, list<credential>
+//! 9 ExpireToken          id str, option<i64>
 //! credential: hash u8, iterations u32, salt, stored key and server key as list<u8>
 //! name: option<option<str>>, which is absent, the default, or exact
 //! ```
@@ -14,7 +17,9 @@
 use security::sasl::{Credential, Hash};
 use wal::{FieldError, Fields};
 
-use super::{Acl, Change, Grant, Host, Limit, Operation, QuotaEntity, QuotaName, Rate, Resource};
+use super::{
+    Acl, Change, Grant, Host, Limit, Operation, QuotaEntity, QuotaName, Rate, Resource, Token,
+};
 use crate::codec::{DecodeError, Writer};
 
 pub(crate) fn write_change(w: &mut Writer, change: &Change) {
@@ -35,6 +40,16 @@ pub(crate) fn write_change(w: &mut Writer, change: &Change) {
             w.u8(5);
             w.str(user);
             w.list(credentials, write_credential);
+        }
+        Change::AddToken(id, token) => {
+            w.u8(8);
+            w.str(id);
+            write_token(w, token);
+        }
+        Change::ExpireToken(id, at_ms) => {
+            w.u8(9);
+            w.str(id);
+            w.option(*at_ms, Writer::i64);
         }
         Change::SetDecoyKey(key) => {
             w.u8(6);
@@ -65,6 +80,8 @@ pub(crate) fn read_change(r: &mut Fields<'_>) -> Result<Change, DecodeError> {
             let rate = |code| Rate::ALL.into_iter().find(|it| *it as i8 == code);
             Change::SetQuota(entity, read_code(r, "quota", rate)?, r.option(read_limit)?)
         }
+        8 => Change::AddToken(r.string()?, read_token(r)?.into()),
+        9 => Change::ExpireToken(r.string()?, r.option(Fields::i64)?),
         found => return Err(DecodeError::Kind { what: "change of access", found }),
     })
 }
@@ -110,6 +127,30 @@ fn read_credential(r: &mut Fields<'_>) -> Result<Credential, DecodeError> {
         salt: r.list(Fields::u8)?,
         stored_key: r.list(Fields::u8)?,
         server_key: r.list(Fields::u8)?,
+    })
+}
+
+fn write_token(w: &mut Writer, token: &Token) {
+    w.str(&token.owner);
+    w.str(&token.requester);
+    w.list(&token.renewers, |w, name| w.str(name));
+    w.i64(token.issued_ms);
+    w.i64(token.expires_ms);
+    w.i64(token.max_ms);
+    w.str(&token.fingerprint);
+    w.list(&token.credentials, write_credential);
+}
+
+fn read_token(r: &mut Fields<'_>) -> Result<Token, DecodeError> {
+    Ok(Token {
+        owner: r.string()?,
+        requester: r.string()?,
+        renewers: r.list(Fields::string)?,
+        issued_ms: r.i64()?,
+        expires_ms: r.i64()?,
+        max_ms: r.i64()?,
+        fingerprint: r.string()?,
+        credentials: r.list(read_credential)?,
     })
 }
 

@@ -19,9 +19,37 @@ pub struct Access {
     /// No user is without a credential.
     pub users: BTreeMap<String, BTreeMap<Hash, Credential>>,
     pub acls: Acls,
+    /// Delegation tokens, by id.
+    pub tokens: BTreeMap<String, Arc<Token>>,
     pub quotas: BTreeMap<(QuotaEntity, Rate), Limit>,
     /// See [`security::sasl::Users::decoy_key`].
     pub decoy_key: Option<[u8; 16]>,
+}
+
+/// A delegation token. The names are those of users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    pub owner: String,
+    pub requester: String,
+    pub renewers: Vec<String>,
+    pub issued_ms: i64,
+    pub expires_ms: i64,
+    /// It cannot be renewed beyond this time.
+    pub max_ms: i64,
+    /// See [`security::sasl::TokenHmac`].
+    pub fingerprint: String,
+    pub credentials: Vec<Credential>,
+}
+
+impl Token {
+    /// The users that may see, renew and expire it.
+    pub fn managers(&self) -> impl Iterator<Item = &str> {
+        [&self.owner, &self.requester].into_iter().chain(&self.renewers).map(String::as_str)
+    }
+
+    pub fn is_managed_by(&self, user: &str) -> bool {
+        self.managers().any(|manager| manager == user)
+    }
 }
 
 /// The clients to which a quota applies.
@@ -84,6 +112,9 @@ pub enum Change {
     SetDecoyKey([u8; 16]),
     /// None removes it.
     SetQuota(QuotaEntity, Rate, Option<Limit>),
+    AddToken(String, Arc<Token>),
+    /// Sets the time at which a token expires. None removes it.
+    ExpireToken(String, Option<i64>),
 }
 
 impl Access {
@@ -111,6 +142,11 @@ impl Access {
                 }
             }
             Change::AddFirstUser(..) => {}
+            Change::AddToken(id, token) => drop(self.tokens.insert(id, token)),
+            Change::ExpireToken(id, None) => drop(self.tokens.remove(&id)),
+            Change::ExpireToken(id, Some(at_ms)) => {
+                self.tokens.entry(id).and_modify(|token| Arc::make_mut(token).expires_ms = at_ms);
+            }
             Change::SetDecoyKey(key) => self.decoy_key = self.decoy_key.or(Some(key)),
             Change::SetQuota(entity, rate, limit) => {
                 match limit {
@@ -132,14 +168,18 @@ impl Access {
         for ((entity, rate), limit) in &self.quotas {
             changes.push(Change::SetQuota(entity.clone(), *rate, Some(*limit)));
         }
+        changes.extend(self.tokens.iter().map(|(id, it)| Change::AddToken(id.clone(), it.clone())));
         changes.extend(self.decoy_key.map(Change::SetDecoyKey));
         changes
     }
 }
 
 impl State {
-    pub(crate) fn change_access(&mut self, changes: Vec<Change>) -> Outcome {
+    pub(crate) fn change_access(&mut self, changes: Vec<Change>, now_ms: i64) -> Outcome {
         let mut access = Access::clone(&self.image.access);
+        if changes.iter().any(|change| matches!(change, Change::AddToken(..))) {
+            access.tokens.retain(|_, token| token.expires_ms > now_ms);
+        }
         changes.into_iter().for_each(|change| access.apply(change));
         if access != *self.image.access {
             self.change().access = Arc::new(access);

@@ -65,7 +65,19 @@ fn every_change_survives_the_log_and_a_snapshot() {
         client_id,
         ip: QuotaName::Absent,
     };
+    let token = Token {
+        owner: "al".into(),
+        requester: "bo".into(),
+        renewers: vec!["cy".into()],
+        issued_ms: 1,
+        expires_ms: 2,
+        max_ms: 4,
+        fingerprint: "f".into(),
+        credentials: vec![credential.clone()],
+    };
     let changes = vec![
+        Change::AddToken("id".into(), token.into()),
+        Change::ExpireToken("id".into(), Some(3)),
         Change::AddAcl(acl(true, "a", true)),
         Change::RemoveAcl(acl(false, "b", false)),
         Change::AddFirstUser("first".into(), vec![credential.clone()]),

@@ -23,6 +23,8 @@ pub async fn answer<A: Admin>(
 ) -> Option<ResponseKind> {
     use RequestKind as Q;
     Some(match body {
+        Q::SaslHandshake(_) => sasl::handshake().into(),
+        Q::SaslAuthenticate(_) => sasl::authenticate().into(),
         Q::DescribeAcls(q) => acls::describe(admin, q).into(),
         Q::CreateAcls(q) => acls::create(admin, context, q).await.into(),
         Q::DeleteAcls(q) => acls::delete(admin, context, q).await.into(),
@@ -30,6 +32,13 @@ pub async fn answer<A: Admin>(
         Q::AlterClientQuotas(q) => quotas::alter(admin, context, q).await.into(),
         Q::DescribeUserScramCredentials(q) => users::describe(&admin.image(), q).into(),
         Q::AlterUserScramCredentials(q) => users::alter(admin, context, q).await.into(),
+        // Only anonymous clients get here with these.
+        Q::CreateDelegationToken(_)
+        | Q::RenewDelegationToken(_)
+        | Q::ExpireDelegationToken(_)
+        | Q::DescribeDelegationToken(_) => {
+            delegation_tokens::refusal(body, net::ErrorCode::DelegationTokenRequestNotAllowed)
+        }
         _ => return None,
     })
 }

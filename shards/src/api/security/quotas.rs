@@ -114,6 +114,9 @@ fn check(request: &DescribeClientQuotasRequest) -> Result<(), Refusal> {
                 "Entity type {kind} cannot appear more than once in the filter."
             )));
         }
+        if kind == "ip" && request.components.len() > 1 {
+            return Err(invalid("A filter for an ip cannot name a user or a client-id."));
+        }
         if !matches!(
             (component.match_type, &component._match),
             (EXACT, Some(_)) | (DEFAULT | ANY, None)

@@ -86,6 +86,10 @@ fn requests(version: i16) -> Vec<RequestKind> {
         m::CreateAclsRequest::default().with_creations(vec![Default::default()]).into(),
         m::DeleteAclsRequest::default().with_filters(vec![Default::default()]).into(),
         m::DescribeClientQuotasRequest::default().into(),
+        m::AlterClientQuotasRequest::default().with_entries(vec![Default::default()]).into(),
+        m::AlterUserScramCredentialsRequest::default()
+            .with_deletions(vec![Default::default()])
+            .into(),
         m::DescribeUserScramCredentialsRequest::default()
             .with_users(Some(vec![Default::default()]))
             .into(),

@@ -1,0 +1,187 @@
+//! OAUTHBEARER (RFC 7628, KIP-255, KIP-768): signed JSON web tokens of one issuer.
+//!
+//! Only asymmetric algorithms are accepted, and only keys of the operator's key set: nothing in a
+//! token names a key source. The subject is the user. The time is an argument.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jsonwebtoken::crypto::{CryptoProvider, JwkUtils, JwtVerifier};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{signature, Algorithm, DecodingKey, DecodingKeyKind, Validation};
+use ring::signature as schemes;
+use serde_json::Value;
+
+use crate::Reloadable;
+
+/// By so much the clock of the issuer may differ.
+const SKEW_MS: f64 = 30_000.0;
+
+/// Whose tokens are accepted.
+#[derive(Clone, Debug)]
+pub struct Issuer {
+    pub name: String,
+    /// A token must be meant for one of these.
+    pub audiences: Vec<String>,
+    pub keys: Reloadable<KeySet>,
+}
+
+/// Public keys with their ids (RFC 7517).
+#[derive(Clone, Default)]
+pub struct KeySet(Arc<[(Option<String>, DecodingKey)]>);
+
+impl KeySet {
+    /// Leaves out keys that cannot verify a signature here.
+    pub fn parse(json: &[u8]) -> io::Result<KeySet> {
+        let set: Value = serde_json::from_slice(json).unwrap_or_default();
+        let all = set["keys"].as_array().into_iter().flatten();
+        let keys = all.filter(|key| key["kty"] != "oct" && key["use"] != "enc").filter_map(|key| {
+            let key = serde_json::from_value(key.clone()).ok()?;
+            let public = DecodingKey::from_jwk(&key).ok()?;
+            Some((key.common.key_id, public))
+        });
+        let none = || io::Error::other("it must be a JSON web key set with a public signing key");
+        Some(KeySet(keys.collect())).filter(|set| !set.0.is_empty()).ok_or_else(none)
+    }
+}
+
+impl Issuer {
+    /// Takes the client's first message. Returns the user and the time for which the token is still
+    /// valid, or the reason for the log.
+    pub fn verify(&self, message: &[u8], now_ms: i64) -> Result<(String, Duration), String> {
+        let (authorization_id, token) = parts(message).ok_or("the message has no bearer token")?;
+        let claims = self.claims(token)?;
+        let ahead_ms = |name: &str| claims[name].as_f64().map(|time| time * 1e3 - now_ms as f64);
+        let is_past =
+            |name: &str| claims[name].is_null() || ahead_ms(name).is_some_and(|ms| ms <= SKEW_MS);
+        if !is_past("nbf") || !is_past("iat") {
+            return Err("the token is not valid yet; check the clocks".into());
+        }
+        let left_ms = ahead_ms("exp").map(|ms| ms + SKEW_MS).filter(|ms| *ms >= 1.0);
+        let left = Duration::from_millis(
+            left_ms.ok_or("the token has expired")?.min(i32::MAX.into()) as u64,
+        );
+        let user = claims["sub"]
+            .as_str()
+            .filter(|user| !user.is_empty())
+            .ok_or("the token has no subject")?;
+        match authorization_id.is_empty() || authorization_id.strip_prefix("a=") == Some(user) {
+            true => Ok((user.to_owned(), left)),
+            false => Err("the authorization id is not the subject of the token".into()),
+        }
+    }
+
+    /// Checks signature, issuer and audience.
+    fn claims(&self, token: &str) -> Result<Value, String> {
+        // It fails if it is installed already.
+        let _ = RING.install_default();
+        let header =
+            jsonwebtoken::decode_header(token).map_err(|_| "the token is not a signed JWT")?;
+        let keys = self.keys.current();
+        let (_, key) = keys
+            .0
+            .iter()
+            .find(|(id, _)| *id == header.kid)
+            .ok_or("the key of the token is not in the key set")?;
+        let mut rules = Validation::new(header.alg);
+        rules.set_required_spec_claims(&["iss", "aud"]);
+        rules.set_issuer(&[&self.name]);
+        rules.set_audience(&self.audiences);
+        // The library would read the clock.
+        rules.validate_exp = false;
+        let decoded = jsonwebtoken::decode(token, key, &rules);
+        decoded.map(|token| token.claims).map_err(|error| format!("the token is refused: {error}"))
+    }
+}
+
+/// The field of the authorization id, and the token.
+fn parts(message: &[u8]) -> Option<(&str, &str)> {
+    let (id, rest) = std::str::from_utf8(message).ok()?.strip_prefix("n,")?.split_once(",\x01")?;
+    let value = rest.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?;
+    let (scheme, token) = value.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some((id, token.trim()))
+}
+
+static RING: CryptoProvider = CryptoProvider {
+    signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
+    verifier_factory: |algorithm, key| Ok(Box::new(Verifier(*algorithm, key.clone()))),
+    jwk_utils: JwkUtils::new_unimplemented(),
+};
+
+struct Verifier(Algorithm, DecodingKey);
+
+impl JwtVerifier for Verifier {
+    fn algorithm(&self) -> Algorithm {
+        self.0
+    }
+}
+
+impl signature::Verifier<Vec<u8>> for Verifier {
+    fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), signature::Error> {
+        let verified = match self.1.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => {
+                let scheme = match self.0 {
+                    Algorithm::RS256 => &schemes::RSA_PKCS1_2048_8192_SHA256,
+                    Algorithm::RS384 => &schemes::RSA_PKCS1_2048_8192_SHA384,
+                    Algorithm::RS512 => &schemes::RSA_PKCS1_2048_8192_SHA512,
+                    Algorithm::PS256 => &schemes::RSA_PSS_2048_8192_SHA256,
+                    _ => return Err(signature::Error::new()),
+                };
+                // Some issuers write the modulus with a sign byte.
+                let n = n.strip_prefix(&[0]).unwrap_or(n);
+                schemes::RsaPublicKeyComponents { n, e }.verify(scheme, message, signed)
+            }
+            DecodingKeyKind::SecretOrDer(point) => {
+                let scheme = match self.0 {
+                    Algorithm::ES256 => &schemes::ECDSA_P256_SHA256_FIXED,
+                    Algorithm::ES384 => &schemes::ECDSA_P384_SHA384_FIXED,
+                    _ => return Err(signature::Error::new()),
+                };
+                schemes::UnparsedPublicKey::new(scheme, point).verify(message, signed)
+            }
+        };
+        verified.map_err(|_| signature::Error::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use data_encoding::BASE64URL_NOPAD as BASE64;
+    use ring::signature::{EcdsaKeyPair, KeyPair, ECDSA_P256_SHA256_FIXED_SIGNING as ES256};
+    use serde_json::json;
+
+    #[test]
+    fn only_a_signed_current_token_of_the_issuer_for_this_audience_is_accepted() {
+        let random = ring::rand::SystemRandom::new();
+        let private = EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap();
+        let key = EcdsaKeyPair::from_pkcs8(&ES256, private.as_ref(), &random).unwrap();
+        let point = key.public_key().as_ref();
+        let (x, y) = (BASE64.encode(&point[1..33]), BASE64.encode(&point[33..]));
+        let set = json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": "k", "x": x, "y": y}]});
+        let keys = Reloadable::new(KeySet::parse(set.to_string().as_bytes()).unwrap());
+        let issuer = Issuer { name: "idp".into(), audiences: vec!["kafka".into()], keys };
+        let sign = |text: &[u8]| key.sign(&random, text).unwrap().as_ref().to_vec();
+        let verify = |field: &str, value: Value, sign: &dyn Fn(&[u8]) -> Vec<u8>| {
+            let claims = json!({"sub": "al", "iss": "idp", "aud": "kafka", "exp": 1100});
+            let mut parts = [json!({"alg": "ES256", "kid": "k"}), claims];
+            parts[usize::from(!["alg", "kid"].contains(&field))][field] = value;
+            let text = parts.map(|part| BASE64.encode(part.to_string().as_bytes())).join(".");
+            let signed = BASE64.encode(&sign(text.as_bytes()));
+            let message = format!("n,a=al,\x01auth=Bearer {text}.{signed}\x01\x01");
+            issuer.verify(message.as_bytes(), 1_000_000)
+        };
+        assert_eq!(verify("iat", json!(1020), &sign), Ok(("al".into(), Duration::from_secs(130))));
+        for field in ["sub", "iss", "aud", "exp", "kid", "alg"] {
+            for value in [json!(null), json!("none"), json!(960), json!([])] {
+                assert!(verify(field, value.clone(), &sign).is_err(), "{field} = {value}");
+            }
+        }
+        assert!(verify("nbf", json!(1040), &sign).is_err());
+        assert!(verify("iat", json!(1020), &|_| sign(b"another text")).is_err());
+        let as_secret = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, point);
+        let forge = |text: &[u8]| ring::hmac::sign(&as_secret, text).as_ref().to_vec();
+        assert!(verify("alg", json!("HS256"), &forge).is_err());
+    }
+}
