@@ -46,6 +46,8 @@ pub use membership::check_peers;
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often it looks which ones are missing.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// For how long the admin port may still be in use.
+const PORT_PATIENCE: Duration = Duration::from_secs(2);
 /// Between two attempts to change the metadata.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -409,15 +411,29 @@ fn warn_of_batches(broker: &Broker) {
 /// Opens the Kafka port on every shard, and the admin port on this one, if it is configured, and
 /// returns its number. This node leads all of its partitions by now.
 async fn open_ports(broker: &Broker) -> Result<Option<u16>, StartError> {
-    let admin = |port| {
-        let bound = listener::open_admin(broker, port);
-        bound.map_err(|error| StartError::AdminPort { port, error })
+    let admin_port = match broker.options().admin_port {
+        Some(port) => Some(open_admin_port(broker, port).await?),
+        None => None,
     };
-    let admin_port = broker.options().admin_port.map(admin).transpose()?;
     let opened = broker.call_all(move |broker| async move { listener::open(&broker) }).await;
     for one in opened {
         one.map_err(StartError::Port)?;
     }
     tracing::info!("Bootstrap complete for node {}", broker.node_id());
     Ok(admin_port)
+}
+
+/// The waiting room may have had this port, and io_uring releases a socket a moment after it is closed.
+async fn open_admin_port(broker: &Broker, port: u16) -> Result<u16, StartError> {
+    let until = broker.shard().now() + PORT_PATIENCE;
+    loop {
+        match listener::open_admin(broker, port) {
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrInUse && broker.shard().now() < until =>
+            {
+                broker.shard().sleep(PORT_PATIENCE / 100).await
+            }
+            bound => return bound.map_err(|error| StartError::AdminPort { port, error }),
+        }
+    }
 }
