@@ -6,4 +6,5 @@ mod fetch;
 mod idempotence;
 mod one_node;
 mod produce;
+mod secured;
 mod talk;

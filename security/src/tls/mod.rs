@@ -14,3 +14,6 @@ pub use config::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Trust, NO
 pub use failure::explain;
 pub use principal::PrincipalRules;
 pub use stream::{Detached, Transport};
+
+#[cfg(test)]
+mod tests;

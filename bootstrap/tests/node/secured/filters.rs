@@ -1,0 +1,141 @@
+//! Answers contain only what their client may see, and denied parts of a request have no effect.
+
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::*;
+use Operation::{Create, Describe, Read, Write};
+use Resource::{Group, Topic};
+
+use super::*;
+use crate::talk;
+
+/// Creates the topics `t` and `u`, and returns admin and alice.
+async fn prepare(node: &Node) -> (Client, Client) {
+    let mut admin = node.client("admin").await;
+    for name in ["t", "u"] {
+        admin.call(&creation(name, 1), 7).await.unwrap();
+    }
+    (admin, node.client("alice").await)
+}
+
+async fn metadata(client: &mut Client, name: Option<&'static str>, version: i16) -> Vec<String> {
+    let asked =
+        name.map(|it| vec![MetadataRequestTopic::default().with_name(Some(TopicName(it.into())))]);
+    let answer =
+        client.call(&MetadataRequest::default().with_topics(asked), version).await.unwrap();
+    answer
+        .topics
+        .into_iter()
+        .map(|it| format!("{} {}", it.name.unwrap().0, it.error_code))
+        .collect()
+}
+
+#[test]
+fn topics_are_hidden_and_not_created_without_permission() {
+    run(
+        |_| {},
+        |node| async move {
+            let (_, mut alice) = prepare(&node).await;
+            node.set_acls([allow(Write, Topic, "t"), allow(Describe, Topic, "new")]).await;
+            assert_eq!(metadata(&mut alice, None, 12).await, ["t 0"]);
+            assert!(metadata(&mut node.connect(OPEN_PORT).await, None, 12).await.is_empty());
+            assert_eq!(metadata(&mut alice, Some("u"), 0).await, ["u 29"]);
+            assert_eq!(metadata(&mut alice, Some("new"), 12).await, ["new 29"]);
+            assert!(node.broker.image().topic("new").is_none());
+            let one = DescribeTopicPartitionsRequest::default().with_response_partition_limit(1);
+            let page = alice.call(&one, 0).await.unwrap();
+            assert_eq!(
+                (page.topics[0].topic_authorized_operations, page.next_cursor),
+                (1 << 4 | 1 << 8, None)
+            );
+            let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
+            assert_eq!(alice.call(&idempotent, 4).await.unwrap().error_code, 0);
+            node.set_acls([allow(Create, Topic, "*"), allow(Describe, Topic, "new")]).await;
+            assert_eq!(metadata(&mut alice, Some("new"), 12).await, ["new 0"]);
+            let made = alice.call(&creation("v", 1), 7).await.unwrap().topics.remove(0);
+            assert_eq!(
+                (made.error_code, made.topic_config_error_code, made.configs),
+                (0, 29, Some(vec![]))
+            );
+        },
+    );
+}
+
+#[test]
+fn denied_records_are_neither_written_nor_read_through_a_session() {
+    run(
+        |_| {},
+        |node| async move {
+            let (mut admin, mut alice) = prepare(&node).await;
+            let records = batch(1).build().unwrap().bytes;
+            node.set_acls([allow(Read, Topic, "t")]).await;
+            let session = alice.call(&fetch().with_session_epoch(0), 12).await.unwrap().session_id;
+            assert_eq!(talk::produce(&mut alice, records.clone()).await.error_code, 29);
+            assert_eq!(talk::produce(&mut admin, records.clone()).await.base_offset, 0);
+            let as_replica = alice.call(&fetch().with_replica_id(BrokerId(2)), 12).await.unwrap();
+            assert_eq!(as_replica.responses[0].partitions[0].error_code, 29);
+            node.set_acls([]).await;
+            let next = FetchRequest::default().with_session_id(session).with_session_epoch(1);
+            let read =
+                alice.call(&next, 12).await.unwrap().responses.remove(0).partitions.remove(0);
+            assert_eq!((read.error_code, read.records.unwrap_or_default().len()), (29, 0));
+            let unanswered = talk::produce_request(0, 100, records).with_acks(0);
+            assert!(node.shard.timeout(SECOND, alice.call(&unanswered, 9)).await.unwrap().is_err());
+        },
+    );
+}
+
+#[test]
+fn groups_and_their_offsets_are_hidden() {
+    run(
+        |_| {},
+        |node| async move {
+            let (mut admin, mut alice) = prepare(&node).await;
+            admin.call(&FindCoordinatorRequest::default().with_key("g".into()), 3).await.unwrap();
+            node.shard.sleep(SECOND).await;
+            let id = |name: &'static str| GroupId(name.into());
+            let topics = ["t", "u"].map(|name| {
+                OffsetCommitRequestTopic::default()
+                    .with_name(TopicName(name.into()))
+                    .with_partitions(vec![Default::default()])
+            });
+            let commit = |group| {
+                OffsetCommitRequest::default().with_group_id(id(group)).with_topics(topics.to_vec())
+            };
+            let all = OffsetFetchRequest::default().with_group_id(id("g")).with_topics(None);
+            node.set_acls([allow(Read, Group, "g"), allow(Read, Topic, "t")]).await;
+            alice.call(&commit("g"), 8).await.unwrap();
+            assert_eq!(admin.call(&all, 7).await.unwrap().topics.len(), 1);
+            for group in ["g", "h"] {
+                admin.call(&commit(group), 8).await.unwrap();
+            }
+            let group = OffsetFetchRequestGroup::default().with_group_id(id("g")).with_topics(None);
+            let batched = OffsetFetchRequest::default().with_groups(vec![group]);
+            for (mut client, seen) in [(admin, 2), (alice, 1)] {
+                assert_eq!(client.call(&all, 7).await.unwrap().topics.len(), seen);
+                assert_eq!(client.call(&batched, 8).await.unwrap().groups[0].topics.len(), seen);
+                assert_eq!(
+                    client.call(&ListGroupsRequest::default(), 4).await.unwrap().groups.len(),
+                    seen
+                );
+            }
+        },
+    );
+}
+
+#[test]
+fn resources_without_acls_can_be_open_but_the_cluster_cannot() {
+    run(
+        |security| security.allows_without_acl = true,
+        |node| async move {
+            let (_, mut alice) = prepare(&node).await;
+            node.set_acls([allow(Create, Topic, "u")]).await;
+            assert_eq!(metadata(&mut alice, None, 12).await, ["t 0"]);
+            assert_eq!(
+                alice.call(&DescribeAclsRequest::default(), 3).await.unwrap().error_code,
+                31
+            );
+        },
+    );
+}
