@@ -58,6 +58,8 @@ pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     seeds.push(("segment", "closed", segment()));
     seeds.push(("replay", "a-leader-of-one", replay()));
     seeds.extend(connections());
+    seeds.extend(logins());
+    seeds.extend(access());
     seeds
 }
 
@@ -410,5 +412,68 @@ fn connections() -> Vec<(&'static str, &'static str, Vec<u8>)> {
         ("connection", "frames", frames),
         ("connection", "http", http.to_vec()),
         ("connection", "tls", b"\x80\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03".to_vec()),
+    ]
+}
+
+/// An exchange of each mechanism, followed by a request that must not be served.
+fn logins() -> Vec<(&'static str, &'static str, Vec<u8>)> {
+    use kafka_protocol::messages::{
+        MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    };
+    use net::client::encode_frame;
+    let exchange = |mechanism: &'static str, tokens: &[&'static str]| {
+        let (id, handshake) =
+            (Default::default(), SaslHandshakeRequest::default().with_mechanism(mechanism.into()));
+        let mut bytes = vec![100];
+        bytes.extend(encode_frame(&id, 1, &handshake, 1).unwrap());
+        for token in tokens {
+            let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(*token));
+            bytes.extend(encode_frame(&id, 2, &request, 2).unwrap());
+        }
+        bytes.extend(encode_frame(&id, 3, &MetadataRequest::default(), 9).unwrap());
+        ("login", mechanism, bytes)
+    };
+    let bearer = "n,,\x01auth=Bearer eyJhbGciOiJSUzI1NiIsImtpZCI6ImsifQ.e30.AAAA\x01\x01";
+    vec![
+        exchange("PLAIN", &["al\0al\0secret"]),
+        exchange("SCRAM-SHA-256", &["n,a=a=2C,n=a=2C,r=1,tokenauth=true", "c=biws,r=1,p=AAAA"]),
+        exchange("OAUTHBEARER", &[bearer, "\x01"]),
+        ("key_set", "rsa", crate::entries::logins::KEY_SET.to_vec()),
+    ]
+}
+
+/// A user, an ACL, a quota and a delegation token.
+fn access() -> [(&'static str, &'static str, Vec<u8>); 2] {
+    use security::sasl::{Credential, Hash};
+    use shards::metadata::access::*;
+    let credentials = vec![Credential::of_salted(Hash::Sha256, b"salted", b"salt", 4096)];
+    let grant = Grant {
+        principal: "User:al".into(),
+        host: Host::parse("10.0.0.0/8").unwrap(),
+        operation: Operation::Read,
+        allows: true,
+    };
+    let token = Token {
+        owner: "al".into(),
+        requester: "al".into(),
+        renewers: vec!["bo".into()],
+        issued_ms: 1,
+        expires_ms: 2,
+        max_ms: 3,
+        fingerprint: "00".into(),
+        credentials: Vec::new(),
+    };
+    let entity = QuotaEntity { user: QuotaName::Exact("al".into()), ..Default::default() };
+    let changes = vec![
+        Change::AddFirstUser("al".into(), credentials),
+        Change::AddAcl(Acl { resource: Resource::Topic, is_prefix: true, name: "t".into(), grant }),
+        Change::SetQuota(entity, Rate::Fetch, Limit::new(1e6)),
+        Change::AddToken("id".into(), token.into()),
+    ];
+    let (command, mut state) = (Command::ChangeAccess { changes }, State::new());
+    state.apply(command.clone(), 1).unwrap();
+    [
+        ("command", "access", command.encode(1).to_vec()),
+        ("snapshot", "access", state.snapshot().to_vec()),
     ]
 }

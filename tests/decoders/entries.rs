@@ -23,6 +23,8 @@ use shards::partition::producers::ProducerStates;
 use wal::format::{FileHeader, Laxness, Pointer, BLOCK_BYTES};
 use wal::{FrameNumber, Index, Scan, Step};
 
+#[path = "logins.rs"]
+pub mod logins;
 #[path = "worlds.rs"]
 pub mod worlds;
 
@@ -48,6 +50,8 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("segment", worlds::segment),
     ("replay", worlds::replay),
     ("connection", worlds::connection),
+    ("login", logins::login),
+    ("key_set", logins::key_set),
 ];
 
 /// Bytes that a batch may decompress to here.

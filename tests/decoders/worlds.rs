@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use bootstrap::Identity as NodeIdentity;
 use bytes::{Bytes, BytesMut};
+use net::listener::Listener;
 use net::{
-    serve_connection, Answer, HttpAnswer, HttpRequest, Limits, LocalFuture, Network, Request,
+    serve_on_listener, Answer, HttpAnswer, HttpRequest, Limits, LocalFuture, Network, Request,
     Service,
 };
 use raft::{Committed, Groups, GroupsOptions, Leadership, Machine};
@@ -256,6 +257,11 @@ impl Frame {
 
 /// What a client sends on one connection, in two pieces: frames, HTTP, or noise.
 pub fn connection(bytes: &[u8]) {
+    converse(bytes, || (Listener::plaintext(), Rc::new(Echo)));
+}
+
+/// The first byte says where the others are cut in two.
+pub fn converse(bytes: &[u8], server: fn() -> (Listener, Rc<dyn Service>)) {
     let Some((cut, bytes)) = bytes.split_first() else { return };
     let (first, second) = bytes.split_at(bytes.len() * usize::from(*cut) / 256);
     let parts = [Bytes::copy_from_slice(first), Bytes::copy_from_slice(second)];
@@ -265,8 +271,9 @@ pub fn connection(bytes: &[u8]) {
         let client = shard.connect(listener.local_addr()).await.expect("a connection");
         let stream = shard.adopt(listener.accept().await.expect("a client"));
         let network = Network::new(Limits::default(), MEMORY_BYTES);
-        let service: Rc<dyn Service> = Rc::new(Echo);
-        let serving = serve_connection(shard.clone(), stream, network.clone(), service);
+        let (demands, service) = server();
+        let serving =
+            serve_on_listener(demands.into(), shard.clone(), stream, network.clone(), service);
         let serving = shard.spawn(serving);
         for part in parts {
             let _ = client.write_all(&mut vec![part]).await;

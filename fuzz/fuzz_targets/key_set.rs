@@ -1,0 +1,4 @@
+//! See `key_set` in `tests/decoders/logins.rs`.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_fuzz::entries::logins::key_set(bytes));

@@ -1,0 +1,58 @@
+//! What a client can send before it has authenticated. No input may log in.
+
+use std::rc::Rc;
+
+use net::listener::{Listener, Sasl};
+use net::{Answer, ApiKey, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
+use security::sasl::{Account, Credential, Hash, Issuer, KeySet, Mechanism, Users};
+use security::Reloadable;
+
+pub const KEY_SET: &[u8] = br#"{"keys":[{"kty":"RSA","kid":"k","n":"AQAB","e":"AQAB"}]}"#;
+
+/// The bytes of a connection to a listener with all SASL mechanisms.
+pub fn login(bytes: &[u8]) {
+    super::worlds::converse(bytes, || {
+        let keys = Reloadable::new(KeySet::parse(KEY_SET).expect("a key set"));
+        let issuer = Some(Issuer { name: "idp".into(), audiences: vec!["kafka".into()], keys });
+        let sasl = Sasl {
+            mechanisms: Mechanism::ALL.into(),
+            session_max: None,
+            users: Rc::new(Locked),
+            issuer,
+        };
+        (Listener { sasl: Some(sasl.into()), ..Listener::plaintext() }, Rc::new(Locked))
+    });
+}
+
+/// What the server of an OAuth issuer answers.
+pub fn key_set(bytes: &[u8]) {
+    let _ = KeySet::parse(bytes);
+}
+
+/// Every user exists, and nobody knows a password.
+struct Locked;
+
+impl Users for Locked {
+    fn credential(&self, _: &str, hash: Hash) -> Option<Credential> {
+        Some(Credential::of_salted(hash, b"unknown", b"salt", 1))
+    }
+
+    fn decoy_key(&self) -> [u8; 16] {
+        [0; 16]
+    }
+
+    fn delegation(&self, _: &str, _: Hash) -> Option<Account> {
+        None
+    }
+}
+
+impl Service for Locked {
+    fn call(&self, request: Request) -> LocalFuture<Answer> {
+        assert_eq!(request.api_key, ApiKey::ApiVersions, "it reached the broker without a login");
+        Box::pin(async { Answer::None })
+    }
+
+    fn http(&self, _: HttpRequest) -> LocalFuture<HttpAnswer> {
+        panic!("HTTP reached the broker without a login")
+    }
+}
