@@ -28,12 +28,11 @@ reason for each remaining difference.
 const NO_SHARE_GROUPS: &str = "Share groups (KIP-932) are not supported.";
 const NO_KRAFT: &str =
     "Chronik has its own metadata quorum, whose voters cannot be changed with this API.";
-const NO_QUOTAS: &str = "Quotas are not supported.";
-const NO_SASL: &str = "SASL is not supported.";
-const NO_ACLS: &str = "There is no authorizer: error 54, as in Kafka without one.";
-const NO_TOKENS: &str =
-    "Clients are not authenticated, so they cannot have tokens: error 64, as in Kafka.";
-const PLAINTEXT: &str = "SASL is not supported: error 34, as on a plaintext listener of Kafka.";
+const QUOTAS: &str = "`request_percentage` is refused. A throttled Fetch still gets its records.";
+const ACLS: &str = "Hosts are IP addresses or CIDR blocks. Whatever is invalid gets error 42.";
+const TOKENS: &str = "A token is valid for one day, and can be renewed for seven.";
+const SASL: &str = "There is no GSSAPI. PLAIN uses the SCRAM users. Frames before a login are \
+                    limited to 12 KiB.";
 
 /// The note on an API, or an empty string.
 fn note(key: ApiKey) -> &'static str {
@@ -58,7 +57,7 @@ fn note(key: ApiKey) -> &'static str {
              `max.message.bytes` of `__consumer_offsets`; a member that would exceed this gets \
              error 81."
         }
-        K::SaslHandshake | K::SaslAuthenticate => PLAINTEXT,
+        K::SaslHandshake | K::SaslAuthenticate => SASL,
         K::CreateTopics => {
             "If two names in one request differ only in `.` and `_`, the second one is refused."
         }
@@ -73,13 +72,13 @@ fn note(key: ApiKey) -> &'static str {
         K::ElectLeaders => "An unclean election is refused with error 83 and the reason: it could lose acknowledged records.",
         K::UpdateFeatures => "`metadata.version` is the only feature, and cannot be changed.",
         K::UnregisterBroker => "A broker that is running, or that a partition needs for its majority, cannot be unregistered.",
-        K::DescribeAcls | K::CreateAcls | K::DeleteAcls => NO_ACLS,
+        K::DescribeAcls | K::CreateAcls | K::DeleteAcls => ACLS,
         K::CreateDelegationToken
         | K::RenewDelegationToken
         | K::ExpireDelegationToken
-        | K::DescribeDelegationToken => NO_TOKENS,
-        K::DescribeClientQuotas | K::AlterClientQuotas => NO_QUOTAS,
-        K::DescribeUserScramCredentials | K::AlterUserScramCredentials => NO_SASL,
+        | K::DescribeDelegationToken => TOKENS,
+        K::DescribeClientQuotas | K::AlterClientQuotas => QUOTAS,
+        K::AlterUserScramCredentials => "A salt or a salted password of a wrong length gets error 93.",
         K::AlterReplicaLogDirs => "There is only one data folder, so replicas cannot move.",
         K::InitProducerId | K::AddPartitionsToTxn | K::AddOffsetsToTxn | K::EndTxn => {
             "Waits up to 100 ms for the markers of the previous transaction before it answers 51."
