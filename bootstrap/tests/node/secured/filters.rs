@@ -139,3 +139,59 @@ fn resources_without_acls_can_be_open_but_the_cluster_cannot() {
         },
     );
 }
+
+#[test]
+fn transactions_and_the_topics_of_a_pattern_are_hidden() {
+    run(
+        |_| {},
+        |node| async move {
+            let (mut admin, mut alice) = prepare(&node).await;
+            for kind in [0, 1] {
+                admin
+                    .call(
+                        &FindCoordinatorRequest::default().with_key("g".into()).with_key_type(kind),
+                        3,
+                    )
+                    .await
+                    .unwrap();
+            }
+            node.shard.sleep(SECOND).await;
+            node.set_acls([
+                allow(Write, Resource::TransactionalId, "a"),
+                allow(Read, Group, "*"),
+                allow(Read, Topic, "t"),
+            ])
+            .await;
+            for id in ["a", "b"] {
+                let init = InitProducerIdRequest::default()
+                    .with_transaction_timeout_ms(1000)
+                    .with_transactional_id(Some(TransactionalId(id.into())));
+                assert_eq!(admin.call(&init, 4).await.unwrap().error_code, 0);
+            }
+            for (client, group, seen) in [(&mut admin, "g", 2), (&mut alice, "h", 1)] {
+                assert_eq!(
+                    client
+                        .call(&ListTransactionsRequest::default(), 0)
+                        .await
+                        .unwrap()
+                        .transaction_states
+                        .len(),
+                    seen
+                );
+                let join = ConsumerGroupHeartbeatRequest::default()
+                    .with_group_id(GroupId(group.into()))
+                    .with_member_id("m".into())
+                    .with_rebalance_timeout_ms(1000)
+                    .with_subscribed_topic_regex(Some("[tu]".into()))
+                    .with_topic_partitions(Some(Vec::new()));
+                assert_eq!(
+                    client.call(&join, 1).await.unwrap().assignment.unwrap().topic_partitions.len(),
+                    seen
+                );
+            }
+            let describe =
+                ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId("g".into())]);
+            assert_eq!(alice.call(&describe, 0).await.unwrap().groups[0].error_code, 29);
+        },
+    );
+}

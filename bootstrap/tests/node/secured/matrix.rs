@@ -208,6 +208,8 @@ async fn denial(client: &mut Client, api: &Api, version: i16, body: Bytes) -> Op
         }
         Ok(message) => format!("{message:#?}").contains(&format!("error_code: {code},")),
         // The version is newer than the codec.
-        Err(_) => answer.windows(3).any(|it| it[..2] == [0, *code as u8] && it[2] <= 1),
+        Err(_) => {
+            answer.windows(3).any(|it| it[..2] == [0, *code as u8] && matches!(it[2], 0 | 1 | 0xff))
+        }
     })
 }

@@ -306,7 +306,7 @@ pub static ROWS: &[Row] = &[
 /// Rows of the scorecard that are not measured by a row of their own, and why.
 pub static ELSEWHERE: &[(&str, &str)] = &[
     ("P17", "memory is a column of P3, and of P10 for an idle broker"),
-    ("P21", "the broker has no TLS and no SASL yet"),
+    ("P21", "the load generator has no TLS and no SASL yet"),
     ("P22", "the broker has no transactions yet"),
 ];
 

@@ -9,6 +9,7 @@ use metadata::access::CLUSTER_NAME;
 
 use super::caller::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
 use super::{take_denied, Caller, Verdict};
+use crate::api::names::topic_in;
 
 /// From this version on, OffsetCommit and OffsetFetch name topics by id.
 const TOPIC_IDS_SINCE: i16 = 10;
@@ -270,12 +271,7 @@ fn name_of<'a>(
     by_id: bool,
 ) -> Option<&'a str> {
     match by_id {
-        true => Some(
-            &caller
-                .image
-                .topic_by_id(metadata::TopicId(uuid::Uuid::from_slice(fields.get(&100)?).ok()?))?
-                .name,
-        ),
+        true => Some(&topic_in(&caller.image, name, fields, true).ok()?.name),
         false => Some(name),
     }
 }
