@@ -35,6 +35,7 @@ pub const RETURN_FIGURES: &[Figure] = &[
 const PARTITIONS: usize = 6;
 /// How often each of the two loads of P18e runs, before the node stops and after it has returned.
 const SAMPLES: usize = 4;
+const LOADS_MAX: usize = 40;
 
 /// Four producers send all that the cluster takes, for ten minutes.
 pub fn full_load(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
@@ -67,10 +68,21 @@ pub fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     cluster.end(3, Signal::KILL)?;
     // The load generator must find the new leaders.
     std::thread::sleep(Duration::from_secs(2));
-    let records = turn.scaled(10 << 20).to_string();
-    let flags = "--topic load --batch-size 1000000 --warm-up 0 --duration 3600 --records";
-    let flags: Vec<&str> = flags.split(' ').chain([&*records]).collect();
-    let missed = produced(&turn.loadgen(&cluster.address(), &flags)?, "records_total")?;
+    let (wanted, mut missed) = (turn.scaled(10 << 20), 0.0);
+    // In several loads, since the records for a leader that has moved are refused.
+    for _ in 0..LOADS_MAX {
+        let records = wanted.saturating_sub(missed as u64).min(wanted / 8 + 1);
+        if records == 0 {
+            break;
+        }
+        let flags = format!(
+            "--topic load --batch-size 1000000 --warm-up 0 --duration 3600 --records {records}"
+        );
+        missed += produced(
+            &turn.loadgen(&cluster.address(), &flags.split(' ').collect::<Vec<_>>())?,
+            "records_total",
+        )?;
+    }
     figures.insert("missed_gb".to_owned(), missed / f64::from(1 << 20));
     let begin = Instant::now();
     cluster.begin_again(3)?;
@@ -100,6 +112,6 @@ fn sample(turn: &mut Turn<'_>, cluster: &Cluster, when: &str) -> Result<Figures,
     ]))
 }
 
-fn produced(report: &Value, name: &str) -> Result<f64, PerfError> {
+pub(super) fn produced(report: &Value, name: &str) -> Result<f64, PerfError> {
     number(report, &format!("/produced/{name}")).ok_or(PerfError::Malformed("loadgen"))
 }

@@ -3,6 +3,7 @@
 mod cluster;
 mod cost;
 mod endurance;
+mod exactly_once;
 pub mod idle;
 mod latency;
 mod peak;
@@ -301,13 +302,30 @@ pub static ROWS: &[Row] = &[
         figures: recovery::FIGURES,
         run: recovery::restart,
     },
+    Row {
+        name: "P22",
+        title: "transactions",
+        how: "P2 plain, and in transactions of 100 and 10 ms; then 3,000 transactions of six records",
+        target: "100 ms: >= 80% of plain; commit p99 <= 10 ms",
+        subjects: OURS,
+        figures: exactly_once::TRANSACTION_FIGURES,
+        run: exactly_once::transactions,
+    },
+    Row {
+        name: "P22b",
+        title: "compaction",
+        how: "one partition with 2 GB, of which 63% remain: alone, and beside 2,000 records/s",
+        target: ">= 200 MB/s; producer p99 + 20% at most",
+        subjects: OURS,
+        figures: exactly_once::COMPACTION_FIGURES,
+        run: exactly_once::compaction,
+    },
 ];
 
 /// Rows of the scorecard that are not measured by a row of their own, and why.
 pub static ELSEWHERE: &[(&str, &str)] = &[
     ("P17", "memory is a column of P3, and of P10 for an idle broker"),
     ("P21", "the load generator has no TLS and no SASL yet"),
-    ("P22", "the broker has no transactions yet"),
 ];
 
 /// The row of a name, or why there is none.
@@ -335,8 +353,8 @@ mod tests {
             assert_eq!(names.iter().filter(|other| **other == name).count(), 1, "{name}");
         }
         assert_eq!(row("p3X3").unwrap().name, "P3x3");
-        let refusal = row("p22").err().unwrap().to_string();
-        assert_eq!(refusal, "P22 is no row of its own: the broker has no transactions yet");
+        let refusal = row("p17").err().unwrap().to_string();
+        assert!(refusal.starts_with("P17 is no row of its own: memory is a column"), "{refusal}");
         assert_eq!(row("P99").err().unwrap().to_string(), "no row P99: `measure rows` lists them");
     }
 }

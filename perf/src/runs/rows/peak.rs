@@ -47,6 +47,8 @@ pub struct Load {
     pub from_file: bool,
     pub properties: &'static [&'static str],
     pub processes: u64,
+    /// The length of its transactions, if it has any.
+    pub transaction_ms: Option<u64>,
 }
 
 pub const BIG: Load = Load {
@@ -57,6 +59,7 @@ pub const BIG: Load = Load {
     from_file: true,
     properties: &["acks=all", "batch.size=1000000", "linger.ms=10"],
     processes: 1,
+    transaction_ms: None,
 };
 
 pub const DEFAULTS: Load =
@@ -143,6 +146,9 @@ fn run(
             arguments.extend(["--payload-file".to_owned(), file]);
         }
         false => arguments.extend(["--record-size".to_owned(), load.record_bytes.to_string()]),
+    }
+    if let Some(ms) = load.transaction_ms {
+        arguments.extend(["--transaction-duration-ms".to_owned(), ms.to_string()]);
     }
     arguments.push("--producer-props".to_owned());
     arguments.extend(load.properties.iter().map(|property| property.to_string()));
