@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::disks::Topic;
@@ -119,4 +120,54 @@ fn a_cut_segment_takes_its_partition_offline_and_a_repair_brings_it_back() {
     let kept = LEFT_BYTES as i64 / 500_000;
     let expected: Vec<i64> = (0..kept).chain([RECORDS]).collect();
     assert_eq!(read(&broker, "damaged", RECORDS), expected);
+}
+
+#[test]
+fn aborted_records_stay_hidden_when_the_state_file_or_a_marker_is_lost() {
+    // The list of this many aborted transactions does not fit into a checkpoint.
+    const ROUNDS: i64 = 300;
+    let mut broker = Broker::start();
+    Topic::create(&broker, "mixed", &[]);
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", broker.address())
+        .set("broker.address.family", "v4")
+        .set("transactional.id", "t")
+        .set("linger.ms", "0")
+        .create()
+        .unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    let commits = |round: &i64| round % 30 == 0;
+    for round in 0..=ROUNDS {
+        producer.begin_transaction().unwrap();
+        producer.send(BaseRecord::to("mixed").partition(0).key("k").payload("v")).unwrap();
+        while producer.in_flight_count() > 0 {
+            producer.poll(Duration::from_millis(1));
+        }
+        match commits(&round) {
+            true => producer.commit_transaction(PATIENCE).unwrap(),
+            false => producer.abort_transaction(PATIENCE).unwrap(),
+        }
+    }
+    drop(producer);
+    let committed: Vec<i64> = (0..=ROUNDS).filter(commits).map(|round| 2 * round).collect();
+    assert_eq!(read(&broker, "mixed", 2 * ROUNDS), committed);
+    for damage in [|state: &Path| fs::remove_file(state).unwrap(), damage_marker] {
+        assert!(broker.terminate().success());
+        damage(&files(&broker.data_dir().join("topics"), ".state")[0]);
+        let (code, said) = repair(&broker, &["--yes"]);
+        assert!(code == Some(0) && said.contains("repaired 1 partition"), "{said}");
+        broker.restart();
+        assert_eq!(read(&broker, "mixed", 2 * ROUNDS), committed);
+    }
+}
+
+/// Damages the batch with offset 59, the abort marker just before a committed record.
+fn damage_marker(state_file: &Path) {
+    let segment = &files(state_file.parent().unwrap(), "00000.log")[0];
+    let (mut bytes, mut end) = (fs::read(segment).unwrap(), 0);
+    for _ in 0..60 {
+        end += 12 + u32::from_be_bytes(bytes[end + 8..end + 12].try_into().unwrap()) as usize;
+    }
+    bytes[end - 1] ^= 1;
+    fs::write(segment, bytes).unwrap();
 }

@@ -84,6 +84,8 @@ pub(super) struct PartitionInner {
     pub strays: RefCell<Strays>,
     /// Folders of earlier generations may exist. They are removed before anything is written.
     pub has_older: Cell<bool>,
+    /// Folders of later generations may remain from a process that ended while it made them.
+    pub has_leftovers: Cell<bool>,
     /// Of this log and of those that were to take its place.
     pub newest_generation: Cell<u32>,
     /// Held while files of a segment are created, extended, truncated or removed.
@@ -143,7 +145,7 @@ impl PartitionLog {
         let (epochs, producers) = state_file::restore(context, &identity, &checkpoint).await?;
         let mut state = LogState::restore(&checkpoint, epochs, context.shard.wall_ms());
         state.restore_pins(staged);
-        state.note_compacted(compaction::recover(context, &identity).await?);
+        state.note_compacted(compaction::recover(context, &identity, &checkpoint).await?);
         let strays = find_segments(context, &identity, &mut state).await?;
         if state.active.is_some() {
             restore_map(context, &identity, &mut state).await?;
@@ -151,8 +153,9 @@ impl PartitionLog {
         if let Some(active) = &state.active {
             check_active(context, &identity, active).await?;
         }
+        let log = PartitionLog::with(context, identity, config, state, Strays::These(strays));
         Ok(OpenedLog {
-            log: PartitionLog::with(context, identity, config, state, Strays::These(strays)),
+            log,
             flushed: checkpoint.flushed_index,
             flushed_term: checkpoint.flushed_term,
             producers,
@@ -177,6 +180,7 @@ impl PartitionLog {
             dirty: Cell::new(None),
             strays: RefCell::new(strays),
             has_older: Cell::new(identity.generation > 0),
+            has_leftovers: Cell::new(true),
             newest_generation: Cell::new(identity.generation),
             files_turn: Semaphore::new(1),
             syncs: Syncs::default(),

@@ -9,6 +9,7 @@
 mod placeholder;
 mod rewrite;
 mod scan;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,13 +22,15 @@ use rt::{Dir, DirEntry, File, Shard};
 use wal::{Index, Location, Owner, Term};
 
 use crate::batch::BatchHead;
-use crate::checkpoint::{LogCheckpoint, EPOCHS_INLINE};
+use crate::checkpoint::LogCheckpoint;
 use crate::context::LogContext;
 use crate::epochs::{EpochList, EpochStart};
 use crate::files::{file_name, parse_name, FileKind};
 use crate::map::SegmentMap;
-use crate::partition::{OpenError, PartitionLog};
+use crate::partition::{OpenError, PartitionLog, Strays};
+use crate::segment_flush::ProducerChanges;
 use crate::staged_batches::read_blocks;
+use crate::state::LogState;
 use crate::state_file;
 use crate::types::{
     EntryReader, LastBatch, Local, LogOptions, Offset, PartitionIdentity, Position, SegmentConfig,
@@ -37,6 +40,7 @@ use rewrite::{FoundSegment, Workshop};
 use scan::{begins_with, follow, scan, Expected};
 
 pub use placeholder::{is_placeholder, placeholder, PLACEHOLDER_OFFSETS_MAX};
+pub use transactions::Uncommitted;
 
 /// The segments of one partition, up to what its checkpoint says.
 pub struct LogSurvey {
@@ -236,13 +240,13 @@ impl LogSurvey {
 
     /// Makes the damaged segments whole; `aside` is where files that are replaced get a second name.
     /// With `close` the segment that was being written is closed, and the checkpoint that must follow is
-    /// given: without it the partition cannot be opened any more. `producers` take the place of those
-    /// that are lost.
-    pub async fn repair(
+    /// given: without it the partition cannot be opened any more. If the producers are lost,
+    /// `producers` makes new ones, in the form of `CheckpointSink::producers`.
+    pub async fn repair<P: Fn(Index, usize) -> ProducerChanges>(
         &self,
         aside: Option<&Dir>,
         close: bool,
-        producers: Bytes,
+        producers: impl FnOnce(Uncommitted) -> P,
     ) -> io::Result<Option<Bytes>> {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let workshop = Workshop { context, identity, epochs, aside };
@@ -260,17 +264,41 @@ impl LogSurvey {
         let mut checkpoint =
             LogCheckpoint { active: None, entries_start, ..self.checkpoint.clone() };
         if self.is_state_lost {
-            let known = epochs.entries();
-            let newest = known[known.len().saturating_sub(EPOCHS_INLINE)..].to_vec();
-            checkpoint.epochs = EpochList::from_entries(newest).unwrap_or_default();
-            checkpoint.state_file = None;
-            checkpoint.producers = producers;
+            let mut state = LogState::restore(&checkpoint, epochs.clone(), context.shard.wall_ms());
+            state.state_file = None;
+            let (flushed, strays) = (state.flushed, Strays::These(Vec::new()));
+            let log = PartitionLog::with(
+                &self.context,
+                *identity,
+                SegmentConfig::default(),
+                state,
+                strays,
+            );
+            let kept = state_file::keep(&log.inner, &producers(self.uncommitted().await?), flushed)
+                .await?;
+            (checkpoint.state_file, checkpoint.epochs, checkpoint.producers) =
+                (kept.file, kept.epochs, kept.producers);
         }
         Ok(Some(checkpoint.encode(identity).into()))
     }
 
+    /// Reads all segments again, which must be whole and closed.
+    async fn uncommitted(&self) -> io::Result<Uncommitted> {
+        let (files, mut found) = (&self.context.files, Uncommitted::default());
+        for (offsets, _) in
+            self.closed(&files.list(&self.identity).await?, self.checkpoint.next_offset)
+        {
+            // The file may have been replaced.
+            files.forget_segment(&self.identity, offsets.start);
+            let file = files.segment(&self.identity, offsets.start).await?;
+            follow(&self.context, &file, (0, offsets.start), 0, |_, _, bytes| found.take(bytes))
+                .await?;
+        }
+        Ok(found)
+    }
+
     async fn look(&mut self) -> io::Result<()> {
-        crate::compaction::recover(&self.context, &self.identity).await?;
+        crate::compaction::recover(&self.context, &self.identity, &self.checkpoint).await?;
         let listed = self.context.files.list(&self.identity).await?;
         let flushed = self.checkpoint.next_offset;
         let active = self.checkpoint.active.as_ref().filter(|active| active.sealed.0 > 0);
@@ -523,7 +551,7 @@ pub async fn unsealed_batches(
         if !Ends::new(map.as_ref().ok(), None).may_begin(context, &file).await? {
             return Ok(found);
         }
-        let each = |position, head: &BatchHead| {
+        let each = |position, head: &BatchHead, _: &[u8]| {
             let at = StagedAt { segment, position: Position(position) };
             found.push(UnsealedBatch { head: *head, at });
         };

@@ -122,13 +122,18 @@ impl PartitionLog {
         let config = self.inner.config.borrow().clone();
         let strays = Strays::These(Vec::new());
         let log = PartitionLog::with(context, identity, config, state, strays);
-        if let Err(error) = log.copy_old(beginning, old).await {
+        log.inner.has_leftovers.set(false);
+        let filling = async {
+            log.copy_old(beginning, old).await?;
+            log.inner.state.borrow_mut().flushed = flushed;
+            log.inner.settled.set(*offset);
+            Ok::<_, ReadError>(state_file::keep(&log.inner, producers, flushed).await?)
+        };
+        let kept = filling.await;
+        if kept.is_err() {
             context.files.remove_generation(&identity).await?;
-            return Err(error);
         }
-        log.inner.state.borrow_mut().flushed = flushed;
-        log.inner.settled.set(*offset);
-        let kept = state_file::keep(&log.inner, producers, flushed).await?;
+        let kept = kept?;
         let checkpoint = log.inner.state.borrow_mut().checkpoint(identity.generation, kept);
         Ok((log, checkpoint.encode(&identity).into()))
     }
@@ -159,8 +164,18 @@ impl PartitionLog {
     async fn next_generation(&self) -> io::Result<u32> {
         let (newest, identity) = (&self.inner.newest_generation, self.identity());
         let found = self.inner.context.files.newest_generation(identity).await?;
-        newest.set(newest.get().max(found.unwrap_or(0)) + 1);
-        Ok(newest.get())
+        let next = newest.get().max(found.unwrap_or(0)) + 1;
+        newest.set(next);
+        if self.inner.has_leftovers.replace(false) {
+            for generation in identity.generation + 1..next {
+                self.inner
+                    .context
+                    .files
+                    .remove_generation(&PartitionIdentity { generation, ..*identity })
+                    .await?;
+            }
+        }
+        Ok(next)
     }
 }
 

@@ -41,7 +41,7 @@ impl Machine for Partition {
         if change.first_index.is_some_and(|first| first <= self.producers.committed_index()) {
             // Only a forced founding elects a replica that lacks committed entries. Its producers came
             // with a snapshot and reflect those entries, whose indexes are now used again.
-            self.producers = self.producers.reset(self.committed_index);
+            self.producers = self.producers.reset(self.committed_index, self.high_watermark());
             self.log.replace_producers();
         }
         if led && !change.is_leader {

@@ -146,7 +146,7 @@ impl Partition {
         }
         let batch =
             BatchBuilder::marker(marker, producer.id, producer.epoch, coordinator_epoch, now_ms);
-        self.append(&batch.expect("a marker has one short record"))
+        self.append_of_client(&batch.expect("a marker has one short record"))
             .map_err(|_| MarkerError::Unavailable)?;
         let Admissions { admitted, expected, decided } = &mut self.admissions;
         admitted.remove(&producer.id);

@@ -12,9 +12,7 @@ use log::repair::{
     is_placeholder, placeholder, read_staged, read_unsealed, term_of, unsealed_batches, LogSurvey,
     UnsealedBatch,
 };
-use log::{
-    LogContext, Offset, PartitionIdentity, PartitionLog, SegmentConfig, PRODUCERS_INLINE_BYTES,
-};
+use log::{LogContext, Offset, PartitionIdentity, PartitionLog, SegmentConfig};
 use net::batch::BatchHeader;
 use raft::eraftpb::ConfState;
 use raft::{Descriptor, EntryKind, Terms};
@@ -28,6 +26,7 @@ use wal::{
 use super::entries::{mend, Base, Content, Entry, FoundBatch, Mended, Restated, Staged};
 use super::{RepairError, Site};
 use crate::partition::control::Control;
+use crate::partition::log_archive::changes;
 use crate::partition::log_staging::staged_at;
 use crate::partition::producers::{Expiry, ProducerStates};
 use crate::shard::placement::FIRST_INDEX;
@@ -421,9 +420,13 @@ impl Site {
         aside: Option<&Dir>,
     ) -> Result<(), RepairError> {
         let owner = plan.identity.owner;
+        let producers = |found| {
+            let states = ProducerStates::of_transactions(plan.base.index, &found);
+            move |after, bytes_max| changes(&states, after, bytes_max)
+        };
         let Some(wal) = wal.filter(|_| plan.needs_log()) else {
             if let Some(segments) = &plan.segments {
-                segments.repair(aside, false, Bytes::new()).await?;
+                segments.repair(aside, false, producers).await?;
             }
             return Ok(());
         };
@@ -434,8 +437,6 @@ impl Site {
         }
         self.restate(plan, wal).await?;
         if let Some(segments) = &plan.segments {
-            let producers = ProducerStates::new(plan.base.index);
-            let producers = producers.changes(Index(0), PRODUCERS_INLINE_BYTES).bytes.into();
             let checkpoint = segments.repair(aside, close, producers).await?;
             if let Some(app) = checkpoint {
                 let (index, term) = (plan.base.index, plan.base.term);

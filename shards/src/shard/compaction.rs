@@ -62,6 +62,8 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<bool, Read
         replicated: replicated(broker, log.identity().owner.group),
         key_map_bytes: broker.config().cleaner_key_map_bytes / shards,
         bytes_per_s: broker.config().cleaner_bytes_per_s / shards,
+        // Half of the reserve, since compaction is what frees a disk that is full of compacted topics.
+        free_bytes_min: broker.options().disk_reserve_bytes / 2,
     };
     log.compact(&config, &limits, &|| partition.borrow().producers().for_compaction()).await
 }

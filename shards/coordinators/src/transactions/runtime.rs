@@ -46,8 +46,8 @@ pub struct Decision {
     pub marker: Marker,
     /// The leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,
-    /// Rises with each decision in that epoch, so that a partition recognises a late repetition.
-    /// 0 if an operator has decided.
+    /// Rises with each decision, so that a partition recognises a late repetition. Its high bits repeat
+    /// the epoch, since an operator's marker can force another one on the field above. 0 if an operator has decided.
     pub serial: u64,
 }
 
@@ -311,8 +311,8 @@ impl PartitionTransactions {
             self.coordinator.borrow().transactions()[&id].clone();
         let marker = if state == State::PrepareCommit { Marker::Commit } else { Marker::Abort };
         self.serial.set(self.serial.get() + 1);
-        let decision =
-            Decision { producer, marker, coordinator_epoch: self.epoch, serial: self.serial.get() };
+        let serial = (self.epoch as u64) << 40 | self.serial.get();
+        let decision = Decision { producer, marker, coordinator_epoch: self.epoch, serial };
         rt::join_all(
             partitions.iter().map(|partition| self.write_marker(&id, partition, decision)),
         )
@@ -336,7 +336,7 @@ impl PartitionTransactions {
                 Err(MarkerError::CoordinatorFenced(epoch))
                     if self.journal.log().is_leader().await =>
                 {
-                    decision = Decision { coordinator_epoch: epoch, serial: 0, ..decision };
+                    decision.coordinator_epoch = epoch;
                 }
                 Err(_) => {}
             }

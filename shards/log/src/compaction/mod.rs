@@ -14,6 +14,8 @@ mod pace;
 mod swap;
 mod writer;
 
+use std::io;
+
 use net::batch::Batch;
 use wal::Index;
 
@@ -30,6 +32,9 @@ pub(crate) use pace::Pace;
 pub use swap::Compacted;
 pub(crate) use swap::{recover, swap, READERS_MAX};
 pub(crate) use writer::SegmentWriter;
+
+/// The free space is checked whenever this much was written.
+const SPACE_STEP_BYTES: u64 = 8 << 20;
 
 /// A topic's settings of compaction.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -55,6 +60,8 @@ pub struct CompactionLimits {
     pub key_map_bytes: u64,
     /// The limit of reads and writes together.
     pub bytes_per_s: u64,
+    /// A copy is given up if the disk has fewer free bytes.
+    pub free_bytes_min: u64,
 }
 
 /// A closed segment that may be compacted.
@@ -86,7 +93,15 @@ impl PartitionLog {
         let now_ms = context.shard.wall_ms();
         let filter = Filter::new(keys, transactions(), clean, now_ms, config.delete_retention_ms);
         let pace = Pace::new(context, limits.bytes_per_s);
-        let ended = Pass { log: &self.inner, filter, pace }.run(&sources).await;
+        let ended = Pass {
+            log: &self.inner,
+            filter,
+            pace,
+            free_bytes_min: limits.free_bytes_min,
+            allowance: 0,
+        }
+        .run(&sources)
+        .await;
         context.count(|stats| stats.compaction_passes += u64::from(ended.is_ok()));
         match ended {
             // Retention has removed a segment meanwhile.
@@ -158,6 +173,9 @@ struct Pass<'a> {
     log: &'a PartitionInner,
     filter: Filter,
     pace: Pace<'a>,
+    free_bytes_min: u64,
+    /// How many bytes may be written before the free space is checked again.
+    allowance: u64,
 }
 
 impl Pass<'_> {
@@ -219,12 +237,29 @@ impl Pass<'_> {
                     writer.skip(&batch.header).await?;
                     continue;
                 };
-                writer.append(&kept).await?;
                 let bytes = kept.bytes.len() as u64;
+                self.check_space(bytes).await?;
+                writer.append(&kept).await?;
                 self.log.context.count(|stats| stats.compaction_written_bytes += bytes);
                 self.pace.after(bytes).await;
             }
         }
+        Ok(())
+    }
+
+    async fn check_space(&mut self, bytes: u64) -> io::Result<()> {
+        if self.allowance < bytes {
+            let available = self.log.context.files.available_bytes().await;
+            self.allowance =
+                available.saturating_sub(self.free_bytes_min).min(bytes + SPACE_STEP_BYTES);
+        }
+        let full = || {
+            io::Error::new(
+                io::ErrorKind::StorageFull,
+                "the disk has no room for the copy of a segment; free some space",
+            )
+        };
+        self.allowance = self.allowance.checked_sub(bytes).ok_or_else(full)?;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use std::ops::Range;
 use rt::Dir;
 use wal::Index;
 
+use crate::checkpoint::LogCheckpoint;
 use crate::codec::{preamble, seal, FormatError};
 use crate::context::LogContext;
 use crate::files::{existing, file_name, parse_name, FileKind};
@@ -181,6 +182,7 @@ pub(super) async fn discard(log: &PartitionInner) {
 pub(crate) async fn recover(
     context: &LogContext,
     identity: &PartitionIdentity,
+    checkpoint: &LogCheckpoint,
 ) -> io::Result<Compacted> {
     let Some(dir) = existing(context.files.dir(identity).await)? else {
         return Ok(Compacted::NEVER);
@@ -191,7 +193,9 @@ pub(crate) async fn recover(
         Some(Err(error)) => {
             let path = identity.path();
             tracing::warn!("{path}/{FILE_NAME} is damaged, so compaction starts again: {error}");
-            return Ok(Compacted::NEVER);
+            // Any segment may be a copy, which has no entries.
+            let entries_start = (checkpoint.flushed_index, checkpoint.next_offset);
+            return Ok(Compacted { entries_start, ..Compacted::NEVER });
         }
         Some(Ok((compacted, base))) => {
             // A process that was killed may not have synced its decision.

@@ -93,21 +93,23 @@ pub(super) async fn begins_with(
     Ok((is_ours || is_intact).then_some(is_ours))
 }
 
-/// Follows the chain of batches from a place on for as long as it holds; `each` is given the place of
-/// every batch.
+/// Follows the chain of batches from a place on for as long as it holds; `each` is given the place and
+/// the first bytes of every batch.
 pub(super) async fn follow(
     context: &LogContext,
     file: &File,
     (mut at, mut next): (u64, Offset),
     mut epoch: i32,
-    mut each: impl FnMut(u64, &BatchHead),
+    mut each: impl FnMut(u64, &BatchHead, &[u8]),
 ) -> io::Result<Offset> {
     let length = file.size().await?;
     let mut reader = Reader::new(context, file, length);
     loop {
         let is_next = |head: &BatchHead| head.base_offset == next && head.epoch >= epoch;
-        let Some(Found { head, .. }) = reader.batch(at, &is_next).await? else { return Ok(next) };
-        each(at, &head);
+        let Some(Found { head, bytes }) = reader.batch(at, &is_next).await? else {
+            return Ok(next);
+        };
+        each(at, &head, &bytes);
         at += u64::from(head.length);
         (next, epoch) = (head.next_offset(), head.epoch);
     }

@@ -357,8 +357,13 @@ fn note_appended(
         state.traffic().appended(bytes, records);
         broker.stats().appended(bytes, records);
     }
-    match what.until.acks {
-        _ if broker.options().acknowledge == Acknowledge::Relaxed => None,
+    let acks = match broker.options().acknowledge {
+        // If an acknowledged batch were lost, the rest of its transaction would still commit.
+        _ if what.claim.is_some() => Acks::All,
+        Acknowledge::Relaxed => Acks::None,
+        _ => what.until.acks,
+    };
+    match acks {
         Acks::None => None,
         // The append waited in the queue, and this handler for another partition. Another leader may have
         // replaced the entry meanwhile.

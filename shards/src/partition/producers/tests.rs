@@ -516,3 +516,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_log_that_loses_its_end_commits_no_transaction_by_that() {
+    let mut states = states();
+    let abort = Kind::Marker(Marker::Abort, 0);
+    let log = [
+        (1, Kind::Transactional),
+        (1, abort),
+        (2, Kind::Transactional),
+        (3, Kind::Transactional),
+        (2, abort),
+        (4, Kind::Transactional),
+    ];
+    for (offset, (id, kind)) in (0..).zip(log) {
+        states.appended(
+            &BatchInfo { kind, ..info(id, 0, 0, 1) },
+            offset,
+            states.last_index.next(),
+            0,
+        );
+    }
+    states.committed(states.last_index);
+    let cut = restore(&snapshot(&states.reset(Index(9), 4))).unwrap();
+    assert_eq!(cut.aborted_between(0, 4), states.aborted_between(0, 1));
+    let open: Vec<_> = cut.active().map(|it| (it.producer_id, it.txn_start_offset)).collect();
+    assert_eq!((open, cut.committed_index()), (vec![(2, 2), (3, 3)], Index(9)));
+}

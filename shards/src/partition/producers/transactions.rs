@@ -5,10 +5,11 @@
 
 use std::collections::VecDeque;
 
+use log::repair::Uncommitted;
 use log::{AbortedTransaction, Transactions};
 use wal::Index;
 
-use super::{Producer, ProducerStates, Status};
+use super::{BatchInfo, Kind, Producer, ProducerStates, Status};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct AbortedList {
@@ -74,12 +75,39 @@ impl ProducerStates {
         list.entries.drain(..list.ended_before(list.floor));
     }
 
-    /// A state without producers, as of this entry. The transactions that were aborted by then stay so.
-    pub fn reset(&self, index: Index) -> ProducerStates {
-        let mut aborted = self.aborted.clone();
-        aborted.entries.retain(|(marker, _)| *marker <= index);
-        aborted.floor = 0;
-        ProducerStates { aborted, ..ProducerStates::new(index) }
+    /// The state of a log that was cut after the entry `index` and before the offset `end`.
+    /// Transactions that have lost their abort markers are open again.
+    pub fn reset(&self, index: Index, end: i64) -> ProducerStates {
+        let all = self.aborted.entries.iter().map(|(_, aborted)| *aborted);
+        let (aborted, cut): (Vec<_>, Vec<_>) = all.partition(|it| it.marker_offset < end);
+        let open =
+            self.producers.iter().filter_map(|(id, it)| Some((*id, it.status()?.open_since?)));
+        let open = open.chain(cut.iter().map(|it| (it.producer_id, it.first_offset)));
+        let open =
+            open.filter(|(_, first)| *first < end).map(|(id, first)| (id, (0, first))).collect();
+        ProducerStates::of_transactions(index, &Uncommitted { aborted, open })
+    }
+
+    /// A state as of this entry that knows these transactions, and no sequences.
+    pub fn of_transactions(
+        index: Index,
+        Uncommitted { aborted, open }: &Uncommitted,
+    ) -> ProducerStates {
+        // Their own indexes are unknown, but each has had an entry.
+        let mut states =
+            ProducerStates::new(Index(index.0.saturating_sub((aborted.len() + open.len()) as u64)));
+        for aborted in aborted {
+            states.committed(states.last_index.next());
+            states.aborted.push(states.last_index, *aborted);
+        }
+        for (&id, &(epoch, first_offset)) in open {
+            // The sequence after the highest one is 0.
+            let info =
+                BatchInfo { kind: Kind::Transactional, ..BatchInfo::new(id, epoch, i32::MAX, 0) };
+            states.appended(&info, first_offset, states.last_index.next(), -1);
+        }
+        states.committed(index);
+        states
     }
 
     pub fn for_compaction(&self) -> Transactions {
