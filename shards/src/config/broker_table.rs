@@ -51,7 +51,7 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 /// By name.
 #[rustfmt::skip]
 pub static BROKER_KEYS: &[BrokerKey] = &[
-    row("advertised.listeners", String, None, Any, ReadOnly, "The addresses at which clients connect."),
+    row("advertised.listeners", List, None, Any, ReadOnly, "The addresses at which clients connect."),
     row("authorizer.class.name", String, Some(""), Any, ReadOnly, "The class that decides what a client may do. Empty: every client may do everything."),
     row("auto.create.topics.enable", Boolean, Some("true"), Any, ReadOnly, "Whether a topic is created when a client first asks for it."),
     row("background.threads", Int, Some("10"), AtLeast(1), ClusterWide, "Threads for background work.").without(THREADS),
@@ -94,7 +94,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("log.cleaner.threads", Int, Some("1"), AtLeast(0), ClusterWide, "Threads that clean compacted logs.").without(THREADS),
     row("log.cleanup.policy", List, Some("delete"), OneOf(&["compact", "delete"]), ClusterWide, "Default of cleanup.policy."),
     row("log.dir", String, Some("./data"), Any, ReadOnly, "The data folder, if log.dirs is not set."),
-    row("log.dirs", String, None, Any, ReadOnly, "The data folder."),
+    row("log.dirs", List, None, Any, ReadOnly, "The data folder."),
     row("log.flush.interval.messages", Long, MAX, AtLeast(1), ClusterWide, "Default of flush.messages.").without(DURABLE),
     row("log.flush.interval.ms", Long, None, Any, ClusterWide, "Default of flush.ms.").without(DURABLE),
     row("log.index.interval.bytes", Int, Some("4096"), AtLeast(0), ClusterWide, "Default of index.interval.bytes."),

@@ -46,14 +46,14 @@ pub enum ConfigError {
     #[error("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.")]
     TieredStorage,
     /// Broker keys that are read at start only; comma-separated.
-    #[error("Cannot update these configs dynamically: Set({0})")]
+    #[error("Cannot update these configs dynamically: [{0}]")]
     Static(String),
     /// Broker keys that can only be set for a single broker.
     #[error("Cannot update these configs at default cluster level, broker id must be specified: Set({0})")]
     PerBrokerOnly(String),
     /// A value of a group's key is outside the broker's limits.
-    #[error("{name} must be {relation} than or equal to {limit}")]
-    GroupLimit { name: &'static str, relation: &'static str, limit: &'static str },
+    #[error("{name} must be in the range {min} to {max} inclusive.")]
+    GroupLimit { name: &'static str, min: i64, max: i64 },
     /// An interval of client metrics is out of range.
     #[error(
         "Invalid value {0} for interval.ms, interval must be between 100 and 3600000 (1 hour)"

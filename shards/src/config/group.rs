@@ -113,11 +113,9 @@ fn check_limits(
     let name = key.definition.name;
     let limit =
         |name, usual| of_broker(brokers, name).and_then(|it| it.parse().ok()).unwrap_or(usual);
-    if number < limit(limits.min_name, limits.min) {
-        return Err(ConfigError::GroupLimit { name, relation: "greater", limit: limits.min_name });
-    }
-    if number > limit(limits.max_name, limits.max) {
-        return Err(ConfigError::GroupLimit { name, relation: "less", limit: limits.max_name });
+    let (min, max) = (limit(limits.min_name, limits.min), limit(limits.max_name, limits.max));
+    if !(min..=max).contains(&number) {
+        return Err(ConfigError::GroupLimit { name, min, max });
     }
     Ok(())
 }

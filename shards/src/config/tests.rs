@@ -388,11 +388,11 @@ fn what_can_be_changed_on_brokers() {
                 "-1",
                 "Invalid value -1 for configuration max.connections: Value must be at least 0",
             ),
-            ("num.partitions", "3", "Cannot update these configs dynamically: Set(num.partitions)"),
+            ("num.partitions", "3", "Cannot update these configs dynamically: [num.partitions]"),
             (
                 "advertised.listeners",
                 "PLAINTEXT://h:9",
-                "Cannot update these configs dynamically: Set(advertised.listeners)",
+                "Cannot update these configs dynamically: [advertised.listeners]",
             ),
         ] {
             assert_eq!(run(target, name, SET, value), Err(message.to_owned()));
@@ -453,12 +453,9 @@ fn groups_and_client_metrics_have_rules_too() {
             .map_err(|e| e.to_string())
     };
     assert!(group("consumer.session.timeout.ms", "50000").is_ok());
-    let bounds = [("1", "greater", "min"), ("1000000", "less", "max")];
-    for (value, relation, bound) in bounds {
-        let message = format!(
-            "consumer.session.timeout.ms must be {relation} than or equal to group.consumer.{bound}.session.timeout.ms"
-        );
-        assert_eq!(group("consumer.session.timeout.ms", value), Err(message));
+    for value in ["1", "1000000"] {
+        let message = "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive.";
+        assert_eq!(group("consumer.session.timeout.ms", value), Err(message.to_owned()));
     }
     assert_eq!(group("x", "1"), Err("Unknown group config name: x".to_owned()));
     assert_eq!(

@@ -4,6 +4,8 @@
 use super::records::RecordError;
 use crate::wire::{Reader, Writer};
 
+const VERSION_MAX: i16 = 3;
+
 /// Numbers of partitions, by the name of their topic.
 pub(super) type NamedPartitions = Vec<(String, Vec<i32>)>;
 
@@ -48,10 +50,11 @@ pub(super) fn assigned(assignment: &[u8]) -> Option<NamedPartitions> {
     reader.bytes_or_none("user data").ok()?.is_empty().then_some(assigned)
 }
 
-/// An assignment of version 0, which every client reads.
-pub(super) fn assignment(assigned: &NamedPartitions) -> bytes::Bytes {
+/// An assignment in the version of the member's subscription. All versions have the same fields.
+pub(super) fn assignment(metadata: &[u8], assigned: &NamedPartitions) -> bytes::Bytes {
+    let version = Reader::new(metadata).i16("subscription version").unwrap_or(0);
     let mut out = Writer::new();
-    out.i16(0);
+    out.i16(version.clamp(0, VERSION_MAX));
     out.count(assigned.len());
     for (topic, numbers) in assigned {
         out.string(topic);

@@ -97,7 +97,7 @@ pub enum TransactionError {
     Concurrent = 7,
     #[error("the transaction is not in a state that allows this")]
     InvalidState = 8,
-    #[error("the partition was not added to the transaction")]
+    #[error("Partition was not added to the transaction")]
     NotAdded = 9,
     #[error(
         "the transaction has too many partitions; raise max.message.bytes of __transaction_state"

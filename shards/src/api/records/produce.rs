@@ -326,6 +326,8 @@ fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Append, begun: Beg
 
 fn not_admitted(partition: &PartitionRef, error: AdmissionError, version: i16) -> PartitionAnswer {
     let code = match (&error, admission_code(&error, version >= ABORTABLE_SINCE)) {
+        // Kafka finds an old epoch before it looks at the log, and tells no log start.
+        (_, code @ ErrorCode::InvalidProducerEpoch) => code,
         (AdmissionError::Partition(error), _) => return refused_by(partition, error),
         (_, code @ ErrorCode::ConcurrentTransactions) if version >= ADDS_PARTITIONS_SINCE => code,
         // Every producer retries this code.

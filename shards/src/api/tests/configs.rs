@@ -248,7 +248,7 @@ fn alterations_are_refused_in_kafkas_words() {
             0,
             Some("3"),
             42,
-            "Cannot update these configs dynamically: Set(num.partitions)",
+            "Cannot update these configs dynamically: [num.partitions]",
         ),
         (
             4,

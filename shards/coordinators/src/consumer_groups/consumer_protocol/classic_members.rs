@@ -34,6 +34,10 @@ impl Turn<'_> {
 
     fn join_as(&mut self, id: &str, request: Join) -> Result<JoinAnswer, GroupError> {
         let (group, instance_id) = (self.consumers(), request.instance_id.as_deref());
+        let is_known = group.members.contains_key(id) || group.static_member(instance_id).is_some();
+        if !is_known && group.size() >= self.config.consumer.max_size {
+            return Err(GroupError::GroupMaxSizeReached);
+        }
         if request.protocol_type != CONSUMER || self.common_protocol(&request.protocols).is_none() {
             return Err(GroupError::InconsistentGroupProtocol);
         }
@@ -189,7 +193,9 @@ impl Turn<'_> {
 
     pub(super) fn classic_assignment(&self, member: &Consumer) -> Bytes {
         let topics = by_topic(member.assigned()).into_iter();
+        let protocol = member.subscriber.classic.as_ref().and_then(|it| it.protocols.first());
         subscription::assignment(
+            protocol.map_or(&[][..], |(_, metadata)| &metadata[..]),
             &topics.filter_map(|(id, numbers)| Some((self.catalog.name(id)?, numbers))).collect(),
         )
     }

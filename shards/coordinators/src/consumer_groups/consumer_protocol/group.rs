@@ -259,7 +259,7 @@ impl Coordinator {
             member_id: id.to_string(),
             epoch: member.progress.epoch,
             subscriber: member.subscriber.clone(),
-            assigned: member.assigned(),
+            assigned: member.progress.held().copied().collect(),
             target: member.target.clone(),
         });
         Ok(ConsumerDescription {

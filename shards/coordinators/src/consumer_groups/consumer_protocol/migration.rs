@@ -48,7 +48,7 @@ impl Turn<'_> {
         self.write(ConsumerRecord::AssignmentEpoch(Some(epoch)));
         // If a rebalance was under way, the wrong hash causes a new assignment.
         let catalog = self.catalog;
-        let hash = if was_stable { self.consumers_mut().resolve(catalog) } else { 0 };
+        let hash = if was_stable || size == 0 { self.consumers_mut().resolve(catalog) } else { 0 };
         self.write(ConsumerRecord::Epoch(Some((epoch, hash))));
         self.resume_consumers();
         Ok(())

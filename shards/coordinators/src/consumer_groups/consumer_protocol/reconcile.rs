@@ -50,8 +50,11 @@ impl Turn<'_> {
         if known.is_none() && self.consumers().size() >= self.config.consumer.max_size {
             return Err(GroupError::GroupMaxSizeReached);
         }
-        let has_news = known
-            .is_none_or(|it| (&it.topics, &it.regex) != (&subscriber.topics, &subscriber.regex));
+        let has_news = match known {
+            Some(it) => (&it.topics, &it.regex) != (&subscriber.topics, &subscriber.regex),
+            None => !subscriber.topics.is_empty() || !subscriber.regex.is_empty(),
+        };
+        let mut has_new_assignor = false;
         // A member must not keep a topic that it has left until the next assignment is due.
         let is_urgent = has_news && known.is_some();
         if known != Some(&subscriber) || replaces.is_some() {
@@ -59,10 +62,12 @@ impl Turn<'_> {
             if max_bytes(&record.encode(&self.group.id)) > self.batch_max_bytes {
                 return Err(GroupError::GroupTooLarge);
             }
+            let before = self.consumers().assignor(&self.config.consumer.assignors);
             replaces.into_iter().for_each(|old| self.rename_consumer(&old, id));
             self.write(record);
+            has_new_assignor = before != self.consumers().assignor(&self.config.consumer.assignors);
         }
-        self.refresh(has_news);
+        self.refresh(has_news || has_new_assignor);
         let interval = self.setting(
             "consumer.assignment.interval.ms",
             self.config.consumer.assignment_interval_ms,
@@ -233,6 +238,10 @@ impl Turn<'_> {
         }
         self.forget_consumer(id);
         self.refresh(true);
+        if self.consumers().members.is_empty() {
+            let epoch = self.consumers().epoch;
+            self.write(ConsumerRecord::AssignmentEpoch(Some(epoch)));
+        }
     }
 
     /// Removes all records of the consumer protocol, if the group has any.
