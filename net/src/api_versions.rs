@@ -33,16 +33,18 @@ pub(crate) fn from_request(request: &ApiVersionsRequest, version: i16) -> Option
     Some(Software { name: name.to_string(), version: software.to_string() })
 }
 
-/// The entries of an ApiVersions answer: one per served API.
+/// The entries of an ApiVersions answer: the served and the refused APIs, by key.
 pub fn api_versions() -> Vec<ApiVersion> {
-    registry::advertised()
-        .map(|api| {
-            ApiVersion::default()
-                .with_api_key(api.key as i16)
-                .with_min_version(api.min)
-                .with_max_version(api.max)
-        })
-        .collect()
+    let entry = |key, min, max| {
+        ApiVersion::default().with_api_key(key).with_min_version(min).with_max_version(max)
+    };
+    let served = registry::advertised().map(|api| entry(api.key as i16, api.min, api.max));
+    let refused = crate::refused::REFUSED
+        .iter()
+        .map(|api| entry(api.key, *api.versions.start(), *api.versions.end()));
+    let mut all: Vec<_> = served.chain(refused).collect();
+    all.sort_by_key(|api| api.api_key);
+    all
 }
 
 /// The answer to an ApiVersions request of an unknown version, in version 0: error 35 and the
@@ -83,7 +85,7 @@ mod tests {
         assert_eq!(answer.error_code, 35);
         let keys: Vec<_> =
             answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
-        assert_eq!(keys, vec![(18, 0, 4)]);
+        assert_eq!(keys, vec![(18, 0, 5)]);
         assert!(body.is_empty());
     }
 

@@ -296,7 +296,15 @@ impl Connection {
         let header = match header::decode_request_header(&mut body) {
             Ok(header) => header,
             Err(HeaderError::UnknownApiVersions { correlation_id, .. }) => {
-                return self.answer_unknown_api_versions(correlation_id, size_bytes, charge).await;
+                let answer = api_versions::unknown_version_body();
+                return self.refuse(answer, correlation_id, size_bytes, charge).await;
+            }
+            Err(HeaderError::Refused { correlation_id })
+                if login.as_ref().is_none_or(|it| it.is_authenticated()) =>
+            {
+                let answer = crate::refused::answer(&body).map_err(|_| Ended::BadBody)?;
+                charge.set(charge.bytes() + answer.len());
+                return self.refuse(answer, correlation_id, size_bytes, charge).await;
             }
             Err(error) => return Err(Ended::Header(error)),
         };
@@ -369,8 +377,10 @@ impl Connection {
         }
     }
 
-    async fn answer_unknown_api_versions(
+    /// Sends `answer` right after the correlation id. The metrics count it as one of ApiVersions.
+    async fn refuse(
         &self,
+        answer: Bytes,
         correlation_id: i32,
         size_bytes: usize,
         charge: Charge,
@@ -379,7 +389,7 @@ impl Connection {
         let Some(api) = registry::api(ApiKey::ApiVersions) else {
             return Err(Ended::BadBody);
         };
-        let state = State::Done(Answer::Encoded(vec![api_versions::unknown_version_body()]));
+        let state = State::Done(Answer::Encoded(vec![answer]));
         let started = self.shard.now();
         let entry = Entry { api, version: 0, correlation_id, size_bytes, started, state, charge };
         self.pipeline.borrow_mut().started(entry, false);

@@ -142,7 +142,7 @@ impl FrameReader {
             .await?;
         let peeked = &self.buffer[LENGTH_BYTES..whole.min(LENGTH_BYTES + header::PEEK_BYTES)];
         match header::peek(peeked) {
-            Ok(_) | Err(HeaderError::UnknownApiVersions { .. }) => {}
+            Ok(_) | Err(HeaderError::UnknownApiVersions { .. } | HeaderError::Refused { .. }) => {}
             Err(_) if self.expected == Expected::BareToken => {}
             Err(error) => return Err(Ended::Header(error)),
         }

@@ -36,6 +36,9 @@ pub enum HeaderError {
     /// An unknown version of ApiVersions. It is answered in version 0 (KIP-511).
     #[error("version {version} of ApiVersions is unknown")]
     UnknownApiVersions { version: i16, correlation_id: i32 },
+    /// The API is advertised, and answered with an error (`refused.rs`).
+    #[error("the API is refused")]
+    Refused { correlation_id: i32 },
 }
 
 impl From<Malformed> for HeaderError {
@@ -52,10 +55,10 @@ pub const PEEK_BYTES: usize = 8;
 pub fn peek(frame_start: &[u8]) -> Result<(&'static Api, i16, i32), HeaderError> {
     let mut reader = Reader::new(frame_start);
     let (key, version, correlation_id) = (reader.i16()?, reader.i16()?, reader.i32()?);
-    let api = registry::find(key).ok_or(HeaderError::UnknownKey(key))?;
-    if !api.served {
-        return Err(HeaderError::UnknownKey(key));
-    }
+    let api = registry::find(key).ok_or_else(|| match crate::refused::find(key, version) {
+        Some(_) => HeaderError::Refused { correlation_id },
+        None => HeaderError::UnknownKey(key),
+    })?;
     if api.serves(version) {
         return Ok((api, version, correlation_id));
     }
@@ -139,7 +142,7 @@ mod tests {
         let error = |key, version| decode_request_header(&mut frame(key, version)).unwrap_err();
         assert_eq!(error(9999, 0), HeaderError::UnknownKey(9999));
         assert_eq!(error(-1, 0), HeaderError::UnknownKey(-1));
-        assert_eq!(error(ApiKey::EndTxn as i16, 0), HeaderError::UnknownKey(26));
+        assert_eq!(error(78, 1), HeaderError::Refused { correlation_id: 5 });
         let produce = HeaderError::UnknownVersion { key: ApiKey::Produce, version: 2 };
         assert_eq!(error(0, 2), produce);
         let future = HeaderError::UnknownApiVersions { version: 99, correlation_id: 5 };

@@ -25,6 +25,7 @@ mod pipeline;
 pub mod reader;
 pub mod record_scan;
 pub mod records;
+pub mod refused;
 pub mod registry;
 pub mod rewrite;
 pub mod schema;

@@ -1,8 +1,7 @@
-//! The one table of all Kafka APIs: key, versions Kafka 4.4 advertises, versions served here.
+//! The one table of the served APIs: key, versions Kafka 4.4 advertises, versions served here.
 //!
 //! ApiVersions answers, the checks of request headers and the header formats all use this table.
-//! APIs that Kafka 4.4 has and this broker has not are in it as `absent`, so that the gap is
-//! visible; they are neither advertised nor served. The ranges are those
+//! APIs that Kafka 4.4 has and this broker has not are in `refused.rs`. The ranges are those
 //! of Kafka 4.4.0. Golden files contain the table: `net/tests/golden/apis.txt`, and
 //! `CONFORMANCE.md` for users. Constant data, on every shard.
 
@@ -31,8 +30,6 @@ pub struct Api {
     pub served_min: i16,
     /// First version with compact lengths and tagged fields, in header and body.
     pub flexible_from: i16,
-    /// Whether this broker serves the API.
-    pub served: bool,
 }
 
 impl Api {
@@ -43,7 +40,7 @@ impl Api {
 
     /// Whether a request of this version gets an answer.
     pub fn serves(&self, version: i16) -> bool {
-        self.served && (self.served_min..=self.max).contains(&version)
+        (self.served_min..=self.max).contains(&version)
     }
 
     /// Whether header and body of this version use compact lengths and tagged fields.
@@ -58,7 +55,7 @@ impl Api {
     }
 }
 
-/// Every API of a Kafka broker listener that the codec has a name for, by key.
+/// By key.
 pub static APIS: &[Api] = &[
     row(ApiKey::Produce, 0, 13, 9).served_from(3),
     row(ApiKey::Fetch, 4, 18, 12),
@@ -90,7 +87,6 @@ pub static APIS: &[Api] = &[
     row(ApiKey::DeleteAcls, 1, 3, 2),
     row(ApiKey::DescribeConfigs, 1, 4, 4),
     row(ApiKey::AlterConfigs, 0, 2, 2),
-    row(ApiKey::AlterReplicaLogDirs, 1, 2, 2).absent(),
     row(ApiKey::DescribeLogDirs, 1, 5, 2).codec_until(4),
     row(ApiKey::SaslAuthenticate, 0, 2, 2),
     row(ApiKey::CreatePartitions, 0, 3, 2),
@@ -119,31 +115,13 @@ pub static APIS: &[Api] = &[
     row(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
     row(ApiKey::ListConfigResources, 0, 1, 0),
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
-    row(ApiKey::ShareGroupHeartbeat, 1, 1, 0).absent(),
-    row(ApiKey::ShareGroupDescribe, 1, 1, 0).absent(),
-    row(ApiKey::ShareFetch, 1, 2, 0).absent(),
-    row(ApiKey::ShareAcknowledge, 1, 2, 0).absent(),
-    row(ApiKey::AddRaftVoter, 0, 1, 0).absent(),
-    row(ApiKey::RemoveRaftVoter, 0, 0, 0).absent(),
-    row(ApiKey::InitializeShareGroupState, 0, 0, 0).absent(),
-    row(ApiKey::ReadShareGroupState, 0, 0, 0).absent(),
-    row(ApiKey::WriteShareGroupState, 0, 1, 0).absent(),
-    row(ApiKey::DeleteShareGroupState, 0, 0, 0).absent(),
-    row(ApiKey::ReadShareGroupStateSummary, 0, 1, 0).absent(),
-    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0).absent(),
-    row(ApiKey::AlterShareGroupOffsets, 0, 0, 0).absent(),
-    row(ApiKey::DeleteShareGroupOffsets, 0, 0, 0).absent(),
 ];
 
 const fn row(key: ApiKey, min: i16, max: i16, flexible_from: i16) -> Api {
-    Api { key, min, max, codec_max: max, served_min: min, flexible_from, served: true }
+    Api { key, min, max, codec_max: max, served_min: min, flexible_from }
 }
 
 impl Api {
-    const fn absent(self) -> Api {
-        Api { served: false, ..self }
-    }
-
     const fn codec_until(self, codec_max: i16) -> Api {
         Api { codec_max, ..self }
     }
@@ -165,7 +143,7 @@ pub fn api(key: ApiKey) -> Option<&'static Api> {
 
 /// The APIs in an ApiVersions answer.
 pub fn advertised() -> impl Iterator<Item = &'static Api> {
-    APIS.iter().filter(|api| api.served)
+    APIS.iter()
 }
 
 #[cfg(test)]
@@ -180,7 +158,7 @@ mod tests {
         }
         for api in APIS {
             let codec = api.key.valid_versions();
-            assert!(codec.min <= api.served_min && api.max <= codec.max, "{}", api.name());
+            assert!(codec.min <= api.served_min && api.codec_max <= codec.max, "{}", api.name());
             for version in api.served_min..=api.max {
                 let header = api.key.request_header_version(version);
                 assert_eq!(api.is_flexible(version), header == 2, "{} {version}", api.name());
@@ -213,11 +191,7 @@ mod tests {
             } else {
                 format!("{}", api.flexible_from)
             };
-            let served = if api.served {
-                format!("{}-{}", api.served_min, api.max)
-            } else {
-                "absent".into()
-            };
+            let served = format!("{}-{}", api.served_min, api.max);
             writeln!(
                 text,
                 "{} {} kafka {}-{} served {served} flexible {flexible}",

@@ -6,18 +6,19 @@
 
 use std::fmt::Write;
 
-use chronik_net::registry::{advertised, APIS};
+use chronik_net::refused::REFUSED;
+use chronik_net::registry::APIS;
 use kafka_protocol::messages::ApiKey;
 
 const HEAD: &str = "\
 # Conformance with Kafka 4.4
 
-Every API of a Kafka 4.4.0 broker except those of streams groups (keys 88, 89 and from 93), the versions that Kafka advertises, and those that Chronik serves. A test writes this
+Every API of a Kafka 4.4.0 broker, the versions that Kafka advertises, and those that Chronik serves. A test writes this
 file from the table that the broker itself uses (`net/src/registry.rs`; `UPDATE_GOLDEN=1 cargo test -p chronik-net`).
-Absent APIs are not advertised, and a request for one closes the connection, as in Kafka. Numbers in the notes are Kafka's
+Refused APIs are advertised and answered with error 35, as Kafka does for a feature that is off. Numbers in the notes are Kafka's
 error codes.
 
-`tests/broker/versions.rs` sends every version of every served API to the real binary. `tests/differential` sends thousands
+`tests/broker/versions.rs` sends every served API to the real binary. `tests/differential` sends thousands
 of requests to Apache Kafka (4.1.1; 4.4.0 for transactions, compaction, KIP-848 and the newest versions) and to this broker, and compares the answers field by field; its `ACCEPTED.md` gives the
 reason for each remaining difference.
 
@@ -25,9 +26,6 @@ reason for each remaining difference.
 |---|---|---|---|---|
 ";
 
-const NO_SHARE_GROUPS: &str = "Share groups (KIP-932) are not supported.";
-const NO_KRAFT: &str =
-    "Chronik has its own metadata quorum, whose voters cannot be changed with this API.";
 const QUOTAS: &str = "`request_percentage` is refused. A throttled Fetch still gets its records.";
 const ACLS: &str = "Hosts are IP addresses or CIDR blocks. Whatever is invalid gets error 42.";
 const TOKENS: &str = "A token is valid for one day, and can be renewed for seven.";
@@ -70,7 +68,7 @@ fn note(key: ApiKey) -> &'static str {
         K::DescribeGroups | K::DescribeProducers => "What is named twice has one answer.",
         K::IncrementalAlterConfigs => "Unknown broker keys are refused; log levels cannot be changed.",
         K::ElectLeaders => "An unclean election is refused with error 83 and the reason: it could lose acknowledged records.",
-        K::UpdateFeatures => "`metadata.version` is the only feature, and cannot be changed.",
+        K::UpdateFeatures => "The levels of the features cannot be changed.",
         K::UnregisterBroker => "A broker that is running, or that a partition needs for its majority, cannot be unregistered.",
         K::DescribeAcls | K::CreateAcls | K::DeleteAcls => ACLS,
         K::CreateDelegationToken
@@ -79,7 +77,6 @@ fn note(key: ApiKey) -> &'static str {
         | K::DescribeDelegationToken => TOKENS,
         K::DescribeClientQuotas | K::AlterClientQuotas => QUOTAS,
         K::AlterUserScramCredentials => "A salt or a salted password of a wrong length gets error 93.",
-        K::AlterReplicaLogDirs => "There is only one data folder, so replicas cannot move.",
         K::InitProducerId | K::AddPartitionsToTxn | K::AddOffsetsToTxn | K::EndTxn => {
             "Waits up to 100 ms for the markers of the previous transaction before it answers 51."
         }
@@ -87,8 +84,6 @@ fn note(key: ApiKey) -> &'static str {
             "A regular expression is resolved at once. A member of an unknown group gets error 25, so \
              that it joins again."
         }
-        K::AddRaftVoter | K::RemoveRaftVoter => NO_KRAFT,
-        key if format!("{key:?}").contains("Share") => NO_SHARE_GROUPS,
         _ => "",
     }
 }
@@ -105,15 +100,16 @@ fn the_table_for_users_is_up_to_date() {
     let mut text = String::from(HEAD);
     for api in APIS {
         let (key, name, note) = (api.key as i16, api.name(), note(api.key));
-        assert!(api.served || !note.is_empty(), "why is {name} absent?");
         let kafka = versions(api.min, api.max);
-        let served = match api.served {
-            true => versions(api.served_min, api.max),
-            false => "absent".to_owned(),
-        };
+        let served = versions(api.served_min, api.max);
         writeln!(text, "| {key} | {name} | {kafka} | {served} | {note} |").expect("to a string");
     }
-    let (served, all) = (advertised().count(), APIS.len());
+    for api in REFUSED {
+        let kafka = versions(*api.versions.start(), *api.versions.end());
+        writeln!(text, "| {} | {} | {kafka} | refused | {} |", api.key, api.name, api.reason)
+            .expect("to a string");
+    }
+    let (served, all) = (APIS.len(), APIS.len() + REFUSED.len());
     writeln!(text, "\n{served} of {all} APIs are served.").expect("to a string");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../CONFORMANCE.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {

@@ -193,10 +193,10 @@ fn a_consumer_that_waits_is_answered_when_a_record_arrives() {
     }
 }
 
-/// librdkafka keeps the heartbeat back, and says nothing, while the API is not advertised.
 #[test]
-fn a_consumer_of_the_new_group_protocol_is_told_that_there_is_none() {
+fn a_consumer_of_the_new_group_protocol_gets_its_partitions() {
     let broker = Broker::start();
+    crate::disks::Topic::create(&broker, "any", &[]);
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", broker.address())
         .set("broker.address.family", "v4")
@@ -206,8 +206,8 @@ fn a_consumer_of_the_new_group_protocol_is_told_that_there_is_none() {
         .unwrap();
     consumer.subscribe(&["any"]).unwrap();
     let deadline = Instant::now() + PATIENCE;
-    while consumer.client().fatal_error().is_none() {
-        assert!(Instant::now() < deadline, "it waits for ever");
+    while consumer.assignment().unwrap().count() == 0 {
+        assert!(Instant::now() < deadline, "it gets no assignment");
         consumer.poll(Duration::from_millis(100));
     }
 }

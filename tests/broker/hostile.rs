@@ -233,7 +233,7 @@ fn unknown_apis_and_versions_close_but_for_api_versions() {
     let response = ApiVersionsResponse::decode(&mut answer, 0).unwrap();
     assert_eq!(response.error_code, 35);
     let own = response.api_keys.iter().find(|api| api.api_key == 18).unwrap();
-    assert_eq!((own.min_version, own.max_version), (0, 4));
+    assert_eq!((own.min_version, own.max_version), (0, 5));
     // The connection goes on.
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("test"))

@@ -1,7 +1,7 @@
 //! Every version that the broker advertises is served: a plain request gets an answer that decodes.
 //!
 //! The codec refuses to encode a field that a version lacks, and then the connection closes; only
-//! asking for each version shows it.
+//! asking for each version shows it. `tests/differential` asks for those that the codec lacks.
 
 use bytes::BytesMut;
 use kafka_protocol::messages::*;
@@ -46,10 +46,19 @@ fn every_advertised_version_is_answered() {
     let id = known.expect("the topic").topic_id;
     let mut problems = Vec::new();
     for api in &advertised.api_keys {
-        let key = ApiKey::try_from(api.api_key).unwrap();
+        let Some(&net::registry::Api { key, codec_max, .. }) = net::registry::find(api.api_key)
+        else {
+            // No client id, no tagged fields, and an empty list.
+            let rest = [0, 0, 0, 7, 0, 0, 0, 1, 0];
+            wire.send_frame(
+                &[&api.api_key.to_be_bytes()[..], &api.max_version.to_be_bytes(), &rest].concat(),
+            );
+            assert!(wire.receive().is_some(), "API {} gets no refusal", api.api_key);
+            continue;
+        };
         // Produce 0 to 2 are advertised for the codec check of librdkafka, and not served.
         let first = if key == ApiKey::Produce { 3 } else { api.min_version };
-        for version in first..=api.max_version {
+        for version in first..=codec_max {
             if let Err(problem) = ask(&broker, key, version, id) {
                 problems.push(format!("{key:?} version {version}: {problem}"));
             }
@@ -375,5 +384,11 @@ fn plain(key: ApiKey) -> Option<RequestKind> {
         UpdateFeatures: UpdateFeaturesRequest,
         DescribeTransactions: DescribeTransactionsRequest,
         ListTransactions: ListTransactionsRequest,
+        AddPartitionsToTxn: AddPartitionsToTxnRequest,
+        AddOffsetsToTxn: AddOffsetsToTxnRequest,
+        EndTxn: EndTxnRequest,
+        WriteTxnMarkers: WriteTxnMarkersRequest,
+        TxnOffsetCommit: TxnOffsetCommitRequest,
+        ConsumerGroupDescribe: ConsumerGroupDescribeRequest,
     }
 }

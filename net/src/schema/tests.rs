@@ -118,6 +118,6 @@ fn known_tagged_fields_have_the_size_that_they_claim() {
 #[test]
 fn every_served_api_has_a_definition() {
     for api in registry::APIS {
-        assert_eq!(request(api.key).is_some(), api.served, "{}", api.name());
+        assert!(request(api.key).is_some(), "{}", api.name());
     }
 }

@@ -479,7 +479,7 @@ fn groups_and_client_metrics_have_rules_too() {
         &configs(&[("streams.num.standby.replicas", "1")]),
         &BrokerView::new(&settings(), &image(&[], &[])),
     );
-    assert_eq!(described.len(), 10);
+    assert_eq!(described.len(), 11);
     let source = |name| described.iter().find(|d| d.definition.name == name).unwrap().source;
     assert_eq!(source("streams.num.standby.replicas"), Source::Group);
     assert_eq!(source("share.isolation.level"), Source::Default);

@@ -300,6 +300,21 @@ fn batch_length(bytes: &[u8]) -> Option<usize> {
     Some(header.size_bytes())
 }
 
+/// A consumer drops an aborted producer's batches up to its marker, or to the end of the answer. So the
+/// answer ends where a repair has put a placeholder instead of that marker.
+fn end_at_lost_marker(batches: &mut Vec<Bytes>, aborted: &[log::AbortedTransaction]) {
+    let hides_marker = |batch: &Bytes| {
+        let Ok(header) = net::batch::BatchHeader::parse(batch) else { return false };
+        let offsets = header.base_offset..header.next_offset();
+        header.is_control()
+            && !header.has_producer()
+            && aborted.iter().any(|it| offsets.contains(&it.marker_offset))
+    };
+    if !aborted.is_empty() {
+        batches.truncate(batches.iter().position(hides_marker).map_or(usize::MAX, |last| last + 1));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -325,20 +340,5 @@ mod tests {
         assert_eq!(cut(one - 1, false), 0);
         assert_eq!(cut(0, true), 1, "the first non-empty partition makes progress");
         assert_eq!(cut(one, true), 1);
-    }
-}
-
-/// A consumer drops an aborted producer's batches up to its marker, or to the end of the answer. So the
-/// answer ends where a repair has put a placeholder instead of that marker.
-fn end_at_lost_marker(batches: &mut Vec<Bytes>, aborted: &[log::AbortedTransaction]) {
-    let hides_marker = |batch: &Bytes| {
-        let Ok(header) = net::batch::BatchHeader::parse(batch) else { return false };
-        let offsets = header.base_offset..header.next_offset();
-        header.is_control()
-            && !header.has_producer()
-            && aborted.iter().any(|it| offsets.contains(&it.marker_offset))
-    };
-    if !aborted.is_empty() {
-        batches.truncate(batches.iter().position(hides_marker).map_or(usize::MAX, |last| last + 1));
     }
 }

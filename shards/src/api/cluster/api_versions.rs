@@ -39,13 +39,7 @@ pub fn handle<A: Admin>(
     if let Some(error) = misdirected(admin, request).filter(|_| version >= 5) {
         return ApiVersionsResponse::default().with_error_code(error.code());
     }
-    let apis = registry::advertised().map(|api| {
-        ApiVersion::default()
-            .with_api_key(api.key as i16)
-            .with_min_version(api.min)
-            .with_max_version(api.max)
-    });
-    let response = ApiVersionsResponse::default().with_api_keys(apis.collect());
+    let response = ApiVersionsResponse::default().with_api_keys(net::api_versions::api_versions());
     if version < 3 {
         return response;
     }

@@ -222,6 +222,6 @@ mod tests {
     fn special_timestamps_have_their_first_version() {
         assert_eq!([-1, -2, 0, 5].map(since), [Some(0); 4]);
         assert_eq!([-3, -4, -5].map(since), [Some(7), Some(8), Some(9)]);
-        assert_eq!(since(-6), None);
+        assert_eq!([-6, -7].map(since), [Some(11), None]);
     }
 }

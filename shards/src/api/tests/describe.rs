@@ -3,7 +3,7 @@
 use kafka_protocol::messages::describe_quorum_request as quorum;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{self as m, ResponseKind, TransactionalId};
+use kafka_protocol::messages::{self as m, ResponseKind};
 use uuid::Uuid;
 
 use super::topics::topic;
@@ -265,8 +265,11 @@ fn versions_and_features() {
     assert_eq!((produce.min_version, produce.max_version), (0, 13));
     let features: Vec<_> =
         good.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
-    assert_eq!(features, [("metadata.version", 27)], "what is finalised must be served");
-    assert!(good.supported_features.iter().all(|f| f.min_version > 0));
+    assert_eq!(
+        features,
+        [("metadata.version", 27), ("group.version", 1), ("transaction.version", 2)]
+    );
+    assert!(ask(3, "x", "1").supported_features.iter().all(|f| f.min_version > 0));
     for (name, software) in [("", "1"), ("x", ""), ("-x", "1"), ("x", "1.0."), ("a b", "1")] {
         let bad = ask(3, name, software);
         assert_eq!((bad.error_code, bad.api_keys.len()), (42, 0), "{name:?} {software:?}");
@@ -275,7 +278,7 @@ fn versions_and_features() {
     let unknown = crate::api::cluster::api_versions::unsupported();
     let keys: Vec<_> =
         unknown.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
-    assert_eq!((unknown.error_code, keys), (35, vec![(18, 0, 4)]));
+    assert_eq!((unknown.error_code, keys), (35, vec![(18, 0, 5)]));
 }
 
 #[test]
@@ -290,14 +293,6 @@ fn absent_features_answer_as_kafka_does_without_them() {
     let asked = m::DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user]));
     let ResponseKind::DescribeUserScramCredentials(users) = cluster.ask(0, asked) else { panic!() };
     assert_eq!((users.error_code, users.results[0].error_code), (0, 91));
-    let asked =
-        m::ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing"), text("X")]);
-    let ResponseKind::ListTransactions(listed) = cluster.ask(2, asked) else { panic!() };
-    assert_eq!((listed.error_code, listed.unknown_state_filters), (0, vec![text("X")]));
-    let asked = m::DescribeTransactionsRequest::default()
-        .with_transactional_ids(vec![TransactionalId(text("x"))]);
-    let ResponseKind::DescribeTransactions(described) = cluster.ask(0, asked) else { panic!() };
-    assert_eq!(described.transaction_states[0].error_code, 105);
     let ResponseKind::SaslHandshake(sasl) = cluster.ask(1, m::SaslHandshakeRequest::default())
     else {
         panic!()
@@ -438,5 +433,5 @@ fn features_stay_where_they_are() {
     assert_eq!(ask(2, &[]), (0, vec![]));
     assert_eq!(ask(2, &[("metadata.version", 27)]), (0, vec![]));
     assert_eq!(ask(2, &[("metadata.version", 26)]), (95, vec![]));
-    assert_eq!(ask(1, &[("metadata.version", 27), ("group.version", 1)]), (0, vec![0, 95]));
+    assert_eq!(ask(1, &[("metadata.version", 27), ("share.version", 1)]), (0, vec![0, 95]));
 }

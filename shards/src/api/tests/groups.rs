@@ -247,12 +247,12 @@ fn bad_names_and_sessions_are_named_before_there_is_an_offsets_topic() {
 fn other_kinds_of_coordinator_are_refused() {
     sim(|shard| async move {
         let node = Node::new(shard);
-        for (version, key_type, code) in [(1, 1, 53), (3, 1, 53), (1, 2, 42), (3, 7, 42)] {
+        for (version, key_type, code) in [(1, 2, 42), (3, 7, 42)] {
             let found = ask!(node, version, find(version, key_type, &["x"]) => FindCoordinator);
             assert_eq!((found.error_code, found.node_id.0, found.port), (code, -1, -1));
             assert!(found.error_message.is_some_and(|message| !message.is_empty()));
         }
-        for (version, key_type, code) in [(4, 1, 53), (6, 2, 42)] {
+        for (version, key_type, code) in [(4, 7, 42), (6, 2, 42)] {
             let found = ask!(node, version, find(version, key_type, &["x"]) => FindCoordinator);
             let one = &found.coordinators[0];
             assert_eq!((one.error_code, one.node_id.0, one.port), (code, -1, -1));

@@ -304,7 +304,7 @@ fn the_snapshot_format_is_fixed() {
     assert_eq!(
         hex,
         concat!(
-            "0200", // version
+            "0300", // version
             "0100", // marks
             "0900000000000000",
             "0200000000000000",
@@ -319,8 +319,16 @@ fn the_snapshot_format_is_fixed() {
             "0600000000000000",
             "0800000000000000",
             "0700000000000000",
+            "0700000000000000", // its last entry
+            "0800000000000000",
+            "ffffffff",
+            "ffffffffffffffff",
+            "0000000000000000", // aborted transactions
+            "00000000",
         )
     );
+    let version_2 = [&[2][..], &snapshot(&states)[1..83]].concat();
+    assert_eq!(restore(&version_2), Ok(states));
 }
 
 /// A later piece has only what has changed, and no piece is longer than it may be.
@@ -369,7 +377,7 @@ fn nonsense_is_refused_without_allocating_for_its_counts() {
         bytes[position] = value;
         restore(&bytes).unwrap_err()
     };
-    assert_eq!(with(0, 3), SnapshotError::Version(3));
+    assert_eq!(with(0, 4), SnapshotError::Version(4));
     assert_eq!(with(3, 9), SnapshotError::Malformed("too many times"));
     assert_eq!(with(23, 0xff), SnapshotError::Field(FieldError::Short));
     assert_eq!(with(4, 7), SnapshotError::Malformed("times do not ascend"));

@@ -166,7 +166,7 @@ fn tombstones_come_back_as_such() {
 
 #[test]
 fn unknown_kinds_and_versions_are_named() {
-    assert_eq!(Record::decode(&bytes("0005 0001 67"), None), Err(RecordError::UnknownKey(5)));
+    assert_eq!(Record::decode(&bytes("0063 0001 67"), None), Err(RecordError::UnknownKey(99)));
     assert_eq!(Record::decode(&bytes("ffff"), None), Err(RecordError::UnknownKey(-1)));
     let value = bytes("0005 0000");
     let error = RecordError::UnknownValue { key: 2, version: 5 };
