@@ -124,15 +124,16 @@ fn check_limits(
 pub fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
     definitions()
         .map(|definition| {
-            let default = of_broker(brokers, &format!("group.{}", definition.name))
-                .or(definition.default)
-                .unwrap_or_default()
-                .to_owned();
-            let (value, source) = match configs.get(definition.name) {
-                Some(value) => (value.clone(), Source::Group),
-                None => (default, Source::Default),
+            let name = definition.name;
+            let synonym = |value: &str, source| Synonym { name, value: value.to_owned(), source };
+            let mut synonyms = match super::broker::definition(&format!("group.{name}")) {
+                Some(inherited) => brokers.synonyms(&[inherited.name]),
+                None => vec![synonym(definition.default.unwrap_or_default(), Source::Default)],
             };
-            let synonyms = vec![Synonym { name: definition.name, value: value.clone(), source }];
+            if let Some(value) = configs.get(name) {
+                synonyms.insert(0, synonym(value, Source::Group));
+            }
+            let Synonym { value, source, .. } = synonyms[0].clone();
             Described { definition, value: Some(value), source, read_only: false, synonyms }
         })
         .collect()
