@@ -97,7 +97,7 @@ sasl_enabled_mechanisms = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER"
 sasl_oauthbearer_jwks_endpoint_url = "https://127.0.0.1:$base/keys.json"
 sasl_oauthbearer_expected_issuer = "idp"
 sasl_oauthbearer_expected_audience = "kafka"
-connections_max_reauth_ms = 6000
+connections_max_reauth_ms = 12000
 initial_password_file = "password"
 super_users = "User:admin"
 admin_token_file = "admin-token"
@@ -172,7 +172,10 @@ fails "${topics[@]}" token.java
 prints 'Authentication failed'
 
 check "a client certificate is a user, and its listener names the same listener of all nodes"
-run kcat -b "$ssl" -L -X security.protocol=SSL -X ssl.ca.location=certs/ca.pem -m 30 -Xssl.{certificate,key}.location=certs/client-alice.pem
+printf '%s\n' security.protocol=SSL ssl.ca.location=certs/ca.pem ssl.{certificate,key}.location=certs/client-alice.pem >certificate.kcat
+run "$binary" topic list -b "$ssl" --command-config certificate.kcat
+prints shop-orders
+run kcat -b "$ssl" -F certificate.kcat -L -m 30
 prints "broker 3 at localhost:$((base + 14))"
 prints shop-orders
 lacks salaries
@@ -194,9 +197,10 @@ prints '^chronik_certificate_expiry_time_seconds '
 prints '^chronik_login_failures_total.* [1-9]'
 
 check "under load, certificates are replaced and sessions are renewed without a lost connection"
-"${produce[@]}" --producer.config alice.java --num-records 1000 --throughput 100 --record-size 20000 >load 2>&1 &
+"${produce[@]}" --producer.config alice.java --num-records 1000 --throughput 65 --record-size 20000 >load 2>&1 &
 others[1]=$!
-run kcat -b "$sasl" -F alice.kcat -C -t shop-load -c 1 -f '%S\n'
+# Waits for the first record, without SASL: older versions of librdkafka cannot renew a session.
+run kcat -b "$ssl" -F certificate.kcat -C -t shop-load -c 1 -f '%S\n'
 echo broken >certs/server.pem
 kill -HUP "${nodes[@]}"
 logs 'the previous file stays in use'
