@@ -55,6 +55,8 @@ impl ClusterClient {
                 match answer.expect("an answer in time") {
                     // A node that waits for its cluster disconnects clients.
                     Err(ClientError::Closed) => {}
+                    Err(ClientError::Io(error))
+                        if error.kind() == std::io::ErrorKind::ConnectionReset => {}
                     answer => return answer.expect("a well-formed answer"),
                 }
             }
