@@ -145,3 +145,21 @@ free_ports() {
         return
     done
 }
+
+# Installs KafkaJS once, and sets `modules` to its folder.
+need_kafkajs() {
+    need node nodejs
+    need npm npm
+    modules=$cache/node-$(cksum <"$here/node/package-lock.json" | cut -d' ' -f1)
+    if [ ! -f "$modules/.complete" ]; then
+        echo "installing kafkajs into $modules"
+        mkdir -p "$modules"
+        cp "$here/node/package.json" "$here/node/package-lock.json" "$modules/"
+        if ! tries npm ci --prefix "$modules" --no-audit --no-fund --ignore-scripts >"$out" 2>&1; then
+            cat "$out"
+            echo "error: npm could not install kafkajs"
+            exit 1
+        fi
+        touch "$modules/.complete"
+    fi
+}

@@ -3,7 +3,7 @@
 #
 #   tests/security/run.sh BINARY
 #
-# Installs, when missing: kcat, curl and openssl, and what the suites in tests/clients install for Java and Python.
+# Installs, when missing: kcat, curl and openssl, and what the suites in tests/clients install for Java, Python, Go and Node.
 # The nodes end with the script.
 set -u
 own=$(cd "$(dirname "$0")" && pwd)
@@ -13,11 +13,14 @@ COMMAND_SECONDS=${COMMAND_SECONDS:-90}
 binary=$(realpath "${1:?usage: run.sh BINARY}")
 for program in kcat curl openssl; do need $program $program; done
 fetch_kafka
+need_go
+need_kafkajs
 need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"
 
 work=$(mktemp -d)
 nodes=() others=()
 trap '{ kill -9 "${nodes[@]}" "${others[@]}"; wait; } 2>/dev/null; rm -rf "$work" "$out"' EXIT
+(cd "$here/go" && tries go build -o "$work/go-logins" ./logins) || exit 1
 cd "$work" || exit 1
 umask 077
 
@@ -158,6 +161,13 @@ logs InvalidAudience
 check "confluent-kafka and kafka-python with each mechanism"
 run "$venv/bin/python" "$own/logins.py" "$sasl" certs/ca.pem alice confidential "$(cat jwt)"
 prints_count 8 ": shop-load shop-orders$"
+
+check "franz-go and KafkaJS with each mechanism"
+run env SSL_CERT_FILE=certs/ca.pem ./go-logins "$sasl" alice confidential "$(cat jwt)"
+prints_count 4 ": shop-load shop-orders$"
+run env NODE_EXTRA_CA_CERTS=certs/ca.pem NODE_PATH="$modules/node_modules" node --dns-result-order=ipv4first \
+    "$here/node/logins.js" "$sasl" alice confidential "$(cat jwt)"
+prints_count 4 ": shop-load shop-orders$"
 
 check "a delegation token acts for its owner until it is expired"
 run "${tokens[@]}" alice.java --create --max-life-time-period -1
