@@ -42,7 +42,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "registries",
         ],
     ),
-    ("perf", &["net"]),
+    ("perf", &["net", "rt", "security"]),
     ("tests/differential", &[]),
     (
         ".",

@@ -266,7 +266,14 @@ fn spawn(
             let mut command = Command::new(words.next().expect("the server is among them"));
             command.args(words);
             command.arg("standalone").arg("--data-dir").arg(folder.join("data"));
-            command.args(["--bind-addr", "127.0.0.1", "--kafka-port", &seat.port().to_string()]);
+            if !extra.iter().any(|flag| flag == "--listeners") {
+                command.args([
+                    "--bind-addr",
+                    "127.0.0.1",
+                    "--kafka-port",
+                    &seat.port().to_string(),
+                ]);
+            }
             if seat.nodes() > 1 {
                 command.args(["--node-id", &seat.node().to_string(), "--peers", &seat.peers()]);
             }

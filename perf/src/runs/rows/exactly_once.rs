@@ -160,7 +160,7 @@ pub fn compaction(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// The median of five short loads, and of more for as long as `more` says so.
-fn produce_p99_us(
+pub(super) fn produce_p99_us(
     turn: &mut Turn<'_>,
     broker: &str,
     more: &dyn Fn() -> Result<bool, PerfError>,

@@ -9,6 +9,7 @@ mod latency;
 mod peak;
 mod reading;
 mod recovery;
+mod secured;
 mod steady;
 
 use super::lab::Turn;
@@ -303,6 +304,15 @@ pub static ROWS: &[Row] = &[
         run: recovery::restart,
     },
     Row {
+        name: "P21",
+        title: "TLS and SCRAM",
+        how: "P3 without and with SASL_SSL; 2,000 records/s alone and beside 500 logins a second",
+        target: ">= 70% of plaintext; p99 less than doubled",
+        subjects: OURS,
+        figures: secured::FIGURES,
+        run: secured::tls,
+    },
+    Row {
         name: "P22",
         title: "transactions",
         how: "P2 plain, and in transactions of 100 and 10 ms; then 3,000 transactions of six records",
@@ -323,10 +333,8 @@ pub static ROWS: &[Row] = &[
 ];
 
 /// Rows of the scorecard that are not measured by a row of their own, and why.
-pub static ELSEWHERE: &[(&str, &str)] = &[
-    ("P17", "memory is a column of P3, and of P10 for an idle broker"),
-    ("P21", "the load generator has no TLS and no SASL yet"),
-];
+pub static ELSEWHERE: &[(&str, &str)] =
+    &[("P17", "memory is a column of P3, and of P10 for an idle broker")];
 
 /// The row of a name, or why there is none.
 pub fn row(name: &str) -> Result<&'static Row, PerfError> {

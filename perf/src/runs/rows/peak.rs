@@ -49,6 +49,8 @@ pub struct Load {
     pub processes: u64,
     /// The length of its transactions, if it has any.
     pub transaction_ms: Option<u64>,
+    /// A file in the work folder with more properties, among them the address of the broker.
+    pub config_file: Option<&'static str>,
 }
 
 pub const BIG: Load = Load {
@@ -60,6 +62,7 @@ pub const BIG: Load = Load {
     properties: &["acks=all", "batch.size=1000000", "linger.ms=10"],
     processes: 1,
     transaction_ms: None,
+    config_file: None,
 };
 
 pub const DEFAULTS: Load =
@@ -152,7 +155,13 @@ fn run(
     }
     arguments.push("--producer-props".to_owned());
     arguments.extend(load.properties.iter().map(|property| property.to_string()));
-    arguments.push(format!("bootstrap.servers={}", broker.address()));
+    match load.config_file {
+        Some(name) => arguments.extend([
+            "--producer.config".to_owned(),
+            turn.tools.work.join(name).display().to_string(),
+        ]),
+        None => arguments.push(format!("bootstrap.servers={}", broker.address())),
+    }
     turn.note(&format!("{} x kafka-producer-perf-test", load.processes), &arguments);
     kafka::producers(turn.tools, &vec![arguments; load.processes as usize])
 }

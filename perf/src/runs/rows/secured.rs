@@ -1,0 +1,129 @@
+//! P21: what TLS costs, and how much a storm of logins disturbs a producer.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use net::client::{Client, ClientError};
+use security::sasl::{Hash, Mechanism};
+use security::tls::{Transport, Trust};
+use security::Secret;
+
+use super::exactly_once::produce_p99_us;
+use super::peak::{measure_on, Load, BIG};
+use super::{figure, Figure};
+use crate::error::PerfError;
+use crate::runs::lab::{run, Turn};
+use crate::runs::record::Figures;
+use crate::runs::seat::Seat;
+use crate::runs::subject::{Brokers, Running};
+
+pub const FIGURES: &[Figure] = &[
+    figure("plain_mb_s", "plain MB/s", 0),
+    figure("tls_mb_s", "with TLS", 0),
+    figure("plain_cpu_s_per_gb", "plain CPU-s/GB", 2),
+    figure("tls_cpu_s_per_gb", "with TLS", 2),
+    figure("quiet_p99_us", "2k/s p99 us", 0),
+    figure("storm_p99_us", "beside logins", 0),
+    figure("logins_s", "logins/s", 0),
+];
+
+const PASSWORD: &str = "only-for-this-measurement";
+const LOGIN_EVERY: Duration = Duration::from_millis(2);
+const LOGINS_AT_ONCE: u32 = 16;
+
+pub fn tls(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let (broker, secured, authority) = start(turn)?;
+    let more = [
+        format!("bootstrap.servers=localhost:{}", secured.port()),
+        "security.protocol=SASL_SSL".to_owned(),
+        "ssl.truststore.type=PEM".to_owned(),
+        format!("ssl.truststore.location={authority}"),
+        "sasl.mechanism=SCRAM-SHA-256".to_owned(),
+    ];
+    let login = turn.tools.work.join("certs/login.properties");
+    let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+    let text = format!(
+        "{}\nsasl.jaas.config={module} required username=admin password=\"{PASSWORD}\";",
+        more.join("\n")
+    );
+    fs::write(&login, text).map_err(PerfError::io("the client's properties"))?;
+    let (mut figures, plain) = (Figures::new(), broker.address());
+    figures.insert("quiet_p99_us".to_owned(), produce_p99_us(turn, &plain, &|| Ok(false))?);
+    let pem = fs::read(&authority).map_err(PerfError::io(authority))?;
+    let is_over = Arc::new(AtomicBool::new(false));
+    let seen = is_over.clone();
+    let logins =
+        thread::spawn(move || rt::uring::run_one(move |shard| storm(shard, secured, pem, seen)));
+    let beside = produce_p99_us(turn, &plain, &|| Ok(false));
+    is_over.store(true, Ordering::Relaxed);
+    let rate = logins
+        .join()
+        .expect("it does not panic")
+        .map_err(|error| broker.fault(&format!("a login failed: {error}")))?;
+    figures.extend([("storm_p99_us".to_owned(), beside?), ("logins_s".to_owned(), rate)]);
+    for (topic, config_file) in [("plain", None), ("tls", Some("certs/login.properties"))] {
+        let measured = measure_on(turn, &Load { topic, config_file, ..BIG }, &broker)?;
+        figures.extend(
+            ["mb_s", "cpu_s_per_gb"].map(|name| (format!("{topic}_{name}"), measured[name])),
+        );
+    }
+    Ok(figures)
+}
+
+/// A broker with two listeners, the address of the one with TLS and SASL, and the file of its authority.
+fn start(turn: &Turn<'_>) -> Result<(Running, SocketAddr, String), PerfError> {
+    let certs = turn.tools.work.join("certs").display().to_string();
+    run(Command::new(&turn.tools.server).args(["certs", "init", "--dir", &certs]))?;
+    let (password, keystore) = (format!("{certs}/password"), format!("{certs}/server.pem"));
+    let written = fs::write(&password, PASSWORD)
+        .and_then(|()| fs::set_permissions(&password, fs::Permissions::from_mode(0o600)));
+    written.map_err(PerfError::io(&password))?;
+    let seat = Seat::alone()?;
+    let other =
+        Seat::all(2)?.into_iter().find(|it| it.port() != seat.port()).expect("there are two");
+    let listeners = format!("PLAINTEXT://{},SASL_SSL://{}", seat.address(), other.address());
+    let flags = [
+        ["--listeners", &listeners],
+        ["--advertised-addr", "localhost"],
+        ["--ssl-keystore-location", &keystore],
+        ["--initial-password-file", &password],
+        ["--super-users", "User:admin;User:ANONYMOUS"],
+    ];
+    let mut broker = Running::begin(turn.subject, turn.tools, seat, flags.as_flattened())?;
+    broker.wait_until_ready()?;
+    broker.rest(Duration::from_secs(2))?;
+    Ok((broker, ([127, 0, 0, 1], other.port()).into(), format!("{certs}/ca.pem")))
+}
+
+/// Connects, logs in and disconnects at a fixed rate. Returns the logins per second.
+async fn storm(
+    shard: rt::Shard,
+    address: SocketAddr,
+    pem: Vec<u8>,
+    is_over: Arc<AtomicBool>,
+) -> Result<f64, ClientError> {
+    // These clients would run on other machines, so their own work must not delay the broker.
+    rustix::process::nice(19).map_err(std::io::Error::from)?;
+    let (begin, count) = (shard.now(), std::cell::Cell::new(0));
+    let client = async |_| {
+        while !is_over.load(Ordering::Relaxed) {
+            shard.sleep_until(begin + LOGIN_EVERY * count.replace(count.get() + 1)).await;
+            // A new one each time, so that no session is resumed.
+            let trust = Trust::of_file(&pem)?;
+            let transport =
+                Transport::connect(shard.connect(address).await?, "localhost", &trust).await?;
+            Client::over(transport, "storm")
+                .log_in(&shard, Mechanism::Scram(Hash::Sha256), "admin", &Secret::new(PASSWORD))
+                .await?;
+        }
+        Ok::<_, ClientError>(())
+    };
+    rt::join_all((0..LOGINS_AT_ONCE).map(&client)).await.into_iter().collect::<Result<(), _>>()?;
+    Ok(f64::from(count.get()) / shard.now().saturating_since(begin).as_secs_f64())
+}
