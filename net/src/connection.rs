@@ -296,6 +296,7 @@ impl Connection {
         let header = match header::decode_request_header(&mut body) {
             Ok(header) => header,
             Err(HeaderError::UnknownApiVersions { correlation_id, .. }) => {
+                login.map_or(Ok(()), Login::admit_unknown_version).map_err(Ended::Stopped)?;
                 let answer = api_versions::unknown_version_body();
                 return self.refuse(answer, correlation_id, size_bytes, charge).await;
             }

@@ -23,7 +23,7 @@ use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Service};
 use crate::stats::add;
 
 /// Largest request head.
-const HEAD_MAX_BYTES: usize = 64 * 1024;
+const HEAD_MAX_BYTES: usize = 16 * 1024;
 /// How long a refused client has to read the answer and close the connection.
 const REFUSAL_LINGER: Duration = Duration::from_millis(500);
 
@@ -107,8 +107,8 @@ async fn answer(
 ) -> HttpAnswer {
     add(&network.stats.http_requests, 1);
     let (head, body) = request.into_parts();
-    let body = match Limited::new(body, network.limits.http_body_max_bytes).collect().await {
-        Ok(body) => body.to_bytes(),
+    let body = match read_body(body, network.limits.http_body_max_bytes).await {
+        Ok(body) => body,
         Err(error) if error.is::<http_body_util::LengthLimitError>() => {
             activity.refused.set(true);
             return HttpAnswer::text(413, "the body is too large\n");
@@ -130,6 +130,18 @@ async fn answer(
     activity.running.set(activity.running.get() - 1);
     activity.completed.set(activity.completed.get() + 1);
     answer
+}
+
+/// Copies each piece, since one byte of a chunked body would keep a whole buffer in memory.
+async fn read_body(
+    body: Incoming,
+    max_bytes: usize,
+) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+    let (mut body, mut all) = (Limited::new(body, max_bytes), BytesMut::new());
+    while let Some(frame) = body.frame().await {
+        all.extend_from_slice(&frame?.into_data().unwrap_or_default());
+    }
+    Ok(all.freeze())
 }
 
 fn token(head: &Parts) -> Option<security::Secret> {

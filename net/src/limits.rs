@@ -62,7 +62,7 @@ impl Default for Limits {
             linger: Duration::from_secs(30),
             login: Duration::from_secs(10),
             http_sniffing: true,
-            http_body_max_bytes: 1024 * 1024,
+            http_body_max_bytes: 16 * 1024,
             http_idle: Duration::from_secs(120),
         }
     }
@@ -80,6 +80,8 @@ pub struct Network {
     pub denial_lines: Rc<LineBudget>,
     /// Passwords are hashed one at a time, because file operations need the same threads.
     pub password_checks: Rc<rt::Semaphore>,
+    /// Changes of delegation tokens take turns.
+    pub token_changes: Rc<rt::Semaphore>,
     next_connection: Rc<Cell<u64>>,
     tls_warned_at_ms: Rc<Cell<Option<i64>>>,
 }
@@ -93,6 +95,7 @@ impl Network {
             refusal_lines: Rc::default(),
             denial_lines: Rc::default(),
             password_checks: Rc::new(rt::Semaphore::new(1)),
+            token_changes: Rc::new(rt::Semaphore::new(1)),
             next_connection: Rc::default(),
             tls_warned_at_ms: Rc::default(),
         }

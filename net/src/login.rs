@@ -27,7 +27,8 @@ pub(crate) struct Login {
     context: Rc<ConnectionContext>,
     sasl: Rc<Sasl>,
     step: Step,
-    has_asked_versions: bool,
+    /// Before the login, two are allowed: the first one may have an unknown version.
+    version_requests: u8,
     /// After version 0 of the handshake, tokens are frames without a header.
     has_bare_tokens: bool,
     /// The name that the client has claimed, for the log.
@@ -67,7 +68,7 @@ impl Login {
             context: context.clone(),
             sasl,
             step: Step::Handshake,
-            has_asked_versions: false,
+            version_requests: 0,
             has_bare_tokens: false,
             claimed: String::new(),
             session: None,
@@ -93,8 +94,8 @@ impl Login {
             (Step::Handshake | Step::Requests, ApiKey::SaslHandshake) => return Ok(()),
             (Step::Requests, _) if !self.is_expired() => return Ok(()),
             (Step::Requests, _) => "its session has expired, and it has not authenticated again",
-            (Step::Handshake, ApiKey::ApiVersions) if !self.has_asked_versions => {
-                self.has_asked_versions = true;
+            (Step::Handshake, ApiKey::ApiVersions) if self.version_requests < 2 => {
+                self.version_requests = 2;
                 return Ok(());
             }
             (Step::Handshake, _) => "the client does not authenticate; configure SASL for it",
@@ -103,6 +104,14 @@ impl Login {
         };
         self.fail(reason);
         Err(reason)
+    }
+
+    /// As [`Login::admit`], for an ApiVersions request of an unknown version.
+    pub(crate) fn admit_unknown_version(&mut self) -> Result<(), &'static str> {
+        let before = self.version_requests;
+        self.admit(ApiKey::ApiVersions)?;
+        self.version_requests = before.saturating_add(1);
+        Ok(())
     }
 
     /// Answers an admitted request, unless it is for the broker.

@@ -26,7 +26,7 @@ reason for each remaining difference.
 |---|---|---|---|---|
 ";
 
-const QUOTAS: &str = "`request_percentage` is refused. A throttled Fetch still gets its records.";
+const QUOTAS: &str = "The Fetch that overdraws a quota still gets its records; later ones do not.";
 const ACLS: &str = "Hosts are IP addresses or CIDR blocks. Whatever is invalid gets error 42.";
 const TOKENS: &str = "A token is valid for one day, and can be renewed for seven.";
 const SASL: &str = "There is no GSSAPI. PLAIN uses the SCRAM users. Frames before a login are \

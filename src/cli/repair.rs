@@ -188,7 +188,8 @@ impl fmt::Display for Repairable {
 fn describe_metadata(damaged: &MendedMetadata) -> String {
     let loss = match damaged.are_changes_in_doubt {
         true => {
-            "the last changes may be lost: topics that were created or deleted, and configurations"
+            "the last changes may be lost: topics that were created or deleted, configurations, and \
+             users, ACLs and tokens; check that none has returned which was removed"
         }
         false => "no change is lost",
     };

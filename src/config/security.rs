@@ -157,7 +157,11 @@ pub fn warnings(config: &Config) -> Vec<String> {
         ),
         (
             config.has_open_raft_port(),
-            "whoever reaches the Raft port can bypass all ACLs: set raft.ssl_keystore_location",
+            "anybody who reaches the Raft port can bypass all ACLs: set raft.ssl_keystore_location",
+        ),
+        (
+            set.has_acls() && !config.gossip_join.is_empty() && config.gossip_key.is_none(),
+            "anybody who reaches the gossip port can invent nodes: set gossip.key",
         ),
     ];
     all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()

@@ -36,7 +36,9 @@ impl ScramServer {
         if first.authorization_id.is_some_and(|id| id != first.user) {
             return Err(Refused::AuthorizationId);
         }
-        let decoy = Credential::decoy(hash, &users.decoy_key(), &first.user);
+        // Equal salts for a user and a token of one name would show that there is no such user.
+        let key = [&users.decoy_key()[..], &[first.is_token.into()]].concat();
+        let decoy = Credential::decoy(hash, &key, &first.user);
         let credential =
             account(users, &first.user, first.is_token, hash).map_or(decoy, |it| it.credential);
         let nonce = format!("{}{own_nonce}", first.nonce);

@@ -13,6 +13,8 @@ use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVeri
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_cert::der::Decode;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::SubjectAltName;
 
 use super::Transport;
 
@@ -162,7 +164,7 @@ pub struct NodeTls {
 
 impl NodeTls {
     pub fn new(own: Keystore, trusted: Authorities, name: &str) -> io::Result<NodeTls> {
-        if !own.is_valid_for(name) {
+        if !has_exact_name(&own.key.cert[0], name) {
             return Err(no_node(name));
         }
         let trust = Trust::new(&trusted, Some(&own))?;
@@ -171,12 +173,15 @@ impl NodeTls {
     }
 
     pub async fn connect(&self, stream: rt::Stream) -> io::Result<Transport> {
-        Transport::connect(stream, &self.name, &self.trust).await
+        self.of_node(Transport::connect(stream, &self.name, &self.trust).await?)
     }
 
     pub async fn accept(&self, stream: rt::Stream) -> io::Result<Transport> {
-        let transport = Transport::accept(stream, &self.acceptor).await?;
-        if !transport.peer_certificate().is_some_and(|shown| has_name(&shown, &self.name)) {
+        self.of_node(Transport::accept(stream, &self.acceptor).await?)
+    }
+
+    fn of_node(&self, transport: Transport) -> io::Result<Transport> {
+        if !transport.peer_certificate().is_some_and(|shown| has_exact_name(&shown, &self.name)) {
             return Err(no_node(&self.name));
         }
         transport.lift_limit();
@@ -188,6 +193,17 @@ fn no_node(name: &str) -> io::Error {
     io::Error::other(format!(
         "its certificate is not that of a node, which must contain the DNS name {name} (raft.ssl_name)"
     ))
+}
+
+/// A wildcard does not count: the authority may have given that to any web server.
+fn has_exact_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
+    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return false };
+    let Ok(Some((_, SubjectAltName(names)))) = parsed.tbs_certificate().get_extension() else {
+        return false;
+    };
+    names
+        .iter()
+        .any(|it| matches!(it, GeneralName::DnsName(it) if it.as_str().eq_ignore_ascii_case(name)))
 }
 
 fn has_name(certificate: &CertificateDer<'_>, host: &str) -> bool {

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::runtime::Coordinators;
 use metadata::{Command, Image, NodeId, Outcome, SubmitError, META_GROUP};
 use net::ConnectionContext;
@@ -157,6 +158,10 @@ fn quorum(broker: &Broker) -> Quorum {
 }
 
 impl Groups for Broker {
+    fn visible_topics(&self, context: &net::ConnectionContext) -> Option<TopicFilter> {
+        super::authorization::visible_topics(self, context)
+    }
+
     fn on_coordinator<T, F, Fut>(&self, partition: GroupId, call: F) -> impl Future<Output = T>
     where
         T: Send + 'static,

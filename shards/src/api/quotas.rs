@@ -1,8 +1,8 @@
-//! Enforces quotas (KIP-13, KIP-219, KIP-599, KIP-612). They hold for each broker, also for super users.
+//! Enforces quotas (KIP-13, KIP-124,  KIP-219, KIP-599, KIP-612). They hold for each broker, also for super users.
 //!
 //! Each quota is a token bucket that all shards share, behind a lock that only clients with a quota
 //! take. A client that overdraws its bucket is answered at once with the time that repays the debt, and
-//! its connection starts no request for that time. Departure: such a Fetch still gets its records.
+//! its connection starts no request for that time. A Fetch gets no records while there is a debt.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -28,6 +28,10 @@ use crate::shard::Broker;
 
 /// How often full buckets are forgotten.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
+/// What each request is charged for reading, decoding and answering it, which are not timed.
+const REQUEST_OVERHEAD: Duration = Duration::from_micros(20);
+/// As in Kafka, so that heartbeats still arrive.
+const REQUEST_THROTTLE_MAX_MS: i32 = 1000;
 
 /// The quota that applies to a client.
 pub struct Quota {
@@ -86,7 +90,7 @@ impl Quota {
     /// What a client that was idle may use at once. The times are those of Kafka's windows.
     pub fn burst(&self) -> f64 {
         let seconds = match self.key.1 {
-            Rate::Produce | Rate::Fetch => 10.0,
+            Rate::Produce | Rate::Fetch | Rate::RequestTime => 10.0,
             Rate::Mutations => 11.0,
             Rate::Connections => 1.0,
         };
@@ -95,10 +99,12 @@ impl Quota {
 
     /// Charges an amount, mutes the connection if it is too much, and returns `throttle_time_ms`.
     pub fn charge(&self, context: &ConnectionContext, amount: usize) -> i32 {
-        let throttle_ms = self.add(amount as f64);
+        let max_ms =
+            if self.key.1 == Rate::RequestTime { REQUEST_THROTTLE_MAX_MS } else { i32::MAX };
+        let throttle_ms = self.add(amount as f64).min(max_ms);
         if throttle_ms > 0 {
             let until = self.broker.shard().now() + Duration::from_millis(throttle_ms as u64);
-            context.muted_until.set(Some(until));
+            context.muted_until.update(|before| before.max(Some(until)));
         }
         throttle_ms
     }
@@ -127,7 +133,10 @@ impl Quota {
 
 /// Charges the bytes of a Produce or a Fetch, and returns `throttle_time_ms`.
 pub fn charge(broker: &Broker, request: &Request, rate: Rate, bytes: usize) -> i32 {
-    Quota::of(broker, request, rate).map_or(0, |quota| quota.charge(&request.context, bytes))
+    let charge = |rate, amount| {
+        Quota::of(broker, request, rate).map_or(0, |quota| quota.charge(&request.context, amount))
+    };
+    charge(rate, bytes).max(charge(Rate::RequestTime, 0))
 }
 
 /// Whether an address may open one more connection now. Refused ones do not count.
@@ -146,8 +155,46 @@ pub fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
     is_admitted
 }
 
-/// Starts to handle a request, and charges the partitions that it creates or deletes.
+/// Starts to handle a request, and charges the time for which its handler runs on this shard.
 pub(super) fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
+    let Some(quota) = Quota::of(&broker, &request, Rate::RequestTime) else {
+        return charge_mutations(broker, request);
+    };
+    let (shard, context) = (broker.shard().clone(), request.context.clone());
+    let begin = shard.now();
+    let mut answering = charge_mutations(broker, request);
+    let mut used = REQUEST_OVERHEAD + shard.now().saturating_since(begin);
+    Box::pin(std::future::poll_fn(move |task| {
+        let begin = shard.now();
+        let polled = answering.as_mut().poll(task);
+        used += shard.now().saturating_since(begin);
+        polled.map(|mut answer| {
+            quota.add(used.as_secs_f64() * 100.0);
+            raise_throttle_time(&mut answer, quota.charge(&context, 0));
+            answer
+        })
+    }))
+}
+
+/// For the APIs that applications send all the time. Other requests are delayed without notice.
+fn raise_throttle_time(answer: &mut Answer, ms: i32) {
+    macro_rules! raise {
+        ($($api:ident)*) => {
+            match answer {
+                $(Answer::Message(ResponseKind::$api(r)) => r.throttle_time_ms = r.throttle_time_ms.max(ms),)*
+                _ => {}
+            }
+        };
+    }
+    raise! {
+        Metadata ListOffsets OffsetForLeaderEpoch FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup
+        ConsumerGroupHeartbeat OffsetCommit OffsetFetch InitProducerId AddPartitionsToTxn AddOffsetsToTxn
+        TxnOffsetCommit EndTxn DescribeGroups ListGroups DescribeConfigs
+    }
+}
+
+/// Starts to handle a request, and charges the partitions that it creates or deletes.
+fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<Answer> {
     let strict_since = match request.api_key {
         ApiKey::CreateTopics => 6,
         ApiKey::DeleteTopics => 5,

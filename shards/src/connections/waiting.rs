@@ -78,7 +78,9 @@ impl WaitingRoom {
 }
 
 async fn accept(shard: Shard, listener: Listener, answers: Rc<Answers>) {
-    let network = net::Network::new(net::Limits::default(), 1 << 20);
+    // Nobody has logged in here, and no Kafka request is served.
+    let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
+    let network = net::Network::new(limits, 1 << 20);
     let mut served = VecDeque::new();
     loop {
         let Ok(accepted) = listener.accept().await else {

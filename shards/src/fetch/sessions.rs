@@ -21,6 +21,9 @@ const EVICTION_AGE: Duration = Duration::from_secs(120);
 /// The most partitions of a session. They stay in memory when the connection has ended; with more, clients
 /// send full requests.
 const PARTITIONS_MAX: usize = 100_000;
+/// The memory of all sessions of a shard, and that of a partition without its topic's name.
+const ALL_MAX_BYTES: usize = 64 << 20;
+const PARTITION_BYTES: usize = 100;
 /// The epoch that follows the largest one: 0 and -1 have special meanings.
 const FIRST_INCREMENTAL_EPOCH: i32 = 1;
 
@@ -85,6 +88,7 @@ struct Session {
     epoch: i32,
     by_id: bool,
     last_used: Instant,
+    bytes: usize,
     partitions: IndexMap<PartitionKey, (Ask, LastAnswer)>,
 }
 
@@ -158,7 +162,12 @@ impl Sessions {
         now: Instant,
         random: u64,
     ) -> Plan {
-        if asks.is_empty() || asks.len() > PARTITIONS_MAX || !self.make_room(now) {
+        let bytes = bytes_of(&asks);
+        if asks.is_empty()
+            || asks.len() > PARTITIONS_MAX
+            || !self.has_memory(bytes, now)
+            || !self.make_room(now)
+        {
             return full(0, asks);
         }
         let mut id = (random as i32) & i32::MAX;
@@ -171,7 +180,8 @@ impl Sessions {
                 ((topic.clone(), *partition), (*ask, LastAnswer::NOTHING))
             })
             .collect();
-        let session = Session { epoch: FIRST_INCREMENTAL_EPOCH, by_id, last_used: now, partitions };
+        let session =
+            Session { epoch: FIRST_INCREMENTAL_EPOCH, by_id, last_used: now, bytes, partitions };
         self.sessions.insert(id, session);
         full(id, asks)
     }
@@ -204,16 +214,29 @@ impl Sessions {
                 .and_modify(|(known, _)| *known = ask)
                 .or_insert((ask, LastAnswer::NOTHING));
         }
-        if session.partitions.len() > PARTITIONS_MAX {
-            self.sessions.remove(&id);
-            return Err(SessionError(ErrorCode::FetchSessionIdNotFound));
-        }
-        let partitions = session
+        let partitions: Vec<_> = session
             .partitions
             .iter()
             .map(|((topic, partition), (ask, _))| (topic.clone(), *partition, *ask))
             .collect();
+        let has_grown =
+            std::mem::replace(&mut session.bytes, bytes_of(&partitions)) < session.bytes;
+        if partitions.len() > PARTITIONS_MAX || has_grown && !self.has_memory(0, now) {
+            self.sessions.remove(&id);
+            return Err(SessionError(ErrorCode::FetchSessionIdNotFound));
+        }
         Ok(Plan { session_id: id, incremental: true, partitions })
+    }
+
+    /// Whether this many more bytes fit, if need be without the sessions that are old enough to go.
+    fn has_memory(&mut self, bytes: usize, now: Instant) -> bool {
+        let fits = |all: &Sessions| {
+            all.sessions.values().map(|it| it.bytes).sum::<usize>() + bytes <= ALL_MAX_BYTES
+        };
+        if !fits(self) {
+            self.sessions.retain(|_, it| now.saturating_since(it.last_used) < EVICTION_AGE);
+        }
+        fits(self)
     }
 
     /// Evicts the session that was unused for longest, if one is old enough to go.
@@ -230,6 +253,12 @@ impl Sessions {
             _ => false,
         }
     }
+}
+
+fn bytes_of(partitions: &[(TopicKey, i32, Ask)]) -> usize {
+    let name_bytes =
+        |topic: &TopicKey| if let TopicKey::Name(name) = topic { name.len() } else { 0 };
+    partitions.iter().map(|(topic, ..)| PARTITION_BYTES + name_bytes(topic)).sum()
 }
 
 fn full(session_id: i32, partitions: Vec<(TopicKey, i32, Ask)>) -> Plan {
@@ -269,6 +298,19 @@ mod tests {
             asks: asks.iter().map(|(p, offset)| (topic(), *p, ask(*offset))).collect(),
             forgotten: forgotten.iter().map(|p| (topic(), *p)).collect(),
         }
+    }
+
+    #[test]
+    fn long_names_do_not_fill_the_memory() {
+        let mut sessions = Sessions::new(9);
+        let mut plan = |id, epoch, seconds| {
+            let asks = vec![(TopicKey::Name("t".repeat(ALL_MAX_BYTES / 2)), epoch, ask(0))];
+            sessions
+                .plan(SessionRequest { asks, ..request(id, epoch, &[], &[]) }, at(seconds), 7)
+                .map(|it| it.session_id)
+        };
+        assert_eq!([plan(0, 0, 0), plan(0, 0, 1), plan(0, 0, 200)], [Ok(7), Ok(0), Ok(7)]);
+        assert_eq!(plan(7, 1, 200), Err(SessionError(ErrorCode::FetchSessionIdNotFound)));
     }
 
     #[test]

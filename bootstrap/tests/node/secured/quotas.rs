@@ -45,6 +45,11 @@ fn the_connections_of_a_user_share_the_most_specific_quota() {
             }
             // Ten answers of 60 kB are paid for, less the burst of ten seconds.
             assert_eq!(node.shard.now().saturating_since(start).as_secs(), 50);
+            let answer = node.client("admin").await.call(&fetch(), 12).await.unwrap();
+            assert!(
+                answer.responses.is_empty() && answer.throttle_time_ms > 0,
+                "a new connection escapes"
+            );
         },
     );
 }
@@ -92,6 +97,35 @@ fn an_address_opens_connections_at_its_rate() {
                     assert_eq!(answer.is_ok(), is_served);
                 }
                 node.shard.sleep(SECOND).await;
+            }
+        },
+    );
+}
+
+#[test]
+fn requests_that_take_too_much_time_are_delayed_by_a_second_at_most() {
+    run(
+        |_| {},
+        |node| async move {
+            // Two requests a second and twenty at once, since handlers take no virtual time.
+            for (percent, requests, throttle_ms) in
+                [(0.004, 30, 400..=500), (0.0001, 3, 1000..=1000)]
+            {
+                let mut client = node.client("admin").await;
+                assert_eq!(set(&mut client, "user", "request_percentage", percent).await, 0);
+                let (start, mut last) = (node.shard.now(), 0);
+                for _ in 0..requests {
+                    last = client
+                        .call(&kafka_protocol::messages::MetadataRequest::default(), 12)
+                        .await
+                        .unwrap()
+                        .throttle_time_ms;
+                }
+                let seconds = node.shard.now().saturating_since(start).as_secs();
+                assert!(
+                    throttle_ms.contains(&last) && (2..=5).contains(&seconds),
+                    "{last} ms, {seconds} s"
+                );
             }
         },
     );

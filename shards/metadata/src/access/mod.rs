@@ -78,10 +78,13 @@ pub enum Rate {
     /// Partitions that are created or deleted.
     Mutations = 3,
     Connections = 4,
+    /// The time of handlers, in hundredths of a second.
+    RequestTime = 5,
 }
 
 impl Rate {
-    pub const ALL: [Rate; 4] = [Rate::Produce, Rate::Fetch, Rate::Mutations, Rate::Connections];
+    pub const ALL: [Rate; 5] =
+        [Rate::Produce, Rate::Fetch, Rate::Mutations, Rate::Connections, Rate::RequestTime];
 }
 
 /// A finite number above zero.
@@ -176,6 +179,9 @@ impl Access {
 
 impl State {
     pub(crate) fn change_access(&mut self, changes: Vec<Change>, now_ms: i64) -> Outcome {
+        if changes.is_empty() {
+            return Outcome::Done;
+        }
         let mut access = Access::clone(&self.image.access);
         if changes.iter().any(|change| matches!(change, Change::AddToken(..))) {
             access.tokens.retain(|_, token| token.expires_ms > now_ms);

@@ -6,6 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use metadata::access::{Client, Operation, Resource, CLUSTER_NAME};
 use metadata::Image;
 use net::{ApiKey, ConnectionContext, ErrorCode, Request};
@@ -43,7 +44,7 @@ impl Caller {
         })
     }
 
-    /// Whether the caller has what this API needs on a resource.
+    /// Whether the caller has what this API needs on a resource. A denial is logged.
     pub fn may(&self, resource: Resource, name: &str) -> bool {
         let is_allowed = self.sees(resource, name);
         if !is_allowed {
@@ -66,6 +67,7 @@ impl Caller {
         Caller { api, ..self.clone() }
     }
 
+    /// As [`Caller::may`], without a log line: for what the caller has not named.
     pub(super) fn sees(&self, resource: Resource, name: &str) -> bool {
         self.needs(resource).any(|operation| self.has(operation, resource, name))
     }
@@ -77,6 +79,7 @@ impl Caller {
             || self.needs(resource).any(|it| acls.allows_any(self.client(), it, resource))
     }
 
+    /// Whether the caller may perform this operation, whatever the API. Nothing is logged.
     pub fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         // Each of these would make everybody an administrator.
         let is_open = self.broker.options().security.allows_without_acl
@@ -126,4 +129,22 @@ impl Caller {
             );
         }
     }
+}
+
+/// The topics that a client may describe, in a form that other shards can ask; `None` for all.
+pub fn visible_topics(broker: &Broker, context: &ConnectionContext) -> Option<TopicFilter> {
+    let (security, principal) = (&broker.options().security, context.principal().to_owned());
+    if !security.has_acls || security.super_users.contains(&principal) {
+        return None;
+    }
+    let (image, address, is_open) =
+        (broker.image(), context.peer.ip(), security.allows_without_acl);
+    Some(Arc::new(move |name| {
+        let client = Client { principal: &principal, address };
+        image
+            .access()
+            .acls
+            .decide(client, Operation::Describe, Resource::Topic, name)
+            .unwrap_or(is_open)
+    }))
 }

@@ -75,16 +75,8 @@ pub(super) fn consumer_heartbeat(
     if !request.subscribed_topic_names.iter().flatten().all(|name| caller.may(Topic, name)) {
         return refuse(TOPIC_DENIED);
     }
-    amend!(ConsumerGroupHeartbeat, |answer| {
-        // A regular expression may match topics that the member must not know of.
-        let image = caller.broker.image();
-        if let Some(assignment) = &mut answer.assignment {
-            assignment.topic_partitions.retain(|assigned| {
-                let topic = image.topic_by_id(metadata::TopicId(assigned.topic_id));
-                topic.is_none_or(|topic| caller.sees(Topic, &topic.name))
-            });
-        }
-    })
+    // The coordinator asks `visible_topics` for the matches of a regular expression.
+    Verdict::Pass
 }
 
 pub(super) fn consumer_describe(

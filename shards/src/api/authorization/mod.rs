@@ -5,6 +5,8 @@
 //! caller may not see. A request without a row or without a screen closes its connection.
 //!
 //! Produce and Fetch encode their own answers, so their handlers ask the [`Caller`] themselves.
+//!
+//! Unknown topic ids pass a screen. So a handler must resolve ids before it first waits, with the same image.
 
 /// A message with these fields, and defaults in all others.
 macro_rules! message {
@@ -34,7 +36,7 @@ mod table;
 mod topics;
 mod transactions;
 
-pub use caller::Caller;
+pub use caller::{visible_topics, Caller};
 
 use net::{Answer, LocalFuture, Request, RequestKind, ResponseKind};
 

@@ -26,6 +26,7 @@ pub async fn handle<G: Groups>(
         group: owned(&request.group_id),
         member_id: member_id.clone(),
         epoch: request.member_epoch,
+        visible: groups.visible_topics(context),
         instance_id: owned_option(&request.instance_id),
         rack: owned_option(&request.rack_id),
         client_id: client_id.map(owned).unwrap_or_default(),

@@ -23,6 +23,7 @@ use std::future::Future;
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::coordinator::check_group_id;
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::consumer_groups::types::GroupError;
@@ -39,6 +40,9 @@ pub(super) const GROUP_OPERATIONS: i32 = 3400;
 
 /// The broker, as the handlers of consumer groups use it.
 pub trait Groups: Admin {
+    /// The topics that a client may describe; `None` for all.
+    fn visible_topics(&self, context: &ConnectionContext) -> Option<TopicFilter>;
+
     /// Runs `call` with the coordinators of the shard that owns the Raft group `partition`. The
     /// call has been sent when this returns. The coordinators check whether that shard leads the
     /// partition.

@@ -50,8 +50,16 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
         Ok(plan) => plan,
         Err(refused) => return refuse(&broker, refused.0, version),
     };
-    let burst_bytes =
-        quotas::Quota::of(&broker, &request, Rate::Fetch).map_or(u32::MAX, |it| it.burst() as u32);
+    let quota = quotas::Quota::of(&broker, &request, Rate::Fetch);
+    if let Some(throttle_time_ms @ 1..) = quota.as_ref().map(|it| it.charge(&request.context, 0)) {
+        // An empty answer cannot begin a session.
+        let answer = FetchAnswer {
+            throttle_time_ms,
+            ..empty(if plan.incremental { plan.session_id } else { 0 })
+        };
+        return Answer::Encoded(encode_fetch(answer, version));
+    }
+    let burst_bytes = quota.map_or(u32::MAX, |it| it.burst() as u32);
     let limits = Limits::of(&body, broker.config().fetch_max_bytes.min(burst_bytes));
     let read_committed = body.isolation_level == 1;
     let mut slots = Slots::resolve(&broker, &plan, read_committed, version >= FOLLOWERS_SINCE);

@@ -26,6 +26,7 @@ const VALID_MS: i64 = 24 * 3600 * 1000;
 const LIFETIME_MAX_MS: i64 = 7 * VALID_MS;
 /// Tokens need no ACL, and every node keeps all of them in memory.
 const TOKENS_OF_REQUESTER_MAX: usize = 1000;
+const CHANGE_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
 const RENEWERS_MAX_BYTES: usize = 4096;
 const USER: StrBytes = StrBytes::from_static_str("User");
 
@@ -48,11 +49,20 @@ pub async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answ
         }
         None => Err(ErrorCode::DelegationTokenAuthDisabled),
         Some(key) => {
+            if request.api_key != ApiKey::DescribeDelegationToken {
+                wait_for_turn(&broker).await;
+            }
             let (user, now_ms) = (request.context.user(), broker.shard().wall_ms());
             Asked { broker: &broker, request: &request, key, user, now_ms }.answer(&body).await
         }
     };
     Answer::Message(answered.unwrap_or_else(|code| refusal(&body, code)))
+}
+
+/// Every user may change tokens, and each change is an entry of `__meta`. So a shard spaces them out.
+async fn wait_for_turn(broker: &Broker) {
+    let _turn = broker.network().token_changes.acquire(1).await;
+    broker.shard().sleep(CHANGE_PAUSE).await;
 }
 
 pub fn refusal(body: &RequestKind, error: ErrorCode) -> ResponseKind {

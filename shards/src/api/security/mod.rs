@@ -66,6 +66,7 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
 }
 
 /// An image with everything that any node has confirmed: a removal must not miss what was just added.
+/// It costs an empty entry of `__meta`.
 async fn newest_image<A: Admin>(admin: &A) -> Result<Arc<Image>, Refusal> {
     admin.submit(Command::ChangeAccess { changes: Vec::new() }, SUBMIT_TIMEOUT).await?;
     Ok(admin.image())

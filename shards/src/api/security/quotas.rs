@@ -1,6 +1,4 @@
 //! DescribeClientQuotas and AlterClientQuotas (keys 48 and 49), versions 0 and 1. KIP-546.
-//!
-//! Departure: `request_percentage` is refused, because the time of a request is not measured.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -95,6 +93,7 @@ fn key(rate: Rate) -> &'static str {
         Rate::Fetch => "consumer_byte_rate",
         Rate::Mutations => "controller_mutation_rate",
         Rate::Connections => "connection_creation_rate",
+        Rate::RequestTime => "request_percentage",
     }
 }
 
@@ -185,7 +184,8 @@ fn change(entity: &QuotaEntity, operation: &OpData) -> Result<Change, Refusal> {
             known.join(", ")
         )));
     };
-    let is_whole = rate == Rate::Mutations || operation.value.fract() == 0.0;
+    let is_whole =
+        matches!(rate, Rate::Mutations | Rate::RequestTime) || operation.value.fract() == 0.0;
     let limit = match Limit::new(operation.value) {
         _ if operation.remove => None,
         None => return Err(invalid(format!("Quota {} must be greater than 0", key(rate)))),

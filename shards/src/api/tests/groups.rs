@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::coordinator::GroupsConfig;
 use coordinators::consumer_groups::runtime::{AppendError, CoordinatorLog, Coordinators};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
@@ -89,6 +90,10 @@ impl Admin for Node {
 }
 
 impl Groups for Node {
+    fn visible_topics(&self, _: &ConnectionContext) -> Option<TopicFilter> {
+        None
+    }
+
     async fn on_coordinator<T, F, Fut>(&self, _: GroupId, call: F) -> T
     where
         T: Send + 'static,

@@ -42,6 +42,8 @@ pub(super) struct Consumer {
     pub progress: Progress,
     pub session: Alarm,
     pub rebalance: Alarm,
+    /// The matches of its regular expression that ACLs hide from it, as of its last heartbeat here.
+    pub hidden: BTreeSet<String>,
 }
 
 impl Group {
@@ -155,9 +157,19 @@ impl ConsumerGroup {
     /// The names to which a member subscribes, directly or by its regular expression.
     pub(super) fn names_of<'a>(&'a self, member: &'a Consumer) -> impl Iterator<Item = &'a String> {
         let Subscriber { topics, regex, .. } = &member.subscriber;
-        topics
-            .iter()
-            .chain(self.matches.get(regex).into_iter().flat_map(|names| names.difference(topics)))
+        let matches =
+            self.matches.get(regex).into_iter().flat_map(|names| names.difference(topics));
+        topics.iter().chain(matches.filter(|name| !member.hidden.contains(*name)))
+    }
+
+    /// Hides the matches that a member may not see. Returns whether its subscription has changed.
+    pub(super) fn hide(&mut self, id: &str, is_visible: &dyn Fn(&str) -> bool) -> bool {
+        let member = self.members.get_mut(id).expect("it has subscribed");
+        let matches = self.matches.get(&member.subscriber.regex).into_iter().flatten();
+        let hidden = matches.filter(|name| !is_visible(name)).cloned().collect();
+        let has_changed = std::mem::replace(&mut member.hidden, hidden) != member.hidden;
+        self.resolved.take_if(|_| has_changed);
+        has_changed
     }
 
     /// Looks up the subscribed topics, and returns their hash (FNV-1a).

@@ -99,6 +99,7 @@ impl Turn<'_> {
             classic: None,
         };
         self.subscribe(id, replaces, subscriber)?;
+        self.restrict(id, &|name| request.visible.as_ref().is_none_or(|visible| visible(name)));
         let has_changed = self.reconcile(id, request.owned.as_ref());
         self.prolong_session(id);
         let member = &self.consumers().members[id];

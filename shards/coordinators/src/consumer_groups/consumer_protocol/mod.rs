@@ -80,7 +80,7 @@ impl Default for ConsumerConfig {
 }
 
 /// A ConsumerGroupHeartbeat. `None` means that the field has not changed since the last one.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub struct ConsumerHeartbeat {
     pub group: String,
     pub member_id: String,
@@ -94,7 +94,11 @@ pub struct ConsumerHeartbeat {
     pub regex: Option<String>,
     pub assignor: Option<String>,
     pub owned: Option<Partitions>,
+    /// The topics that its regular expression may match; `None` for all.
+    pub visible: Option<TopicFilter>,
 }
+
+pub type TopicFilter = std::sync::Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerAnswer {

@@ -81,6 +81,14 @@ impl Turn<'_> {
         Ok(())
     }
 
+    /// Takes the topics that a member may not see out of its target, so that others get them.
+    pub(super) fn restrict(&mut self, id: &str, is_visible: &dyn Fn(&str) -> bool) {
+        if self.group.consumers.as_mut().is_some_and(|group| group.hide(id, is_visible)) {
+            self.refresh(true);
+            self.assign_targets();
+        }
+    }
+
     fn rename_consumer(&mut self, old: &str, new: &str) {
         let Consumer { subscriber, target, progress, .. } = &self.consumers().members[old];
         let assigned = progress.assigned.keys().map(|partition| (*partition, JOIN)).collect();
