@@ -120,7 +120,7 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (url, (is_safe, "https:// or file: at its beginning")),
         (oauth, option("sasl_oauthbearer_expected_issuer")),
         (oauth, option("sasl_oauthbearer_expected_audience")),
-        (option("sasl_enabled_mechanisms"), sasl),
+        (oauth, sasl),
         (tls, option("ssl_keystore_location")),
         (option("ssl_keystore_location"), tls),
         (certificates, option("ssl_truststore_location")),
