@@ -20,7 +20,7 @@ if ! javac -cp "$kafka_lib/*" -d "$classes" "$here/java/Client.java" >"$out" 2>&
     exit 1
 fi
 
-check "java: administration, idempotent producer, two members of a group"
+check "java: administration, idempotent producer, both group protocols, transactions"
 run java -Xmx256M -cp "$classes:$kafka_lib/*" Client "$broker"
 prints '^java: done$'
 

@@ -234,6 +234,8 @@ prints 'Cluster ID: [-_A-Za-z0-9]{22}$'
 check "kafka-features describe"
 tool kafka_features describe
 prints 'Feature: metadata\.version'
+prints 'Feature: group\.version\s.*FinalizedVersionLevel: 1'
+prints 'Feature: transaction\.version\s.*FinalizedVersionLevel: 2'
 
 check "client-compatibility-test: what Kafka's system tests ask of a broker of this version"
 # It makes a topic of this name, and insists that there was none.

@@ -115,7 +115,8 @@ kafka_lib=$cache/kafka-$KAFKA_VERSION
 fetch_kafka() {
     need java default-jre-headless
     need mvn maven
-    [ -f "$kafka_lib/.complete" ] && return 0
+    # The mark is a copy of pom.xml, so that a folder from an older list gets the new jars.
+    cmp -s "$here/pom.xml" "$kafka_lib/.complete" && return 0
     echo "fetching Apache Kafka $KAFKA_VERSION from Maven Central into $kafka_lib"
     # -U: what could not be found before is looked for again.
     if ! tries mvn -q -B -U -f "$here/pom.xml" dependency:copy-dependencies -DoutputDirectory="$kafka_lib" \
@@ -124,7 +125,7 @@ fetch_kafka() {
         echo "error: Maven could not fetch Apache Kafka's tools"
         exit 1
     fi
-    touch "$kafka_lib/.complete"
+    cp "$here/pom.xml" "$kafka_lib/.complete"
 }
 
 summary() {

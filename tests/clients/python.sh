@@ -11,7 +11,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 broker=${1:?usage: python.sh HOST:PORT}
 need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"
 
-check "confluent-kafka: admin, produce, consume, groups"
+check "confluent-kafka: admin, produce, consume, both group protocols, transactions"
 run "$venv/bin/python" "$here/python/confluent.py" "$broker"
 prints '^confluent-kafka: done$'
 

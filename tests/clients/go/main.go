@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"regexp"
 	"sort"
 	"strconv"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 const count = 2000
@@ -117,8 +119,79 @@ func franz(ctx context.Context, broker string) error {
 	if _, err := admin.DeleteGroup(ctx, group); err != nil {
 		return fmt.Errorf("delete group: %w", err)
 	}
+	if _, err := admin.DeleteTopic(ctx, topic); err != nil {
+		return err
+	}
+	return errors.Join(franzTransactions(ctx, broker, admin), franzVersion(ctx, admin))
+}
+
+// franzTransactions writes all numbers twice, aborts the first transaction, and reads only the second.
+func franzTransactions(ctx context.Context, broker string, admin *kadm.Client) error {
+	topic := fmt.Sprintf("franz-transactions-%d", time.Now().UnixNano())
+	if _, err := admin.CreateTopic(ctx, 3, 1, nil, topic); err != nil {
+		return fmt.Errorf("create: %w", err)
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic),
+		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for _, commit := range []bool{false, true} {
+		if err := client.BeginTransaction(); err != nil {
+			return fmt.Errorf("begin a transaction: %w", err)
+		}
+		var records []*kgo.Record
+		for i := range count {
+			records = append(records, kgo.KeyStringRecord(strconv.Itoa(i), strconv.FormatBool(commit)))
+		}
+		if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+			return fmt.Errorf("produce in a transaction: %w", err)
+		}
+		if err := client.EndTransaction(ctx, kgo.TransactionEndTry(commit)); err != nil {
+			return fmt.Errorf("end a transaction: %w", err)
+		}
+	}
+	var got []int
+	for len(got) < count {
+		fetches := client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			return fmt.Errorf("after %d committed values: %w", len(got), err)
+		}
+		for _, record := range fetches.Records() {
+			n, err := strconv.Atoi(string(record.Key))
+			if err != nil || string(record.Value) != "true" {
+				return fmt.Errorf("record %s was not committed", record.Key)
+			}
+			got = append(got, n)
+		}
+	}
 	_, err = admin.DeleteTopic(ctx, topic)
-	return err
+	return errors.Join(complete(got), err)
+}
+
+// franzVersion checks the Kafka release that franz-go guesses from the versions of the APIs that are served.
+func franzVersion(ctx context.Context, admin *kadm.Client) error {
+	brokers, err := admin.ApiVersions(ctx)
+	if err != nil {
+		return err
+	}
+	versions := brokers.Sorted()[0]
+	if versions.Err != nil {
+		return versions.Err
+	}
+	// franz-go recognises a release only by all of its APIs. Without this list of those that CONFORMANCE.md calls
+	// absent, and of those that franz-go skips by default, its guess is "between v0.11.0 and v1.0".
+	guess := versions.VersionGuess(kversion.SkipKeys(
+		34, 49, 51, 76, 77, 78, 79, 80, 81, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94,
+		4, 5, 6, 7, 27, 56, 57, 58, 67, 71, 72))
+	var major, minor int
+	_, err = fmt.Sscanf(regexp.MustCompile(`v\d+\.\d+`).FindString(guess), "v%d.%d", &major, &minor)
+	if err != nil || major < 4 || major == 4 && minor < 1 {
+		return fmt.Errorf("the version guess is %q instead of v4.1 or later", guess)
+	}
+	fmt.Println("version guess:", guess)
+	return nil
 }
 
 func kafkaGo(ctx context.Context, broker string) error {

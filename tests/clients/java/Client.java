@@ -15,17 +15,20 @@ import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.GroupState;
+import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** The Java client against a running broker: administration, an idempotent producer, two members of a group. */
+/** The Java client against a running broker: administration, an idempotent producer, groups, transactions. */
 public final class Client {
     private static final int COUNT = 5000;
 
@@ -47,7 +50,75 @@ public final class Client {
             create(admin);
             administer(admin, exchange());
             recreate(admin);
+            transact(admin);
         }
+    }
+
+    /** A member of the consumer protocol finds topics by a pattern, and reads only what transactions committed. */
+    private void transact(Admin admin) throws Exception {
+        String id = "transactions-" + topic;
+        var first = new TopicPartition(id + "-1", 0);
+        var second = new TopicPartition(id + "-2", 0);
+        Map<String, Object> settings = Map.of(
+                "bootstrap.servers", broker,
+                "group.id", id,
+                "group.protocol", "consumer",
+                "isolation.level", "read_committed",
+                "auto.offset.reset", "earliest",
+                "enable.auto.commit", false);
+        admin.createTopics(List.of(new NewTopic(first.topic(), 1, (short) 1))).all().get();
+        try (var member = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+                var producer = transactional(id)) {
+            member.subscribe(new SubscriptionPattern(id + "-[0-9]"));
+            begin(producer, first, "aborted");
+            producer.abortTransaction();
+            begin(producer, first, "committed");
+            producer.commitTransaction();
+            expectNext(member, "committed");
+            var type = admin.describeConsumerGroups(List.of(id)).all().get().get(id).type();
+            expect(type == GroupType.CONSUMER, "the group's type is " + type);
+
+            producer.beginTransaction();
+            producer.sendOffsetsToTransaction(Map.of(first, new OffsetAndMetadata(3)), member.groupMetadata());
+            producer.commitTransaction();
+            expect(member.committed(Set.of(first)).get(first).offset() == 3, "the transaction's offset");
+
+            admin.createTopics(List.of(new NewTopic(second.topic(), 1, (short) 1))).all().get();
+            begin(producer, second, "fenced");
+            try (var successor = transactional(id)) {
+                begin(successor, second, "successor");
+                successor.commitTransaction();
+            }
+            expectNext(member, "successor");
+            try {
+                producer.commitTransaction();
+                expect(false, "a fenced producer committed");
+            } catch (ProducerFencedException expected) {
+                // The successor has taken the id over.
+            }
+        }
+        admin.deleteTopics(List.of(first.topic(), second.topic())).all().get();
+    }
+
+    private KafkaProducer<String, String> transactional(String id) {
+        Map<String, Object> settings = Map.of("bootstrap.servers", broker, "transactional.id", id);
+        var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+        producer.initTransactions();
+        return producer;
+    }
+
+    private static void begin(KafkaProducer<String, String> producer, TopicPartition to, String value) throws Exception {
+        producer.beginTransaction();
+        producer.send(new ProducerRecord<>(to.topic(), value)).get();
+    }
+
+    private static void expectNext(KafkaConsumer<String, String> member, String value) {
+        List<String> values = new ArrayList<>();
+        long deadline = System.currentTimeMillis() + 100_000;
+        while (values.isEmpty() && System.currentTimeMillis() < deadline) {
+            member.poll(Duration.ofMillis(100)).forEach(record -> values.add(record.value()));
+        }
+        expect(values.equals(List.of(value)), values + " instead of " + value);
     }
 
     /** A consumer that stays while its topic is deleted and created again reads all of the new one. */

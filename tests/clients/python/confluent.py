@@ -1,4 +1,4 @@
-"""confluent-kafka against a running broker: the life of a topic, an idempotent producer, a group."""
+"""confluent-kafka against a running broker: the life of a topic, an idempotent producer, groups, transactions."""
 
 import sys
 import time
@@ -80,7 +80,72 @@ def main(broker):
     admin.delete_consumer_groups([group])[group].result(LIMIT)
     admin.delete_topics([topic])[topic].result(LIMIT)
     assert topic not in admin.list_topics(timeout=LIMIT).topics
+    transact(broker, admin)
     print("confluent-kafka: done")
+
+
+def transact(broker, admin):
+    """A member of the consumer protocol finds topics by a pattern, and reads only what transactions committed."""
+    name = "transactions-" + uuid.uuid4().hex
+    first, second = name + "-1", name + "-2"
+    admin.create_topics([NewTopic(first, 1, 1)])[first].result(LIMIT)
+    member = Consumer({
+        "bootstrap.servers": broker,
+        "group.id": name,
+        "group.protocol": "consumer",
+        "isolation.level": "read_committed",
+        "auto.offset.reset": "earliest",
+        "enable.auto.commit": False,
+    })
+    member.subscribe([f"^{name}-[0-9]"])
+    producer = transactional(broker, name)
+    begin(producer, first, b"aborted")
+    producer.abort_transaction(LIMIT)
+    begin(producer, first, b"committed")
+    producer.commit_transaction(LIMIT)
+    expect_next(member, b"committed")
+    described = admin.describe_consumer_groups([name])[name].result(LIMIT)
+    assert described.type.name == "CONSUMER", described.type
+
+    for offset, end in [(3, producer.commit_transaction), (1, producer.abort_transaction)]:
+        producer.begin_transaction()
+        producer.send_offsets_to_transaction([TopicPartition(first, 0, offset)], member.consumer_group_metadata(), LIMIT)
+        end(LIMIT)
+        committed = member.committed([TopicPartition(first, 0)], LIMIT)
+        assert committed[0].offset == 3, committed
+
+    admin.create_topics([NewTopic(second, 1, 1)])[second].result(LIMIT)
+    begin(producer, second, b"fenced")
+    successor = transactional(broker, name)
+    begin(successor, second, b"successor")
+    successor.commit_transaction(LIMIT)
+    expect_next(member, b"successor")
+    try:
+        producer.commit_transaction(LIMIT)
+        raise AssertionError("a fenced producer committed")
+    except KafkaException as error:
+        assert error.args[0].code() == KafkaError._FENCED, error
+    member.close()
+    for deleted in admin.delete_topics([first, second]).values():
+        deleted.result(LIMIT)
+
+
+def transactional(broker, name):
+    producer = Producer({"bootstrap.servers": broker, "transactional.id": name})
+    producer.init_transactions(LIMIT)
+    return producer
+
+
+def begin(producer, topic, value):
+    producer.begin_transaction()
+    producer.produce(topic, value)
+    assert producer.flush(LIMIT) == 0
+
+
+def expect_next(member, value):
+    message = member.poll(LIMIT)
+    assert message is not None, f"{value} did not arrive"
+    assert message.value() == value, (message.error(), message.value())
 
 
 if __name__ == "__main__":
