@@ -452,10 +452,7 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
             values.iter().find(|(key, ..)| *key == name).and_then(|(_, value, _)| value.as_ref());
         found.map_or(0, Value::number::<i64>)
     };
-    let mut found = Vec::new();
-    if number("group_min_session_timeout_ms") > number("group_max_session_timeout_ms") {
-        found.push("group_min_session_timeout_ms is above group_max_session_timeout_ms".into());
-    }
+    let mut found = group_contradictions(&number);
     if number("message_max_bytes") > number("socket_request_max_bytes") {
         found.push(
             "message_max_bytes is above socket_request_max_bytes: a request with such a batch \
@@ -496,6 +493,22 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
     }
     found.extend(cluster::contradictions(config));
     found.into_iter().map(Mistake::Contradiction).collect()
+}
+
+fn group_contradictions(number: &dyn Fn(&str) -> i64) -> Vec<String> {
+    let ranges = [
+        ("group_min_session_timeout_ms", "group_max_session_timeout_ms"),
+        ("group_consumer_min_session_timeout_ms", "group_consumer_max_session_timeout_ms"),
+        ("group_consumer_min_heartbeat_interval_ms", "group_consumer_max_heartbeat_interval_ms"),
+    ];
+    let empty = ranges.into_iter().filter(|&(min, max)| number(min) > number(max));
+    let mut found: Vec<String> = empty.map(|(min, max)| format!("{min} is above {max}")).collect();
+    let beat = "group_consumer_heartbeat_interval_ms";
+    let session = "group_consumer_session_timeout_ms";
+    if number(beat) >= number(session) {
+        found.push(format!("{beat} is not below {session}: every member would be removed"));
+    }
+    found
 }
 
 impl Key {

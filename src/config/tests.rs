@@ -155,6 +155,10 @@ fn values_that_contradict_each_other_are_refused() {
     assert!(wildcard[0].contains("no client can connect"));
     let sessions = mistakes(&sources(&[("group_min_session_timeout_ms", "1d")], &[]));
     assert!(sessions[0].contains("above group_max_session_timeout_ms"));
+    let range = mistakes(&sources(&[("group_consumer_min_session_timeout_ms", "90s")], &[]));
+    assert!(range[0].contains("above group_consumer_max_session_timeout_ms"));
+    let beat = mistakes(&sources(&[("group_consumer_heartbeat_interval_ms", "45s")], &[]));
+    assert!(beat[0].contains("every member would be removed"));
     let batch = mistakes(&sources(&[("socket_request_max_bytes", "1 MiB")], &[]));
     assert!(batch[0].contains("would be refused"));
     let replicas = mistakes(&sources(&[("replication_factor", "3")], &[]));
