@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 const count = 2000
@@ -170,7 +169,7 @@ func franzTransactions(ctx context.Context, broker string, admin *kadm.Client) e
 	return errors.Join(complete(got), err)
 }
 
-// franzVersion checks the Kafka release that franz-go guesses from the versions of the APIs that are served.
+// franzVersion checks the Kafka release that franz-go guesses from ApiVersions, which monitors show.
 func franzVersion(ctx context.Context, admin *kadm.Client) error {
 	brokers, err := admin.ApiVersions(ctx)
 	if err != nil {
@@ -180,11 +179,8 @@ func franzVersion(ctx context.Context, admin *kadm.Client) error {
 	if versions.Err != nil {
 		return versions.Err
 	}
-	// franz-go recognises a release only by all of its APIs. Without this list of those that CONFORMANCE.md calls
-	// absent, and of those that franz-go skips by default, its guess is "between v0.11.0 and v1.0".
-	guess := versions.VersionGuess(kversion.SkipKeys(
-		34, 49, 51, 76, 77, 78, 79, 80, 81, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94,
-		4, 5, 6, 7, 27, 56, 57, 58, 67, 71, 72))
+	// One API of the release that is not advertised makes the guess fall back to a much older release.
+	guess := versions.VersionGuess()
 	var major, minor int
 	_, err = fmt.Sscanf(regexp.MustCompile(`v\d+\.\d+`).FindString(guess), "v%d.%d", &major, &minor)
 	if err != nil || major < 4 || major == 4 && minor < 1 {
