@@ -110,7 +110,7 @@ need_go() {
 }
 
 # Fetches Apache Kafka's tools and client library from Maven Central, once.
-KAFKA_VERSION=4.1.1
+KAFKA_VERSION=${KAFKA_VERSION:-4.1.1}
 kafka_lib=$cache/kafka-$KAFKA_VERSION
 fetch_kafka() {
     need java default-jre-headless

@@ -4,7 +4,7 @@
 #   tests/differential/run.sh BINARY PROGRAM [SECTION…]      the broker, and the built program of this crate
 #
 # Installs, when missing: what tests/clients/lib.sh says (a Java runtime, Maven, Apache Kafka from Maven Central).
-# Both brokers end with the script; a whole run takes about two minutes. Kafka shows some changes only a while after it has
+# Both brokers end with the script; a whole run takes about three minutes. Kafka shows some changes only a while after it has
 # acknowledged them, and on a busy machine a test may ask too early. So differences count if a second run finds some too.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -12,8 +12,23 @@ binary=${1:?usage: run.sh BINARY PROGRAM [SECTION…]}
 program=${2:?usage: run.sh BINARY PROGRAM [SECTION…]}
 shift 2
 here=$here/../clients
+KAFKA_VERSION=4.4.0
 . "$here/lib.sh"
 fetch_kafka
+
+# Both brokers get these, so that no case has to wait long or needs many members.
+settings=(
+    group.consumer.assignment.interval.ms=0
+    group.consumer.max.size=4
+    group.consumer.min.heartbeat.interval.ms=100
+    group.consumer.min.session.timeout.ms=1000
+    log.cleaner.backoff.ms=100
+    transaction.abort.timed.out.transaction.cleanup.interval.ms=100
+    transaction.remove.expired.transaction.cleanup.interval.ms=100
+    transaction.state.log.num.partitions=1
+    transactional.id.expiration.ms=15000
+)
+options=("${settings[@]//./-}")
 
 kafka() { java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" "$@"; }
 ready() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
@@ -44,12 +59,13 @@ transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 group.initial.rebalance.delay.ms=0
 P
+    printf '%s\n' "${settings[@]}" >>"$folder/server.properties"
     kafka kafka.tools.StorageTool format -t 4L6g3nShT-eMCtK--X86sw -c "$folder/server.properties" >"$folder/kafka.log" 2>&1
     # Not by the function above: its process would be a shell, and Java would survive it.
     java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" kafka.Kafka "$folder/server.properties" >>"$folder/kafka.log" 2>&1 &
     pids+=($!)
     "$binary" standalone --data-dir "$folder/here" --kafka-port 0 --node-id 1 --advertised-addr 127.0.0.1 \
-        --disk-reserve-bytes 0 >"$folder/screen" 2>"$folder/here.log" &
+        --disk-reserve-bytes 0 "${options[@]/#/--}" >"$folder/screen" 2>"$folder/here.log" &
     pids+=($!)
 
     ours=""
@@ -63,7 +79,7 @@ P
         echo "error: one of the brokers was not ready within four minutes"
         exit 1
     fi
-    timeout 600 "$program" "$port" "$ours" "$@"
+    timeout 1200 "$program" "$port" "$ours" "$@"
 )
 
 compare "$@" && exit

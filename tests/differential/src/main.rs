@@ -12,6 +12,7 @@
 
 mod accepted;
 mod batch;
+mod cases;
 mod message;
 mod normal;
 mod pair;
@@ -43,8 +44,9 @@ fn main() -> ExitCode {
     };
     let wanted = &arguments[2..];
     let mut pair = Pair::new([kafka, here]);
+    let slow = if wanted.is_empty() { &[] } else { scripts::SLOW };
     let (mut found, mut bad) = (0, 0);
-    for (name, script) in scripts::ALL {
+    for (name, script) in scripts::ALL.iter().chain(slow) {
         if !wanted.is_empty() && !wanted.iter().any(|section| section == name) {
             continue;
         }

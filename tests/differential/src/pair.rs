@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::accepted::Difference;
 use crate::message;
 use crate::message::text;
-use crate::normal::Names;
+use crate::normal::{drop_missing_keys, Names};
 use crate::tree::Node;
 use crate::wire::{Connection, Outcome, LIMIT};
 
@@ -132,13 +132,13 @@ impl Pair {
         std::mem::take(&mut self.differences)
     }
 
-    /// The versions that both serve.
+    /// The versions that both serve and the codec crate knows.
     pub fn versions<R: Ask>(&self) -> VersionRange {
         let key = ApiKey::try_from(R::KEY).expect("a known key");
         match self.ranges.get(&R::KEY) {
             // Advertised for librdkafka's codec check by both, served by neither.
             Some((_, max)) if key == ApiKey::Produce => VersionRange { min: 3, max: *max },
-            Some((min, max)) => VersionRange { min: *min, max: *max },
+            Some((min, max)) => VersionRange { min: *min, max: R::VERSIONS.max.min(*max) },
             None => panic!("{key:?} is not served by both"),
         }
     }
@@ -285,9 +285,35 @@ impl Pair {
         }
     }
 
+    /// Answers that the caller has fetched itself.
+    pub fn compare_trees(&mut self, what: &str, seen: Both<Node>, free_order: bool) {
+        self.compare(&format!("{}: {what}", self.section), seen, free_order);
+    }
+
+    /// Numbers ids anew, so that one difference does not shift the ids of all later cases.
+    pub fn forget_ids(&mut self) {
+        self.names = self.ports.map(Names::new);
+    }
+
+    pub fn ports(&self) -> Both<u16> {
+        self.ports
+    }
+
+    /// Asks each broker until its answer is good; nothing is compared.
+    pub fn wait<R: Ask>(&self, version: i16, request: &R, is_good: impl Fn(R::Response) -> bool) {
+        for port in self.ports {
+            let deadline = Instant::now() + 3 * LIMIT;
+            while !is_good(alone(port, version, request)) {
+                assert!(Instant::now() < deadline, "{}: port {port} is not ready", self.section);
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        }
+    }
+
     fn compare(&mut self, step: &str, seen: Both<Node>, free_order: bool) {
         self.steps += 1;
-        let [kafka, here] = seen;
+        let [mut kafka, here] = seen;
+        drop_missing_keys(&mut kafka);
         let kafka = self.names[KAFKA].normal(kafka, free_order).leaves();
         let here = self.names[HERE].normal(here, free_order).leaves();
         let paths = |leaves: Vec<(String, String)>| leaves.into_iter().collect::<BTreeMap<_, _>>();
@@ -375,7 +401,7 @@ fn open(port: u16) -> Option<Connection> {
     Some(Connection::open(port).expect("the broker takes connections"))
 }
 
-fn outcome(outcome: &Outcome) -> Node {
+pub fn outcome(outcome: &Outcome) -> Node {
     let value = match outcome {
         Outcome::Answer(bytes) => Node::Bytes(bytes.to_vec()),
         Outcome::Closed => Node::Token("closed".into()),

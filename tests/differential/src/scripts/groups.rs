@@ -22,6 +22,7 @@ use crate::pair::Pair;
 pub fn script(pair: &mut Pair) {
     create(pair, "gr", 2, &[]);
     first_coordinator(pair);
+    super::transaction_coordinator(pair);
     coordinators(pair);
     committed(pair);
     fetched(pair);
@@ -53,6 +54,7 @@ pub fn committing(group: &str, topic: &str, partitions: &[(i32, i64)]) -> Offset
 
 /// The first question makes the offsets topic on both; Kafka loads the coordinator behind it.
 pub fn first_coordinator(pair: &mut Pair) {
+    super::group_coordinators(pair);
     pair.settle("the first coordinator", 3, |_| message!(FindCoordinatorRequest { key: "gr-a" }));
     pair.settle("the first commit", 8, |_| committing("gr-first", "gr-nope", &[(0, 5)]));
     // Kafka loads the partitions of its offsets topic behind the answer: one group in each.

@@ -10,6 +10,7 @@ use crate::message::Value;
 use crate::pair::Pair;
 
 pub fn script(pair: &mut Pair) {
+    super::transaction_coordinator(pair);
     ids(pair);
     window(pair);
     epochs(pair);

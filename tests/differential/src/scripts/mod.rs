@@ -20,11 +20,14 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    CreateTopicsRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest, ProduceResponse,
+    CreateTopicsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId,
+    InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest, ProduceResponse,
 };
 
+use crate::cases::run;
 use crate::message;
 use crate::pair::{Both, Pair};
+pub use groups::committing;
 
 type Script = fn(&mut Pair);
 
@@ -42,40 +45,67 @@ pub const ALL: &[(&str, Script)] = &[
     ("members", members::script),
     ("configs", configs::script),
     ("admin", admin::script),
+    ("transactions", |pair| {
+        run(pair, "transactions", include_str!("../../cases/transactions.txt"))
+    }),
+    ("partitions", |pair| run(pair, "partitions", include_str!("../../cases/partitions.txt"))),
+    ("compaction", |pair| run(pair, "compaction", include_str!("../../cases/compaction.txt"))),
+    ("consumers", |pair| run(pair, "consumers", include_str!("../../cases/consumers.txt"))),
+    ("newest", |pair| run(pair, "newest", include_str!("../../cases/newest.txt"))),
 ];
+
+/// Scripts that take minutes, and run only when they are named.
+pub const SLOW: &[(&str, Script)] =
+    &[("roll-over", |pair| run(pair, "roll-over", include_str!("../../cases/roll-over.txt")))];
 
 /// A time long ago, so that it is compared as it is. Topics that hold it never expire.
 const T0: i64 = 1_600_000_000_000;
 const TIMEOUT_MS: i32 = 10_000;
 
+/// Waits until the coordinators of all groups and transactions have loaded.
+pub fn coordinators(pair: &mut Pair) {
+    transaction_coordinator(pair);
+    group_coordinators(pair);
+}
+
+fn transaction_coordinator(pair: &mut Pair) {
+    let request = message!(FindCoordinatorRequest { key: "warm", key_type: 1 });
+    pair.wait(3, &request, |answer| answer.error_code == 0);
+    let request =
+        message!(InitProducerIdRequest { transactional_id: "warm", transaction_timeout_ms: 1 });
+    pair.wait(5, &request, |answer| answer.error_code == 0);
+}
+
+fn group_coordinators(pair: &mut Pair) {
+    pair.wait(3, &message!(FindCoordinatorRequest { key: "warm" }), |it| it.error_code == 0);
+    let groups = (0..500).map(|number| GroupId(message::text(&format!("warm-{number}"))));
+    let request = message!(DescribeGroupsRequest { groups: groups.collect::<Vec<_>>() });
+    pair.wait(5, &request, |answer| answer.groups.iter().all(|group| group.error_code == 0));
+}
+
 /// Makes a topic on both sides, and waits until both show it.
-fn create(pair: &mut Pair, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
+pub fn create(pair: &mut Pair, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
     pair.ask(&format!("create {topic}"), 7, |_| {
         message!(CreateTopicsRequest {
             topics: vec![creatable(topic, partitions, 1, configs)],
             timeout_ms: TIMEOUT_MS,
         })
     });
+    // Kafka takes records a moment after it shows the topic.
+    for number in 0..partitions {
+        let partition =
+            message!(ListOffsetsPartition { partition_index: number, timestamp: -1i64 });
+        let topics = vec![message!(ListOffsetsTopic { name: topic, partitions: vec![partition] })];
+        let request = message!(ListOffsetsRequest { replica_id: -1, topics: topics });
+        pair.wait(1, &request, |answer| answer.topics[0].partitions[0].error_code == 0);
+        pair.ask(&format!("{topic} [{number}] leads"), 1, |_| request.clone());
+    }
     pair.settle(&format!("{topic} is there"), 12, |_| {
         message!(MetadataRequest {
             topics: Some(vec![message!(MetadataRequestTopic { name: topic })]),
             allow_auto_topic_creation: false,
         })
     });
-    // Kafka takes records a moment after it shows the topic.
-    for number in 0..partitions {
-        pair.settle(&format!("{topic} [{number}] leads"), 1, |_| {
-            let partition =
-                message!(ListOffsetsPartition { partition_index: number, timestamp: -1i64 });
-            message!(ListOffsetsRequest {
-                replica_id: -1,
-                topics: vec![message!(ListOffsetsTopic {
-                    name: topic,
-                    partitions: vec![partition]
-                })],
-            })
-        });
-    }
 }
 
 fn creatable(

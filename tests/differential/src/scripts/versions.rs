@@ -76,7 +76,7 @@ fn questions(pair: &mut Pair) {
     }
     // Versions that neither knows: the answer is compared as bytes, since it has the form of
     // version 0. Correlation id 5, no client id, no tagged fields.
-    for version in [5i16, 99, -1] {
+    for version in [6i16, 99, -1] {
         let mut frame = vec![0, 0, 0, 11, 0, 18];
         frame.extend_from_slice(&version.to_be_bytes());
         frame.extend_from_slice(&[0, 0, 0, 5, 0xff, 0xff, 0]);

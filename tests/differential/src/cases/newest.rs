@@ -1,0 +1,112 @@
+//! The command `raw KEY VERSION FIELD…`, for versions that the codec crate does not know.
+//!
+//! Requests and layouts follow Kafka's JSON schemas and share nothing with the broker's code.
+//! A field is `i8:`, `i16:`, `i32:` or `i64:` with a number, `s:` with a text, `name:` or `id:` with
+//! a topic, `producer`, `cluster`, `null`, `[N]` before N elements, or `.` for no tagged fields.
+
+use std::str::SplitWhitespace;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
+use kafka_protocol::protocol::Decodable;
+use uuid::Uuid;
+
+use super::line::number;
+use super::{Line, Question, Side};
+use crate::tree::Node;
+
+pub fn question(side: &Side, line: &Line) -> Option<Question> {
+    let ("raw", [key, version, fields @ ..]) = (line.command, &line.words[..]) else { return None };
+    let mut body = BytesMut::new();
+    for field in fields {
+        match field.split_once(':').unwrap_or((field, "")) {
+            ("." | "null", _) => body.put_u8(0),
+            ("i8", value) => body.put_i8(number(value)),
+            ("i16", value) => body.put_i16(number(value)),
+            ("i32", value) => body.put_i32(number(value)),
+            ("i64", value) => body.put_i64(number(value)),
+            ("s", text) => put_text(&mut body, text),
+            ("name", letter) => put_text(&mut body, &side.topic(letter).0),
+            ("id", letter) => body.put_slice(side.topic(letter).1.as_bytes()),
+            ("producer", _) => body.put_i64(side.producer(line)),
+            ("cluster", _) => put_text(&mut body, &side.cluster_id),
+            (count, _) => body.put_u8(number::<u8>(count.trim_matches(['[', ']'])) + 1),
+        }
+    }
+    let key = ApiKey::iter().find(|known| format!("{known:?}") == *key)?;
+    Some(Question { key, version: number(version), body, decode })
+}
+
+fn put_text(body: &mut BytesMut, text: &str) {
+    body.put_i8(i8::try_from(text.len() + 1).expect("a length of one byte"));
+    body.put_slice(text.as_bytes());
+}
+
+fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
+    let layout = match key {
+        ApiKey::ApiVersions => {
+            // The answer is that of version 4, whose lists the section `versions` compares.
+            let mut answer = ApiVersionsResponse::decode(body, 4).expect("an answer");
+            answer.api_keys.retain(|api| api.api_key == key as i16);
+            answer.supported_features.clear();
+            answer.finalized_features.retain(|feature| &*feature.name == "transaction.version");
+            answer.finalized_features_epoch = answer.finalized_features_epoch.min(0);
+            return Node::read(&format!("{answer:?}"));
+        }
+        ApiKey::ListOffsets => {
+            "throttle:4 topics:[ name:s partitions:[ index:4 error_code:2 timestamp:8 offset:8 \
+             leader_epoch:4 ] ]"
+        }
+        ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit => {
+            "throttle:4 topics:[ topic_id:id partitions:[ index:4 error_code:2 ] ]"
+        }
+        ApiKey::OffsetFetch => {
+            "throttle:4 groups:[ group_id:s topics:[ topic_id:id partitions:[ index:4 offset:8 \
+             committed_leader_epoch:4 metadata:s error_code:2 ] ] error_code:2 ]"
+        }
+        ApiKey::WriteTxnMarkers => {
+            "markers:[ producer_id:8 topics:[ name:s partitions:[ index:4 error_code:2 ] ] ]"
+        }
+        ApiKey::DescribeLogDirs => {
+            "throttle:4 error_code:2 results:[ error_code:2 log_dir:s topics:[ name:s \
+             partitions:[ index:4 size:8 lag:8 is_future:1 ] ] total_bytes:8 usable_bytes:8 \
+             is_cordoned:1 ]"
+        }
+        ApiKey::DeleteGroups => "throttle:4 results:[ group_id:s error_code:2 error_message:s ]",
+        _ => panic!("{key:?} has no layout"),
+    };
+    structure(layout.split_whitespace(), body)
+}
+
+fn structure(mut layout: SplitWhitespace, body: &mut Bytes) -> Node {
+    let mut fields = Vec::new();
+    while let Some((name, kind)) = layout.next().and_then(|field| field.split_once(':')) {
+        let value = match kind {
+            "[" => {
+                let items = (1..varint(body)).map(|_| structure(layout.clone(), body)).collect();
+                let mut depth = 1;
+                while depth > 0 {
+                    let field = layout.next().expect("a closing bracket");
+                    depth += i32::from(field.ends_with('[')) - i32::from(field == "]");
+                }
+                Node::List(items)
+            }
+            "s" => match varint(body) {
+                0 => Node::Token("null".into()),
+                length => Node::Text(String::from_utf8_lossy(&body.split_to(length - 1)).into()),
+            },
+            "id" => Node::Token(Uuid::from_u128(body.get_u128()).to_string()),
+            bytes => Node::Token(body.get_int(number(bytes)).to_string()),
+        };
+        fields.push((name.to_owned(), value));
+    }
+    assert_eq!(varint(body), 0, "these answers have no tagged fields");
+    Node::Fields(fields)
+}
+
+fn varint(body: &mut Bytes) -> usize {
+    match usize::from(body.get_u8()) {
+        last @ ..0x80 => last,
+        first => (first & 0x7f) | (varint(body) << 7),
+    }
+}
