@@ -90,10 +90,13 @@ mod tests {
     }
 
     #[test]
-    fn all_advertised_versions_except_old_produce_are_served() {
+    fn all_advertised_versions_except_old_produce_are_served_or_refused() {
         for row in api_versions() {
-            let api = registry::find(row.api_key).expect("a row");
             for version in row.min_version..=row.max_version {
+                let refused = crate::refused::find(row.api_key, version);
+                let api = registry::find(row.api_key);
+                assert_ne!(api.is_some(), refused.is_some(), "{} {version}", row.api_key);
+                let Some(api) = api else { continue };
                 let old_produce = api.key == ApiKey::Produce && version < 3;
                 assert_eq!(api.serves(version), !old_produce, "{} {version}", api.name());
             }

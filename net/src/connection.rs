@@ -138,6 +138,26 @@ const LOGIN_FAILED: &str = "the login has failed";
 /// If a request waits longer than this, the connection notices when its client goes away.
 const HANGUP_WATCH_AFTER: Duration = Duration::from_millis(100);
 
+/// The correlation id and the answer for a request that is not served, if it gets an answer.
+fn refusal(
+    error: HeaderError,
+    frame: &[u8],
+    login: Option<&mut Login>,
+) -> Result<(i32, Bytes), Ended> {
+    match error {
+        HeaderError::UnknownApiVersions { correlation_id, .. } => {
+            login.map_or(Ok(()), Login::admit_unknown_version).map_err(Ended::Stopped)?;
+            Ok((correlation_id, api_versions::unknown_version_body()))
+        }
+        HeaderError::Refused { correlation_id }
+            if login.as_ref().is_none_or(|it| it.is_authenticated()) =>
+        {
+            Ok((correlation_id, crate::refused::answer(frame).map_err(|_| Ended::BadBody)?))
+        }
+        error => Err(Ended::Header(error)),
+    }
+}
+
 impl Connection {
     async fn sniff(&self, frames: &mut FrameReader) -> Result<Speaks, Ended> {
         let first = frames.first_bytes(self).await?;
@@ -295,19 +315,11 @@ impl Connection {
         let mut body = frame;
         let header = match header::decode_request_header(&mut body) {
             Ok(header) => header,
-            Err(HeaderError::UnknownApiVersions { correlation_id, .. }) => {
-                login.map_or(Ok(()), Login::admit_unknown_version).map_err(Ended::Stopped)?;
-                let answer = api_versions::unknown_version_body();
-                return self.refuse(answer, correlation_id, size_bytes, charge).await;
-            }
-            Err(HeaderError::Refused { correlation_id })
-                if login.as_ref().is_none_or(|it| it.is_authenticated()) =>
-            {
-                let answer = crate::refused::answer(&body).map_err(|_| Ended::BadBody)?;
+            Err(error) => {
+                let (correlation_id, answer) = refusal(error, &body, login)?;
                 charge.set(charge.bytes() + answer.len());
                 return self.refuse(answer, correlation_id, size_bytes, charge).await;
             }
-            Err(error) => return Err(Ended::Header(error)),
         };
         let RequestHeader { api, version, correlation_id, client_id } = header;
         if let Some(login) = &mut login {
@@ -321,12 +333,7 @@ impl Connection {
         self.afford(&mut charge, elements).await;
         let body =
             schema::newer::decode_request(api, version, &mut body).map_err(|_| Ended::BadBody)?;
-        if let RequestKind::ApiVersions(request) = &body {
-            let software = api_versions::from_request(request, version);
-            if software.is_some() {
-                self.context.software.replace(software);
-            }
-        }
+        self.note_software(&body, version);
         let is_produce = api.key == ApiKey::Produce;
         self.turn(is_produce, size_bytes).await?;
         if let Some(until) = self.context.muted_until.take() {
@@ -362,6 +369,13 @@ impl Connection {
         let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
         self.pipeline.borrow_mut().started(entry, is_produce);
         Ok(())
+    }
+
+    fn note_software(&self, body: &RequestKind, version: i16) {
+        let RequestKind::ApiVersions(request) = body else { return };
+        if let Some(software) = api_versions::from_request(request, version) {
+            self.context.software.replace(Some(software));
+        }
     }
 
     /// Waits for the end of a throttle, which may be far away, unless the client leaves.

@@ -131,7 +131,7 @@ fn bad_frames_close_without_an_answer() {
         ("too short for a header", Bytes::from_static(&[0, 0, 0, 2, 0, 3])),
         ("unknown key", frame(9999, 0, &[])),
         ("negative key", frame(-1, 0, &[])),
-        ("a key of Kafka that is not served", frame(ApiKey::EndTxn as i16, 0, &[0; 20])),
+        ("a key of Kafka that is not served", frame(ApiKey::Vote as i16, 0, &[0; 20])),
         ("unknown version", frame(3, 99, &[0; 20])),
         ("negative version", frame(3, -1, &[0; 20])),
         ("Produce below what is served", frame(0, 2, &[0; 20])),
