@@ -104,6 +104,9 @@ fn parts(entity: &QuotaEntity) -> [(&'static str, &QuotaName); 3] {
 fn check(request: &DescribeClientQuotasRequest) -> Result<(), Refusal> {
     for (at, component) in request.components.iter().enumerate() {
         let kind = component.entity_type.as_str();
+        if kind.is_empty() {
+            return Err(invalid("Invalid empty entity type."));
+        }
         if !parts(&QuotaEntity::default()).iter().any(|(known, _)| *known == kind) {
             let message = format!("Unsupported entity type {kind:.100}");
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
