@@ -453,6 +453,7 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
         found.map_or(0, Value::number::<i64>)
     };
     let mut found = group_contradictions(&number);
+    found.extend(invalid_kafka_values(config));
     if number("message_max_bytes") > number("socket_request_max_bytes") {
         found.push(
             "message_max_bytes is above socket_request_max_bytes: a request with such a batch \
@@ -493,6 +494,14 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
     }
     found.extend(cluster::contradictions(config));
     found.into_iter().map(Mistake::Contradiction).collect()
+}
+
+/// Applies the broker's rules, which also cover the elements of lists.
+fn invalid_kafka_values(config: &Config) -> impl Iterator<Item = String> + '_ {
+    config.kafka.iter().filter_map(|(name, value)| {
+        let error = shards::config::broker::definition(name)?.check(value).err()?;
+        Some(error.to_string())
+    })
 }
 
 fn group_contradictions(number: &dyn Fn(&str) -> i64) -> Vec<String> {

@@ -159,6 +159,8 @@ fn values_that_contradict_each_other_are_refused() {
     assert!(range[0].contains("above group_consumer_max_session_timeout_ms"));
     let beat = mistakes(&sources(&[("group_consumer_heartbeat_interval_ms", "45s")], &[]));
     assert!(beat[0].contains("every member would be removed"));
+    let assignors = mistakes(&sources(&[("group_consumer_assignors", "range,sticky")], &[]));
+    assert!(assignors[0].contains("uniform, range"), "{assignors:?}");
     let batch = mistakes(&sources(&[("socket_request_max_bytes", "1 MiB")], &[]));
     assert!(batch[0].contains("would be refused"));
     let replicas = mistakes(&sources(&[("replication_factor", "3")], &[]));
