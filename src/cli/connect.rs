@@ -114,6 +114,8 @@ pub struct Session {
     /// The brokers in the last Metadata answer.
     brokers: BTreeMap<i32, (String, u16)>,
     clients: BTreeMap<i32, Client>,
+    /// Whether a partition ends at its last stable offset for this session (KIP-98).
+    pub reads_committed: bool,
 }
 
 impl Session {
@@ -123,7 +125,15 @@ impl Session {
         let bootstrap = places.map(host_and_port).collect::<Result<Vec<_>, _>>()?;
         let (first, first_address) = first_reachable(&shard, bootstrap.iter()).await?;
         let (brokers, clients) = Default::default();
-        Ok(Session { shard, bootstrap, first, first_address, brokers, clients })
+        Ok(Session {
+            shard,
+            bootstrap,
+            first,
+            first_address,
+            brokers,
+            clients,
+            reads_committed: false,
+        })
     }
 
     /// Replaces all connections. Any broker will do that is known by now.
@@ -256,6 +266,7 @@ impl Session {
                 .with_name(name.clone())
                 .with_partitions(partitions.into_iter().map(ask).collect());
             let request = ListOffsetsRequest::default()
+                .with_isolation_level(self.reads_committed.into())
                 .with_replica_id(BrokerId(-1))
                 .with_topics(vec![wanted]);
             let answer = self.at(leader, &request, 7).await?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 use net::batch::{BatchError, Batches};
@@ -24,6 +24,7 @@ use super::connect::{
 };
 use crate::failure::{Exit, Failure};
 
+const READ_COMMITTED: &str = "read_committed";
 const FETCH_WAIT_MS: usize = 500;
 /// After this many consecutive answers that a partition's records cannot be read, the command
 /// fails.
@@ -88,6 +89,7 @@ pub fn command() -> Command {
                 .value_name("TEXT")
                 .help("Print the key and this text before each value"),
         )
+        .arg(isolation_level())
         .arg(
             Arg::new("position").long("position").action(ArgAction::SetTrue).help(
                 "Print partition, offset and timestamp before each record, separated by tabs",
@@ -95,10 +97,22 @@ pub fn command() -> Command {
         )
 }
 
+fn isolation_level() -> Arg {
+    Arg::new("isolation-level")
+        .long("isolation-level")
+        .value_name("LEVEL")
+        .value_parser([READ_COMMITTED, "read_uncommitted"])
+        .default_value("read_uncommitted")
+        .help("With read_committed, leave out aborted transactions and wait for open ones")
+}
+
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches);
     let stop = stop_at_signals()?;
-    in_session(matches, move |session| async move {
+    let level = matches.get_one::<String>("isolation-level");
+    let reads_committed = level.is_some_and(|level| level == READ_COMMITTED);
+    in_session(matches, move |mut session| async move {
+        session.reads_committed = reads_committed;
         let mut reader =
             Reader { session, job, positions: BTreeMap::new(), left: None, unreadable: 0 };
         reader.left = reader.job.count;
@@ -321,6 +335,7 @@ impl Reader {
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
+            .with_isolation_level(self.session.reads_committed.into())
             .with_max_bytes(FETCH_BYTES)
             .with_session_epoch(-1)
             .with_topics(vec![topic])
@@ -333,7 +348,8 @@ impl Reader {
         let Some(place) = self.positions.get_mut(&number) else { return Ok(Ok(())) };
         let records = data.records.unwrap_or_default();
         let mut out = BufWriter::with_capacity(256 * 1024, io::stdout().lock());
-        let printed = print_batches(records, place, &mut self.left, |record| {
+        let aborted = data.aborted_transactions.unwrap_or_default();
+        let printed = print_batches(records, aborted, place, &mut self.left, |record| {
             self.job.format.write(&mut out, number, record)
         });
         let flushed = out.flush();
@@ -359,9 +375,11 @@ enum Problem {
 }
 
 /// Prints the records from the given place on, and advances it. A fetch returns complete batches,
-/// so it may begin with records before the place, and may end within a batch.
+/// so it may begin with records before the place, and may end within a batch. Leaves out the
+/// `aborted` transactions, each of which ends at the next marker of its producer.
 fn print_batches(
     records: bytes::Bytes,
+    mut aborted: Vec<AbortedTransaction>,
     place: &mut Place,
     left: &mut Option<u64>,
     mut print: impl FnMut(&Record<'_>) -> io::Result<()>,
@@ -373,7 +391,15 @@ fn print_batches(
             Err(error) => return Err(error.into()),
         };
         batch.check_crc()?;
-        if !batch.header.is_control() {
+        let header = &batch.header;
+        let has_batch = |it: &AbortedTransaction| {
+            header.is_transactional()
+                && *it.producer_id == header.producer_id
+                && it.first_offset <= header.base_offset
+        };
+        if header.is_control() {
+            aborted.retain(|it| !has_batch(it));
+        } else if !aborted.iter().any(has_batch) {
             for record in &DecompressedRecords::new(&batch, DECOMPRESSED_MAX_BYTES)? {
                 let record = record?;
                 let wanted =
@@ -433,7 +459,7 @@ mod tests {
         let format = Format { separator: Some("=".into()), position: true };
         let mut out = Vec::new();
         let write = |record: &Record<'_>| format.write(&mut out, 4, record);
-        let _ = print_batches(bytes, place, left, write).unwrap();
+        let _ = print_batches(bytes, Vec::new(), place, left, write).unwrap();
         String::from_utf8(out).unwrap()
     }
 

@@ -120,16 +120,19 @@ async fn list_groups(mut session: Session) -> Result<(), Failure> {
     let mut rows = BTreeMap::new();
     for broker in brokers {
         let node = broker.node_id.0;
-        let answer = session.at(node, &ListGroupsRequest::default(), 4).await?;
+        let answer = session.at(node, &ListGroupsRequest::default(), 5).await?;
         checked(&format!("groups of broker {node}"), answer.error_code, None)?;
         for group in answer.groups {
             let name = group.group_id.to_string();
-            rows.insert(name, (group.group_state.to_string(), group.protocol_type.to_string()));
+            rows.insert(
+                name,
+                [group.group_state, group.group_type, group.protocol_type].map(|it| it.to_string()),
+            );
         }
     }
-    let mut table = Table::new(&["GROUP", "STATE", "TYPE"]);
-    for (name, (state, kind)) in rows {
-        table.row([name, state, or_dash((!kind.is_empty()).then_some(kind))]);
+    let mut table = Table::new(&["GROUP", "STATE", "TYPE", "PROTOCOL"]);
+    for (name, [state, kind, protocol]) in rows {
+        table.row([name, state, kind, or_dash((!protocol.is_empty()).then_some(protocol))]);
     }
     print(&table.to_string());
     Ok(())

@@ -2,6 +2,7 @@
 //!
 //! An abort does what a new instance of the producer would do: it takes the transactional id over.
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::{
@@ -17,8 +18,13 @@ use crate::failure::{Exit, Failure};
 const ONGOING: &str = "Ongoing";
 
 pub fn command() -> Command {
-    let id =
-        || Arg::new("id").value_name("ID").required(true).help("The producer's transactional.id");
+    let id = || {
+        Arg::new("id")
+            .value_name("ID")
+            .value_parser(NonEmptyStringValueParser::new())
+            .required(true)
+            .help("The producer's transactional.id")
+    };
     with_bootstrap(Command::new("transaction"))
         .about("List, describe and abort transactions")
         .subcommand_required(true)

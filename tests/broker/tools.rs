@@ -146,9 +146,9 @@ fn a_group_is_reset_described_and_deleted() {
     let row = shown.lines().last().unwrap().split_whitespace().collect::<Vec<_>>();
     assert_eq!(row, ["t", "0", "1", "3", "2", "-", "-", "-"], "{shown}");
     let groups = tool(&broker, &["group", "list"]);
-    assert!(groups.contains("g      Empty"), "{groups}");
+    assert!(groups.contains("g      Empty  classic"), "{groups}");
     tool(&broker, &["group", "delete", "g"]);
-    assert_eq!(tool(&broker, &["group", "list"]), "GROUP  STATE  TYPE\n");
+    assert_eq!(tool(&broker, &["group", "list"]), "GROUP  STATE  TYPE  PROTOCOL\n");
     let (code, said) = refused(&broker, &["group", "describe", "g"]);
     assert_eq!(code, 1, "{said}");
     assert!(said.contains("`chronik-server group list`"), "{said}");

@@ -125,6 +125,7 @@ part_transactions() {
     prints 'partitions +held-0, ?held-1'
     run "$binary" transaction abort open
     eventually is $'later0\nlater1' sorted records held
+    eventually is $'later0\nlater1' sorted "$binary" consume held --from-beginning --until-end --isolation-level read_committed
     fails "$binary" transaction abort open
     prints 'has no ongoing transaction'
     fails "$binary" transaction describe unknown
