@@ -42,12 +42,12 @@ async fn count(shard: &Shard) -> usize {
     replicas
 }
 
-/// Three brokers without topics. The disk of node 1 takes 20 ms longer for each operation.
-fn with_a_slow_disk(seed: u64) -> Cluster {
+/// Three brokers without topics. The disk of node 1 takes longer for each operation.
+fn with_a_slow_disk(seed: u64, slow_by_ms: u64) -> Cluster {
     let cluster = Cluster::new(seed, 3);
     cluster.await_starts(1);
     cluster.client(|client| async move { client.acquainted(3).await });
-    let slow_by_ns = Duration::from_millis(20).as_nanos() as u64;
+    let slow_by_ns = Duration::from_millis(slow_by_ms).as_nanos() as u64;
     cluster.disk(1).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
     cluster
 }
@@ -56,18 +56,31 @@ fn with_a_slow_disk(seed: u64) -> Cluster {
 /// start takes it for a lost one, and its partition stays offline.
 #[test]
 fn a_topic_exists_when_its_replicas_are_durable() {
-    let cluster = with_a_slow_disk(2);
+    // The others elect the leaders meanwhile, so the answer waits for nothing but this disk.
+    let cluster = with_a_slow_disk(2, 200);
     cluster.client(|client| async move {
         assert_eq!(client.create(1, "spread", PARTITIONS, 3).await, 0);
     });
     assert_eq!(replicas(&cluster.disk(1).after(CrashKind::PowerCut, 0)), PARTITIONS);
 }
 
+/// A script that creates a topic and then checks the cluster must not find partitions without a leader.
+#[test]
+fn new_partitions_have_leaders_when_their_creation_is_answered() {
+    let cluster = with_a_slow_disk(1, 20);
+    cluster.client(|client| async move {
+        assert_eq!(client.create(2, "spread", PARTITIONS, 3).await, 0);
+        let partitions = client.partitions(2, "spread").await;
+        let led = partitions.iter().filter(|partition| partition.leader_id.0 >= 0);
+        assert_eq!(led.count(), PARTITIONS, "{partitions:?}");
+    });
+}
+
 /// A shard may lead a new partition before the other shards of its node know that partition.
 #[test]
 fn new_partitions_are_shown_with_all_replicas() {
     for_seeds("-p chronik-bootstrap --test cluster creation::", 3, |seed| {
-        let cluster = with_a_slow_disk(seed);
+        let cluster = with_a_slow_disk(seed, 20);
         cluster.client(|client| async move {
             assert_eq!(client.create(1, "spread", PARTITIONS, 3).await, 0);
             client.leaders(1, "spread").await;

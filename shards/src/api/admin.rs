@@ -26,7 +26,7 @@ pub trait Admin {
     fn image(&self) -> Arc<Image>;
 
     /// Executes a command of `__meta`. Resolves when every shard serves the new image and
-    /// * created partitions have a leader and accept Produce;
+    /// * created partitions have a leader and accept Produce, unless they cannot elect one soon;
     /// * requests that waited for deleted topics have ended, and their committed offsets are not
     ///   shown any more.
     ///

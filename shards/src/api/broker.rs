@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::runtime::Coordinators;
-use metadata::{Command, Image, NodeId, Outcome, SubmitError, META_GROUP};
+use metadata::{Command, Image, NodeId, Outcome, SubmitError, TopicId, META_GROUP};
 use net::ConnectionContext;
 use wal::{GroupId, ReplicaId};
 
@@ -17,6 +17,12 @@ use crate::config::Settings;
 use crate::partition::epoch_of;
 use crate::shard::leader_moves::{LeaderMove, MoveError};
 use crate::shard::{Broker, META_SHARD};
+
+/// How long the creation of partitions waits for their leaders. It takes this long only if most of a
+/// partition's replicas are down.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
+/// The time between two looks at those leaders.
+const ELECTION_CHECK: Duration = Duration::from_millis(2);
 
 impl Admin for Broker {
     fn settings(&self) -> &Settings {
@@ -32,11 +38,14 @@ impl Admin for Broker {
     }
 
     async fn submit(&self, command: Command, timeout: Duration) -> Result<Outcome, SubmitError> {
-        let submitted = Broker::submit(self, command);
-        match self.shard().timeout(timeout, submitted).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(SubmitError::TimedOut),
-        }
+        let (before, growing) = (self.image(), growing_topics(&command));
+        let until = self.shard().now() + timeout;
+        let submitted = self.shard().timeout(timeout, Broker::submit(self, command)).await;
+        let outcome = submitted.unwrap_or(Err(SubmitError::TimedOut))?;
+        // The partitions exist, so the client must get its answer even if no leader is elected.
+        let patience = (until.saturating_since(self.shard().now()) / 2).min(ELECTION_PATIENCE);
+        let _ = self.shard().timeout(patience, first_leaders(self, &before, &growing)).await;
+        Ok(outcome)
     }
 
     fn leadership(&self, group: GroupId) -> Leadership {
@@ -114,6 +123,27 @@ impl Admin for Broker {
 
     async fn quorum(&self) -> Quorum {
         self.call(META_SHARD, |broker| async move { quorum(&broker) }).await
+    }
+}
+
+/// The topics that get new partitions from a command.
+fn growing_topics(command: &Command) -> Vec<TopicId> {
+    match command {
+        Command::CreateTopics { topics } => topics.iter().map(|topic| topic.id).collect(),
+        Command::CreatePartitions { topics } => topics.iter().map(|more| more.topic).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Waits until this node shows a leader for each partition that these topics did not have `before`.
+async fn first_leaders(broker: &Broker, before: &Image, topics: &[TopicId]) {
+    let image = broker.image();
+    let topics = topics.iter().filter_map(|topic| image.topic_by_id(*topic));
+    let groups = topics.flat_map(|topic| &topic.partitions).map(|partition| partition.group);
+    for group in groups.filter(|group| !before.has_given(*group)) {
+        while broker.leadership(group).leader.is_none() {
+            broker.shard().sleep(ELECTION_CHECK).await;
+        }
     }
 }
 
