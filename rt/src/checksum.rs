@@ -1,22 +1,63 @@
-//! CRC-32C (RFC 3720, appendix B.4) of record batches, which every produce computes twice.
+//! CRC-32C (RFC 3720, appendix B.4) on the paths that every record takes.
 //!
-//! The results are those of the crate `crc32c`, which does all work on other processors and for
-//! short inputs. On x86-64 its loop takes four instructions for eight bytes, so long inputs go
-//! through an unrolled one here (perf/runs/2026-12-25-requests.md). Pure; on any thread.
+//! The results are those of the crate `crc32c`, which does the work on other processors. On x86-64
+//! its loop takes four instructions for eight bytes, and it joins two checksums in 13 us; the code
+//! here needs one instruction and about 20 ns (perf/runs/2026-12-25-requests.md). Pure; on any thread.
 
 /// The checksum of the bytes whose checksum is `crc`, followed by `bytes`. That of no bytes is 0.
+#[inline]
 pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
     #[cfg(target_arch = "x86_64")]
-    if bytes.len() >= x86::BLOCK_BYTES
-        && is_x86_feature_detected!("sse4.2")
-        && is_x86_feature_detected!("pclmulqdq")
-    {
-        let (blocks, rest) = bytes.as_chunks();
-        // SAFETY: the processor has both features.
-        let crc = unsafe { x86::append_blocks(crc, blocks) };
-        return crc32c::crc32c_append(crc, rest);
+    if x86::is_supported() {
+        // SAFETY: the processor has the features.
+        return unsafe { x86::append(crc, bytes) };
     }
     crc32c::crc32c_append(crc, bytes)
+}
+
+/// The checksum of two pieces in a row, from the checksum of each and the length of the second.
+pub fn crc32c_join(first: u32, second: u32, second_bytes: usize) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if x86::is_supported() {
+        // SAFETY: the processor has the features.
+        return unsafe { x86::moved(first, second_bytes) } ^ second;
+    }
+    moved(first, second_bytes) ^ second
+}
+
+/// The polynomial without x^32, bit-reversed like all numbers here: bit 31 is x^0.
+const POLYNOMIAL: u32 = 0x82f6_3b78;
+const ONE: u32 = 1 << 31;
+
+/// x^(8 * 2^n) modulo the polynomial: these move a checksum past 2^n bytes.
+const POWERS: [u32; usize::BITS as usize] = {
+    let mut powers = [ONE >> 8; usize::BITS as usize];
+    let mut n = 1;
+    while n < powers.len() {
+        powers[n] = product(powers[n - 1], powers[n - 1]);
+        n += 1;
+    }
+    powers
+};
+
+/// What a checksum contributes after `bytes` more bytes: its product with x^(8 * bytes).
+const fn moved(mut crc: u32, mut bytes: usize) -> u32 {
+    while bytes != 0 {
+        crc = product(crc, POWERS[bytes.trailing_zeros() as usize]);
+        bytes &= bytes - 1;
+    }
+    crc
+}
+
+/// The product of two polynomials over GF(2), modulo the polynomial.
+const fn product(mut a: u32, mut b: u32) -> u32 {
+    let mut product = 0;
+    while a != 0 {
+        product ^= (a >> 31) * b;
+        b = (b >> 1) ^ ((b & 1) * POLYNOMIAL);
+        a <<= 1;
+    }
+    product
 }
 
 /// The method of Gopal et al., "Fast CRC Computation for iSCSI Polynomial Using CRC32 Instruction"
@@ -24,31 +65,73 @@ pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
 #[cfg(target_arch = "x86_64")]
 mod x86 {
     use std::arch::x86_64::{
-        _mm_clmulepi64_si128, _mm_crc32_u64, _mm_cvtsi128_si64, _mm_cvtsi64_si128,
+        _mm_clmulepi64_si128, _mm_crc32_u64, _mm_crc32_u8, _mm_cvtsi128_si64, _mm_cvtsi64_si128,
     };
 
-    const LANE_WORDS: usize = 16;
+    use super::{ONE, POLYNOMIAL, POWERS};
+
+    const LANE_WORDS: usize = 32;
     const LANE_BYTES: usize = 8 * LANE_WORDS;
-    pub(super) const BLOCK_BYTES: usize = 3 * LANE_BYTES;
+    const BLOCK_BYTES: usize = 3 * LANE_BYTES;
+
+    /// The factors for [`POWERS`].
+    const FACTORS: [u32; POWERS.len()] = {
+        let (mut factors, mut n) = (POWERS, 0);
+        while n < factors.len() {
+            factors[n] = factor(1 << n);
+            n += 1;
+        }
+        factors
+    };
+
+    #[inline]
+    pub(super) fn is_supported() -> bool {
+        is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq")
+    }
 
     #[target_feature(enable = "sse4.2,pclmulqdq")]
-    pub(super) fn append_blocks(crc: u32, blocks: &[[u8; BLOCK_BYTES]]) -> u32 {
+    pub(super) fn append(crc: u32, bytes: &[u8]) -> u32 {
+        let (blocks, rest) = bytes.as_chunks::<BLOCK_BYTES>();
         let mut state = u64::from(!crc);
         for block in blocks {
             let (words, _) = block.as_chunks();
-            let (mut first, mut second, mut third) = (0, 0, 0);
-            for at in 0..LANE_WORDS {
-                first = _mm_crc32_u64(first, u64::from_le_bytes(words[at]));
-                second = _mm_crc32_u64(second, u64::from_le_bytes(words[LANE_WORDS + at]));
-                third = _mm_crc32_u64(third, u64::from_le_bytes(words[2 * LANE_WORDS + at]));
-            }
+            // In halves, because the compiler unrolls only short loops.
+            let lanes = half([0; 3], words);
+            let [first, second, third] = half(lanes, &words[LANE_WORDS / 2..]);
             // No lane depends on `state`, so the next block can begin while these are joined.
             let moved = product(state, const { factor(3 * LANE_BYTES) })
                 ^ product(first, const { factor(2 * LANE_BYTES) })
                 ^ product(second, const { factor(LANE_BYTES) });
             state = _mm_crc32_u64(0, moved) ^ third;
         }
-        !(state as u32)
+        let (words, rest) = rest.as_chunks();
+        for word in words {
+            state = _mm_crc32_u64(state, u64::from_le_bytes(*word));
+        }
+        !rest.iter().fold(state as u32, |state, byte| _mm_crc32_u8(state, *byte))
+    }
+
+    /// Advances the three lanes, the first of which continues with `words`, by half of their length.
+    #[inline]
+    #[target_feature(enable = "sse4.2")]
+    fn half(mut lanes: [u64; 3], words: &[[u8; 8]]) -> [u64; 3] {
+        for at in 0..LANE_WORDS / 2 {
+            for (lane, state) in lanes.iter_mut().enumerate() {
+                *state = _mm_crc32_u64(*state, u64::from_le_bytes(words[lane * LANE_WORDS + at]));
+            }
+        }
+        lanes
+    }
+
+    /// See [`super::moved`].
+    #[target_feature(enable = "sse4.2,pclmulqdq")]
+    pub(super) fn moved(crc: u32, mut bytes: usize) -> u32 {
+        let mut state = u64::from(crc);
+        while bytes != 0 {
+            state = _mm_crc32_u64(0, product(state, FACTORS[bytes.trailing_zeros() as usize]));
+            bytes &= bytes - 1;
+        }
+        state as u32
     }
 
     /// The carry-less product of two numbers of 32 bits.
@@ -59,14 +142,14 @@ mod x86 {
         _mm_cvtsi128_si64(_mm_clmulepi64_si128(state, factor, 0)) as u64
     }
 
-    /// The factor that moves a state past so many bytes: x^(8 * bytes - 33) modulo the polynomial,
-    /// bit-reversed. The product contributes another x, and the instruction that reduces it x^32.
+    /// The factor that moves a state past `bytes` bytes: x^(8 * bytes - 33) modulo the polynomial.
+    /// The product contributes another x, and the instruction that reduces it x^32.
     const fn factor(bytes: usize) -> u32 {
-        const POLYNOMIAL: u32 = 0x82f6_3b78;
-        let (mut power, mut exponent) = (1 << 31, 0);
-        while exponent < 8 * bytes - 33 {
-            power = (power >> 1) ^ ((power & 1) * POLYNOMIAL);
-            exponent += 1;
+        let (mut power, mut divisions) = (super::moved(ONE, bytes), 0);
+        while divisions < 33 {
+            let has_one = power >> 31;
+            power = (power ^ (has_one * POLYNOMIAL)) << 1 | has_one;
+            divisions += 1;
         }
         power
     }
@@ -87,5 +170,17 @@ mod tests {
                 assert_eq!(crc32c_append(crc, bytes), crc32c::crc32c_append(crc, bytes));
             }
         }
+    }
+
+    #[test]
+    fn joined_checksums_are_those_of_the_crate() {
+        for bytes in [1, 2, 4, 7, 61, 4096, 1_000_003, 100 << 20] {
+            for first in [0, 1, 0xdead_beef, u32::MAX] {
+                let expected = crc32c::crc32c_combine(first, 5, bytes);
+                assert_eq!(crc32c_join(first, 5, bytes), expected, "{bytes}");
+                assert_eq!(moved(first, bytes) ^ 5, expected, "{bytes}, on other processors");
+            }
+        }
+        assert_eq!(crc32c_join(7, 0, 0), 7);
     }
 }

@@ -34,7 +34,7 @@ mod time;
 pub mod uring;
 
 pub use buf::{Buf, BLOCK_BYTES};
-pub use checksum::crc32c_append;
+pub use checksum::{crc32c_append, crc32c_join};
 pub use datagrams::DatagramSocket;
 pub use error::{os_code, BlockingError, Elapsed};
 pub use fs::{Dir, DirEntry, File, FileOptions, Mapped, Space};

@@ -262,9 +262,9 @@ impl FrameHeader {
 }
 
 fn frame_crc(header: &[u8], salt: u64) -> u32 {
-    let crc = crc32c::crc32c(&salt.to_le_bytes());
-    let crc = crc32c::crc32c_append(crc, &header[0..4]);
-    crc32c::crc32c_append(crc, &header[8..FRAME_HEADER_BYTES])
+    let crc = rt::crc32c_append(0, &salt.to_le_bytes());
+    let crc = rt::crc32c_append(crc, &header[0..4]);
+    rt::crc32c_append(crc, &header[8..FRAME_HEADER_BYTES])
 }
 
 /// Binds record headers to their frame: part of their checksum, so that a record header can be
@@ -274,14 +274,14 @@ pub struct RecordSeal(u32);
 
 impl RecordSeal {
     pub fn new(salt: u64, frame: FrameNumber) -> RecordSeal {
-        let crc = crc32c::crc32c(&salt.to_le_bytes());
-        RecordSeal(crc32c::crc32c_append(crc, &frame.0.to_le_bytes()))
+        let crc = rt::crc32c_append(0, &salt.to_le_bytes());
+        RecordSeal(rt::crc32c_append(crc, &frame.0.to_le_bytes()))
     }
 
     /// The checksum of a record header at a position of the file.
     fn crc(self, header: &[u8], position: u64) -> u32 {
-        let crc = crc32c::crc32c_append(self.0, &position.to_le_bytes());
-        crc32c::crc32c_append(crc, &header[..RECORD_HEADER_BYTES - 4])
+        let crc = rt::crc32c_append(self.0, &position.to_le_bytes());
+        rt::crc32c_append(crc, &header[..RECORD_HEADER_BYTES - 4])
     }
 }
 

@@ -173,7 +173,7 @@ pub(crate) fn seal(frame: &mut [u8], length: usize) {
 }
 
 fn checksum(frame: &[u8], length: usize) -> u32 {
-    let crc = crc32c::crc32c(&frame[..FRAME_HEADER_BYTES]);
+    let crc = rt::crc32c_append(0, &frame[..FRAME_HEADER_BYTES]);
     rt::crc32c_append(crc, &frame[length + 4..])
 }
 

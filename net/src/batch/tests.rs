@@ -209,16 +209,6 @@ fn scanned(batch: &Batch) -> (Vec<Seen>, Result<(), RecordError>) {
     (seen, result)
 }
 
-#[test]
-fn rewritten_checksums_agree_with_the_crate() {
-    for bytes in [0usize, 1, 7, 61, 4096, 1_000_003, 100 << 20] {
-        for difference in [1u32, 0xdead_beef, u32::MAX] {
-            let expected = crc32c::crc32c_combine(difference, 0, bytes);
-            assert_eq!(crc_after_bytes(difference, bytes as u64), expected, "{bytes}");
-        }
-    }
-}
-
 fn plain() -> Batch {
     build(&[(5, Some(b"k".to_vec()), Some(b"v".to_vec()), vec![])], Codec::None)
 }

@@ -84,7 +84,7 @@ pub fn verify(frame: &[u8]) -> Result<(), FrameError> {
 }
 
 fn checksum(covered: &[u8], body: &[u8]) -> u32 {
-    rt::crc32c_append(crc32c::crc32c(covered), body)
+    rt::crc32c_append(rt::crc32c_append(0, covered), body)
 }
 
 /// Frames that are sent with one vectored write.
@@ -108,8 +108,8 @@ impl Batch {
         let mut covered = [0; 8];
         covered[..4].copy_from_slice(&length.to_le_bytes());
         covered[4] = kind as u8;
-        let crc =
-            body.iter().fold(crc32c::crc32c(&covered), |crc, part| rt::crc32c_append(crc, part));
+        let crc = rt::crc32c_append(0, &covered);
+        let crc = body.iter().fold(crc, |crc, part| rt::crc32c_append(crc, part));
         self.small.put_slice(&covered);
         self.small.put_u32_le(crc);
         for part in body {
