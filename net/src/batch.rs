@@ -22,7 +22,7 @@ pub const LENGTH_PREFIX_BYTES: usize = 12;
 /// The fields up to the magic, without which a batch cannot be distinguished from garbage.
 const MAGIC_END: usize = 17;
 /// Where the checksummed part starts.
-const CRC_START: usize = 21;
+pub const CRC_START: usize = 21;
 /// The smallest record, without key, value and headers: seven fields of one byte.
 const RECORD_BYTES_MIN: usize = 7;
 /// The smallest valid length field of any magic (the overhead of Kafka's oldest record format).

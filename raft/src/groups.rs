@@ -16,16 +16,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_proto::eraftpb::ConfState;
 use rt::{Instant, Mutation, Notify, Shard, Task};
-use wal::{
-    FrameNumber, GroupId, Index, Owner, PayloadDurable, RecordRef, RecoveredReplica, ReplicaId,
-    Term, Wal, WalError,
-};
+use wal::{FrameNumber, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal, WalError};
 
 use crate::catch_up::{CatchUp, Ration};
 use crate::driver::{
-    Answer, Awaited, Broken, Call, Driver, DriverOptions, Effects, Fetch, Follower, Journal,
-    JournalError, MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing, Placed,
-    ProposeError, ReadError, Status, TakeOver, TermsFetch, TransferError, TICK_SLOTS,
+    Answer, Awaited, Broken, Call, Driver, DriverOptions, Effects, Fetch, Follower, JournalError,
+    MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing, ProposeError,
+    ReadError, Status, TakeOver, TermsFetch, TransferError, WalJournal, TICK_SLOTS,
 };
 use crate::entry;
 use crate::transport::Incoming;
@@ -765,32 +762,4 @@ impl Inner {
             self.failure.notify_all();
         }
     }
-}
-
-/// The shard's log as the driver's journal.
-struct WalJournal<'a>(&'a Wal);
-
-impl Journal for WalJournal<'_> {
-    /// Never refuses an entry for lack of room: its room was checked when it was proposed, and
-    /// raft-rs cannot give it back.
-    fn append(&mut self, record: RecordRef<'_>) -> Result<Placed, JournalError> {
-        judged(self.0.append_reserved(record))
-    }
-
-    fn append_pointer(
-        &mut self,
-        record: RecordRef<'_>,
-        payload: PayloadDurable,
-    ) -> Result<Placed, JournalError> {
-        judged(self.0.append_pointer(record, payload))
-    }
-}
-
-fn judged(placed: Result<wal::Placed, WalError>) -> Result<Placed, JournalError> {
-    let placed = placed.map_err(|error| match error {
-        WalError::Known(_) | WalError::Tombstoned(_) => JournalError::Refused(error.to_string()),
-        WalError::TooLarge { bytes, max } => JournalError::TooLong { bytes, max_bytes: max },
-        error => JournalError::Failed(error.to_string()),
-    })?;
-    Ok(Placed { frame: placed.frame, position: placed.offset, location: placed.location })
 }

@@ -310,7 +310,7 @@ impl Frame {
         for slice in parts.slices {
             self.buf.extend_from_slice(slice);
         }
-        let body_crc = rt::crc32c_append(0, &self.buf[start + RECORD_HEADER_BYTES..]);
+        let body_crc = parts.tail.checksum(&self.buf[start + RECORD_HEADER_BYTES..]);
         self.buf.resize_zeroed(start + record_bytes(body_length));
         let header = RecordHeader {
             kind: parts.kind,

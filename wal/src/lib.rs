@@ -48,7 +48,7 @@ pub use frame_scan::{LostFrames, Scan, ScannedFrame, Step, Stretch, Verdict};
 pub use histograms::WalHistograms;
 pub use options::{Flush, WalOptions, BODY_ALWAYS_TAKEN_BYTES};
 pub use progress::ReplayProgress;
-pub use record::{Damage, PayloadDurable, RecordRef};
+pub use record::{Damage, PayloadDurable, RecordRef, Tail};
 pub use recover::{Recovered, RecoveredEntry, RecoveredReplica, RecoveryReport};
 pub use types::{
     shard_of, FileSequence, FrameNumber, GroupId, HardState, Identity, Index, Location, NodeId,

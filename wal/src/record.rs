@@ -104,6 +104,7 @@ impl RecordRef<'_> {
             term,
             head: Head::default(),
             slices,
+            tail: Tail::default(),
         };
         match *self {
             RecordRef::Append { index, term, body, .. } => {
@@ -130,6 +131,24 @@ impl RecordRef<'_> {
     }
 }
 
+/// The last bytes of a body, whose CRC-32C the caller knows. The log then reads them only to copy
+/// them. With a wrong checksum, recovery would take the record for damaged.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Tail {
+    pub bytes: usize,
+    pub crc: u32,
+}
+
+impl Tail {
+    /// The CRC-32C of `body`, which ends with this tail.
+    pub fn checksum(self, body: &[u8]) -> u32 {
+        let before = rt::crc32c_append(0, &body[..body.len() - self.bytes]);
+        let crc = rt::crc32c_join(before, self.crc, self.bytes);
+        debug_assert_eq!(crc, rt::crc32c_append(0, body), "the tail has the stated checksum");
+        crc
+    }
+}
+
 /// A record in parts: the fields of its header, and the slices of its body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Parts<'a> {
@@ -141,6 +160,7 @@ pub(crate) struct Parts<'a> {
     /// The part of the body that the log itself defines; it precedes the slices.
     pub head: Head,
     pub slices: &'a [&'a [u8]],
+    pub tail: Tail,
 }
 
 impl Parts<'_> {

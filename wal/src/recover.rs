@@ -454,5 +454,6 @@ pub(crate) fn fence_parts(owner: Owner, head: crate::record::Head) -> Parts<'sta
         term: Term(0),
         head,
         slices: &[],
+        tail: crate::Tail::default(),
     }
 }

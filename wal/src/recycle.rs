@@ -279,6 +279,7 @@ impl Live {
             term: self.term,
             head: self.head,
             slices,
+            tail: crate::Tail::default(),
         }
     }
 }

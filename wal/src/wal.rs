@@ -13,7 +13,9 @@ use crate::files::LogFile;
 use crate::format::RecordKind;
 use crate::histograms::WalHistograms;
 use crate::options::WalOptions;
-use crate::record::{acceptance, Damage, Head, Parts, PayloadDurable, RecordClass, RecordRef};
+use crate::record::{
+    acceptance, Damage, Head, Parts, PayloadDurable, RecordClass, RecordRef, Tail,
+};
 use crate::recover::{self, Recovered};
 use crate::recycle;
 use crate::types::{
@@ -70,6 +72,12 @@ impl Wal {
     /// for those that [`Self::has_data_room`] has admitted before.
     pub fn append_reserved(&self, record: RecordRef<'_>) -> Result<Placed, WalError> {
         self.append_checked(record, RecordClass::Needed)
+    }
+
+    /// As [`Self::append_reserved`], for an entry whose body ends with `tail`.
+    pub fn append_with_tail(&self, record: RecordRef<'_>, tail: Tail) -> Result<Placed, WalError> {
+        assert!(matches!(record, RecordRef::Append { .. }), "only entries have a known tail");
+        self.core.put(&Parts { tail, ..record.parts() }, RecordClass::Needed)
     }
 
     /// As [`Self::append_reserved`], for a pointer whose payload is being written: its frame is
@@ -238,9 +246,9 @@ impl Wal {
         let fenced =
             self.core.state().index.replica(owner).is_some_and(|replica| replica.fence.is_some());
         assert!(fenced, "{owner}: an entry of a replica that is not fenced is restated");
-        let (kind, head) = (RecordKind::Relocated, Head::default());
+        let (kind, head, tail) = (RecordKind::Relocated, Head::default(), Tail::default());
         let slices: &[&[u8]] = &[body];
-        let parts = Parts { kind, relocated: true, owner, index, term, head, slices };
+        let parts = Parts { kind, relocated: true, owner, index, term, head, slices, tail };
         self.core.put(&parts, RecordClass::Needed)
     }
 

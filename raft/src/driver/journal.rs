@@ -3,7 +3,7 @@
 //! The driver appends records, and events ([`super::Driver::durable`]) inform it which frames are
 //! durable. It never waits. Tests use a log in memory.
 
-use wal::{FrameNumber, Location, PayloadDurable, RecordRef};
+use wal::{FrameNumber, Location, PayloadDurable, RecordRef, Tail, Wal, WalError};
 
 /// The place of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,10 +35,50 @@ pub enum JournalError {
 pub trait Journal {
     /// Appends a record. An entry truncates all entries of its owner from its index on.
     fn append(&mut self, record: RecordRef<'_>) -> Result<Placed, JournalError>;
+    /// Appends an entry whose body ends with `tail`. A journal need not use its checksum.
+    fn append_with_tail(&mut self, record: RecordRef<'_>, _: Tail) -> Result<Placed, JournalError> {
+        self.append(record)
+    }
     /// Appends a pointer record. Its frame becomes durable after `payload`.
     fn append_pointer(
         &mut self,
         record: RecordRef<'_>,
         payload: PayloadDurable,
     ) -> Result<Placed, JournalError>;
+}
+
+/// The shard's log as the driver's journal.
+pub(crate) struct WalJournal<'a>(pub &'a Wal);
+
+impl Journal for WalJournal<'_> {
+    /// Never refuses an entry for lack of room: its room was checked when it was proposed, and
+    /// raft-rs cannot give it back.
+    fn append(&mut self, record: RecordRef<'_>) -> Result<Placed, JournalError> {
+        judged(self.0.append_reserved(record))
+    }
+
+    fn append_with_tail(
+        &mut self,
+        record: RecordRef<'_>,
+        tail: Tail,
+    ) -> Result<Placed, JournalError> {
+        judged(self.0.append_with_tail(record, tail))
+    }
+
+    fn append_pointer(
+        &mut self,
+        record: RecordRef<'_>,
+        payload: PayloadDurable,
+    ) -> Result<Placed, JournalError> {
+        judged(self.0.append_pointer(record, payload))
+    }
+}
+
+fn judged(placed: Result<wal::Placed, WalError>) -> Result<Placed, JournalError> {
+    let placed = placed.map_err(|error| match error {
+        WalError::Known(_) | WalError::Tombstoned(_) => JournalError::Refused(error.to_string()),
+        WalError::TooLarge { bytes, max } => JournalError::TooLong { bytes, max_bytes: max },
+        error => JournalError::Failed(error.to_string()),
+    })?;
+    Ok(Placed { frame: placed.frame, position: placed.offset, location: placed.location })
 }

@@ -35,6 +35,7 @@ pub use effects::{
     TermsFetch,
 };
 use group::{Group, Load, Turn, WantedEntries};
+pub(crate) use journal::WalJournal;
 pub use journal::{Journal, JournalError, Placed};
 pub use recover::{is_voter, Fence};
 use rest::Absences;

@@ -37,6 +37,9 @@ pub struct DriverOptions {
     /// The maximum payload bytes of the uncommitted entries of all groups. One entry per group is
     /// always allowed.
     pub shard_uncommitted_max_bytes: u64,
+    /// Set if the `crc` of each proposed data entry is the CRC-32C of its payload from this position
+    /// on. The log then derives its own checksum from it.
+    pub crc_from_bytes: Option<usize>,
 }
 
 impl Default for DriverOptions {
@@ -53,6 +56,7 @@ impl Default for DriverOptions {
             entry_max_bytes: u64::from(u32::MAX),
             uncommitted_max_bytes: 64 << 20,
             shard_uncommitted_max_bytes: 256 << 20,
+            crc_from_bytes: None,
         }
     }
 }

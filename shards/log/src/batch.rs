@@ -4,7 +4,7 @@
 //! It never reads records. The caller searches records by time (`RecordSearch`), because that may
 //! require decompression. Pure; any shard.
 
-use net::batch::{checksum, BatchError, BatchHeader};
+use net::batch::{checksum, BatchError, BatchHeader, CRC_START};
 
 use super::types::Offset;
 
@@ -64,6 +64,13 @@ pub enum BatchFault {
         /// According to the history.
         expected: i32,
     },
+}
+
+/// The CRC-32C of all bytes of an intact batch, derived from the checksum in its header.
+pub(super) fn whole_checksum(batch: &[u8]) -> u32 {
+    let (before, covered) = batch.split_at(CRC_START);
+    let crc = u32::from_be_bytes(*before.last_chunk().expect("the checksum precedes its bytes"));
+    wal::Tail { bytes: covered.len(), crc }.checksum(batch)
 }
 
 impl BatchHead {

@@ -21,6 +21,7 @@ use bytes::{Bytes, BytesMut};
 use rt::{Buf, File};
 use wal::{DiskError, Index, Location, PayloadDurable};
 
+use super::batch;
 use super::batch_positions::{Pin, Upcoming};
 use super::checkpoint::BLOCK;
 use super::context::LogContext;
@@ -264,7 +265,7 @@ impl PartitionInner {
         };
         let buf = fill();
         let batch = &buf[skip..];
-        let crc = rt::crc32c_append(0, batch);
+        let crc = batch::whole_checksum(batch);
         let edges = [&batch[layout.head()], &batch[layout.tail()]].concat().into();
         // The first and the last block may contain parts of other batches. A flush round writes
         // those blocks, with the edges of this batch, but only after this batch is durable.

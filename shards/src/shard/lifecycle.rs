@@ -150,8 +150,12 @@ fn groups_options(options: &ReplicationOptions) -> GroupsOptions {
     let usual = DriverOptions::default();
     let tick = options.heartbeat_interval / usual.heartbeat_ticks as u32;
     let election_ticks = options.election_timeout.as_millis().div_ceil(tick.as_millis().max(1));
-    let driver =
-        DriverOptions { election_ticks: election_ticks as usize, rest_ticks: REST_TICKS, ..usual };
+    let driver = DriverOptions {
+        election_ticks: election_ticks as usize,
+        rest_ticks: REST_TICKS,
+        crc_from_bytes: Some(net::batch::CRC_START),
+        ..usual
+    };
     GroupsOptions { driver, tick }
 }
 

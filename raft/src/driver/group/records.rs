@@ -11,13 +11,13 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use wal::{FrameNumber, HardState, Index, PayloadDurable, RecordRef};
+use wal::{FrameNumber, HardState, Index, PayloadDurable, RecordRef, Tail};
 
 use super::super::effects::Awaited;
 use super::super::journal::{JournalError, Placed};
 use super::super::log::{Slot, SlotPayload};
 use super::{Group, Turn};
-use crate::entry::{self, DESCRIPTOR_BYTES};
+use crate::entry::{self, EntryKind, DESCRIPTOR_BYTES};
 use crate::Staged;
 
 /// A record of this group, counted since the group was opened.
@@ -210,7 +210,15 @@ impl Group {
         let SlotPayload::Gathered(slices) = &slot.payload else {
             unreachable!("entry {index} is written only once")
         };
-        let mut append = |body| journal.append(RecordRef::Append { owner, index, term, body });
+        // Only for its own proposals: a wrong checksum from another node would spoil the whole frame.
+        let is_own = slot.kind == EntryKind::Data && self.led.0 == term.0;
+        let tail = turn.options.crc_from_bytes.filter(|_| is_own).map(|from| Tail {
+            bytes: slot.descriptor.length as usize - from,
+            crc: slot.descriptor.crc,
+        });
+        let tail = tail.unwrap_or_default();
+        let mut append =
+            |body| journal.append_with_tail(RecordRef::Append { owner, index, term, body }, tail);
         match &slices[..] {
             [] => append(&[&encoded]),
             [one] => append(&[&encoded, one]),
