@@ -92,6 +92,7 @@ fn start(turn: &Turn<'_>) -> Result<(Running, SocketAddr, String), PerfError> {
         ["--listeners", &listeners],
         ["--advertised-addr", "localhost"],
         ["--ssl-keystore-location", &keystore],
+        ["--sasl-enabled-mechanisms", "SCRAM-SHA-256"],
         ["--initial-password-file", &password],
         ["--super-users", "User:admin;User:ANONYMOUS"],
     ];
