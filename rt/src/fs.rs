@@ -399,6 +399,12 @@ impl File {
         on_file!(self, "size", file => file.size())
     }
 
+    /// Whether a folder still has a name for this file. Without one, its space is freed when it is
+    /// closed.
+    pub async fn is_named(&self) -> io::Result<bool> {
+        on_file!(self, "examine", file => file.is_named())
+    }
+
     /// Truncates the file, or extends it with zeros.
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
         on_file!(self, "resize", file => file.set_len(len))

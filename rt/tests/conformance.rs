@@ -54,6 +54,7 @@ conform!(
     replace_is_whole,
     subdirectories_are_made_once,
     a_map_outlives_its_file,
+    a_file_is_named_until_its_last_name_is_removed,
     errors_name_the_path,
     frozen_buffers_survive_their_buffer,
     streams_carry_bytes,
@@ -340,6 +341,18 @@ async fn subdirectories_are_made_once(shard: Shard, path: PathBuf) {
     assert_eq!(&found.read("f").await.expect("read")[..], b"one");
     let error = found.make_subdir("f").await.err().expect("a file");
     assert_eq!(chronik_rt::os_code(&error), Some(libc::ENOTDIR));
+}
+
+async fn a_file_is_named_until_its_last_name_is_removed(shard: Shard, path: PathBuf) {
+    let dir = shard.create_dir(&path).await.unwrap();
+    let file = dir.create_file("first", direct()).await.unwrap();
+    dir.link_into("first", &dir, "second").await.unwrap();
+    for name in ["first", "second"] {
+        assert!(file.is_named().await.unwrap());
+        dir.unlink(name).await.unwrap();
+    }
+    assert!(!file.is_named().await.unwrap());
+    file.set_len(0).await.unwrap();
 }
 
 async fn a_map_outlives_its_file(shard: Shard, path: PathBuf) {

@@ -414,6 +414,11 @@ impl Disk {
         Ok(self.file(inode)?.cache.len())
     }
 
+    pub(super) fn is_named(&self, inode: u64) -> bool {
+        let mut dirs = self.reachable(false).into_iter().filter_map(|dir| self.dir(dir).ok());
+        dirs.any(|dir| dir.cache.values().any(|named| *named == inode))
+    }
+
     pub(super) fn set_len(&mut self, inode: u64, len: u64) -> Outcome<()> {
         let file = self.file_mut(inode)?;
         let before = file.cache.allocated();

@@ -236,6 +236,11 @@ impl File {
         disk(&self.host, move |disk| disk.size(open.inode)).await
     }
 
+    pub(crate) async fn is_named(&self) -> io::Result<bool> {
+        let open = Rc::clone(&self.open);
+        disk(&self.host, move |disk| Ok(disk.is_named(open.inode))).await
+    }
+
     pub(crate) async fn set_len(&self, len: u64) -> io::Result<()> {
         let open = Rc::clone(&self.open);
         change(&self.host, move |disk| disk.set_len(open.inode, len)).await

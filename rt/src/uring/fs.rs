@@ -335,6 +335,14 @@ impl File {
     }
 
     pub(crate) async fn size(&self) -> io::Result<u64> {
+        Ok(self.status()?.st_size as u64)
+    }
+
+    pub(crate) async fn is_named(&self) -> io::Result<bool> {
+        Ok(self.status()?.st_nlink > 0)
+    }
+
+    fn status(&self) -> io::Result<libc::stat> {
         // SAFETY: all-zero is a valid value of this plain structure.
         let mut stat: libc::stat = unsafe { std::mem::zeroed() };
         // SAFETY: the descriptor is open and `stat` is valid for writes. The inode is in memory
@@ -342,7 +350,7 @@ impl File {
         if unsafe { libc::fstat(self.fd(), &mut stat) } != 0 {
             return Err(io::Error::last_os_error());
         }
-        Ok(stat.st_size as u64)
+        Ok(stat)
     }
 
     pub(crate) async fn set_len(&self, len: u64) -> io::Result<()> {
