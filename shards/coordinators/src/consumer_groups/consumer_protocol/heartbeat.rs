@@ -27,7 +27,7 @@ impl Coordinator {
         };
         let mut turn = self.turn(&request.group, now).ok_or(unknown)?;
         match (request.epoch, &turn.group.consumers) {
-            (JOIN, None) => turn.upgrade().and_then(|()| turn.stay(request)),
+            (JOIN, None) => turn.upgrade_for(request),
             (_, None) => Err(GroupError::ClassicGroup("")),
             (LEAVE | AWAY, _) => turn.depart(&request),
             _ => turn.stay(request),
@@ -77,6 +77,13 @@ fn check_form(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<()
 }
 
 impl Turn<'_> {
+    /// The first member of this protocol joins a classic or new group.
+    fn upgrade_for(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
+        let members = self.converted_members()?;
+        self.upgrade(members);
+        self.stay(request)
+    }
+
     fn stay(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
         let (replaces, id) = (self.check_member(&request)?, request.member_id.as_str());
         // Clients send all fields after an error, when they may have missed an answer.

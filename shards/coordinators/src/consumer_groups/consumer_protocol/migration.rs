@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use super::group::Consumer;
 use super::records::{Classic, ConsumerRecord, Progress, Subscriber};
+use super::Partitions;
 use crate::consumer_groups::coordinator::Turn;
 use crate::consumer_groups::group::{millis, Member, State, CONSUMER};
 use crate::consumer_groups::records::{GroupValue, MemberValue};
@@ -16,20 +17,31 @@ use crate::journal::max_bytes;
 const FIRST_EPOCH: i32 = 1;
 
 impl Turn<'_> {
-    /// Makes a classic or new group one of the consumer protocol.
-    pub(super) fn upgrade(&mut self) -> Result<(), GroupError> {
-        let (size, was_stable) = (self.group.size(), self.group.state() == State::Stable);
+    /// The records that the members of a classic or new group would have in the consumer protocol.
+    pub(super) fn converted_members(&self) -> Result<Vec<ConsumerRecord>, GroupError> {
+        let size = self.group.size();
         if size > 0 && (!self.config.consumer.upgrades || size > self.config.consumer.max_size) {
             return Err(GroupError::ClassicGroup(
                 ", and group.consumer.migration.policy or max.size forbids an upgrade",
             ));
         }
-        let epoch = if size > 0 { self.group.generation.max(FIRST_EPOCH) } else { FIRST_EPOCH };
-        let members =
-            self.group.members().iter().map(|(id, member)| self.converted(id, member, epoch));
-        let members: Option<Vec<_>> = members.collect();
-        let members =
-            members.ok_or(GroupError::ClassicGroup(" with a custom assignor or protocol type"))?;
+        let members = self.group.members();
+        let assigned = |it: &Member| Some(self.by_id(subscription::assigned(&it.assignment)?));
+        let targets: Option<Vec<Partitions>> = members.values().map(assigned).collect();
+        let records: Option<Vec<_>> = targets.and_then(|targets| {
+            let mut taken = targets.iter().flatten().copied().collect();
+            let all = members.iter().zip(targets);
+            all.map(|((id, member), target)| self.converted(id, member, target, &mut taken))
+                .collect()
+        });
+        let records =
+            records.ok_or(GroupError::ClassicGroup(" with a custom assignor or protocol type"))?;
+        Ok(records.into_iter().flatten().collect())
+    }
+
+    /// Makes a classic or new group one of the consumer protocol, with its converted `members`.
+    pub(super) fn upgrade(&mut self, members: Vec<ConsumerRecord>) {
+        let (epoch, was_stable) = (self.first_epoch(), self.group.state() == State::Stable);
         for id in self.group.member_ids() {
             let again = GroupError::RebalanceInProgress;
             self.out.answers.extend(
@@ -44,18 +56,34 @@ impl Turn<'_> {
         self.alarms.cancel(&mut self.group.sync_alarm);
         self.delete();
         self.group.clear_classic();
-        members.into_iter().flatten().for_each(|record| self.write(record));
+        members.into_iter().for_each(|record| self.write(record));
         self.write(ConsumerRecord::AssignmentEpoch(Some(epoch)));
-        // If a rebalance was under way, the wrong hash causes a new assignment.
-        let catalog = self.catalog;
-        let hash = if was_stable || size == 0 { self.consumers_mut().resolve(catalog) } else { 0 };
+        // If a rebalance was under way, or a cooperative one lacks its second round, the wrong hash
+        // causes a new assignment.
+        let (catalog, group) = (self.catalog, self.consumers_mut());
+        let is_settled =
+            group.members.values().all(|it| was_stable && it.progress.revoking.is_empty());
+        let hash = if is_settled { group.resolve(catalog) } else { 0 };
         self.write(ConsumerRecord::Epoch(Some((epoch, hash))));
         self.resume_consumers();
-        Ok(())
     }
 
-    /// The records of a classic member; `None` if it is no ordinary consumer.
-    fn converted(&self, id: &str, member: &Member, epoch: i32) -> Option<[ConsumerRecord; 3]> {
+    fn first_epoch(&self) -> i32 {
+        match self.group.size() {
+            0 => FIRST_EPOCH,
+            _ => self.group.generation.max(FIRST_EPOCH),
+        }
+    }
+
+    /// The records of a classic member that was assigned `target`; `None` if it is no ordinary
+    /// consumer. It also holds what it says that it owns, unless that is `taken` by another member.
+    fn converted(
+        &self,
+        id: &str,
+        member: &Member,
+        mut target: Partitions,
+        taken: &mut Partitions,
+    ) -> Option<[ConsumerRecord; 3]> {
         let classic = Classic {
             session_timeout_ms: millis(member.session_timeout),
             protocols: member.protocols.clone(),
@@ -69,13 +97,16 @@ impl Turn<'_> {
             rebalance_timeout_ms: millis(member.rebalance_timeout),
             ..subscriber
         };
-        // An interrupted rebalance has cleared the assignment, but cooperative members keep their partitions.
-        let target = match member.assignment.is_empty() {
-            true => owned,
-            false => self.by_id(subscription::assigned(&member.assignment)?),
-        };
-        let assigned = target.iter().map(|partition| (*partition, epoch)).collect();
-        let progress = Progress { epoch, previous_epoch: epoch, assigned, ..Progress::default() };
+        // A cooperative member owns what its assignment lacks until it joins again.
+        let mut surplus: Partitions = owned.into_iter().filter(|it| taken.insert(*it)).collect();
+        // An interrupted rebalance has cleared the assignment, and has asked nobody to revoke.
+        if member.assignment.is_empty() {
+            target.append(&mut surplus);
+        }
+        let epoch = self.first_epoch();
+        let [assigned, revoking] =
+            [&target, &surplus].map(|some| some.iter().map(|it| (*it, epoch)).collect());
+        let progress = Progress { epoch, previous_epoch: epoch, assigned, revoking, waits: false };
         let records = Consumer { subscriber, target, progress, ..Consumer::default() }.records(id);
         records
             .iter()

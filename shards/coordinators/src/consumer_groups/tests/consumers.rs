@@ -10,8 +10,11 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::World;
-use crate::consumer_groups::consumer_protocol::{ConsumerHeartbeat, Partitions, AWAY, JOIN, LEAVE};
+use crate::consumer_groups::consumer_protocol::{
+    ConsumerAnswer, ConsumerHeartbeat, Partitions, AWAY, JOIN, LEAVE,
+};
 use crate::consumer_groups::coordinator::GroupsConfig;
+use crate::consumer_groups::types::GroupError;
 
 const MEMBERS: usize = 4;
 
@@ -22,7 +25,27 @@ struct Client {
     owned: Partitions,
 }
 
+/// A full heartbeat of a member of `g` that reads `t` and owns nothing.
+pub fn heartbeat(member_id: &str, epoch: i32) -> ConsumerHeartbeat {
+    ConsumerHeartbeat {
+        group: "g".to_owned(),
+        member_id: member_id.to_owned(),
+        epoch,
+        rebalance_timeout_ms: Some(300_000),
+        topics: Some(["t".to_owned()].into()),
+        owned: Some(Partitions::new()),
+        ..ConsumerHeartbeat::default()
+    }
+}
+
 impl World {
+    pub(super) fn send(
+        &mut self,
+        request: ConsumerHeartbeat,
+    ) -> Result<ConsumerAnswer, GroupError> {
+        self.coordinator.consumer_heartbeat(self.now(), request)
+    }
+
     /// Member 0 is static, and member 1 subscribes by a regular expression.
     fn beat(&mut self, number: usize, client: &Client) -> Client {
         let request = ConsumerHeartbeat {

@@ -1,6 +1,7 @@
 //! Tests of the coordinator: scenarios in text, and random events against its invariants.
 
 mod consumers;
+mod migration;
 mod properties;
 mod scenarios;
 

@@ -1,0 +1,106 @@
+//! Groups that change their protocol. `tests/differential` compares the usual steps with Apache Kafka.
+
+use bytes::Bytes;
+
+use super::consumers::heartbeat;
+use super::World;
+use crate::consumer_groups::consumer_protocol::JOIN;
+use crate::consumer_groups::coordinator::GroupsConfig;
+use crate::consumer_groups::subscription;
+use crate::consumer_groups::types::*;
+use crate::wire::Writer;
+
+const ALL: [i32; 7] = [0, 1, 2, 3, 4, 5, 6];
+
+/// The JoinGroup of a cooperative member of `g` that reads `t` and owns these partitions of it.
+fn join(member_id: &str, owned: &[i32]) -> Join {
+    let mut out = Writer::new();
+    out.i16(1);
+    out.raw(&subscription::encode(&["t"])[2..]);
+    out.count(1);
+    out.string("t");
+    out.count(owned.len());
+    owned.iter().for_each(|number| out.i32(*number));
+    Join {
+        group: "g".to_owned(),
+        member_id: member_id.to_owned(),
+        instance_id: None,
+        protocol_type: "consumer".to_owned(),
+        protocols: vec![("cooperative-sticky".to_owned(), out.finish())],
+        session_timeout_ms: 10_000,
+        rebalance_timeout_ms: 60_000,
+        client_id: "c".to_owned(),
+        client_host: "/127.0.0.1".to_owned(),
+        member_id_required: false,
+        can_skip_assignment: true,
+    }
+}
+
+fn assignment(numbers: &[i32]) -> Bytes {
+    subscription::assignment(&[], &vec![("t".to_owned(), numbers.to_vec())])
+}
+
+impl World {
+    /// Sends a JoinGroup that is answered at once.
+    fn join(&mut self, request: Join) -> JoinAnswer {
+        self.coordinator.join(self.now(), Token(0), request);
+        match self.settle().answers.pop() {
+            Some(Answer::Join(_, answer)) => answer,
+            other => panic!("the join is answered with {other:?}"),
+        }
+    }
+
+    /// Makes `g` a stable classic group of one member, and returns its id.
+    fn classic(&mut self, owned: &[i32], assigned: &[i32]) -> String {
+        let JoinAnswer { member_id, generation, .. } = self.join(join("", owned));
+        let request = Sync {
+            group: "g".to_owned(),
+            generation,
+            member_id: member_id.clone(),
+            instance_id: None,
+            protocol_type: None,
+            protocol: None,
+            assignments: vec![(member_id.clone(), assignment(assigned))],
+        };
+        self.coordinator.sync(self.now(), Token(1), request);
+        self.settle();
+        member_id
+    }
+
+    /// The numbers of the partitions that each member holds, in the order of the member ids.
+    fn held(&self) -> Vec<Vec<i32>> {
+        let members = self.coordinator.describe_consumers("g").unwrap().members;
+        members.iter().map(|it| it.assigned.iter().map(|(_, number)| *number).collect()).collect()
+    }
+}
+
+#[test]
+fn an_upgrade_waits_for_a_cooperative_member_that_is_revoking() {
+    let mut world = World::new(GroupsConfig::default());
+    let old = world.classic(&ALL, &ALL[..4]);
+    let joined = world.send(heartbeat("new", JOIN)).unwrap();
+    assert_eq!(joined.assignment.unwrap().len(), 0, "two owners");
+    assert_eq!(world.join(join(&old, &ALL[..4])).error, None);
+    world.send(heartbeat("new", joined.epoch)).unwrap();
+    assert_eq!(world.held(), [&ALL[..4], &ALL[4..]]);
+}
+
+#[test]
+fn partitions_that_are_revoked_during_an_upgrade_get_an_owner() {
+    let mut world = World::new(GroupsConfig::default());
+    let old = world.classic(&ALL, &ALL[..4]);
+    let mut idle = heartbeat("new", JOIN);
+    idle.topics = Some([].into());
+    world.send(idle).unwrap();
+    world.join(join(&old, &ALL[..4]));
+    assert_eq!(world.held(), [&ALL[..], &[]]);
+}
+
+#[test]
+fn an_upgrade_ignores_a_claim_to_the_partitions_of_another_member() {
+    let mut world = World::new(GroupsConfig::default());
+    world.classic(&[], &ALL);
+    world.coordinator.join(world.now(), Token(2), join("", &[6]));
+    world.send(heartbeat("new", JOIN)).unwrap();
+    assert_eq!(world.held(), [&ALL[..], &[], &[]]);
+}
