@@ -241,6 +241,7 @@ impl Coordinators {
     ) -> Result<ConsumerAnswer, GroupError> {
         let groups = self.groups_of(partition)?;
         if groups.journal.is_behind() {
+            groups.event_now(|coordinator, now| coordinator.heartbeat_refused(now, &request));
             return Err(GroupError::CoordinatorNotAvailable);
         }
         let outcome =

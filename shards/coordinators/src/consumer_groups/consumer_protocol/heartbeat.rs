@@ -33,6 +33,18 @@ impl Coordinator {
             _ => turn.stay(request),
         }
     }
+
+    /// A heartbeat is refused because the log is behind. The member is alive, and can neither commit nor
+    /// confirm a revocation, so its timeouts start again. Writes no record.
+    pub fn heartbeat_refused(&mut self, now: Now, request: &ConsumerHeartbeat) {
+        let (id, turn) = (request.member_id.as_str(), self.turn(&request.group, now));
+        let Some(mut turn) = turn.filter(|it| it.group.consumers.is_some()) else { return };
+        if request.epoch > JOIN && turn.check_member(request).is_ok() {
+            let is_timed = turn.consumers().members[id].rebalance.is_set();
+            turn.prolong_session(id);
+            turn.time_rebalance(id, is_timed);
+        }
+    }
 }
 
 /// The messages are Kafka's.

@@ -155,10 +155,16 @@ impl PartitionGroups {
         &self,
         event: impl FnOnce(&mut Coordinator, Now) -> T,
     ) -> Result<T, GroupError> {
+        let outcome = self.event_now(event);
+        self.journal.committed().await.then_some(outcome).ok_or(GroupError::NotCoordinator)
+    }
+
+    /// Handles an event without waiting for the log. No client may be told its outcome yet.
+    pub(super) fn event_now<T>(&self, event: impl FnOnce(&mut Coordinator, Now) -> T) -> T {
         let now = Now::on(&self.shard);
         let outcome = event(&mut self.coordinator_mut(), now);
         self.settle();
-        self.journal.committed().await.then_some(outcome).ok_or(GroupError::NotCoordinator)
+        outcome
     }
 
     pub(super) async fn join(&self, request: Join) -> Result<JoinAnswer, GroupError> {

@@ -8,6 +8,7 @@ use net::records::DecompressedRecords;
 
 use super::*;
 use crate::consumer_groups::records::Record;
+use crate::consumer_groups::tests::consumers::heartbeat;
 use crate::consumer_groups::tests::Topics;
 use crate::led::{LOAD_RETRY_MAX, LOAD_WAIT};
 use bytes::Bytes;
@@ -350,6 +351,32 @@ fn a_busy_log_is_tried_again() {
         assert_eq!(log.batches(), 0);
         log.busy.set(false);
         assert_eq!(waiting.await, Ok(vec![Ok(())]));
+    });
+}
+
+#[test]
+fn members_that_send_heartbeats_stay_while_the_log_is_behind() {
+    sim(|shard| async move {
+        let log = MemoryLog::new(&shard);
+        let coordinators = led(&shard, &log).await;
+        let beat = async |id, epoch| coordinators.consumer_heartbeat(P, heartbeat(id, epoch)).await;
+        let alive = beat("alive", 0).await.unwrap().epoch;
+        let silent = beat("silent", 0).await.unwrap().epoch;
+        // The second commit waits behind the first one for longer than a session lasts.
+        log.delay.set(Duration::from_secs(70));
+        for count in [1, 65_537] {
+            let (this, mut request) = (coordinators.clone(), commit("other", 1));
+            request.offsets = vec![request.offsets[0].clone(); count];
+            shard.spawn(async move { this.commit(P, request).await }).detach();
+            shard.sleep(Duration::from_millis(1)).await;
+        }
+        log.delay.set(Duration::from_millis(5));
+        for _ in 0..15 {
+            assert_eq!(beat("alive", alive).await, Err(GroupError::CoordinatorNotAvailable));
+            shard.sleep(Duration::from_millis(4_900)).await;
+        }
+        assert_eq!(beat("alive", alive).await.map(drop), Ok(()));
+        assert_eq!(beat("silent", silent).await, Err(GroupError::UnknownMemberId));
     });
 }
 

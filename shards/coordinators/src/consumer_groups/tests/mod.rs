@@ -1,6 +1,6 @@
 //! Tests of the coordinator: scenarios in text, and random events against its invariants.
 
-mod consumers;
+pub(super) mod consumers;
 mod migration;
 mod properties;
 mod scenarios;
