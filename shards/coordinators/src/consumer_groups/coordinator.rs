@@ -77,8 +77,8 @@ impl Default for GroupsConfig {
 /// The longest string that a record can hold.
 pub(super) const STRING_MAX_BYTES: usize = i16::MAX as usize;
 
-/// The limit for the protocols that a group keeps of its members, as a multiple of the largest
-/// record. Only one protocol of each member is stored; most members have two or three.
+/// The limit for the protocols and subscriptions that a group keeps of its members, as a multiple of
+/// the largest record. Only one protocol of a classic member is stored; most have two or three.
 const KEPT_RECORDS_MAX: usize = 8;
 
 /// The maximum number of member ids per group that were assigned and are not used yet.
@@ -403,7 +403,7 @@ impl Turn<'_> {
         record_bytes.saturating_add(BATCH_OVERHEAD_BYTES) <= self.batch_max_bytes
     }
 
-    /// Whether the group may keep this many bytes of its members' protocols.
+    /// Whether the group may keep this many bytes of its members' protocols and subscriptions.
     pub(super) fn may_keep(&self, bytes: usize) -> bool {
         bytes <= self.batch_max_bytes.saturating_mul(KEPT_RECORDS_MAX)
     }

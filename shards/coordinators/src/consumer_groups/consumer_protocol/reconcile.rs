@@ -42,14 +42,12 @@ impl Turn<'_> {
         replaces: Option<Rc<str>>,
         subscriber: Subscriber,
     ) -> Result<(), GroupError> {
+        self.check_room(self.consumers(), id, replaces.as_deref(), &subscriber)?;
         let known = self
             .consumers()
             .members
             .get(replaces.as_deref().unwrap_or(id))
             .map(|it| &it.subscriber);
-        if known.is_none() && self.consumers().size() >= self.config.consumer.max_size {
-            return Err(GroupError::GroupMaxSizeReached);
-        }
         let has_news = match known {
             Some(it) => (&it.topics, &it.regex) != (&subscriber.topics, &subscriber.regex),
             None => !subscriber.topics.is_empty() || !subscriber.regex.is_empty(),
@@ -59,9 +57,6 @@ impl Turn<'_> {
         let is_urgent = has_news && known.is_some();
         if known != Some(&subscriber) || replaces.is_some() {
             let record = ConsumerRecord::Subscriber(id.to_owned(), Some(subscriber));
-            if max_bytes(&record.encode(&self.group.id)) > self.batch_max_bytes {
-                return Err(GroupError::GroupTooLarge);
-            }
             let before = self.consumers().assignor(&self.config.consumer.assignors);
             replaces.into_iter().for_each(|old| self.rename_consumer(&old, id));
             self.write(record);
@@ -77,6 +72,37 @@ impl Turn<'_> {
             group.assigned_at.is_none_or(|last| self.now.mono >= last + duration(interval));
         if group.epoch > group.assignment_epoch && (is_due || is_urgent) {
             self.assign_targets();
+        }
+        Ok(())
+    }
+
+    /// Checks that `group` stays within its limits if a member subscribes like this.
+    pub(super) fn check_room(
+        &self,
+        group: &ConsumerGroup,
+        id: &str,
+        replaces: Option<&str>,
+        subscriber: &Subscriber,
+    ) -> Result<(), GroupError> {
+        let old_id = replaces.unwrap_or(id);
+        let known = group.members.get(old_id).map(|it| &it.subscriber);
+        if known == Some(subscriber) && replaces.is_none() {
+            return Ok(());
+        }
+        if known.is_none() && group.size() >= self.config.consumer.max_size {
+            return Err(GroupError::GroupMaxSizeReached);
+        }
+        let record = ConsumerRecord::Subscriber(id.to_owned(), Some(subscriber.clone()));
+        if max_bytes(&record.encode(&self.group.id)) > self.batch_max_bytes {
+            return Err(GroupError::GroupTooLarge);
+        }
+        let others = || group.members.iter().filter(|(other, _)| other.as_ref() != old_id);
+        let kept: usize = others().map(|(other, it)| it.subscriber.size_bytes(other)).sum();
+        let bytes = subscriber.size_bytes(id);
+        // The limit may have been lowered. The members that are there can stay.
+        let grows = known.is_none_or(|it| bytes > it.size_bytes(old_id));
+        if grows && !self.may_keep(kept + bytes) {
+            return Err(GroupError::GroupMaxSizeReached);
         }
         Ok(())
     }

@@ -68,6 +68,21 @@ pub struct Progress {
 const UNREVOKED: u8 = 1;
 const UNRELEASED: u8 = 2;
 
+/// What a member counts towards the size of its group, besides its strings.
+const MEMBER_BYTES: usize = 128;
+
+impl Subscriber {
+    /// What the member with this id counts towards the size of its group.
+    pub(super) fn size_bytes(&self, id: &str) -> usize {
+        let optional = [&self.instance_id, &self.rack, &self.assignor].into_iter().flatten();
+        let strings = [&self.client_id, &self.client_host, &self.regex].into_iter();
+        let strings = strings.chain(optional).chain(&self.topics).map(String::len);
+        let protocols = self.classic.iter().flat_map(|it| &it.protocols);
+        let protocols = protocols.map(|(name, metadata)| name.len() + metadata.len());
+        MEMBER_BYTES + id.len() + strings.chain(protocols).sum::<usize>()
+    }
+}
+
 impl ConsumerRecord {
     pub(crate) fn encode(&self, group: &str) -> RawRecord {
         let (kind, member, value) = match self {

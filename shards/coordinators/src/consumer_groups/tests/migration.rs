@@ -104,3 +104,22 @@ fn an_upgrade_ignores_a_claim_to_the_partitions_of_another_member() {
     world.send(heartbeat("new", JOIN)).unwrap();
     assert_eq!(world.held(), [&ALL[..], &[], &[]]);
 }
+
+#[test]
+fn the_members_of_both_protocols_count_towards_the_size_of_a_group() {
+    let mut world = World::new(GroupsConfig::default());
+    world.set_batch_max_bytes(10_000);
+    let large = |number: usize| {
+        let mut request = heartbeat(&number.to_string(), JOIN);
+        request.topics = Some(["t".repeat(9_000)].into());
+        request
+    };
+    (0..8).for_each(|number| drop(world.send(large(number)).unwrap()));
+    assert_eq!(world.send(large(8)), Err(GroupError::GroupMaxSizeReached));
+    let refused = world.join(join("", &[0; 2_000]));
+    assert_eq!(refused.error, Some(GroupError::GroupMaxSizeReached));
+    assert_eq!(world.join(join("", &[])).error, None);
+    // A member may need less, also if the group is above the limit.
+    world.set_batch_max_bytes(1_000);
+    world.send(heartbeat("0", JOIN)).unwrap();
+}
