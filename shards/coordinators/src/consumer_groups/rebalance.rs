@@ -33,7 +33,6 @@ impl Turn<'_> {
         if self.group.consumers.is_some() && !self.group.is_empty() {
             return self.join_consumers(token, request);
         }
-        self.dissolve_consumers();
         if !self.has_room_for(&request.member_id) || !self.may_keep(self.kept_with(&request)) {
             self.expel(&request.member_id);
             return self.refuse_join(token, "", GroupError::GroupMaxSizeReached);
@@ -91,6 +90,8 @@ impl Turn<'_> {
     }
 
     fn join_newcomer(&mut self, token: Token, request: Join) {
+        // An empty consumer group knows no member id, so only a newcomer makes it a classic one.
+        self.dissolve_consumers();
         let member_id = self.new_member_id(&request);
         let known = request.instance_id.as_deref().and_then(|id| self.group.static_member(id));
         if let Some(old_id) = known {

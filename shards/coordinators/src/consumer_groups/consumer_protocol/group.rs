@@ -49,33 +49,40 @@ pub(super) struct Consumer {
 impl Group {
     /// Applies a record. Compaction removes records one by one, so any of the earlier ones may be missing.
     pub(crate) fn replay_consumer(&mut self, record: ConsumerRecord) {
-        let group = self.consumers.get_or_insert_default();
         match record {
             ConsumerRecord::Epoch(None) => self.consumers = None,
-            ConsumerRecord::Epoch(Some(epoch)) => (group.epoch, group.topics_hash) = epoch,
-            ConsumerRecord::AssignmentEpoch(epoch) => group.assignment_epoch = epoch.unwrap_or(0),
-            ConsumerRecord::Subscriber(id, Some(subscriber)) => {
-                group.members.entry(id.into()).or_default().subscriber = subscriber;
-                group.resolved = None;
-            }
-            ConsumerRecord::Target(id, Some(target)) => {
-                group.members.entry(id.into()).or_default().target = target
-            }
-            ConsumerRecord::Progress(id, Some(progress)) => group.set_progress(&id, progress),
-
-            ConsumerRecord::Target(id, None) => {
-                group.members.get_mut(id.as_str()).into_iter().for_each(|it| it.target.clear())
-            }
-            ConsumerRecord::Subscriber(id, None) | ConsumerRecord::Progress(id, None) => {
-                group.set_progress(&id, Progress::default());
-                group.members.remove(id.as_str());
-                group.resolved = None;
-            }
+            record => self.consumers.get_or_insert_default().apply(record),
         }
     }
 }
 
 impl ConsumerGroup {
+    pub(super) fn apply(&mut self, record: ConsumerRecord) {
+        match record {
+            ConsumerRecord::Epoch(epoch) => {
+                (self.epoch, self.topics_hash) = epoch.unwrap_or_default()
+            }
+            ConsumerRecord::AssignmentEpoch(epoch) => self.assignment_epoch = epoch.unwrap_or(0),
+            ConsumerRecord::Subscriber(id, Some(subscriber)) => {
+                self.members.entry(id.into()).or_default().subscriber = subscriber;
+                self.resolved = None;
+            }
+            ConsumerRecord::Target(id, Some(target)) => {
+                self.members.entry(id.into()).or_default().target = target
+            }
+            ConsumerRecord::Progress(id, Some(progress)) => self.set_progress(&id, progress),
+
+            ConsumerRecord::Target(id, None) => {
+                self.members.get_mut(id.as_str()).into_iter().for_each(|it| it.target.clear())
+            }
+            ConsumerRecord::Subscriber(id, None) | ConsumerRecord::Progress(id, None) => {
+                self.set_progress(&id, Progress::default());
+                self.members.remove(id.as_str());
+                self.resolved = None;
+            }
+        }
+    }
+
     pub fn size(&self) -> usize {
         self.members.len()
     }

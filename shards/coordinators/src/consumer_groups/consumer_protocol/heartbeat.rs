@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use super::group::ConsumerGroup;
 use super::records::{ConsumerRecord, Holdings, Progress, Subscriber};
 use super::{ConsumerAnswer, ConsumerConfig, ConsumerHeartbeat, AWAY, JOIN, LEAVE};
 use crate::consumer_groups::coordinator::{Coordinator, Turn};
@@ -27,7 +28,10 @@ impl Coordinator {
         };
         let mut turn = self.turn(&request.group, now).ok_or(unknown)?;
         match (request.epoch, &turn.group.consumers) {
-            (JOIN, None) => turn.upgrade_for(request),
+            (JOIN, None) => {
+                let group = request.group.clone();
+                turn.upgrade_for(request).inspect_err(|_| self.drop_if_vacant(&group))
+            }
             (_, None) => Err(GroupError::ClassicGroup("")),
             (LEAVE | AWAY, _) => turn.depart(&request),
             _ => turn.stay(request),
@@ -39,7 +43,7 @@ impl Coordinator {
     pub fn heartbeat_refused(&mut self, now: Now, request: &ConsumerHeartbeat) {
         let (id, turn) = (request.member_id.as_str(), self.turn(&request.group, now));
         let Some(mut turn) = turn.filter(|it| it.group.consumers.is_some()) else { return };
-        if request.epoch > JOIN && turn.check_member(request).is_ok() {
+        if request.epoch > JOIN && turn.consumers().check_member(request).is_ok() {
             let is_timed = turn.consumers().members[id].rebalance.is_set();
             turn.prolong_session(id);
             turn.time_rebalance(id, is_timed);
@@ -89,34 +93,26 @@ fn check_form(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<()
 }
 
 impl Turn<'_> {
-    /// The first member of this protocol joins a classic or new group.
+    /// The first member of this protocol joins a classic or new group. If it is refused, the group
+    /// stays as it is.
     fn upgrade_for(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
         let members = self.converted_members()?;
+        let mut upgraded = ConsumerGroup::default();
+        members.iter().cloned().for_each(|record| upgraded.apply(record));
+        let (replaces, subscriber) =
+            (upgraded.check_member(&request)?, upgraded.subscriber_after(&request));
+        self.check_room(&upgraded, &request.member_id, replaces.as_deref(), &subscriber)?;
         self.upgrade(members);
         self.stay(request)
     }
 
     fn stay(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
-        let (replaces, id) = (self.check_member(&request)?, request.member_id.as_str());
+        let (replaces, id) = (self.consumers().check_member(&request)?, request.member_id.as_str());
         // Clients send all fields after an error, when they may have missed an answer.
         let is_full = request.rebalance_timeout_ms.is_some()
             && request.owned.is_some()
             && (request.topics.is_some() || request.regex.is_some());
-        let known = self.consumers().members.get(id).filter(|_| request.epoch != JOIN);
-        let known = known.map(|member| member.subscriber.clone()).unwrap_or_default();
-        let subscriber = Subscriber {
-            instance_id: request.instance_id.or(known.instance_id),
-            rack: request.rack.or(known.rack),
-            client_id: request.client_id,
-            client_host: request.client_host,
-            topics: request.topics.unwrap_or(known.topics),
-            regex: request.regex.unwrap_or(known.regex),
-            rebalance_timeout_ms: request
-                .rebalance_timeout_ms
-                .unwrap_or(known.rebalance_timeout_ms),
-            assignor: request.assignor.or(known.assignor),
-            classic: None,
-        };
+        let subscriber = self.consumers().subscriber_after(&request);
         self.subscribe(id, replaces, subscriber)?;
         self.restrict(id, &|name| request.visible.as_ref().is_none_or(|visible| visible(name)));
         let has_changed = self.reconcile(id, request.owned.as_ref());
@@ -132,17 +128,33 @@ impl Turn<'_> {
         })
     }
 
+    fn depart(&mut self, request: &ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
+        let id = &request.member_id;
+        let member = self.consumers().member(id, request.instance_id.as_deref())?;
+        if request.epoch == AWAY {
+            let progress =
+                Progress { epoch: AWAY, revoking: Holdings::new(), ..member.progress.clone() };
+            self.write(ConsumerRecord::Progress(id.clone(), Some(progress)));
+            self.time_rebalance(id, false);
+        } else {
+            self.remove_consumer(id);
+        }
+        Ok(ConsumerAnswer { epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
+    }
+}
+
+impl ConsumerGroup {
     /// Checks the id and the epoch. Returns the static member that this one replaces.
     fn check_member(&self, request: &ConsumerHeartbeat) -> Result<Option<Rc<str>>, GroupError> {
-        let (group, instance_id) = (self.consumers(), request.instance_id.as_deref());
+        let instance_id = request.instance_id.as_deref();
         if request.epoch == JOIN {
-            let other = group.static_member(instance_id).filter(|id| **id != request.member_id);
-            let Some(owner) = other.as_ref().map(|id| &group.members[id]) else { return Ok(None) };
+            let other = self.static_member(instance_id).filter(|id| **id != request.member_id);
+            let Some(owner) = other.as_ref().map(|id| &self.members[id]) else { return Ok(None) };
             let is_free = owner.progress.epoch == AWAY || owner.subscriber.classic.is_some();
-            let is_new = !group.members.contains_key(request.member_id.as_str());
+            let is_new = !self.members.contains_key(request.member_id.as_str());
             return (is_free && is_new).then_some(other).ok_or(GroupError::UnreleasedInstanceId);
         }
-        let progress = &group.member(&request.member_id, instance_id)?.progress;
+        let progress = &self.member(&request.member_id, instance_id)?.progress;
         let owns_no_more = || {
             request
                 .owned
@@ -156,17 +168,22 @@ impl Turn<'_> {
             .ok_or(GroupError::FencedMemberEpoch)
     }
 
-    fn depart(&mut self, request: &ConsumerHeartbeat) -> Result<ConsumerAnswer, GroupError> {
-        let id = &request.member_id;
-        let member = self.consumers().member(id, request.instance_id.as_deref())?;
-        if request.epoch == AWAY {
-            let progress =
-                Progress { epoch: AWAY, revoking: Holdings::new(), ..member.progress.clone() };
-            self.write(ConsumerRecord::Progress(id.clone(), Some(progress)));
-            self.time_rebalance(id, false);
-        } else {
-            self.remove_consumer(id);
+    /// What a member has said of itself, including this heartbeat.
+    fn subscriber_after(&self, request: &ConsumerHeartbeat) -> Subscriber {
+        let known = self.members.get(request.member_id.as_str()).filter(|_| request.epoch != JOIN);
+        let known = known.map(|member| member.subscriber.clone()).unwrap_or_default();
+        Subscriber {
+            instance_id: request.instance_id.clone().or(known.instance_id),
+            rack: request.rack.clone().or(known.rack),
+            client_id: request.client_id.clone(),
+            client_host: request.client_host.clone(),
+            topics: request.topics.clone().unwrap_or(known.topics),
+            regex: request.regex.clone().unwrap_or(known.regex),
+            rebalance_timeout_ms: request
+                .rebalance_timeout_ms
+                .unwrap_or(known.rebalance_timeout_ms),
+            assignor: request.assignor.clone().or(known.assignor),
+            classic: None,
         }
-        Ok(ConsumerAnswer { epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::consumers::heartbeat;
 use super::World;
-use crate::consumer_groups::consumer_protocol::JOIN;
+use crate::consumer_groups::consumer_protocol::{JOIN, LEAVE};
 use crate::consumer_groups::coordinator::GroupsConfig;
 use crate::consumer_groups::subscription;
 use crate::consumer_groups::types::*;
@@ -122,4 +122,31 @@ fn the_members_of_both_protocols_count_towards_the_size_of_a_group() {
     // A member may need less, also if the group is above the limit.
     world.set_batch_max_bytes(1_000);
     world.send(heartbeat("0", JOIN)).unwrap();
+}
+
+#[test]
+fn a_refused_heartbeat_creates_and_converts_no_group() {
+    let mut config = GroupsConfig::default();
+    config.consumer.max_size = 1;
+    let mut world = World::new(config);
+    world.set_batch_max_bytes(1_000);
+    let mut large = heartbeat("new", JOIN);
+    large.rack = Some("r".repeat(1_000));
+    assert_eq!(world.send(large), Err(GroupError::GroupTooLarge));
+    assert_eq!((world.settle(), world.coordinator.list()), (Output::default(), Vec::new()));
+    world.classic(&[], &ALL);
+    assert_eq!(world.send(heartbeat("new", JOIN)), Err(GroupError::GroupMaxSizeReached));
+    assert_eq!((world.settle(), world.coordinator.list()[0].kind), (Output::default(), "classic"));
+}
+
+#[test]
+fn a_refused_join_leaves_an_empty_consumer_group_as_it_is() {
+    let mut world = World::new(GroupsConfig::default());
+    world.send(heartbeat("gone", JOIN)).unwrap();
+    world.send(heartbeat("gone", LEAVE)).unwrap();
+    let before = world.live();
+    assert_eq!(world.join(join("unknown", &[])).error, Some(GroupError::UnknownMemberId));
+    let without_protocols = world.join(Join { protocols: Vec::new(), ..join("", &[]) });
+    assert_eq!(without_protocols.error, Some(GroupError::InconsistentGroupProtocol));
+    assert_eq!(world.live(), before);
 }
