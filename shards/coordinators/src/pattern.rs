@@ -4,7 +4,7 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// The memory that a compiled expression may take.
+/// The memory that a compiled expression may take, and as much again for its cache.
 const SIZE_MAX_BYTES: usize = 256 << 10;
 
 /// An expression that must match a whole name.
@@ -15,7 +15,12 @@ impl Pattern {
     /// `None` if the expression is invalid or too large.
     pub fn new(expression: &str) -> Option<Pattern> {
         let compile = |text: &str| {
-            RegexBuilder::new(text).unicode(false).size_limit(SIZE_MAX_BYTES).build().ok()
+            RegexBuilder::new(text)
+                .unicode(false)
+                .size_limit(SIZE_MAX_BYTES)
+                .dfa_size_limit(SIZE_MAX_BYTES)
+                .build()
+                .ok()
         };
         // `a)(b` would be valid within parentheses.
         compile(expression)?;

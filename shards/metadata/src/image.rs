@@ -193,6 +193,11 @@ impl Image {
         &self.access
     }
 
+    /// The same, to be kept without the rest of this image.
+    pub fn shared_access(&self) -> Arc<Access> {
+        self.access.clone()
+    }
+
     pub fn is_founded(&self) -> bool {
         !self.cluster_id.is_nil()
     }

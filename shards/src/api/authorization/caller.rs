@@ -137,14 +137,10 @@ pub fn visible_topics(broker: &Broker, context: &ConnectionContext) -> Option<To
     if !security.has_acls || security.super_users.contains(&principal) {
         return None;
     }
-    let (image, address, is_open) =
-        (broker.image(), context.peer.ip(), security.allows_without_acl);
+    let (access, address, is_open) =
+        (broker.image().shared_access(), context.peer.ip(), security.allows_without_acl);
     Some(Arc::new(move |name| {
         let client = Client { principal: &principal, address };
-        image
-            .access()
-            .acls
-            .decide(client, Operation::Describe, Resource::Topic, name)
-            .unwrap_or(is_open)
+        access.acls.decide(client, Operation::Describe, Resource::Topic, name).unwrap_or(is_open)
     }))
 }

@@ -58,6 +58,7 @@ impl Turn<'_> {
             id,
             replaces,
             Subscriber { instance_id, client_id, client_host, rebalance_timeout_ms, ..subscriber },
+            None,
         )?;
         self.reconcile(id, Some(&owned));
         self.prolong_session(id);

@@ -7,13 +7,13 @@ use std::rc::Rc;
 use rt::Instant;
 use uuid::Uuid;
 
+use super::expressions::{Matches, Visibility};
 use super::records::{ConsumerRecord, Progress, Subscriber};
 use super::{Assignor, Catalog, ConsumerDescription, DescribedConsumer, PartitionId, Partitions};
 use crate::consumer_groups::alarms::Alarm;
 use crate::consumer_groups::coordinator::{check_group_id, Coordinator};
 use crate::consumer_groups::group::Group;
 use crate::consumer_groups::types::*;
-use crate::pattern::Pattern;
 
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerGroup {
@@ -25,12 +25,12 @@ pub(crate) struct ConsumerGroup {
     pub(super) members: BTreeMap<Rc<str>, Consumer>,
     /// How many members hold a partition. More than one only while a compacted log is replayed.
     pub(super) held: BTreeMap<PartitionId, u32>,
-    /// The version of the catalog from which `topics` and `matches` come; `None` if they are outdated.
-    pub(super) resolved: Option<u64>,
-    /// The subscribed topics that exist.
+    /// The version of the catalog from which `topics` come, and their hash; `None` if they are outdated.
+    resolved: Option<(u64, i64)>,
+    /// The subscribed topics that exist. Hidden ones count, so that the next coordinator has the same hash.
     pub(super) topics: BTreeMap<String, (Uuid, i32)>,
     /// The topics of each regular expression.
-    matches: BTreeMap<String, BTreeSet<String>>,
+    pub(super) matches: BTreeMap<String, Matches>,
     /// When the assignor ran last.
     pub(super) assigned_at: Option<Instant>,
 }
@@ -42,8 +42,8 @@ pub(super) struct Consumer {
     pub progress: Progress,
     pub session: Alarm,
     pub rebalance: Alarm,
-    /// The matches of its regular expression that ACLs hide from it, as of its last heartbeat here.
-    pub hidden: BTreeSet<String>,
+    /// `None` until its first heartbeat at this coordinator.
+    pub visibility: Option<Visibility>,
 }
 
 impl Group {
@@ -105,8 +105,11 @@ impl ConsumerGroup {
     }
 
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic)
-            || self.members.values().any(|it| it.subscriber.topics.contains(topic))
+        self.members.values().any(|member| {
+            let matches = self.matches.get(&member.subscriber.regex);
+            member.subscriber.topics.contains(topic)
+                || matches.is_some_and(|it| it.names.contains(topic) && member.sees(topic))
+        })
     }
 
     /// A member may commit with an older epoch for partitions that it has held since (KIP-1251).
@@ -165,35 +168,20 @@ impl ConsumerGroup {
     pub(super) fn names_of<'a>(&'a self, member: &'a Consumer) -> impl Iterator<Item = &'a String> {
         let Subscriber { topics, regex, .. } = &member.subscriber;
         let matches =
-            self.matches.get(regex).into_iter().flat_map(|names| names.difference(topics));
-        topics.iter().chain(matches.filter(|name| !member.hidden.contains(*name)))
+            self.matches.get(regex).into_iter().flat_map(|it| it.names.difference(topics));
+        topics.iter().chain(matches.filter(|name| member.sees(name)))
     }
 
-    /// Hides the matches that a member may not see. Returns whether its subscription has changed.
-    pub(super) fn hide(&mut self, id: &str, is_visible: &dyn Fn(&str) -> bool) -> bool {
-        let member = self.members.get_mut(id).expect("it has subscribed");
-        let matches = self.matches.get(&member.subscriber.regex).into_iter().flatten();
-        let hidden = matches.filter(|name| !is_visible(name)).cloned().collect();
-        let has_changed = std::mem::replace(&mut member.hidden, hidden) != member.hidden;
-        self.resolved.take_if(|_| has_changed);
-        has_changed
-    }
-
-    /// Looks up the subscribed topics, and returns their hash (FNV-1a).
+    /// Looks up the subscribed topics if they may have changed, and returns their hash (FNV-1a).
     pub(super) fn resolve(&mut self, catalog: &dyn Catalog) -> i64 {
-        let expressions: BTreeSet<&String> =
-            self.members.values().map(|it| &it.subscriber.regex).collect();
-        let matches =
-            expressions.into_iter().filter(|it| !it.is_empty()).filter_map(|expression| {
-                let pattern = Pattern::new(expression)?;
-                Some((
-                    expression.clone(),
-                    catalog.names().into_iter().filter(|name| pattern.matches(name)).collect(),
-                ))
-            });
-        self.matches = matches.collect();
+        let version = catalog.version();
+        if let Some((_, hash)) = self.resolved.filter(|(known, _)| *known == version) {
+            return hash;
+        }
+        self.match_expressions(catalog);
+        let named = self.members.values().flat_map(|it| &it.subscriber.topics);
         let names: BTreeSet<&String> =
-            self.members.values().flat_map(|it| self.names_of(it)).collect();
+            named.chain(self.matches.values().flat_map(|it| &it.names)).collect();
         self.topics = names
             .into_iter()
             .filter_map(|name| Some((name.clone(), catalog.topic(name)?)))
@@ -202,9 +190,11 @@ impl ConsumerGroup {
             .topics
             .values()
             .flat_map(|(id, count)| id.into_bytes().into_iter().chain(count.to_be_bytes()));
-        bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+        let hash = bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-        }) as i64
+        }) as i64;
+        self.resolved = Some((version, hash));
+        hash
     }
 
     /// The one that most members name, or else the first of `offered`.

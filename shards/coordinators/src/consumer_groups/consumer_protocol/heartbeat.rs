@@ -17,6 +17,7 @@ impl Coordinator {
         request: ConsumerHeartbeat,
     ) -> Result<ConsumerAnswer, GroupError> {
         check_form(&request, &self.config.consumer)?;
+        self.check_expression(&request)?;
         if request.epoch == JOIN {
             self.group_or_new(&request.group);
         }
@@ -48,6 +49,14 @@ impl Coordinator {
             turn.prolong_session(id);
             turn.time_rebalance(id, is_timed);
         }
+    }
+
+    /// An expression that the group already uses is not compiled again.
+    fn check_expression(&self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
+        let Some(regex) = request.regex.as_ref().filter(|it| !it.is_empty()) else { return Ok(()) };
+        let group = self.groups.get(request.group.as_str()).and_then(|it| it.consumers.as_ref());
+        let is_known = group.is_some_and(|it| it.matches.contains_key(regex));
+        (is_known || Pattern::new(regex).is_some()).then_some(()).ok_or(GroupError::InvalidRegex)
     }
 }
 
@@ -86,10 +95,7 @@ fn check_form(request: &ConsumerHeartbeat, config: &ConsumerConfig) -> Result<()
     {
         return Err(GroupError::UnsupportedAssignor);
     }
-    match &request.regex {
-        Some(expression) if Pattern::new(expression).is_none() => Err(GroupError::InvalidRegex),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 impl Turn<'_> {
@@ -113,8 +119,7 @@ impl Turn<'_> {
             && request.owned.is_some()
             && (request.topics.is_some() || request.regex.is_some());
         let subscriber = self.consumers().subscriber_after(&request);
-        self.subscribe(id, replaces, subscriber)?;
-        self.restrict(id, &|name| request.visible.as_ref().is_none_or(|visible| visible(name)));
+        self.subscribe(id, replaces, subscriber, request.visible)?;
         let has_changed = self.reconcile(id, request.owned.as_ref());
         self.prolong_session(id);
         let member = &self.consumers().members[id];

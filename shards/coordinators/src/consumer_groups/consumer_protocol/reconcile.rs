@@ -1,13 +1,14 @@
 //! The steps that members of both protocols share in a consumer group: a new epoch, a new target
 //! assignment, the way of a member to its target, and its removal. Part of the coordinator; pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::assignors::Topic;
+use super::expressions::{EXPRESSIONS_MAX, TOO_MANY_EXPRESSIONS};
 use super::group::{Consumer, ConsumerGroup};
 use super::records::{ConsumerRecord, Holdings, Progress, Subscriber};
-use super::{Partitions, JOIN};
+use super::{Partitions, TopicFilter, JOIN};
 use crate::consumer_groups::alarms::AlarmKey;
 use crate::consumer_groups::coordinator::Turn;
 use crate::consumer_groups::group::duration;
@@ -35,12 +36,13 @@ impl Turn<'_> {
     }
 
     /// Adds or changes a member, and brings the targets up to date. A static member takes over
-    /// the partitions of the one that it `replaces`.
+    /// the partitions of the one that it `replaces`. Its regular expression matches only `visible` topics.
     pub(super) fn subscribe(
         &mut self,
         id: &str,
         replaces: Option<Rc<str>>,
         subscriber: Subscriber,
+        visible: Option<TopicFilter>,
     ) -> Result<(), GroupError> {
         self.check_room(self.consumers(), id, replaces.as_deref(), &subscriber)?;
         let known = self
@@ -52,9 +54,7 @@ impl Turn<'_> {
             Some(it) => (&it.topics, &it.regex) != (&subscriber.topics, &subscriber.regex),
             None => !subscriber.topics.is_empty() || !subscriber.regex.is_empty(),
         };
-        let mut has_new_assignor = false;
-        // A member must not keep a topic that it has left until the next assignment is due.
-        let is_urgent = has_news && known.is_some();
+        let (is_known, mut has_new_assignor) = (known.is_some(), false);
         if known != Some(&subscriber) || replaces.is_some() {
             let record = ConsumerRecord::Subscriber(id.to_owned(), Some(subscriber));
             let before = self.consumers().assignor(&self.config.consumer.assignors);
@@ -62,7 +62,12 @@ impl Turn<'_> {
             self.write(record);
             has_new_assignor = before != self.consumers().assignor(&self.config.consumer.assignors);
         }
+        let (catalog, group) = (self.catalog, self.consumers_mut());
+        group.resolve(catalog);
+        let has_news = group.set_filter(id, visible) || has_news;
         self.refresh(has_news || has_new_assignor);
+        // A member must not keep a topic that it has left until the next assignment is due.
+        let is_urgent = has_news && is_known;
         let interval = self.setting(
             "consumer.assignment.interval.ms",
             self.config.consumer.assignment_interval_ms,
@@ -104,14 +109,10 @@ impl Turn<'_> {
         if grows && !self.may_keep(kept + bytes) {
             return Err(GroupError::GroupMaxSizeReached);
         }
-        Ok(())
-    }
-
-    /// Takes the topics that a member may not see out of its target, so that others get them.
-    pub(super) fn restrict(&mut self, id: &str, is_visible: &dyn Fn(&str) -> bool) {
-        if self.group.consumers.as_mut().is_some_and(|group| group.hide(id, is_visible)) {
-            self.refresh(true);
-            self.assign_targets();
+        let all = others().map(|(_, it)| &it.subscriber.regex).chain([&subscriber.regex]);
+        match all.filter(|it| !it.is_empty()).collect::<BTreeSet<_>>().len() <= EXPRESSIONS_MAX {
+            true => Ok(()),
+            false => Err(GroupError::InvalidRequest(TOO_MANY_EXPRESSIONS)),
         }
     }
 
@@ -131,10 +132,8 @@ impl Turn<'_> {
 
     /// Begins a new group epoch if members or subscribed topics have changed.
     pub(super) fn refresh(&mut self, members_have_changed: bool) {
-        let (catalog, version) = (self.catalog, Some(self.catalog.version()));
-        let group = self.consumers_mut();
-        let is_current = std::mem::replace(&mut group.resolved, version) == version;
-        let hash = if is_current { group.topics_hash } else { group.resolve(catalog) };
+        let (catalog, group) = (self.catalog, self.consumers_mut());
+        let hash = group.resolve(catalog);
         if members_have_changed || hash != group.topics_hash {
             let epoch = group.epoch.saturating_add(1);
             self.write(ConsumerRecord::Epoch(Some((epoch, hash))));

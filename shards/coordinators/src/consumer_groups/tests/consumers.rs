@@ -71,7 +71,7 @@ impl World {
     }
 
     /// Removes the records that are replaced by one of the first `percent` of the log.
-    fn compact_and_take_over(&mut self, percent: usize) {
+    pub(super) fn compact_and_take_over(&mut self, percent: usize) {
         self.settle();
         let (rest, mut keys) =
             (self.log.split_off(self.log.len() * percent / 100), BTreeSet::new());

@@ -1,11 +1,12 @@
 //! Tests of the coordinator: scenarios in text, and random events against its invariants.
 
 pub(super) mod consumers;
+mod expressions;
 mod migration;
 mod properties;
 mod scenarios;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,9 +20,9 @@ use crate::consumer_groups::records::Record;
 use crate::consumer_groups::types::*;
 
 /// Topics as the metadata has them: every name has one, but for those that were deleted last. A name
-/// that was created again has another id.
+/// that was created again has another id. The second field counts how often all names were listed.
 #[derive(Clone, Default)]
-pub(super) struct Topics(Rc<RefCell<BTreeMap<String, (u128, bool)>>>);
+pub(super) struct Topics(Rc<RefCell<BTreeMap<String, (u128, bool)>>>, Rc<Cell<usize>>);
 
 impl Topics {
     pub(super) fn delete(&self, name: &str) {
@@ -43,7 +44,7 @@ impl Topics {
     }
 }
 
-/// Members of the consumer protocol read only `t`, which has seven partitions.
+/// Members of the consumer protocol read `t` and the topics that a test creates. Each has seven partitions.
 impl Catalog for Topics {
     fn topic(&self, name: &str) -> Option<(Uuid, i32)> {
         self.ids()(name).map(|id| (id, 7))
@@ -54,11 +55,13 @@ impl Catalog for Topics {
     }
 
     fn names(&self) -> Vec<String> {
-        vec!["t".to_owned()]
+        self.1.set(self.1.get() + 1);
+        let created = self.0.borrow();
+        created.keys().filter(|name| *name != "t").cloned().chain(["t".to_owned()]).collect()
     }
 
     fn version(&self) -> u64 {
-        self.ids()("t").map_or(0, |id| id.as_u128() as u64)
+        self.0.borrow().values().map(|(life, deleted)| 2 * *life as u64 + u64::from(*deleted)).sum()
     }
 
     fn setting(&self, _: &str, _: &str) -> Option<i32> {

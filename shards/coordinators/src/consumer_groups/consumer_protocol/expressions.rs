@@ -1,0 +1,118 @@
+//! The topics that the regular expressions of a group match, and those of them that ACLs hide from each
+//! member. An expression is compiled once, and matched once per version of the catalog.
+//!
+//! None of this is stored. A new coordinator learns with a member's first heartbeat what the member may
+//! see, and keeps the targets unless they contradict that. Part of the coordinator; pure.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::group::{Consumer, ConsumerGroup};
+use super::{Catalog, TopicFilter};
+use crate::pattern::Pattern;
+
+/// The number of different expressions in a group. Each is matched against all topics whenever the
+/// metadata change, and the shard does nothing else meanwhile.
+pub(super) const EXPRESSIONS_MAX: usize = 32;
+pub(super) const TOO_MANY_EXPRESSIONS: &str =
+    "The members of a group can't use more than 32 different regular expressions.";
+
+/// The topics of one expression.
+#[derive(Debug)]
+pub(super) struct Matches {
+    pattern: Pattern,
+    /// The version of the catalog from which `names` come.
+    version: Option<u64>,
+    pub names: BTreeSet<String>,
+}
+
+/// What a member may see, as of its last heartbeat.
+pub(super) struct Visibility {
+    filter: Option<TopicFilter>,
+    /// The matches of its expression that `filter` refuses.
+    hidden: BTreeSet<String>,
+}
+
+impl ConsumerGroup {
+    /// Brings the matches of all expressions up to date.
+    pub(super) fn match_expressions(&mut self, catalog: &dyn Catalog) {
+        let used = self.members.values().map(|it| &it.subscriber.regex);
+        let used: BTreeSet<&String> = used.filter(|it| !it.is_empty()).collect();
+        self.matches.retain(|expression, _| used.contains(expression));
+        for expression in used {
+            if !self.matches.contains_key(expression) {
+                let Some(pattern) = Pattern::new(expression) else { continue };
+                let matches = Matches { pattern, version: None, names: BTreeSet::new() };
+                self.matches.insert(expression.clone(), matches);
+            }
+        }
+        let (all, version) = (LazyCell::new(|| catalog.names()), Some(catalog.version()));
+        for (expression, matches) in self.matches.iter_mut().filter(|(_, it)| it.version != version)
+        {
+            let names = all.iter().filter(|name| matches.pattern.matches(name)).cloned().collect();
+            matches.version = version;
+            if std::mem::replace(&mut matches.names, names) == matches.names {
+                continue;
+            }
+            // Otherwise a new topic would be assigned to them, and each would begin an epoch to lose it.
+            let users = self.members.values_mut().filter(|it| it.subscriber.regex == *expression);
+            for visibility in users.filter_map(|it| it.visibility.as_mut()) {
+                *visibility = Visibility::new(visibility.filter.take(), Some(matches));
+            }
+        }
+    }
+
+    /// Notes what a member may see. Returns whether the targets must be computed again. The group must
+    /// be resolved.
+    pub(super) fn set_filter(&mut self, id: &str, filter: Option<TopicFilter>) -> bool {
+        let member = self.members.get_mut(id).expect("it has subscribed");
+        let matches = self.matches.get(&member.subscriber.regex);
+        let before = member.visibility.replace(Visibility::new(filter, matches));
+        let (Some(matches), member) = (matches, &self.members[id]) else { return false };
+        let sees_more = match before {
+            Some(before) => before.hidden.iter().any(|name| member.sees(name)),
+            None => matches.names.iter().any(|name| member.sees(name) && self.is_unassigned(name)),
+        };
+        let hidden = member.visibility.iter().flat_map(|it| &it.hidden);
+        let mut hidden = hidden.filter(|name| !member.subscriber.topics.contains(*name));
+        sees_more || hidden.any(|name| self.is_in_target(member, name))
+    }
+
+    fn is_unassigned(&self, topic: &str) -> bool {
+        let is_held =
+            |(id, count): &(_, i32)| self.held.range((*id, 0)..(*id, *count)).next().is_some();
+        self.topics.get(topic).is_some_and(|it| !is_held(it))
+            && !self.members.values().any(|member| self.is_in_target(member, topic))
+    }
+
+    fn is_in_target(&self, member: &Consumer, topic: &str) -> bool {
+        let found = self.topics.get(topic);
+        found.is_some_and(|(id, count)| {
+            member.target.range((*id, 0)..(*id, *count)).next().is_some()
+        })
+    }
+}
+
+impl Consumer {
+    /// Whether it may see a match of its expression, as far as this coordinator knows.
+    pub fn sees(&self, topic: &str) -> bool {
+        self.visibility.as_ref().is_none_or(|it| !it.hidden.contains(topic))
+    }
+}
+
+impl Visibility {
+    fn new(filter: Option<TopicFilter>, matches: Option<&Matches>) -> Visibility {
+        let Some((filter, matches)) = filter.zip(matches) else {
+            return Visibility { filter: None, hidden: BTreeSet::new() };
+        };
+        let hidden = matches.names.iter().filter(|name| !filter(name)).cloned().collect();
+        Visibility { filter: Some(filter), hidden }
+    }
+}
+
+impl fmt::Debug for Visibility {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Visibility").field("hidden", &self.hidden).finish_non_exhaustive()
+    }
+}
