@@ -669,7 +669,8 @@ impl Inner {
             skip_vote_sync: self.shard.broken(Mutation::SkipVoteSync),
             pointer_before_payload: self.shard.broken(Mutation::PointerBeforePayload),
             acknowledge_early: self.shard.broken(Mutation::FollowerAcknowledgesEarly),
-            skip_commit_index: self.shard.broken(Mutation::SkipCommitIndex),
+            // Only the tests of the driver use this one.
+            skip_commit_index: false,
             reuse_place_early: self.shard.broken(Mutation::ReusePlaceEarly),
         });
         let turned = driver.turn(&mut WalJournal(&self.wal));

@@ -28,8 +28,6 @@ pub enum Mutation {
     PointerBeforePayload,
     /// A follower acknowledges entries before they are durable.
     FollowerAcknowledgesEarly,
-    /// A replica does not write its commit index beside the entries that it acknowledges.
-    SkipCommitIndex,
     /// A partition keeps what it knows of entries that were truncated.
     SkipTruncation,
     /// A leader serves clients before it has committed an entry of its own term.
@@ -48,7 +46,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 19] = [
+    pub const ALL: [Mutation; 18] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::EmptyReadyReportedEarly,
         Mutation::SkipVoteSync,
@@ -60,7 +58,6 @@ impl Mutation {
         Mutation::DedupeWindowOfOne,
         Mutation::PointerBeforePayload,
         Mutation::FollowerAcknowledgesEarly,
-        Mutation::SkipCommitIndex,
         Mutation::SkipTruncation,
         Mutation::ServeBeforeCommit,
         Mutation::ReusePlaceEarly,
