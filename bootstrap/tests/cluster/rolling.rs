@@ -2,15 +2,17 @@
 //! where they were, and no partition refuses records for long.
 
 use std::cell::RefCell;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
 
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use net::builder::BatchBuilder;
 use rt::sim::for_seeds;
 use rt::Instant;
 
 use crate::client::{produce_request, ClusterClient};
-use crate::ground::Cluster;
+use crate::ground::{Cluster, LIMIT};
 
 const NODES: usize = 4;
 const PARTITIONS: usize = 20;
@@ -52,9 +54,9 @@ async fn probe(client: ClusterClient, gaps: Gaps) {
     }
 }
 
-/// Asks for all moves, one round after the other, without waiting for the last one.
-async fn move_all(client: ClusterClient) {
-    for moves in 1..=MOVES {
+/// Asks for these rounds of moves, one after the other, without waiting for the last one.
+async fn move_all(client: ClusterClient, rounds: RangeInclusive<usize>) {
+    for moves in rounds {
         for partition in 0..PARTITIONS {
             let nodes = replicas(partition, moves);
             while !client.try_assign(client.random_node(), "moving", partition as i32, &nodes).await
@@ -79,29 +81,47 @@ fn nodes_restart_in_turn_while_replicas_move() {
         let gaps = Gaps::new(RefCell::new(vec![(cluster.world.now(), Duration::ZERO); PARTITIONS]));
         let probed = gaps.clone();
         cluster.begin_client(move |client| probe(client, probed.clone()));
-        let moved = cluster.begin_client(move_all);
         for node in 1..=NODES {
             cluster.world.run_for(Duration::from_secs(2));
+            let rounds = (node - 1) * MOVES / NODES + 1..=node * MOVES / NODES;
+            let moved = cluster.begin_client(move |client| move_all(client, rounds.clone()));
+            let asked = node % NODES + 1;
+            // Moves are under way when the node is told to stop, and when it starts again.
+            cluster.client(move |client| async move { client.moves_under_way(asked).await });
             cluster.stop(node);
+            cluster.client(move |client| async move { client.moves_under_way(asked).await });
             cluster.revive(node);
+            assert!(cluster.world.run_until(|_| moved.get(), LIMIT), "moves are refused");
         }
-        assert!(
-            cluster.world.run_until(|_| moved.get(), Duration::from_secs(60)),
-            "moves are refused"
-        );
         cluster.client(|client| async move {
             for partition in 0..PARTITIONS {
                 let nodes = replicas(partition, MOVES);
                 client.arrived("moving", partition, &nodes).await;
             }
         });
-        let longest = gaps.borrow().iter().map(|(_, longest)| *longest).max();
+        // A partition that never takes a record again has one long gap at the end.
+        cluster.world.run_for(GAP_MAX);
+        let now = cluster.world.now();
+        let gap = |(last, longest): &(Instant, Duration)| now.saturating_since(*last).max(*longest);
+        let longest = gaps.borrow().iter().map(gap).max();
         println!("seed {seed}: no partition took nothing for more than {longest:?}");
         assert!(longest <= Some(GAP_MAX), "a partition took nothing for {longest:?}");
     });
 }
 
 impl ClusterClient {
+    /// Waits until a node lists moves of at least a quarter of the partitions.
+    async fn moves_under_way(&self, asked: usize) {
+        let request = ListPartitionReassignmentsRequest::default().with_topics(None);
+        loop {
+            let topics = self.call(asked, &request, 0).await.topics;
+            if topics.iter().any(|topic| topic.partitions.len() >= PARTITIONS / 4) {
+                return;
+            }
+            self.shard.sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// Waits until a partition has exactly these replicas, all in sync, and no move is under way.
     async fn arrived(&self, topic: &str, partition: usize, nodes: &[i32]) {
         loop {
