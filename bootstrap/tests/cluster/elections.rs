@@ -1,14 +1,17 @@
 //! What clients see while leaders come and go.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use net::batch::Batches;
 use net::builder::BatchBuilder;
-use rt::sim::{for_seeds, CrashKind, DiskFaults};
+use net::records::DecompressedRecords;
+use rt::sim::{for_seeds, CrashKind, DiskFaults, World};
 
-use crate::client::{produce_request, ClusterClient};
-use crate::ground::Cluster;
+use crate::client::{fetch_request, produce_request, ClusterClient};
+use crate::ground::{Cluster, LIMIT};
 use crate::{write, NOT_LEADER};
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
@@ -147,6 +150,41 @@ fn a_follower_that_is_cut_off_does_not_end_the_log() {
     });
 }
 
+/// A leader that is cut off takes records that nobody else gets, and its successor puts others at their offsets.
+/// Consumers that read from it before, during and after the truncation get only the committed ones.
+#[test]
+fn a_follower_that_is_truncated_serves_only_committed_records() {
+    for_seeds("-p chronik-bootstrap --test cluster that_is_truncated", 2, |seed| {
+        let cluster = with_records(seed, 4);
+        cluster.isolate(1);
+        cluster.client(|client| async move {
+            let mut batch = BatchBuilder::new();
+            (0..5).for_each(|_| batch.push(0, None, Some(b"replaced"), &[]));
+            let request = produce_request("spread", 0, batch.build().expect("a batch").bytes);
+            let answer = client.call(1, &request, 9).await;
+            assert_ne!(answer.responses[0].partition_responses[0].error_code, 0);
+            client.leaders_but(2, "spread", 1).await;
+            write(&client, 2, 4..7).await;
+            for offset in 4..=9 {
+                assert_eq!(client.fetch(1, "spread", 0, offset, 11).await.code, NOT_LEADER);
+            }
+        });
+        let disk = cluster.disk(1);
+        let mut files = disk.files().into_iter().filter_map(|path| disk.read_file(path));
+        let has_them = files.any(|file| file.windows(8).any(|text| text == b"replaced"));
+        assert!(has_them, "there is nothing to truncate");
+        // So the consumers ask several times between the steps of the truncation.
+        disk.set_faults(DiskFaults { slow_by_ns: 20_000_000, ..DiskFaults::default() });
+        let consumers = [0, 4, 6].map(|first| {
+            cluster
+                .begin_client(move |client| async move { client.read_from_node_1(first..7).await })
+        });
+        cluster.world.heal_all();
+        let have_read = |_: &World| consumers.iter().all(|done| done.get());
+        assert!(cluster.world.run_until(have_read, LIMIT), "node 1 does not serve the new records");
+    });
+}
+
 /// The last of three nodes cannot append anything. It says why, and its records can be read.
 #[test]
 fn a_node_that_is_left_alone_refuses_writes_and_serves_reads() {
@@ -261,18 +299,19 @@ fn a_node_that_hangs_is_replaced_soon() {
         cluster.client(move |client| async move {
             let since = client.shard.now();
             let asked = hung % 3 + 1;
-            if !is_paused {
-                // Otherwise nothing is written, and nobody can know.
+            // Otherwise nothing is written, and nobody can know.
+            let writing = (!is_paused).then(|| {
                 let writer = client.clone();
-                let writing = async move {
-                    let written = writer.produce(hung, "spread", hung - 1, "not durable").await;
-                    assert_ne!(written.0, 0, "it is acknowledged");
-                };
-                client.shard.spawn(writing).detach();
-            }
+                let write =
+                    async move { writer.produce(hung, "spread", hung - 1, "not durable").await };
+                client.shard.spawn(write)
+            });
             client.leaders_but(asked, "spread", hung).await;
             let took = client.shard.now() - since;
             assert!(took < Duration::from_secs(2), "no other leader for {took:?}");
+            if let Some(writing) = writing {
+                assert_ne!(writing.await.0, 0, "it is acknowledged");
+            }
         });
         cluster.world.resume(cluster.node(hung));
         cluster.disk(hung).set_faults(DiskFaults::default());
@@ -380,6 +419,25 @@ fn retention_frees_the_disks_of_a_majority() {
 }
 
 impl ClusterClient {
+    /// Reads partition 0 from node 1. It must show what [`write`] has written, and deny no offset.
+    async fn read_from_node_1(&self, mut offsets: Range<i64>) {
+        while !offsets.is_empty() {
+            let answer = self.call(1, &fetch_request("spread", 0, offsets.start), 11).await;
+            let found = &answer.responses[0].partitions[0];
+            assert!(matches!(found.error_code, 0 | NOT_LEADER), "error {}", found.error_code);
+            assert!(found.high_watermark <= offsets.end, "the end is {}", found.high_watermark);
+            for batch in Batches::new(found.records.clone().unwrap_or_default()) {
+                let batch = batch.expect("a whole batch");
+                for record in &DecompressedRecords::new(&batch, 1 << 20).expect("its records") {
+                    let (record, due) = (record.expect("a record"), offsets.next());
+                    assert_eq!(Some(record.offset), due);
+                    assert_eq!(record.value, Some(format!("0 {}", record.offset).as_bytes()));
+                }
+            }
+            self.shard.sleep(Duration::from_millis(3)).await;
+        }
+    }
+
     /// Writes a record to partition 0 with the present time; gives code and offset.
     async fn produce_now(&self, leader: usize, value: &str, acks: i16) -> (i16, i64) {
         let batch = BatchBuilder::new().record(self.shard.wall_ms(), None, Some(value.as_bytes()));
