@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::CreateTopicsRequest;
 use rt::sim::{for_seeds, CrashKind, World};
 
-use crate::client::ClusterClient;
+use crate::client::{name, ClusterClient};
 use crate::ground::Cluster;
 use crate::write;
 
 const TOPICS: usize = 12;
 const PARTITIONS: usize = 10;
+/// The topics of a node whose disk is replaced; each has one partition.
+const EMPTY_TOPICS: usize = 400;
 const WINDOW: Duration = Duration::from_secs(20);
 /// Until all groups rest, however they were woken.
 const SETTLE: Duration = Duration::from_secs(4);
@@ -36,6 +40,26 @@ async fn create_all(client: &ClusterClient) {
 async fn all_in_sync(client: &ClusterClient, asked: usize) {
     for number in 0..TOPICS {
         client.in_sync(asked, &topic(number), &[1, 2, 3]).await;
+    }
+}
+
+async fn create_empty_topics(client: &ClusterClient) {
+    let one = CreatableTopic::default().with_num_partitions(1).with_replication_factor(3);
+    let topics = (0..EMPTY_TOPICS).map(|number| one.clone().with_name(name(&topic(number))));
+    let request =
+        CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(30_000);
+    assert!(client.call(1, &request, 5).await.topics.iter().all(|it| it.error_code == 0));
+}
+
+/// Waits until the empty topics and "spread" have three replicas in sync.
+async fn fully_replicated(client: &ClusterClient, asked: usize) {
+    loop {
+        let topics = client.metadata(asked).await.topics;
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        if partitions.filter(|it| it.isr_nodes.len() == 3).count() == EMPTY_TOPICS + 3 {
+            return;
+        }
+        client.shard.sleep(Duration::from_millis(200)).await;
     }
 }
 
@@ -83,16 +107,15 @@ fn a_replaced_disk_is_filled_again() {
         let lost = 1 + seed as usize % 3;
         let asked = lost % 3 + 1;
         cluster.client(move |client| async move {
-            create_all(&client).await;
-            all_in_sync(&client, asked).await;
+            create_empty_topics(&client).await;
+            fully_replicated(&client, asked).await;
         });
         cluster.wipe(lost);
         cluster.client(move |client| async move { client.unregister(asked, lost).await });
         cluster.revive(lost);
         cluster.client(move |client| async move {
             let since = client.shard.now();
-            all_in_sync(&client, asked).await;
-            client.in_sync(asked, "spread", &[1, 2, 3]).await;
+            fully_replicated(&client, asked).await;
             let took = client.shard.now() - since;
             assert!(took < Duration::from_secs(15), "it took {took:?}");
         });
