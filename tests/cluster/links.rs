@@ -49,6 +49,11 @@ impl Links {
         self.held.lock().unwrap().extend(others.flat_map(|other| [(node, other), (other, node)]));
     }
 
+    /// Nothing passes between two nodes. Both still reach the third.
+    pub fn cut(&self, one: usize, other: usize) {
+        self.held.lock().unwrap().extend([(one, other), (other, one)]);
+    }
+
     pub fn heal(&self) {
         self.held.lock().unwrap().clear();
     }

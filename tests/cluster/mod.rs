@@ -115,6 +115,7 @@ fn nothing_acknowledged_is_lost_under_any_fault() {
     }
     pause_leader(&mut cluster, &load);
     isolate_leader(&mut cluster, &load);
+    cut_one_link(&cluster, &load);
     restart_in_turn(&mut cluster, &load);
     kill_all(&mut cluster, &load);
     judge(&cluster, load);
@@ -171,6 +172,20 @@ fn isolate_leader(cluster: &mut Cluster, load: &Load) {
     cluster.links.isolate(isolated);
     wait_for_others(cluster, isolated);
     thread::sleep(ABSENCE);
+    load.wait_for_acknowledged(500);
+    cluster.links.heal();
+    load.wait_for_acknowledged(500);
+}
+
+/// Two nodes do not reach each other. Each is still a majority with the third, so records are acknowledged.
+fn cut_one_link(cluster: &Cluster, load: &Load) {
+    cluster.wait_until_in_sync(TOPIC);
+    tell("the link between nodes 1 and 2 is cut");
+    cluster.links.cut(1, 2);
+    thread::sleep(ABSENCE);
+    cluster.wait_for_partitions(3, TOPIC, |it| {
+        it.leader > 0 && it.in_sync.len() == 2 || it.leader == 3
+    });
     load.wait_for_acknowledged(500);
     cluster.links.heal();
     load.wait_for_acknowledged(500);
