@@ -147,6 +147,15 @@ impl BatchHeader {
         }
     }
 
+    /// The time of a record with this timestamp delta, according to the timestamp type.
+    #[inline]
+    pub fn timestamp_of(&self, delta: i64) -> i64 {
+        match self.timestamp_type() {
+            TimestampType::LogAppendTime => self.max_timestamp,
+            TimestampType::CreateTime => self.base_timestamp.wrapping_add(delta),
+        }
+    }
+
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }

@@ -9,7 +9,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::batch::{checksum, Batch, BatchHeader, TimestampType, HEADER_BYTES};
+use crate::batch::{checksum, Batch, BatchHeader, HEADER_BYTES};
 use crate::compress::{Codec, CompressError};
 use crate::decompress;
 use crate::reader::{Malformed, Reader};
@@ -134,12 +134,7 @@ impl DecompressedRecords {
     }
 
     pub fn iter(&self) -> Records<'_> {
-        Records {
-            header: self.header,
-            reader: Reader::new(&self.records),
-            left: self.header.record_count.max(0) as u32,
-            last_delta: -1,
-        }
+        Records::resume(self.header, &self.records, 0)
     }
 }
 
@@ -176,6 +171,12 @@ impl<'a> Iterator for Records<'a> {
 }
 
 impl<'a> Records<'a> {
+    /// Continues after the first `taken` records of a batch, whose offsets had no gaps.
+    pub(crate) fn resume(header: BatchHeader, rest: &'a [u8], taken: i32) -> Records<'a> {
+        let left = (header.record_count.max(0) - taken) as u32;
+        Records { header, reader: Reader::new(rest), left, last_delta: i64::from(taken) - 1 }
+    }
+
     /// Inlined, so that a caller pays only for the fields that it uses.
     #[inline(always)]
     fn read(&mut self) -> Result<Record<'a>, RecordError> {
@@ -205,13 +206,9 @@ impl<'a> Records<'a> {
             return Err(RecordError::Trailing);
         }
         self.last_delta = offset_delta;
-        let timestamp = match self.header.timestamp_type() {
-            TimestampType::LogAppendTime => self.header.max_timestamp,
-            TimestampType::CreateTime => self.header.base_timestamp.wrapping_add(timestamp_delta),
-        };
         Ok(Record {
             offset: self.header.base_offset.wrapping_add(offset_delta),
-            timestamp,
+            timestamp: self.header.timestamp_of(timestamp_delta),
             key,
             value,
             header_count: header_count as u32,

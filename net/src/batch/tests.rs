@@ -209,6 +209,32 @@ fn scanned(batch: &Batch) -> (Vec<Seen>, Result<(), RecordError>) {
     (seen, result)
 }
 
+/// A scan has a parser of its own for usual records.
+#[test]
+fn a_scan_judges_every_changed_byte_as_the_full_parser_does() {
+    let batch = BatchBuilder::new()
+        .record(500, None, Some(&[0; 70]))
+        .record(300, Some(b"key"), None)
+        .record(9_999, Some(b""), Some(b"\0\0"))
+        .record(501, None, Some(b"last"));
+    let batch = batch.build().expect("builds");
+    for (at, byte) in (23..batch.bytes.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
+        let mut bytes = batch.bytes.to_vec();
+        bytes[at] = byte;
+        let changed = Batch::split_from(&mut bytes.into()).expect("its length is the same");
+        let mut expected = Vec::new();
+        let records = DecompressedRecords::new(&changed, LIMIT).expect("not compressed");
+        let result = records.iter().try_for_each(|record| {
+            let record = record?;
+            record.check_headers()?;
+            let (offset, timestamp) = (record.offset, record.timestamp);
+            expected.push(Seen { offset, timestamp, has_key: record.key.is_some() });
+            Ok(())
+        });
+        assert_eq!(scanned(&changed), (expected, result), "byte {at} is {byte}");
+    }
+}
+
 fn plain() -> Batch {
     build(&[(5, Some(b"k".to_vec()), Some(b"v".to_vec()), vec![])], Codec::None)
 }
