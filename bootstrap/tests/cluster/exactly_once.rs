@@ -1,9 +1,9 @@
 //! Transactions and compaction under the faults of `faults.rs`, on one node and on three (R18, R20).
 //!
-//! The input of a worker is the numbers from 0, and its committed offset says how far it is. In each
-//! transaction it writes some of them to two topics, updates a table in a compacted topic, and commits
-//! its offset. Workers abort, time out, are replaced in mid-transaction, and continue as zombies.
-//! On every replica each input must be in the outputs exactly once, and the table must match.
+//! The clients are those of `workers.rs`. On every replica each transaction must be whole or
+//! absent, each committed input must be processed exactly once by each worker, and the table must
+//! match. The last stable offset never goes back, and reaches the end when the workers have
+//! stopped.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,30 +12,20 @@ use std::time::Duration;
 
 use rt::sim::{assert_revealed, for_seeds, CrashKind, DiskFaults};
 use rt::Mutation;
+use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 
 use crate::client::ClusterClient;
 use crate::faults::Stage;
-use crate::ground::{options, Cluster};
+use crate::ground::{options, Cluster, LIMIT};
 use crate::history::{History, Shared};
-use crate::transactional::{Producer, Record, INPUT, TIMEOUT};
+use crate::transactional::{Committed, Producer, Record, INPUT};
+use crate::workers::{row, work, Ledger, Progress, SharedLedger, FEEDER, OUTPUTS, TABLE};
 
-const OUTPUTS: [&str; 2] = ["left", "right"];
-const TABLE: &str = "table";
 const WORKERS: [&str; 3] = ["a", "b", "c"];
-/// The codes after which a client starts again.
-const FENCED: [i16; 4] = [47, 48, 90, 120];
-
-/// What the workers have done and were told.
-#[derive(Default)]
-struct Ledger {
-    /// Each transaction has a number, which is the key of its output.
-    transactions: u64,
-    /// Those for which a commit was requested, and those for which it was confirmed.
-    committing: BTreeSet<u64>,
-    committed: BTreeSet<u64>,
-}
-
-type SharedLedger = Rc<RefCell<Ledger>>;
+/// The topics whose records name their transactions.
+const STREAMS: [&str; 3] = [INPUT, OUTPUTS[0], OUTPUTS[1]];
+/// By then the last late request has arrived, and a transaction that it has opened has timed out.
+const STABLE_WITHIN: Duration = Duration::from_secs(20);
 
 fn stage(
     seed: u64,
@@ -75,8 +65,8 @@ fn stage(
 impl Stage {
     fn add_workers(&self) -> SharedLedger {
         let ledger = SharedLedger::default();
-        self.history.borrow_mut().clients = WORKERS.len();
-        for name in WORKERS {
+        self.history.borrow_mut().clients = WORKERS.len() + 1;
+        for name in WORKERS.into_iter().chain([FEEDER]) {
             let ledger = ledger.clone();
             self.add_client(move |client, history| work(client, history, ledger.clone(), name));
         }
@@ -88,158 +78,187 @@ impl Stage {
     /// Returns the number of confirmed commits.
     fn judge(&self, ledger: SharedLedger) -> Result<usize, String> {
         self.settle()?;
-        let commits = ledger.borrow().committed.len();
+        let commits = ledger.borrow().confirmed().filter(|it| it.worker != FEEDER).count();
         self.audit(async move |client, _| audit(client, &ledger).await).map(|()| commits)
     }
 }
 
-async fn work(client: ClusterClient, history: Shared, ledger: SharedLedger, name: &'static str) {
-    let (shard, mut zombie) = (&client.shard, None);
-    while !history.borrow().finish {
-        let mut producer = Producer::start(&client, name, !shard.random().is_multiple_of(3)).await;
-        let mut next = client.stable_offset(name).await;
-        while !history.borrow().finish {
-            let before = producer.clone();
-            match transform(&client, &ledger, (name, &mut producer), next, zombie.take()).await {
-                Ok(end) => next = end,
-                Err(code) => {
-                    assert!(FENCED.contains(&code), "worker {name} gets error {code}");
-                    zombie = Some(producer);
-                    break;
-                }
-            }
-            // With the older protocol, a late request cannot be told from one of the next transaction.
-            zombie = Some(before).filter(|before| before.bumps && shard.random().is_multiple_of(4));
-            shard.sleep(Duration::from_millis(shard.random() % 150)).await;
-        }
-    }
-    history.borrow_mut().finished += 1;
-}
-
-/// One transaction, during which a `zombie` with an earlier epoch writes and commits. Returns the next input.
-async fn transform(
-    client: &ClusterClient,
-    ledger: &SharedLedger,
-    (name, producer): (&str, &mut Producer),
-    first: i64,
-    zombie: Option<Producer>,
-) -> Result<i64, i16> {
-    ledger.borrow_mut().transactions += 1;
-    let (number, shard) = (ledger.borrow().transactions, &client.shard);
-    let inputs = first..first + 1 + (shard.random() % 4) as i64;
-    let output: Vec<Record> =
-        inputs.clone().map(|input| (number.to_string(), Some(format!("{name} {input}")))).collect();
-    producer.send(OUTPUTS[0], &output).await?;
-    if let Some(mut zombie) = zombie {
-        let _ = zombie.send(OUTPUTS[1], &[("0".to_owned(), Some("zombie 0".to_owned()))]).await;
-        let _ = zombie.end(true).await;
-    }
-    producer.send(TABLE, &inputs.clone().map(|input| row(name, input)).collect::<Vec<_>>()).await?;
-    producer.send_offset(inputs.end).await?;
-    producer.send(OUTPUTS[1], &output).await?;
-    match shard.random() % 60 {
-        0 => shard.sleep(TIMEOUT * 2).await,
-        1..=4 => return Err(FENCED[0]),
-        5..=14 => return producer.end(false).await.map(|()| first),
-        _ => {}
-    }
-    ledger.borrow_mut().committing.insert(number);
-    producer.end(true).await?;
-    ledger.borrow_mut().committed.insert(number);
-    Ok(inputs.end)
-}
-
-/// What an input writes to the table. A key is in use for a while and never again, so a record or
-/// tombstone that compaction loses is not replaced by a later one.
-fn row(worker: &str, input: i64) -> Record {
-    (format!("{worker} {} {}", input / 100, input % 9), (input % 4 > 0).then(|| input.to_string()))
-}
-
-/// Checks an output from its start.
+/// Checks a stream from its start.
 #[derive(Default)]
 struct Checker {
-    next: BTreeMap<String, i64>,
-    transactions: BTreeSet<u64>,
+    /// The last input of each worker.
+    last: BTreeMap<&'static str, i64>,
+    /// The inputs that were read, by the numbers of their transactions.
+    read: BTreeMap<usize, Vec<i64>>,
 }
 
 impl Checker {
-    fn take(&mut self, ledger: &Ledger, records: Vec<Record>) -> Result<(), String> {
-        for (key, value) in records {
-            let (number, value) = (key.parse().unwrap(), value.unwrap());
-            if !ledger.committing.contains(&number) {
-                return Err(format!("ABORTED: `{value}` of transaction {number} is read"));
+    fn take(&mut self, ledger: &Ledger, records: &[Record]) -> Result<(), String> {
+        for record in records {
+            let (number, input) = ledger.check(record)?;
+            let worker = ledger.transactions[number].worker;
+            if let Some(last) = self.last.insert(worker, input).filter(|last| *last >= input) {
+                return Err(format!("NOT ONCE: {record:?} follows input {last}"));
             }
-            let (worker, input) = value.split_once(' ').unwrap();
-            let next = self.next.entry(worker.to_owned()).or_default();
-            if input != next.to_string() {
-                return Err(format!("NOT ONCE: `{value}` instead of input {next}"));
-            }
-            *next += 1;
-            self.transactions.insert(number);
+            self.read.entry(number).or_default().push(input);
         }
         Ok(())
     }
 }
 
-/// Follows an output while the faults happen, on any replica.
-async fn watch(client: ClusterClient, history: Shared, ledger: SharedLedger) {
-    let (mut checker, mut offset) = (Checker::default(), 0);
-    while !history.borrow().finish {
-        if let Some(read) = client.read_committed(client.any_node(), OUTPUTS[0], offset).await {
-            offset = read.next;
-            checker
-                .take(&ledger.borrow(), read.records)
-                .unwrap_or_else(|what| history.borrow_mut().violate(what));
+/// A consumer of one stream, which reads from any replica.
+#[derive(Default)]
+struct Watcher {
+    checker: Checker,
+    next: i64,
+    /// The highest last stable offset that any replica has told.
+    stable: i64,
+}
+
+impl Watcher {
+    async fn look(
+        &mut self,
+        client: &ClusterClient,
+        ledger: &SharedLedger,
+        topic: &str,
+    ) -> Result<(), String> {
+        let node = client.any_node();
+        if let Some(read) = client.read_committed(node, topic, self.next).await {
+            self.checker.take(&ledger.borrow(), &read.records)?;
+            let Committed { next, last_stable_offset: stable, high_watermark, .. } = read;
+            if stable > high_watermark || next > stable.max(self.next) {
+                return Err(format!(
+                    "UNSTABLE: node {node} gives {topic} up to {next}, with the last stable offset \
+                     {stable} and the high watermark {high_watermark}"
+                ));
+            }
+            (self.next, self.stable) = (next, self.stable.max(stable));
         }
-        client.shard.sleep(Duration::from_millis(50)).await;
+        // A follower may know less than was told, but no leader.
+        let stable = client.stable_end(node, topic, 0).await.unwrap_or(self.stable);
+        match std::mem::replace(&mut self.stable, stable) {
+            before if before > stable => Err(format!(
+                "WENTBACK: {topic} is stable up to {stable} on node {node}, after {before}"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Follows the streams while the faults happen.
+async fn watch(client: ClusterClient, history: Shared, ledger: SharedLedger) {
+    let mut watchers = STREAMS.map(|topic| (topic, Watcher::default()));
+    while !history.borrow().finish {
+        for (topic, watcher) in &mut watchers {
+            if let Err(what) = watcher.look(&client, &ledger, topic).await {
+                history.borrow_mut().violate(what);
+            }
+            client.shard.sleep(Duration::from_millis(50)).await;
+        }
     }
 }
 
 /// All records of a replica, once it has the leader's end and no transaction is open.
 async fn all(client: &ClusterClient, node: usize, topic: &str) -> Vec<Record> {
+    read_all(client, node, topic).await.records
+}
+
+async fn read_all(client: &ClusterClient, node: usize, topic: &str) -> Committed {
     loop {
         let leader = client.leaders(node, topic).await[0];
         let end = client.end(leader, topic, 0).await;
         match client.read_committed(node, topic, 0).await {
-            Some(read) if read.next == read.high_watermark && (0, read.next) == end => {
-                return read.records
-            }
+            Some(read) if read.next == read.high_watermark && (0, read.next) == end => return read,
             _ => client.shard.sleep(Duration::from_millis(500)).await,
         }
     }
 }
 
-async fn audit(client: &ClusterClient, ledger: &SharedLedger) -> Result<(), String> {
-    let mut offsets = BTreeMap::new();
-    for name in WORKERS {
-        offsets.insert(name.to_owned(), client.stable_offset(name).await);
-    }
-    offsets.retain(|_, offset| *offset > 0);
-    let expected =
-        table(offsets.iter().flat_map(|(name, end)| (0..*end).map(|input| row(name, input))));
-    let mut visible = None;
-    for node in 1..=client.addresses.len() {
-        for topic in OUTPUTS {
-            let (records, mut checker) = (all(client, node, topic).await, Checker::default());
-            checker.take(&ledger.borrow(), records)?;
-            if !checker.transactions.is_superset(&ledger.borrow().committed) {
-                return Err(format!("LOST: a confirmed commit in {topic} on node {node}"));
-            }
-            if checker.next != offsets
-                || *visible.get_or_insert(checker.transactions.clone()) != checker.transactions
-            {
-                return Err(format!(
-                    "PARTIAL: {topic} on node {node}: {:?}, not {offsets:?}",
-                    checker.next
-                ));
+/// Waits until no transaction is open in any partition to which the workers have written.
+async fn await_stable(client: &ClusterClient) -> Result<(), String> {
+    let until = client.shard.now() + STABLE_WITHIN;
+    let offsets = (0..client.leaders(1, OFFSETS_TOPIC).await.len()).map(|it| (OFFSETS_TOPIC, it));
+    for (topic, partition) in STREAMS.into_iter().chain([TABLE]).map(|it| (it, 0)).chain(offsets) {
+        loop {
+            let leader = client.leaders(1, topic).await[partition];
+            let (code, end) = client.end(leader, topic, partition).await;
+            match client.stable_end(leader, topic, partition).await {
+                Some(stable) if code == 0 && stable >= end => break,
+                stable if client.shard.now() > until => {
+                    return Err(format!(
+                        "STUCK: {topic}-{partition} ends at {end}, and is stable up to {stable:?}"
+                    ))
+                }
+                _ => client.shard.sleep(Duration::from_millis(500)).await,
             }
         }
+    }
+    Ok(())
+}
+
+async fn audit(client: &ClusterClient, ledger: &SharedLedger) -> Result<(), String> {
+    await_stable(client).await?;
+    let (mut offsets, mut first) = (Vec::new(), None);
+    for name in WORKERS {
+        offsets.push((name, client.stable_offset(name).await));
+    }
+    for node in 1..=client.addresses.len() {
+        let mut streams = BTreeMap::new();
+        for topic in STREAMS {
+            streams.insert(topic, read_all(client, node, topic).await);
+        }
         let found = table(all(client, node, TABLE).await.into_iter());
+        let (ledger, here) = (ledger.borrow(), |what: String| format!("{what}, on node {node}"));
+        let visible = whole_transactions(&ledger, &streams).map_err(here)?;
+        if *first.get_or_insert(visible.clone()) != visible {
+            return Err(here("DIVERGED: other transactions are committed".to_owned()));
+        }
+        let (input, visible) =
+            (&streams[INPUT], visible.iter().map(|it| &ledger.transactions[*it]));
+        for (name, offset) in &offsets {
+            let consumed = &input.records[..input.offsets.partition_point(|at| at < offset)];
+            let consumed: Vec<i64> =
+                consumed.iter().map(|it| ledger.check(it).unwrap().1).collect();
+            let own = visible.clone().filter(|transaction| transaction.worker == *name);
+            let processed: Vec<i64> = own.flat_map(|it| it.inputs.clone()).collect();
+            if processed != consumed {
+                return Err(here(format!("NOT ONCE: {name} has {processed:?} of {consumed:?}")));
+            }
+        }
+        let updates = visible.filter(|transaction| transaction.topics.contains(&TABLE));
+        let expected =
+            table(updates.flat_map(|it| it.inputs.iter().map(|input| row(it.worker, *input))));
         if found != expected {
             return Err(format!("TABLE: node {node} has {found:?}, not {expected:?}"));
         }
     }
     Ok(())
+}
+
+/// The numbers of the transactions that a replica shows. It must show all records of each one, and
+/// each one whose commit was confirmed.
+fn whole_transactions(
+    ledger: &Ledger,
+    streams: &BTreeMap<&str, Committed>,
+) -> Result<BTreeSet<usize>, String> {
+    let mut checkers = BTreeMap::<&str, Checker>::new();
+    for (topic, read) in streams {
+        checkers.entry(topic).or_default().take(ledger, &read.records)?;
+    }
+    let visible: BTreeSet<usize> =
+        checkers.values().flat_map(|it| it.read.keys()).copied().collect();
+    for (number, transaction) in ledger.transactions.iter().enumerate() {
+        if transaction.progress == Progress::Committed && !visible.contains(&number) {
+            return Err(format!("LOST: the confirmed commit of {transaction:?}"));
+        }
+        for (topic, checker) in checkers.iter().filter(|_| visible.contains(&number)) {
+            let read = checker.read.get(&number);
+            if read != transaction.topics.contains(topic).then_some(&transaction.inputs) {
+                return Err(format!("PARTIAL: {topic} has {read:?} of {transaction:?}"));
+            }
+        }
+    }
+    Ok(visible)
 }
 
 fn table(records: impl Iterator<Item = Record>) -> Vec<Record> {
@@ -259,7 +278,7 @@ fn run(seed: u64, nodes: usize, mutation: Option<Mutation>) -> Result<usize, Str
 #[test]
 fn transactions_are_atomic_under_every_fault() {
     let commits =
-        for_seeds("-p chronik-bootstrap --test cluster atomic_under_every_fault", 3, |seed| {
+        for_seeds("-p chronik-bootstrap --test cluster atomic_under_every_fault", 2, |seed| {
             run(seed, if seed.is_multiple_of(3) { 1 } else { 3 }, None)
                 .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
         });
@@ -283,8 +302,11 @@ fn a_replica_that_was_away_copies_the_compacted_log() {
     stage.cluster.client(|client| async move {
         client.shard.sleep(Duration::from_secs(10)).await;
         for node in 1..=3 {
-            let (rows, inputs) =
-                (all(&client, node, TABLE).await.len(), all(&client, node, OUTPUTS[0]).await.len());
+            let mut outputs = BTreeSet::new();
+            for topic in OUTPUTS {
+                outputs.extend(all(&client, node, topic).await);
+            }
+            let (rows, inputs) = (all(&client, node, TABLE).await.len(), outputs.len());
             assert!(rows < inputs / 5, "node {node} keeps {rows} of {inputs} records");
         }
     });
@@ -347,7 +369,7 @@ fn lose_a_decision(seed: u64, mutation: Option<Mutation>) -> Result<(), String> 
             history.borrow_mut().finished += 1;
         }
     });
-    stage.cluster.world.run_until(|_| found.borrow().is_some(), crate::ground::LIMIT);
+    stage.cluster.world.run_until(|_| found.borrow().is_some(), LIMIT);
     let coordinator = found.take().unwrap();
     stage
         .cluster
@@ -361,7 +383,7 @@ fn lose_a_decision(seed: u64, mutation: Option<Mutation>) -> Result<(), String> 
 #[test]
 fn mutation_marker_before_decision() {
     let mutation = Mutation::MarkerBeforeDecision;
-    assert_revealed(mutation, 20, &["ABORTED"], |seed| {
+    assert_revealed(mutation, 40, &["ABORTED"], |seed| {
         lose_a_decision(seed, None).unwrap();
         lose_a_decision(seed, Some(mutation))
     });

@@ -27,6 +27,7 @@ mod recreated;
 mod rolling;
 mod successions;
 mod transactional;
+mod workers;
 
 use std::ops::Range;
 use std::time::Duration;
