@@ -5,16 +5,17 @@
 //! match. The last stable offset never goes back, and reaches the end when the workers have
 //! stopped.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use net::builder::BatchBuilder;
 use rt::sim::{assert_revealed, for_seeds, CrashKind, DiskFaults};
 use rt::Mutation;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 
-use crate::client::ClusterClient;
+use crate::client::{produce_request, ClusterClient};
 use crate::faults::Stage;
 use crate::ground::{options, Cluster, LIMIT};
 use crate::history::{History, Shared};
@@ -343,6 +344,37 @@ fn interrupt_compaction(seed: u64, mutation: Option<Mutation>) -> Result<usize, 
 fn compaction_survives_a_crash_at_any_step() {
     for_seeds("-p chronik-bootstrap --test cluster crash_at_any_step", 4, |seed| {
         interrupt_compaction(seed, None).unwrap()
+    });
+}
+
+/// A batch that ends with its block is moved to its segment as a whole. Then the checkpoint
+/// includes the last entry, and a restarted follower is given none.
+#[test]
+fn a_restarted_follower_serves_read_committed_without_a_new_entry() {
+    let Stage { cluster, .. } = stage(1, 3, "3", None);
+    let follower = Rc::new(Cell::new(0));
+    let found = follower.clone();
+    cluster.client(move |client| {
+        let found = found.clone();
+        async move {
+            client.in_sync(1, INPUT, &[1, 2, 3]).await;
+            let (leader, now_ms) = (client.leaders(1, INPUT).await[0], client.shard.wall_ms());
+            let batch = |bytes| BatchBuilder::new().record(now_ms, None, Some(&vec![b'.'; bytes]));
+            let mut batches = (4_000..4_096).map(|bytes| batch(bytes).build().unwrap().bytes);
+            let block = batches.find(|batch| batch.len() == rt::BLOCK_BYTES).unwrap();
+            let answer = client.call(leader, &produce_request(INPUT, 0, block), 10).await;
+            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            client.shard.sleep(Duration::from_secs(1)).await;
+            found.set(leader % 3 + 1);
+        }
+    });
+    let follower = follower.get();
+    cluster.stop(follower);
+    cluster.revive(follower);
+    cluster.client(move |client| async move {
+        client.in_sync(follower, INPUT, &[1, 2, 3]).await;
+        let read = client.read_committed(follower, INPUT, 0).await.unwrap();
+        assert_eq!((read.high_watermark, read.last_stable_offset, read.offsets), (1, 1, vec![0]));
     });
 }
 

@@ -143,7 +143,8 @@ impl Partition {
             groups: groups.clone(),
             config,
             next_offset: log.log_end().0,
-            committed_index: Index(0),
+            // Raft delivers only what follows, which may be nothing for a long time.
+            committed_index: log.last_entry().0,
             producers,
             admissions: Admissions::default(),
             successors: None,
