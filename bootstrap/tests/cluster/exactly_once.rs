@@ -7,17 +7,22 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use net::builder::BatchBuilder;
-use rt::sim::{assert_revealed, for_seeds, CrashKind, DiskFaults};
+use net::builder::{BatchBuilder, Marker};
+use rt::sim::{assert_revealed, for_seeds, CrashKind, DiskFaults, World, WorldOptions};
 use rt::Mutation;
+use shards::config::Options;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
+use shards::coordinators::transactions::{self, runtime::Decision};
+use shards::shard::{leader_calls, markers};
 
 use crate::client::{produce_request, ClusterClient};
 use crate::faults::Stage;
-use crate::ground::{options, Cluster, LIMIT};
+use crate::ground::{options, Cluster, LIMIT, PORT};
 use crate::history::{History, Shared};
 use crate::transactional::{Committed, Producer, Record, INPUT};
 use crate::workers::{row, work, Ledger, Progress, SharedLedger, FEEDER, OUTPUTS, TABLE};
@@ -376,6 +381,41 @@ fn a_restarted_follower_serves_read_committed_without_a_new_entry() {
         let read = client.read_committed(follower, INPUT, 0).await.unwrap();
         assert_eq!((read.high_watermark, read.last_stable_offset, read.offsets), (1, 1, vec![0]));
     });
+}
+
+/// A node that wins a partition again loads its groups anew. The former coordinator may have
+/// appended a marker just before, and the partition takes its repetition for done.
+#[test]
+fn groups_that_are_loaded_get_the_marker_that_is_not_committed_yet() {
+    let (world, found) = (World::new(1, WorldOptions::default()), Rc::new(Cell::new(None)));
+    let told = found.clone();
+    world.add_node("broker", 1, move |shard| {
+        let told = told.clone();
+        async move {
+            let options = Arc::new(Options::new(shards::metadata::NodeId(1), "/data".into()));
+            let broker = chronik_bootstrap::start(&shard, &options, |_| {}).await.unwrap();
+            let addresses = vec![shard.resolve("broker", PORT).await.unwrap()[0].ip()];
+            let client = ClusterClient { shard, addresses };
+            assert_eq!(client.create(1, INPUT, 1, 1).await, 0);
+            client.transaction_coordinator("a").await;
+            Producer::start(&client, "a", false).await.send_offset("a", 7).await.unwrap();
+            let (group, _) = leader_calls::home_of(&broker.image(), OFFSETS_TOPIC, "a").unwrap();
+            let partition = broker.partition(group).unwrap();
+            let open = partition.borrow().producers().active().next().unwrap();
+            let producer = transactions::Producer { id: open.producer_id, epoch: open.epoch };
+            let decision =
+                Decision { producer, marker: Marker::Commit, coordinator_epoch: 0, serial: 1 };
+            rt::either(markers::write(&broker, &partition, decision), ready(())).await;
+            assert_eq!((partition.borrow().high_watermark(), partition.borrow().log_end()), (1, 2));
+            broker.lead_coordinator(partition.clone());
+            while markers::write(&broker, &partition, decision).await.is_err() {
+                client.shard.sleep(Duration::from_millis(10)).await;
+            }
+            told.set(Some(client.stable_offset("a").await));
+        }
+    });
+    world.run_until(|_| found.get().is_some(), LIMIT);
+    assert_eq!(found.get(), Some(7));
 }
 
 /// The coordinator loses its power before a decision to commit is durable. Then the client aborts.

@@ -47,6 +47,9 @@ pub trait CoordinatorLog {
 
     /// Reads committed batches from the one that contains `offset`: about `max_bytes`, but at least
     /// one batch; nothing if there are no more. One `Bytes` may contain several batches.
+    ///
+    /// It first waits for the batches that are appended and not committed. They may be those of the
+    /// coordinator that the reader replaces, and nothing else would tell the reader of them.
     fn read(&self, offset: i64, max_bytes: usize) -> LocalFuture<Result<Vec<Bytes>, String>>;
 
     /// Whether this replica still leads. If so, everything that any leader has committed before this call

@@ -336,6 +336,12 @@ impl Partition {
     pub fn wait_for_commit(&mut self, index: Index) -> Wait {
         self.waiters.wait_for_commit(index, self.committed_index)
     }
+
+    /// Waits until all entries are committed that the log has now.
+    pub fn wait_for_appended(&mut self) -> Wait {
+        let status = self.groups.status(self.identity.owner.group);
+        self.wait_for_commit(status.map_or(self.committed_index, |status| status.last_index))
+    }
 }
 
 /// Whether this replica still leads a partition. If so, it has been given everything that was acknowledged to

@@ -65,15 +65,18 @@ impl CoordinatorLog for InternalPartition {
     }
 
     fn read(&self, offset: i64, max_bytes: usize) -> LocalFuture<Result<Vec<Bytes>, String>> {
-        let partition = self.partition.borrow();
-        let request = ReadRequest {
-            from: Offset(offset),
-            up_to: Offset(partition.high_watermark()),
-            max_bytes: max_bytes as u64,
-            at_least_one: true,
-        };
-        let log = partition.log().clone();
+        let partition = self.partition.clone();
+        let appended = partition.borrow_mut().wait_for_appended();
         Box::pin(async move {
+            // If the leadership is lost meanwhile, the coordinator that reads ends too.
+            appended.await;
+            let log = partition.borrow().log().clone();
+            let request = ReadRequest {
+                from: Offset(offset),
+                up_to: log.log_end(),
+                max_bytes: max_bytes as u64,
+                at_least_one: true,
+            };
             let answer = log.read(request).await.map_err(|error| error.to_string())?;
             Ok(answer.batches)
         })

@@ -55,6 +55,8 @@ pub(super) async fn follow(broker: Broker) {
         }
         if !won.is_empty() {
             broker.stats().won_elections(won.len());
+            // A partition may have been lost and won again since the last look at it.
+            won.iter().for_each(|won| broker.cease_coordinator(won.borrow().identity()));
             broker.shard().spawn(begin_to_lead(broker.clone(), won)).detach();
         }
     }
