@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinators::partition_of;
 use metadata::Image;
+use net::LocalFuture;
 use replication::Place;
 use wal::{Fields, GroupId, Term};
 
@@ -25,24 +26,31 @@ pub fn home_of(image: &Image, topic: &str, id: &str) -> Option<(GroupId, i32)> {
     Some((partitions[number as usize].group, number))
 }
 
-/// `None` if the leader is not known or does not answer; the call may have had its effect.
-pub(super) async fn ask(
+/// The question is for the leader and term that are known now, and is sent when the future is
+/// polled. `None` if the leader is not known or does not answer; the call may have had its effect.
+pub(super) fn ask(
     broker: &Broker,
     group: GroupId,
     kind: u16,
     fields: &[&[u8]],
-) -> Option<Bytes> {
+) -> LocalFuture<Option<Bytes>> {
     let question = |term: Term| {
         Bytes::from([&group.0.to_le_bytes()[..], &term.0.to_le_bytes(), &fields.concat()].concat())
     };
+    let broker = broker.clone();
     if let Some(question) = broker.led_in(group).map(question) {
-        let call = broker.call(broker.shard_of(group), async move |broker| {
-            answer(&broker, kind, &question).await
+        return Box::pin(async move {
+            let call = broker.call(broker.shard_of(group), async move |broker| {
+                answer(&broker, kind, &question).await
+            });
+            broker.shard().timeout(PATIENCE, call).await.ok()?
         });
-        return broker.shard().timeout(PATIENCE, call).await.ok()?;
     }
-    let (leader, network) = (broker.nodes().leader_of(group)?, broker.nodes().network()?);
-    network.call(leader.node, Place::Group(group), kind, question(leader.term), PATIENCE).await.ok()
+    let remote = broker.nodes().leader_of(group).map(|leader| (leader.node, question(leader.term)));
+    Box::pin(async move {
+        let ((node, question), network) = (remote?, broker.nodes().network()?);
+        network.call(node, Place::Group(group), kind, question, PATIENCE).await.ok()
+    })
 }
 
 /// Runs on the partition's shard.

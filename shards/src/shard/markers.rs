@@ -6,6 +6,7 @@
 //! ```
 //! Numbers are little-endian; `leader_calls` adds the partition.
 
+use std::future::ready;
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
@@ -47,22 +48,22 @@ impl Cluster for Markers {
         partition: &TopicPartition,
         decision: Decision,
     ) -> LocalFuture<Result<(), MarkerError>> {
-        let (broker, partition) = (self.broker(), partition.clone());
-        Box::pin(async move {
-            send(&broker.ok_or(MarkerError::Unavailable)?, partition, decision).await
-        })
+        match self.broker() {
+            Some(broker) => send(&broker, partition, decision),
+            None => Box::pin(ready(Err(MarkerError::Unavailable))),
+        }
     }
 }
 
-async fn send(
+fn send(
     broker: &Broker,
-    (topic, number): TopicPartition,
+    (topic, number): &TopicPartition,
     decision: Decision,
-) -> Result<(), MarkerError> {
+) -> LocalFuture<Result<(), MarkerError>> {
     // This shard has known every partition that has admitted the producer, so this one is deleted.
-    let Some(group) = broker.image().topic(&topic).and_then(|it| Some(it.partition(number)?.group))
+    let Some(group) = broker.image().topic(topic).and_then(|it| Some(it.partition(*number)?.group))
     else {
-        return Ok(());
+        return Box::pin(ready(Ok(())));
     };
     let Decision { producer, marker, coordinator_epoch, serial } = decision;
     let fields: [&[u8]; 5] = [
@@ -72,14 +73,17 @@ async fn send(
         &coordinator_epoch.to_le_bytes(),
         &serial.to_le_bytes(),
     ];
-    match ask(broker, group, MARK, &fields).await.as_deref() {
-        Some([0]) => Ok(()),
-        Some([1]) => Err(MarkerError::ProducerFenced),
-        Some([2, epoch @ ..]) => Err(Fields::new(epoch)
-            .i32()
-            .map_or(MarkerError::Unavailable, MarkerError::CoordinatorFenced)),
-        _ => Err(MarkerError::Unavailable),
-    }
+    let asking = ask(broker, group, MARK, &fields);
+    Box::pin(async move {
+        match asking.await.as_deref() {
+            Some([0]) => Ok(()),
+            Some([1]) => Err(MarkerError::ProducerFenced),
+            Some([2, epoch @ ..]) => Err(Fields::new(epoch)
+                .i32()
+                .map_or(MarkerError::Unavailable, MarkerError::CoordinatorFenced)),
+            _ => Err(MarkerError::Unavailable),
+        }
+    })
 }
 
 pub(super) async fn answer(

@@ -30,7 +30,7 @@ use crate::transactions::Producer;
 mod load;
 mod partition_groups;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use partition_groups::PartitionGroups;
 

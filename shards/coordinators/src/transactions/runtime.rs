@@ -21,6 +21,9 @@ use crate::journal::{read_all, CoordinatorLog, Journal};
 use crate::led::{Absent, Led, Running};
 use crate::Now;
 
+#[cfg(test)]
+mod tests;
+
 /// How long a request waits for the markers of the previous transaction. They usually take a
 /// millisecond, and a client that is refused pauses for 20 to 100.
 const MARKERS_WAIT: Duration = Duration::from_millis(100);
@@ -68,6 +71,9 @@ pub trait Cluster {
     fn producer_id(&self) -> LocalFuture<Option<i64>>;
 
     /// Makes one attempt. Succeeds when the marker is committed, or if the topic is deleted.
+    ///
+    /// Nothing is sent before the future is polled. The marker has an effect only on the topic and
+    /// in the leader epoch that the partition has had at this call.
     fn write_marker(
         &self,
         partition: &TopicPartition,
@@ -298,15 +304,13 @@ impl PartitionTransactions {
         // Clients wait for each record in turn, so none waits for a batch. The journal's task handles errors.
         let _ = self.journal.flush();
         for id in coordinator.decided.drain(..) {
-            self.shard.spawn(self.clone().write_markers(id)).detach();
+            self.shard.spawn(self.clone().write_markers(id, has_records)).detach();
         }
         has_records
     }
 
-    async fn write_markers(self: Rc<Self>, id: String) {
-        if !self.shard.broken(Mutation::MarkerBeforeDecision) && !self.journal.committed().await {
-            return;
-        }
+    /// `is_new`: the decision was appended just now, and not found in the log.
+    async fn write_markers(self: Rc<Self>, id: String, is_new: bool) {
         let Transaction { producer, state, partitions, .. } =
             self.coordinator.borrow().transactions()[&id].clone();
         let marker = if state == State::PrepareCommit { Marker::Commit } else { Marker::Abort };
@@ -314,7 +318,7 @@ impl PartitionTransactions {
         let serial = (self.epoch as u64) << 40 | self.serial.get();
         let decision = Decision { producer, marker, coordinator_epoch: self.epoch, serial };
         rt::join_all(
-            partitions.iter().map(|partition| self.write_marker(&id, partition, decision)),
+            partitions.iter().map(|partition| self.write_marker(&id, partition, decision, is_new)),
         )
         .await;
         if !self.journal.has_ended() {
@@ -325,20 +329,35 @@ impl PartitionTransactions {
     }
 
     /// Tries until the partition has its marker, or until this coordinator ends.
-    async fn write_marker(&self, id: &str, partition: &TopicPartition, mut decision: Decision) {
+    ///
+    /// A later coordinator may have completed the transaction, and the marker would end the next
+    /// one. So each attempt is addressed first, and is sent only if this coordinator leads after
+    /// that. Then the later one writes to the same leader, which recognises the repetition, or the
+    /// attempt has no effect.
+    async fn write_marker(
+        &self,
+        id: &str,
+        partition: &TopicPartition,
+        mut decision: Decision,
+        mut is_new: bool,
+    ) {
         let mut pause = MARKER_RETRY;
         while !self.journal.has_ended() {
-            match self.cluster.write_marker(partition, decision).await {
+            let attempt = self.cluster.write_marker(partition, decision);
+            let leads = match std::mem::take(&mut is_new) {
+                true if self.shard.broken(Mutation::MarkerBeforeDecision) => true,
+                // The commit of the decision confirms the leader too.
+                true => self.journal.committed().await,
+                false => self.journal.log().is_leader().await,
+            };
+            match if leads { attempt.await } else { Err(MarkerError::Unavailable) } {
                 Ok(()) | Err(MarkerError::ProducerFenced) => {
                     return self.coordinator.borrow_mut().marked(id, partition)
                 }
-                // There is no later coordinator, so an operator has written that marker.
-                Err(MarkerError::CoordinatorFenced(epoch))
-                    if self.journal.log().is_leader().await =>
-                {
-                    decision.coordinator_epoch = epoch;
-                }
-                Err(_) => {}
+                // If the next attempt is sent, there is no later coordinator: an operator has
+                // written that marker.
+                Err(MarkerError::CoordinatorFenced(epoch)) => decision.coordinator_epoch = epoch,
+                Err(MarkerError::Unavailable) => {}
             }
             self.shard.sleep(pause).await;
             pause = (pause * 2).min(MARKER_RETRY_MAX);

@@ -21,11 +21,11 @@ const P: i32 = 7;
 /// The log's fault model: each append takes `delay`; while `busy` it is put off; a batch longer than
 /// `batch_max_bytes` is refused; once `lost` everything fails. Reads fail while `unreadable`, and are
 /// right otherwise.
-struct MemoryLog {
+pub(crate) struct MemoryLog {
     shard: Shard,
     delay: Cell<Duration>,
     busy: Cell<bool>,
-    lost: Cell<bool>,
+    pub lost: Cell<bool>,
     unreadable: Cell<bool>,
     batch_max_bytes: Cell<usize>,
     message_max_bytes: Cell<usize>,
@@ -40,7 +40,7 @@ struct State {
 }
 
 impl MemoryLog {
-    fn new(shard: &Shard) -> Rc<MemoryLog> {
+    pub fn new(shard: &Shard) -> Rc<MemoryLog> {
         Rc::new(MemoryLog {
             shard: shard.clone(),
             delay: Cell::new(Duration::from_millis(5)),
