@@ -12,6 +12,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::DeleteRecordsRequest;
 use net::builder::{BatchBuilder, Marker};
 use rt::sim::{assert_revealed, for_seeds, CrashKind, DiskFaults, World, WorldOptions};
 use rt::Mutation;
@@ -20,7 +24,7 @@ use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::coordinators::transactions::{self, runtime::Decision};
 use shards::shard::{leader_calls, markers};
 
-use crate::client::{produce_request, ClusterClient};
+use crate::client::{name, produce_request, ClusterClient};
 use crate::faults::Stage;
 use crate::ground::{options, Cluster, LIMIT, PORT};
 use crate::history::{History, Shared};
@@ -380,6 +384,46 @@ fn a_restarted_follower_serves_read_committed_without_a_new_entry() {
         client.in_sync(follower, INPUT, &[1, 2, 3]).await;
         let read = client.read_committed(follower, INPUT, 0).await.unwrap();
         assert_eq!((read.high_watermark, read.last_stable_offset, read.offsets), (1, 1, vec![0]));
+    });
+}
+
+/// The transaction stays open, and the last stable offset is never below the log start.
+#[test]
+fn records_are_deleted_under_an_open_transaction() {
+    let Stage { cluster, .. } = stage(1, 3, "3", None);
+    cluster.client(|client| async move {
+        let leader = client.leaders(1, INPUT).await[0];
+        let mut producer = Producer::start(&client, "a", true).await;
+        assert_eq!(client.produce(leader, INPUT, 0, "plain").await, (0, 0));
+        producer.send(INPUT, &[row("a", 1), row("a", 2)]).await.unwrap();
+        assert_eq!(client.produce(leader, INPUT, 0, "plain").await, (0, 3));
+        assert_eq!(client.stable_end(leader, INPUT, 0).await, Some(1));
+        let partition = DeleteRecordsPartition::default().with_offset(2);
+        let topic = DeleteRecordsTopic::default().with_name(name(INPUT));
+        let request = DeleteRecordsRequest::default()
+            .with_timeout_ms(5_000)
+            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        assert_eq!(client.call(leader, &request, 2).await.topics[0].partitions[0].low_watermark, 2);
+        assert_eq!(client.stable_end(leader, INPUT, 0).await, Some(2));
+        let read = client.read_committed(leader, INPUT, 2).await.unwrap();
+        assert_eq!((read.next, read.last_stable_offset, read.high_watermark), (2, 2, 4));
+    });
+    // The next leader knows the transaction too, which times out.
+    (1..=3).for_each(|node| cluster.crash(node, CrashKind::PowerCut));
+    (1..=3).for_each(|node| cluster.restart(node));
+    cluster.await_starts(2);
+    cluster.client(|client| async move {
+        loop {
+            match client.stable_end(client.any_node(), INPUT, 0).await {
+                None | Some(2) => client.shard.sleep(Duration::from_millis(50)).await,
+                stable => break assert_eq!(stable, Some(5)),
+            }
+        }
+        client.shard.sleep(Duration::from_secs(1)).await;
+        for node in 1..=3 {
+            let read = client.read_committed(node, INPUT, 2).await.unwrap();
+            assert_eq!((read.offsets, read.next), (vec![3], 5), "node {node}");
+        }
     });
 }
 

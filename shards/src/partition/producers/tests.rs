@@ -6,6 +6,8 @@ use wal::FieldError;
 
 use super::*;
 
+mod transactions;
+
 const DAY_MS: i64 = 86_400_000;
 
 fn states() -> ProducerStates {
