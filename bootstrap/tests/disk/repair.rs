@@ -455,3 +455,66 @@ fn go_on(ground: &offline::Ground, given: i64) {
         Ok(())
     });
 }
+
+/// The checkpoint before the lost one names an active segment, which compaction has merged into the first.
+#[test]
+fn compacted_segments_outlive_their_checkpoint() {
+    const TABLE: &str = "table";
+    let ground = offline::Ground::new();
+    let disk = ground.world.disk(ground.node);
+    // Three records with one time fill a segment.
+    let write = |offsets: Range<i64>| {
+        ground.client(move |shard, mut client| {
+            let offsets = offsets.clone();
+            async move {
+                let policy = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+                let configs = [policy[0], policy[1], ("segment.ms", "1000")];
+                wire::create_topic(&shard, &mut client, TABLE, 1, &configs).await?;
+                for offset in offsets {
+                    let (key, value) = (offset.to_string(), format!("{offset} 0 {:2500}", ""));
+                    let (key, time) = (Some(key.as_bytes()), FIRST_MS + offset / 3 * 2000);
+                    let batch = BatchBuilder::new().record(time, key, Some(value.as_bytes()));
+                    let request = wire::produce(TABLE, 0, batch.build().expect("a batch").bytes);
+                    wire::call(&shard, &mut client, &request, wire::PRODUCE_VERSION).await?;
+                }
+                Ok(())
+            }
+        });
+        ground.world.run_for(Duration::from_secs(16));
+    };
+    let checkpoints = || {
+        let mut found = BTreeSet::new();
+        for path in disk.files().into_iter().filter(|it| it.to_string_lossy().ends_with(".wal")) {
+            let bytes = disk.read_file(&path).unwrap_or_default();
+            let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"CKLC"));
+            found.extend(places.map(|at| (path.clone(), at as u64)));
+        }
+        found
+    };
+    // A new file of the log has room for both checkpoints.
+    ground.restart();
+    write(0..5);
+    let earlier = checkpoints();
+    write(5..8);
+    ground.world.crash(ground.node, CrashKind::Kill);
+    for (path, at) in checkpoints().difference(&earlier) {
+        assert!(disk.flip_bits(path, *at, 1));
+    }
+    let (told, left, _) = repair(&disk.after(CrashKind::Kill, 1), 1, None);
+    let told = told.expect("it ends").expect("it can be repaired");
+    let told = told.iter().find(|told| told.topic == TABLE).expect("it is damaged");
+    assert!(told.lost.is_empty() && told.hopeless.is_none(), "{told:?}");
+    assert!(told.faults.iter().any(|fault| fault.contains("compacted segments")), "{told:?}");
+    disk.replace(&left);
+    ground.world.restart(ground.node);
+    ground.client(|shard, mut client| async move {
+        let (mut at, mut served) = (0, BTreeSet::new());
+        while at < 8 {
+            let (code, _, records) = wire::fetch(&shard, &mut client, TABLE, 0, at).await?;
+            assert_eq!(code, 0);
+            take(records, 0, &mut at, &mut served);
+        }
+        assert_eq!(served, (0..8).collect());
+        Ok(())
+    });
+}

@@ -92,6 +92,35 @@ impl EntryReader for NoLog {
 }
 
 impl LogSurvey {
+    /// If compaction has replaced segments that were not closed at the time of `checkpoint`, a later
+    /// checkpoint is lost, and this one does not describe the files. Then the result is that of
+    /// [`LogSurvey::without_checkpoint`], with the generation and the log start of this one. The
+    /// checkpoint of a group's creation is empty.
+    pub async fn if_outdated(
+        context: &Rc<LogContext>,
+        identity: &PartitionIdentity,
+        checkpoint: &Bytes,
+        index: Index,
+    ) -> Result<Option<LogSurvey>, OpenError> {
+        let checkpoint = match checkpoint.is_empty() {
+            true => without_segments(identity, index, Offset(0)),
+            false => LogCheckpoint::decode(checkpoint, Some(identity))?,
+        };
+        let identity = &PartitionIdentity { generation: checkpoint.generation, ..*identity };
+        crate::compaction::recover(context, identity, &checkpoint).await?;
+        let end = checkpoint.active.as_ref().map_or(checkpoint.next_offset, |it| it.base_offset);
+        for entry in context.files.list(identity).await? {
+            let Some((base, FileKind::Map)) = parse_name(&entry.name) else { continue };
+            let facts = read_map(context, identity, base).await?.ok().and_then(|map| map.closed);
+            if facts.is_some_and(|facts| facts.last_index == Index(0) && facts.next_offset > end) {
+                let start = checkpoint.log_start;
+                let refusal = "the checkpoint that describes the compacted segments is lost";
+                return Ok(Some(LogSurvey::guess(context, identity, index, start, refusal).await?));
+            }
+        }
+        Ok(None)
+    }
+
     /// Reads all segments that `checkpoint` relies on.
     pub async fn take(
         context: &Rc<LogContext>,
@@ -126,20 +155,18 @@ impl LogSurvey {
         identity: &PartitionIdentity,
         index: Index,
     ) -> io::Result<LogSurvey> {
-        let epochs = EpochList::new();
-        let checkpoint = LogCheckpoint {
-            generation: identity.generation,
-            entries_start: index,
-            flushed_index: index,
-            flushed_term: Term(0),
-            next_offset: Offset(0),
-            log_start: Offset(0),
-            active: None,
-            state_file: None,
-            epochs: epochs.clone(),
-            producers: Bytes::new(),
-        };
-        let refusal = Some("the checkpoint is lost".to_owned());
+        LogSurvey::guess(context, identity, index, Offset(0), "the checkpoint is lost").await
+    }
+
+    async fn guess(
+        context: &Rc<LogContext>,
+        identity: &PartitionIdentity,
+        index: Index,
+        log_start: Offset,
+        refusal: &str,
+    ) -> io::Result<LogSurvey> {
+        let (checkpoint, epochs) = (without_segments(identity, index, log_start), EpochList::new());
+        let refusal = Some(refusal.to_owned());
         let mut survey = LogSurvey::new(context, identity, checkpoint, epochs, refusal);
         survey.guess_checkpoint().await?;
         survey.look().await?;
@@ -178,7 +205,7 @@ impl LogSurvey {
                 index = index.max(map.closed.map_or(map.first_index, |facts| facts.last_index));
             }
             if last.is_none() {
-                self.checkpoint.log_start = base;
+                self.checkpoint.log_start = self.checkpoint.log_start.max(base);
             }
             last = Some((base, entry.len));
         }
@@ -465,6 +492,26 @@ impl LogSurvey {
         let lost = found.lost();
         let records: i64 = lost.iter().map(|lost| lost.end.0 - lost.start.0).sum();
         Ok((records > 0).then(|| format!("{records} records cannot be read")))
+    }
+}
+
+/// A checkpoint that passes the entries up to `index`, and names no segment.
+fn without_segments(
+    identity: &PartitionIdentity,
+    index: Index,
+    log_start: Offset,
+) -> LogCheckpoint {
+    LogCheckpoint {
+        generation: identity.generation,
+        entries_start: index,
+        flushed_index: index,
+        flushed_term: Term(0),
+        next_offset: Offset(0),
+        log_start,
+        active: None,
+        state_file: None,
+        epochs: EpochList::new(),
+        producers: Bytes::new(),
     }
 }
 

@@ -129,9 +129,35 @@ struct Findings {
     /// Batches that have no place among the entries.
     found: Vec<(FoundBatch, Place)>,
     end_in_doubt: bool,
+    /// The checkpoint in the log is used. Otherwise the segments tell what it would say.
+    has_checkpoint: bool,
 }
 
 impl Findings {
+    /// Begins the replica anew behind all that its segments hold. Only a partition with one replica
+    /// is repaired, so this one is the voter.
+    fn without_checkpoint(segments: LogSurvey) -> Findings {
+        let ((index, term), identity) = (segments.flushed(), segments.identity());
+        let voter = identity.owner.replica;
+        let head = raft::RaftHead {
+            hard_state: HardState { term, vote: ReplicaId(0), commit: index },
+            membership_index: index,
+            membership: ConfState { voters: vec![voter.0], ..ConfState::default() },
+            terms: Terms::since(index, term),
+        };
+        Findings {
+            identity,
+            faults: segments.faults(),
+            base: Base { index, term, offset: segments.offsets().end.0 },
+            segments: Some(segments),
+            head: head.encode().into(),
+            entries: Vec::new(),
+            found: Vec::new(),
+            end_in_doubt: true,
+            has_checkpoint: false,
+        }
+    }
+
     /// Takes an entry of the log: one that the checkpoint has passed counts only if its records are
     /// not in segments.
     fn take(&mut self, entry: &RecoveredEntry, known: Entry) {
@@ -241,11 +267,15 @@ impl Site {
         surviving: &SurvivingReplica,
     ) -> Result<Result<Findings, String>, RepairError> {
         let replica = &surviving.replica;
+        let last = replica.entries.last().map_or(FIRST_INDEX, |last| last.index);
+        let above = last.max(replica.hard_state.commit).max(FIRST_INDEX);
         let found = match &replica.checkpoint {
             Some((index, term, body)) => {
-                self.read_checkpoint(identity, (*index, *term), body).await?
+                self.read_checkpoint(identity, (*index, *term), body, above).await?
             }
-            None => Ok(self.replace_checkpoint(identity, surviving).await?),
+            None => Ok(Findings::without_checkpoint(
+                LogSurvey::without_checkpoint(&self.context, &identity, above).await?,
+            )),
         };
         let mut found = match found {
             Ok(found) => found,
@@ -267,25 +297,33 @@ impl Site {
         }
         // An earlier repair has come as far as its end.
         let last = replica.entries.iter().rev().find(|entry| is_data(entry));
-        if last.is_some_and(|last| is_reserved(&identity, last)) && replica.checkpoint.is_some() {
+        if last.is_some_and(|last| is_reserved(&identity, last)) && found.has_checkpoint {
             found.end_in_doubt = false;
         }
-        if found.end_in_doubt && replica.damaged.is_some() {
+        if found.end_in_doubt && replica.damaged.is_some() && found.has_checkpoint {
             found.add_unsealed(&self.context, replica.checkpoint.as_ref()).await?;
         }
         Ok(Ok(found))
     }
 
+    /// `above`: the last entry of which the log knows.
     async fn read_checkpoint(
         &self,
         identity: PartitionIdentity,
         (index, term): (Index, Term),
         body: &Bytes,
+        above: Index,
     ) -> Result<Result<Findings, String>, RepairError> {
         let app = match raft::decode_checkpoint(body) {
             Ok((_, app)) => app,
             Err(error) => return Ok(Err(error.to_string())),
         };
+        match LogSurvey::if_outdated(&self.context, &identity, &app, above.max(index)).await {
+            Ok(None) => {}
+            Ok(Some(segments)) => return Ok(Ok(Findings::without_checkpoint(segments))),
+            Err(log::OpenError::Io(error)) => return Err(error.into()),
+            Err(error) => return Ok(Err(error.to_string())),
+        }
         let segments = match app.is_empty() {
             true => None,
             false => match LogSurvey::take(&self.context, &identity, &app).await {
@@ -304,37 +342,8 @@ impl Site {
             entries: Vec::new(),
             found: Vec::new(),
             end_in_doubt: false,
+            has_checkpoint: true,
         }))
-    }
-
-    /// Begins the replica anew behind all that its segments hold.
-    async fn replace_checkpoint(
-        &self,
-        identity: PartitionIdentity,
-        surviving: &SurvivingReplica,
-    ) -> Result<Findings, RepairError> {
-        let replica = &surviving.replica;
-        let last = replica.entries.last().map_or(FIRST_INDEX, |last| last.index);
-        let above = last.max(replica.hard_state.commit).max(FIRST_INDEX);
-        let segments = LogSurvey::without_checkpoint(&self.context, &identity, above).await?;
-        let (index, term) = segments.flushed();
-        let voter = identity.owner.replica;
-        let head = raft::RaftHead {
-            hard_state: HardState { term, vote: ReplicaId(0), commit: index },
-            membership_index: index,
-            membership: ConfState { voters: vec![voter.0], ..ConfState::default() },
-            terms: Terms::since(index, term),
-        };
-        Ok(Findings {
-            identity,
-            faults: segments.faults(),
-            base: Base { index, term, offset: segments.offsets().end.0 },
-            segments: Some(segments),
-            head: head.encode().into(),
-            entries: Vec::new(),
-            found: Vec::new(),
-            end_in_doubt: true,
-        })
     }
 
     /// An entry as its descriptor has it, and what is wrong with its staged records.
