@@ -4,6 +4,7 @@ mod behind;
 mod client;
 mod clients;
 mod clocks;
+mod compaction;
 mod coordinators;
 mod creation;
 mod discovery;

@@ -94,6 +94,11 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     );
     let help = "Bytes of batches that are in the log but not yet in segments.";
     gauge("chronik_dirty_bytes", help, stats.dirty_bytes);
+    let (failed, waiting) = broker.stats().blocked_compactions();
+    let help = "Partitions whose last pass of compaction has failed.";
+    gauge("chronik_compaction_failed_partitions", help, failed as u64);
+    let help = "Partitions whose compaction waits for a replica that lags or does not answer.";
+    gauge("chronik_compaction_waiting_partitions", help, waiting as u64);
 }
 
 fn connections(broker: &Broker, samples: &mut Samples, labels: &Labels) {

@@ -170,7 +170,8 @@ pub fn changes(producers: &ProducerStates, after: Index, bytes_max: usize) -> Pr
 }
 
 /// The manifest of an offer, little-endian: offset i64, then a list of { epoch i32, its start i64 },
-/// log start i64, and of compaction: swaps u64, clean offset i64, delete horizon i64.
+/// log start i64, and of compaction: swaps u64, clean offset i64, delete horizon i64, first batch
+/// without one i64.
 fn encode(beginning: &Beginning) -> Bytes {
     let Beginning { offset, epochs, log_start, compacted, .. } = beginning;
     let mut bytes = offset.0.to_le_bytes().to_vec();
@@ -179,7 +180,8 @@ fn encode(beginning: &Beginning) -> Bytes {
         bytes.extend_from_slice(&epoch.to_le_bytes());
         bytes.extend_from_slice(&start.0.to_le_bytes());
     }
-    let numbers = [log_start.0, compacted.swaps as i64, compacted.clean.0, compacted.horizon_ms];
+    let Compacted { swaps, clean, horizon_ms, without_horizon, .. } = *compacted;
+    let numbers = [log_start.0, swaps as i64, clean.0, horizon_ms, without_horizon.0];
     bytes.extend(numbers.into_iter().flat_map(i64::to_le_bytes));
     bytes.into()
 }
@@ -196,6 +198,7 @@ fn decode(index: Index, manifest: &[u8]) -> Result<Beginning, FieldError> {
         swaps: fields.u64()?,
         clean: Offset(fields.i64()?),
         horizon_ms: fields.i64()?,
+        without_horizon: Offset(fields.i64()?),
         entries_start: (index, offset),
     };
     fields.end()?;
@@ -230,6 +233,7 @@ mod tests {
                 swaps: 2,
                 clean: Offset(6),
                 horizon_ms: 3,
+                without_horizon: Offset(4),
                 entries_start: (Index(9), Offset(41)),
             },
             index: Index(9),

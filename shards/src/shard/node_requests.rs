@@ -14,6 +14,7 @@
 //! call 3, 4     for leaders that are to move (`leader_moves.rs`)
 //! call 5        for the leader of `__meta`, which is to reach the others (`reach.rs`)
 //! call 6, 7     for transactions (`leader_calls.rs`)
+//! call 8        how far a replica is, for the compaction of another one (`compaction.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -32,7 +33,9 @@ use wal::{FieldError, Fields, GroupId, Index, ReplicaId, Term};
 
 use super::controller::{self, Placed};
 use super::nodes::RemoteLeader;
-use super::{leader_calls, leader_moves, leaderships, producer_calls, reach, Broker, META_SHARD};
+use super::{
+    compaction, leader_calls, leader_moves, leaderships, producer_calls, reach, Broker, META_SHARD,
+};
 
 const LEADERS: u16 = 1;
 const HEALTH: u16 = 2;
@@ -137,6 +140,7 @@ impl Handlers for NodeRequests {
                 leader_calls::ADMIT | leader_calls::MARK => {
                     leader_calls::answer(&broker, kind, &body).await
                 }
+                compaction::PROGRESS => compaction::answer(&broker, &body),
                 controller::PIECE if broker.shard().id() == META_SHARD => {
                     broker.controller().snapshot_piece(&body)
                 }

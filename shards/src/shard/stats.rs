@@ -20,6 +20,7 @@ pub struct Stats {
     elections_won: Cell<u64>,
     over_total_max: Cell<u64>,
     over_address_max: Cell<u64>,
+    blocked_compactions: Cell<(usize, usize)>,
     batch_bytes: RefCell<Histogram<u64>>,
     /// Errors returned to clients, by API key and code.
     errors: RefCell<BTreeMap<(i16, i16), u64>>,
@@ -35,6 +36,7 @@ impl Default for Stats {
             elections_won: Cell::default(),
             over_total_max: Cell::default(),
             over_address_max: Cell::default(),
+            blocked_compactions: Cell::default(),
             batch_bytes: RefCell::new(batch_bytes.expect("constant, legal bounds")),
             errors: RefCell::default(),
         }
@@ -56,6 +58,17 @@ impl Stats {
 
     pub fn elections_won(&self) -> u64 {
         self.elections_won.get()
+    }
+
+    /// The cleaner has looked at all partitions. It has failed in so many, and so many wait for
+    /// another replica.
+    pub fn note_blocked_compactions(&self, failed: usize, waiting: usize) {
+        self.blocked_compactions.set((failed, waiting));
+    }
+
+    /// What [`Stats::note_blocked_compactions`] was told last.
+    pub fn blocked_compactions(&self) -> (usize, usize) {
+        self.blocked_compactions.get()
     }
 
     /// Batches were sent to a consumer.

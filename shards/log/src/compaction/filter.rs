@@ -7,6 +7,9 @@
 //! | a marker | as long as a batch of its transaction, and then until its delete horizon |
 //! | the last batch of a known producer | at least its header |
 //! | a batch whose records cannot be decoded | unchanged |
+//!
+//! A consumer may read a record from one replica and continue on another one, where it must still find
+//! the tombstone or the marker. So a delete horizon is set only where all replicas are compacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +39,23 @@ pub struct Transactions {
     pub last_batches: BTreeSet<i64>,
 }
 
+/// Decides the delete horizons of a pass.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Horizons {
+    pub now_ms: i64,
+    pub delete_retention_ms: i64,
+    /// All other replicas have compacted their logs below this offset.
+    pub clean_elsewhere: Offset,
+}
+
+impl Horizons {
+    /// The horizon of a batch that has none yet, if it may get one.
+    fn of(&self, header: &BatchHeader) -> Option<i64> {
+        let horizon_ms = self.now_ms.saturating_add(self.delete_retention_ms);
+        (header.next_offset() <= self.clean_elsewhere.0).then_some(horizon_ms)
+    }
+}
+
 /// The caller passes the dirty batches to `map`, then all batches from the log start to `apply`.
 pub(super) struct Filter {
     keys: KeyMap,
@@ -48,9 +68,9 @@ pub(super) struct Filter {
     last_batches: BTreeSet<i64>,
     /// Producers of which a transactional batch was kept since their last marker.
     unfinished: BTreeSet<i64>,
-    now_ms: i64,
-    new_horizon_ms: i64,
+    horizons: Horizons,
     first_horizon_ms: i64,
+    without_horizon: i64,
 }
 
 impl Filter {
@@ -58,8 +78,7 @@ impl Filter {
         keys: KeyMap,
         transactions: Transactions,
         clean: Offset,
-        now_ms: i64,
-        delete_retention_ms: i64,
+        horizons: Horizons,
     ) -> Filter {
         let aborted = transactions.aborted.iter();
         Filter {
@@ -71,9 +90,9 @@ impl Filter {
                 .collect(),
             last_batches: transactions.last_batches,
             unfinished: BTreeSet::new(),
-            now_ms,
-            new_horizon_ms: now_ms.saturating_add(delete_retention_ms),
+            horizons,
             first_horizon_ms: i64::MAX,
+            without_horizon: i64::MAX,
         }
     }
 
@@ -85,6 +104,11 @@ impl Filter {
     /// The earliest time at which a tombstone or marker that was kept can be removed.
     pub fn first_horizon_ms(&self) -> i64 {
         self.first_horizon_ms
+    }
+
+    /// The last offset of the first batch that has to wait for its horizon.
+    pub fn without_horizon(&self) -> Offset {
+        Offset(self.without_horizon)
     }
 
     /// Adds the keys of a batch to the map. False if the map is full.
@@ -129,7 +153,7 @@ impl Filter {
         let header = &batch.header;
         let Some(records) = records_of(batch) else { return Some(batch.clone()) };
         let has_horizon = header.has_delete_horizon() && header.next_offset() <= self.clean;
-        let is_over = has_horizon && header.base_timestamp <= self.now_ms;
+        let is_over = has_horizon && header.base_timestamp <= self.horizons.now_ms;
         let mut needs_horizon = false;
         let decide = |record: Record<'_>| {
             let is_last = |key| self.keys.last_offset(key) <= record.offset;
@@ -142,10 +166,14 @@ impl Filter {
         let stays: Vec<bool> = records.iter().flatten().map(decide).collect();
         // A tombstone beyond the key map has not removed the older records of its key yet.
         needs_horizon &= header.next_offset() <= self.end;
-        let new_horizon_ms = (needs_horizon && !has_horizon).then_some(self.new_horizon_ms);
+        let new_horizon_ms = self.horizons.of(header).filter(|_| needs_horizon && !has_horizon);
         if needs_horizon {
-            let horizon_ms = new_horizon_ms.unwrap_or(header.base_timestamp);
-            self.first_horizon_ms = self.first_horizon_ms.min(horizon_ms);
+            // One that is left from before the file `compaction` was lost is as good as a new one.
+            let old_horizon_ms = header.has_delete_horizon().then_some(header.base_timestamp);
+            match new_horizon_ms.or(old_horizon_ms) {
+                Some(horizon_ms) => self.first_horizon_ms = self.first_horizon_ms.min(horizon_ms),
+                None => self.without_horizon = self.without_horizon.min(header.next_offset() - 1),
+            }
         }
         if !stays.contains(&true) {
             return None;

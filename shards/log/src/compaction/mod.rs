@@ -24,7 +24,7 @@ use crate::partition::{PartitionInner, PartitionLog};
 use crate::read::{BatchStart, ReadError, SegmentWalk};
 use crate::state::SegmentPart;
 use crate::types::Offset;
-use filter::Filter;
+use filter::{Filter, Horizons};
 use key_map::KeyMap;
 
 pub use filter::{AbortedTransaction, Transactions};
@@ -54,8 +54,10 @@ pub struct CompactionConfig {
 pub struct CompactionLimits {
     /// The last stable offset. Only segments that end at or below it are compacted.
     pub stable: Offset,
-    /// Followers still need the entries after this one.
+    /// Other replicas still need the entries after this one.
     pub replicated: Index,
+    /// All other replicas have compacted their logs below this offset.
+    pub clean_elsewhere: Offset,
     /// The memory for keys. Each takes 27 bytes.
     pub key_map_bytes: u64,
     /// The limit of reads and writes together.
@@ -67,10 +69,30 @@ pub struct CompactionLimits {
 /// A closed segment that may be compacted.
 type Source = (SegmentPart, ClosedFacts);
 
+/// What a pass has to do.
+enum Due {
+    /// It compacts the dirty part, and does the following too.
+    Keys,
+    /// It sets and applies delete horizons in the clean part. If it went further, it would leave new
+    /// horizons for yet another pass, whatever the dirty ratio is.
+    Horizons,
+}
+
 impl PartitionLog {
     /// How far this log is compacted.
     pub fn compacted(&self) -> Compacted {
         self.inner.state.borrow().compacted
+    }
+
+    /// Whether a pass would be due if no other replica held it back. `stable` is the last stable offset.
+    pub async fn wants_compaction(
+        &self,
+        config: &CompactionConfig,
+        stable: Offset,
+    ) -> Result<bool, ReadError> {
+        self.inner.request_roll();
+        let sources = self.inner.sources(config, stable, Index(u64::MAX)).await?;
+        Ok(self.inner.due(config, &sources, Offset(i64::MAX)).await?.is_some())
     }
 
     /// Runs a pass if one is due, and returns whether it was. `transactions` is asked at its
@@ -81,17 +103,22 @@ impl PartitionLog {
         limits: &CompactionLimits,
         transactions: &dyn Fn() -> Transactions,
     ) -> Result<bool, ReadError> {
-        self.inner.request_roll();
-        let sources = self.inner.sources(config, limits).await?;
-        if !self.inner.is_due(config, &sources).await? {
-            return Ok(false);
-        }
+        let sources = self.inner.sources(config, limits.stable, limits.replicated).await?;
         let (context, clean) = (&*self.inner.context, self.compacted().clean);
-        let dirty = sources.iter().filter(|(part, _)| part.next_offset > clean);
-        let records = dirty.map(|(part, _)| part.next_offset.0 - part.base_offset.0).sum::<i64>();
+        let dirty = match self.inner.due(config, &sources, limits.clean_elsewhere).await? {
+            None => return Ok(false),
+            Some(Due::Horizons) => &[][..],
+            Some(Due::Keys) => &sources[sources.partition_point(|it| it.0.next_offset <= clean)..],
+        };
+        let records =
+            dirty.iter().map(|(part, _)| part.next_offset.0 - part.base_offset.0).sum::<i64>();
         let keys = KeyMap::new(records as u64, limits.key_map_bytes, context.shard.entropy());
-        let now_ms = context.shard.wall_ms();
-        let filter = Filter::new(keys, transactions(), clean, now_ms, config.delete_retention_ms);
+        let horizons = Horizons {
+            now_ms: context.shard.wall_ms(),
+            delete_retention_ms: config.delete_retention_ms,
+            clean_elsewhere: limits.clean_elsewhere,
+        };
+        let filter = Filter::new(keys, transactions(), clean, horizons);
         let pace = Pace::new(context, limits.bytes_per_s);
         let ended = Pass {
             log: &self.inner,
@@ -100,7 +127,7 @@ impl PartitionLog {
             free_bytes_min: limits.free_bytes_min,
             allowance: 0,
         }
-        .run(&sources)
+        .run(&sources, dirty)
         .await;
         context.count(|stats| stats.compaction_passes += u64::from(ended.is_ok()));
         match ended {
@@ -116,24 +143,25 @@ impl PartitionInner {
     async fn sources(
         &self,
         config: &CompactionConfig,
-        limits: &CompactionLimits,
+        stable: Offset,
+        replicated: Index,
     ) -> Result<Vec<Source>, ReadError> {
         let (mut parts, clean) = {
             let state = self.state.borrow();
-            if limits.replicated < state.entries_start {
-                // A follower copies the segments as they are now.
+            if replicated < state.entries_start {
+                // Another replica may be copying the segments as they are now.
                 return Ok(Vec::new());
             }
             (state.parts(), state.compacted.clean)
         };
-        let (start, end) = (self.state.borrow().log_start, limits.stable.min(self.settled.get()));
+        let (start, end) = (self.state.borrow().log_start, stable.min(self.settled.get()));
         parts.retain(|part| start < part.next_offset && part.next_offset <= end);
         let (now_ms, mut sources) = (self.context.shard.wall_ms(), Vec::new());
         for part in parts {
             let facts = self.closed_facts(part.base_offset).await?;
             let age_ms = now_ms.saturating_sub(facts.newest_ms()).max(0);
             let is_young = part.base_offset >= clean && age_ms < config.min_lag_ms;
-            if is_young || facts.last_index > limits.replicated {
+            if is_young || facts.last_index > replicated {
                 break;
             }
             sources.push((part, facts));
@@ -141,26 +169,31 @@ impl PartitionInner {
         Ok(sources)
     }
 
-    async fn is_due(
+    async fn due(
         &self,
         config: &CompactionConfig,
         sources: &[Source],
-    ) -> Result<bool, ReadError> {
+        clean_elsewhere: Offset,
+    ) -> Result<Option<Due>, ReadError> {
         let (compacted, now_ms) = (self.state.borrow().compacted, self.context.shard.wall_ms());
         if sources.last().is_none_or(|(last, _)| last.next_offset < compacted.clean) {
-            return Ok(false);
+            return Ok(None);
         }
         let clean = sources.partition_point(|(part, _)| part.next_offset <= compacted.clean);
         let bytes = |sources: &[Source]| sources.iter().map(|(part, _)| part.end.0).sum::<u64>();
         let ratio = bytes(&sources[clean..]) as f64 / bytes(sources) as f64;
-        if ratio > config.dirty_ratio || compacted.horizon_ms <= now_ms {
-            return Ok(true);
+        if ratio > config.dirty_ratio {
+            return Ok(Some(Due::Keys));
         }
-        let Some((part, _)) = sources.get(clean).filter(|_| config.max_lag_ms < i64::MAX) else {
-            return Ok(false);
-        };
-        let first = self.walk(*part).await?.head(0).await?;
-        Ok(first.is_some_and(|it| now_ms.saturating_sub(it.max_timestamp) > config.max_lag_ms))
+        if let Some((part, _)) = sources.get(clean).filter(|_| config.max_lag_ms < i64::MAX) {
+            let first = self.walk(*part).await?.head(0).await?;
+            if first.is_some_and(|it| now_ms.saturating_sub(it.max_timestamp) > config.max_lag_ms) {
+                return Ok(Some(Due::Keys));
+            }
+        }
+        let is_due = compacted.horizon_ms <= now_ms || compacted.without_horizon < clean_elsewhere;
+        // Retention may have removed the clean part.
+        Ok((is_due && sources[0].0.base_offset < compacted.clean).then_some(Due::Horizons))
     }
 
     async fn walk(&self, part: SegmentPart) -> Result<SegmentWalk<'_>, ReadError> {
@@ -179,8 +212,8 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    async fn run(&mut self, sources: &[Source]) -> Result<(), ReadError> {
-        self.map_keys(sources).await?;
+    async fn run(&mut self, sources: &[Source], dirty: &[Source]) -> Result<(), ReadError> {
+        self.map_keys(dirty).await?;
         let mapped = sources.partition_point(|(part, _)| part.base_offset < self.filter.end());
         let mut rest = &sources[..mapped];
         while !rest.is_empty() {
@@ -192,19 +225,18 @@ impl Pass<'_> {
             let segment = writer.finish(copied, facts.closed_ms).await?;
             let mut next = self.log.state.borrow().compacted;
             next.clean = next.clean.max(self.filter.end().min(facts.next_offset));
-            next.horizon_ms = match rest.is_empty() {
-                true => self.filter.first_horizon_ms(),
-                false => self.filter.first_horizon_ms().min(next.horizon_ms),
-            };
+            // The old values stand for the segments that this pass has not seen yet.
+            let unseen = if rest.is_empty() { Compacted::NEVER } else { next };
+            next.horizon_ms = self.filter.first_horizon_ms().min(unseen.horizon_ms);
+            next.without_horizon = self.filter.without_horizon().min(unseen.without_horizon);
             next.entries_start = next.entries_start.max((facts.last_index, facts.next_offset));
             swap(self.log, segment, next).await?;
         }
         Ok(())
     }
 
-    async fn map_keys(&mut self, sources: &[Source]) -> Result<(), ReadError> {
-        let clean = self.filter.end();
-        for (part, _) in sources.iter().filter(|(part, _)| part.next_offset > clean) {
+    async fn map_keys(&mut self, dirty: &[Source]) -> Result<(), ReadError> {
+        for (part, _) in dirty {
             let mut walk = self.log.walk(*part).await?;
             while let Some(batch) = self.next(&mut walk).await? {
                 if !self.filter.map(&batch) {

@@ -25,7 +25,7 @@ use crate::types::{Offset, PartitionIdentity};
 
 const FILE_NAME: &str = "compaction";
 const MAGIC: u32 = u32::from_le_bytes(*b"CKCP");
-const VERSION: u16 = 1;
+const VERSION: u16 = 2;
 /// The permits of `PartitionInner::readers`: a reader takes one, and a swap takes all.
 pub(crate) const READERS_MAX: u64 = 1 << 32;
 
@@ -38,6 +38,9 @@ pub struct Compacted {
     pub clean: Offset,
     /// The earliest delete horizon below `clean`; `i64::MAX` for none.
     pub horizon_ms: i64,
+    /// The last offset of the first batch below `clean` that gets its delete horizon only when all
+    /// other replicas have compacted it; `i64::MAX` for none.
+    pub without_horizon: Offset,
     /// The last Raft entry whose segment was replaced, and the offset after it.
     pub entries_start: (Index, Offset),
 }
@@ -48,6 +51,7 @@ impl Compacted {
         swaps: 0,
         clean: Offset(0),
         horizon_ms: i64::MAX,
+        without_horizon: Offset(i64::MAX),
         entries_start: (Index(0), Offset(0)),
     };
 
@@ -62,6 +66,7 @@ impl Compacted {
             &self.swaps.to_le_bytes(),
             &self.clean.0.to_le_bytes(),
             &self.horizon_ms.to_le_bytes(),
+            &self.without_horizon.0.to_le_bytes(),
             &self.entries_start.0 .0.to_le_bytes(),
             &self.entries_start.1 .0.to_le_bytes(),
             &copy.0.to_le_bytes(),
@@ -80,6 +85,7 @@ impl Compacted {
             swaps: fields.u64()?,
             clean: Offset(fields.i64()?),
             horizon_ms: fields.i64()?,
+            without_horizon: Offset(fields.i64()?),
             entries_start: (Index(fields.u64()?), Offset(fields.i64()?)),
         };
         Ok((compacted, Offset(fields.i64()?)))
