@@ -208,3 +208,15 @@ fn retention_deletes_compacted_segments() {
     table.write("d e d -e");
     (1..=3).for_each(|node| assert_eq!(table.read(node), "d"));
 }
+
+#[test]
+fn a_clock_that_was_behind_removes_no_tombstone_early() {
+    let table = Table::new(3);
+    let (wrong, world) = (table.nodes[1], &table.cluster.world);
+    table.ask(async |client| client.set(1, TABLE, "delete.retention.ms", "600000").await);
+    world.set_wall_clock(table.cluster.node(wrong), -24 * 3_600_000);
+    table.write("a b -a");
+    world.set_wall_clock(table.cluster.node(wrong), 0);
+    table.settle();
+    assert_eq!(table.read(wrong), "b -a");
+}

@@ -198,6 +198,7 @@ fn a_topic_resolves_to_typed_values() {
             min_lag_ms: 0,
             max_lag_ms: i64::MAX,
             delete_retention_ms: 86_400_000,
+            timestamp_after_max_ms: 3_600_000,
         },
         cleanup: CleanupPolicy { delete: true, compact: false },
         compression: Compression::Producer,

@@ -180,6 +180,7 @@ impl TopicConfig {
                 min_lag_ms: long("min.compaction.lag.ms"),
                 max_lag_ms: long("max.compaction.lag.ms"),
                 delete_retention_ms: long("delete.retention.ms"),
+                timestamp_after_max_ms: long("message.timestamp.after.max.ms"),
             },
             compression: match value("compression.type").as_str() {
                 "uncompressed" => Compression::Uncompressed,

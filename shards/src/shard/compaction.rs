@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! question: group u64, replica that is asked u64
-//! answer:   its last committed entry u64, its clean offset i64; none if that replica does not run here
+//! answer:   its last committed entry u64, its clean offset i64, its clock in ms i64;
+//!           none if that replica does not run here
 //! ```
 //! Numbers are little-endian.
 
@@ -98,6 +99,7 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
         stable,
         replicated: others.replicated,
         clean_elsewhere: others.clean,
+        elsewhere_ms: others.wall_ms.unwrap_or(i64::MIN),
         key_map_bytes: broker.config().cleaner_key_map_bytes / shards,
         bytes_per_s: broker.config().cleaner_bytes_per_s / shards,
         // Half of the reserve, since compaction is what frees a disk that is full of compacted topics.
@@ -115,6 +117,8 @@ struct Others {
     replicated: Index,
     /// The lowest clean offset.
     clean: Offset,
+    /// The slowest clock.
+    wall_ms: Option<i64>,
     /// A node whose replica does not answer, or lacks entries that are in segments here.
     behind: Option<NodeId>,
 }
@@ -124,6 +128,7 @@ struct Others {
 struct Progress {
     committed: Index,
     clean: Offset,
+    wall_ms: i64,
 }
 
 /// `None` if the partition is deleted.
@@ -131,7 +136,12 @@ async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
     let (Owner { group, replica: own }, nodes) = (log.identity().owner, broker.nodes());
     let replicas = broker.image().partition_by_group(group)?.partition.replicas.to_vec();
     let (members, flushed) = (broker.groups().membership(group)?, log.flushed());
-    let mut others = Others { replicated: Index(u64::MAX), clean: Offset(i64::MAX), behind: None };
+    let mut others = Others {
+        replicated: Index(u64::MAX),
+        clean: Offset(i64::MAX),
+        wall_ms: None,
+        behind: None,
+    };
     for replica in replicas.iter().filter(|replica| replica.id != own) {
         let (node, id) = (replica.node, replica.id.0);
         let progress = ask(broker, group, replica).await.unwrap_or_default();
@@ -142,6 +152,7 @@ async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
             others.replicated = others.replicated.min(progress.committed);
         }
         others.clean = others.clean.min(progress.clean);
+        others.wall_ms = Some(others.wall_ms.unwrap_or(i64::MAX).min(progress.wall_ms));
         others.behind = others.behind.or((progress.committed < flushed).then_some(node));
     }
     Some(others)
@@ -153,7 +164,8 @@ async fn ask(broker: &Broker, group: GroupId, replica: &Replica) -> Option<Progr
     let answer = network.call(replica.node, Place::Group(group), PROGRESS, question, PATIENCE);
     let answer = answer.await.ok()?;
     let mut fields = Fields::new(&answer);
-    Some(Progress { committed: Index(fields.u64().ok()?), clean: Offset(fields.i64().ok()?) })
+    let (committed, clean) = (Index(fields.u64().ok()?), Offset(fields.i64().ok()?));
+    Some(Progress { committed, clean, wall_ms: fields.i64().ok()? })
 }
 
 /// Answers another node.
@@ -168,5 +180,6 @@ pub(super) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let log = partition.log();
     let (committed, _) = log.last_entry();
     let clean = log.compacted().clean.max(log.log_start());
-    Some([committed.0.to_le_bytes(), clean.0.to_le_bytes()].concat().into())
+    let wall_ms = broker.shard().wall_ms();
+    Some([committed.0.to_le_bytes(), clean.0.to_le_bytes(), wall_ms.to_le_bytes()].concat().into())
 }

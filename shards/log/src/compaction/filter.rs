@@ -46,12 +46,19 @@ pub(super) struct Horizons {
     pub delete_retention_ms: i64,
     /// All other replicas have compacted their logs below this offset.
     pub clean_elsewhere: Offset,
+    /// What the slowest clock of the other replicas shows.
+    pub elsewhere_ms: i64,
+    /// By how much a record's time may have been ahead of the leader's clock.
+    pub timestamp_after_max_ms: i64,
 }
 
 impl Horizons {
     /// The horizon of a batch that has none yet, if it may get one.
     fn of(&self, header: &BatchHeader) -> Option<i64> {
-        let horizon_ms = self.now_ms.saturating_add(self.delete_retention_ms);
+        // A clock that is behind would set a horizon that is over as soon as the clock is corrected.
+        let appended_ms = header.max_timestamp.saturating_sub(self.timestamp_after_max_ms);
+        let now_ms = self.now_ms.max(self.elsewhere_ms).max(appended_ms);
+        let horizon_ms = now_ms.saturating_add(self.delete_retention_ms);
         (header.next_offset() <= self.clean_elsewhere.0).then_some(horizon_ms)
     }
 }
@@ -201,4 +208,29 @@ fn records_of(batch: &Batch) -> Option<DecompressedRecords> {
         DecompressedRecords::new(batch, decompressed_max_bytes(batch).max(DECOMPRESSED_MAX_BYTES))
             .ok()?;
     records.iter().all(|record| record.is_ok()).then_some(records)
+}
+
+#[cfg(test)]
+mod tests {
+    use net::builder::BatchBuilder;
+
+    use super::*;
+
+    #[test]
+    fn a_horizon_is_not_before_the_time_that_a_record_proves() {
+        let tombstone = BatchBuilder::new().record(5_000, Some(b"key"), None).build().unwrap();
+        let horizon = |now_ms, timestamp_after_max_ms| {
+            let horizons = Horizons {
+                now_ms,
+                delete_retention_ms: 10,
+                clean_elsewhere: Offset(i64::MAX),
+                elsewhere_ms: i64::MIN,
+                timestamp_after_max_ms,
+            };
+            horizons.of(&tombstone.header)
+        };
+        assert_eq!(horizon(6_000, 100), Some(6_010));
+        assert_eq!(horizon(1_000, 100), Some(4_910));
+        assert_eq!(horizon(1_000, i64::MAX), Some(1_010), "a client may have sent any time");
+    }
 }

@@ -47,6 +47,8 @@ pub struct CompactionConfig {
     pub max_lag_ms: i64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
+    /// `message.timestamp.after.max.ms`.
+    pub timestamp_after_max_ms: i64,
 }
 
 /// How far a pass may go, and what it may use.
@@ -58,6 +60,8 @@ pub struct CompactionLimits {
     pub replicated: Index,
     /// All other replicas have compacted their logs below this offset.
     pub clean_elsewhere: Offset,
+    /// What the slowest clock of the other replicas shows; `i64::MIN` if there is none.
+    pub elsewhere_ms: i64,
     /// The memory for keys. Each takes 27 bytes.
     pub key_map_bytes: u64,
     /// The limit of reads and writes together.
@@ -117,6 +121,8 @@ impl PartitionLog {
             now_ms: context.shard.wall_ms(),
             delete_retention_ms: config.delete_retention_ms,
             clean_elsewhere: limits.clean_elsewhere,
+            elsewhere_ms: limits.elsewhere_ms,
+            timestamp_after_max_ms: config.timestamp_after_max_ms,
         };
         let filter = Filter::new(keys, transactions(), clean, horizons);
         let pace = Pace::new(context, limits.bytes_per_s);
