@@ -13,6 +13,7 @@ use super::batch::testing::batch;
 use super::*;
 
 mod behaviour;
+mod compaction;
 mod damage;
 mod entries;
 mod golden;

@@ -155,6 +155,16 @@ impl Filter {
         kept
     }
 
+    /// The producers whose next marker must stay. With [`Filter::rewind`], the batches that follow
+    /// can be passed to [`Filter::apply`] once more.
+    pub fn unfinished(&self) -> BTreeSet<i64> {
+        self.unfinished.clone()
+    }
+
+    pub fn rewind(&mut self, unfinished: BTreeSet<i64>) {
+        self.unfinished = unfinished;
+    }
+
     /// Removes records that were replaced, and tombstones and markers whose time is over.
     fn retain(&mut self, batch: &Batch) -> Option<Batch> {
         let header = &batch.header;

@@ -2,7 +2,8 @@
 //!
 //! A *pass* reads the dirty part of the log into a map of keys (`key_map`) until that is full. Then
 //! it copies the closed segments up to there without the records that `filter` removes (`writer`),
-//! and replaces them (`swap`). Small neighbours become one segment. A pass may end after any swap.
+//! and replaces them (`swap`). Small neighbours become one segment, and an earlier copy in which
+//! nothing changes stays as it is. A pass may end after any swap.
 //!
 //! Each replica compacts its own log. A copy does not hold Raft entries any more, so the start of
 //! the entries moves past it, and a replica that lacks such entries gets a snapshot (`successor`).
@@ -17,6 +18,7 @@ mod writer;
 use std::io;
 
 use net::batch::Batch;
+use net::rewrite::is_filler;
 use wal::Index;
 
 use crate::map::ClosedFacts;
@@ -225,10 +227,12 @@ impl Pass<'_> {
         while !rest.is_empty() {
             let neighbours;
             (neighbours, rest) = rest.split_at(self.mergeable(rest));
-            let (mut writer, facts) =
-                (SegmentWriter::new(self.log), neighbours[neighbours.len() - 1].1);
-            let copied = self.copy(neighbours, &mut writer).await;
-            let segment = writer.finish(copied, facts.closed_ms).await?;
+            let (facts, mut segment) = (neighbours[neighbours.len() - 1].1, None);
+            if !self.is_unchanged(neighbours).await? {
+                let mut writer = SegmentWriter::new(self.log);
+                let copied = self.copy(neighbours, &mut writer).await;
+                segment = Some(writer.finish(copied, facts.closed_ms).await?);
+            }
             let mut next = self.log.state.borrow().compacted;
             next.clean = next.clean.max(self.filter.end().min(facts.next_offset));
             // The old values stand for the segments that this pass has not seen yet.
@@ -236,9 +240,35 @@ impl Pass<'_> {
             next.horizon_ms = self.filter.first_horizon_ms().min(unseen.horizon_ms);
             next.without_horizon = self.filter.without_horizon().min(unseen.without_horizon);
             next.entries_start = next.entries_start.max((facts.last_index, facts.next_offset));
-            swap(self.log, segment, next).await?;
+            match segment {
+                Some(segment) => swap(self.log, segment, next).await?,
+                // Only the horizons differ. If a restart forgets that, the next pass is early.
+                None => self.log.state.borrow_mut().compacted = next,
+            }
         }
         Ok(())
+    }
+
+    /// Whether this is one clean copy, which this pass would only write again. It reads up to the
+    /// first change.
+    async fn is_unchanged(&mut self, sources: &[Source]) -> Result<bool, ReadError> {
+        let [(part, facts)] = sources else { return Ok(false) };
+        if facts.last_index > Index(0) || part.next_offset > self.log.state.borrow().compacted.clean
+        {
+            return Ok(false);
+        }
+        let (mut walk, unfinished) = (self.log.walk(*part).await?, self.filter.unfinished());
+        while let Some(batch) = self.next(&mut walk).await? {
+            let is_same = match self.filter.apply(&batch) {
+                Some(kept) => kept.bytes == batch.bytes,
+                None => is_filler(&batch.bytes),
+            };
+            if !is_same {
+                self.filter.rewind(unfinished);
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn map_keys(&mut self, dirty: &[Source]) -> Result<(), ReadError> {
