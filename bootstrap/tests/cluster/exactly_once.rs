@@ -526,6 +526,7 @@ fn mutation_stable_offset_ahead() {
 fn mutation_swap_before_sync() {
     let mutation = Mutation::SwapBeforeSync;
     assert_revealed(mutation, 10, &["STUCK"], |seed| {
+        interrupt_compaction(seed, None).unwrap();
         interrupt_compaction(seed, Some(mutation)).map(drop)
     });
 }
