@@ -220,3 +220,19 @@ fn a_clock_that_was_behind_removes_no_tombstone_early() {
     table.settle();
     assert_eq!(table.read(wrong), "b -a");
 }
+
+#[test]
+fn another_replica_sends_what_the_leader_cannot_read() {
+    let table = Table::new(3);
+    let (leader, away) = (table.nodes[0], table.nodes[1]);
+    table.cluster.crash(away, CrashKind::Kill);
+    table.write("a b a");
+    let disk = table.cluster.disk(leader);
+    let first = disk.files().into_iter().find(|path| path.ends_with("00000000000000000000.log"));
+    assert!(disk.flip_bits(first.unwrap(), 1_000, 1));
+    table.cluster.revive(away);
+    table.settle();
+    assert_eq!(table.metric(leader, "chronik_partition_damaged"), 1.0);
+    assert!(table.has_copy(away));
+    assert_eq!(table.read(away), "b a");
+}

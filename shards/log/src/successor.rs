@@ -59,17 +59,26 @@ impl PartitionLog {
     }
 
     /// Bytes of the batches before the entries: from the batch with offset `from`, without its first
-    /// `skip` bytes. `None` if they cannot be read, or if the log has had another number of swaps.
-    pub async fn read_old(&self, swaps: u64, from: Offset, skip: usize) -> Option<Bytes> {
-        let up_to = self.inner.state.borrow().entries_offset?;
+    /// `skip` bytes. `None` if the log has changed since it had this number of swaps.
+    pub async fn read_old(
+        &self,
+        swaps: u64,
+        from: Offset,
+        skip: usize,
+    ) -> Result<Option<Bytes>, ReadError> {
+        let Some(up_to) = self.inner.state.borrow().entries_offset else { return Ok(None) };
         let mut bytes = Vec::new();
         if from < up_to {
             let request = ReadRequest { from, up_to, max_bytes: READ_BYTES, at_least_one: true };
-            bytes = self.read(request).await.ok()?.batches.concat();
+            bytes = match self.read(request).await {
+                // Retention may also have removed a segment during the read.
+                Err(_) if from < self.log_start() || self.inner.removed.get() => return Ok(None),
+                read => read?.batches.concat(),
+            };
         }
         bytes.truncate(skip.saturating_add(PIECE_MAX_BYTES));
-        (self.compacted().swaps == swaps && skip <= bytes.len())
-            .then(|| Bytes::from(bytes).slice(skip..))
+        let is_same = self.compacted().swaps == swaps && skip <= bytes.len();
+        Ok(is_same.then(|| Bytes::from(bytes).slice(skip..)))
     }
 
     /// Finds the segment that begins after an entry. The first one in the folder may lie before it, if

@@ -37,7 +37,7 @@ use coordinators::transactions::TRANSACTIONS_TOPIC;
 use log::{Offset, PartitionLog};
 use metadata::TopicId;
 use raft::Groups;
-use rt::Notify;
+use rt::{Instant, Notify};
 use wal::{Index, Owner, Term};
 
 pub use append::{AppendError, Appended, Full};
@@ -102,6 +102,8 @@ pub struct Partition {
     deleted: bool,
     /// Some records cannot be read.
     unreadable: Option<Unreadable>,
+    /// When this replica last gave up its leadership for that reason.
+    handed_over: Option<Instant>,
     /// Why this replica cannot continue and must be taken offline.
     failure: Option<String>,
     /// Notified when there is a failure.
@@ -154,6 +156,7 @@ impl Partition {
             traffic: Traffic::default(),
             deleted: false,
             unreadable: None,
+            handed_over: None,
             failure: None,
             alarm,
             elections,

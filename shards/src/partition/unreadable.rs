@@ -3,9 +3,15 @@
 //! The partition goes on serving all others. Health and metrics name it until the log start has passed
 //! the damage, or the process ends.
 
+use std::time::Duration;
+
 use log::{Offset, ReadError};
+use rt::Instant;
 
 use super::Partition;
+
+/// If no replica can read some records, the group must not change its leader all the time.
+const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The last damage that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +40,15 @@ impl Partition {
         if let ReadError::Damaged { offset, .. } | ReadError::Wal { offset, .. } = *error {
             self.unreadable = Some(Unreadable { offset, reason });
         }
+    }
+
+    /// Whether another replica is to lead now, because this one cannot read what a third one lacks.
+    pub fn may_hand_over(&mut self, now: Instant) -> bool {
+        let is_due = self.handed_over.is_none_or(|last| last + HAND_OVER_INTERVAL <= now);
+        if is_due {
+            self.handed_over = Some(now);
+        }
+        is_due
     }
 
     /// Why some records at or above the log start cannot be read, as far as anybody has tried.

@@ -63,6 +63,9 @@ async fn compact_all(broker: &Broker) -> bool {
             Err(error) => {
                 failed += 1;
                 tracing::error!("cannot compact {topic}-{number}: {error}");
+                if matches!(error, ReadError::Damaged { .. }) {
+                    partition.borrow_mut().note_unreadable(&error);
+                }
             }
         }
         partition.borrow_mut().forget_aborted();

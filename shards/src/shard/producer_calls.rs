@@ -6,7 +6,8 @@
 //! answer:   up to index u64, is complete u8, a piece of the states (`partition/producers/snapshot.rs`);
 //!           none if that replica does not run here
 //! question: group u64, replica that is asked u64, swaps u64, offset i64, bytes to skip u64
-//! answer:   bytes of batches (`PartitionLog::read_old`); none if that replica has compacted since
+//! answer:   bytes of batches (`PartitionLog::read_old`); none if that replica has compacted since,
+//!           or cannot read them
 //! ```
 //! Numbers are little-endian.
 
@@ -22,9 +23,10 @@ use replication::{Place, BULK_KINDS};
 use wal::{FieldError, Fields, GroupId, Index, Owner, ReplicaId};
 
 use super::nodes::Nodes;
-use super::Broker;
+use super::{leaderships, Broker};
 use crate::partition::log_archive::{ChangesRead, Replicas};
 use crate::partition::producers::Changes;
+use crate::partition::PartitionRef;
 
 pub(super) const PRODUCERS: u16 = BULK_KINDS + 1;
 pub(super) const BATCHES: u16 = BULK_KINDS + 2;
@@ -104,7 +106,26 @@ pub(super) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Optio
         ));
     }
     let log = partition.borrow().log().clone();
-    log.read_old(number()?, Offset(number()? as i64), number()? as usize).await
+    let read = log.read_old(number()?, Offset(number()? as i64), number()? as usize).await;
+    read.unwrap_or_else(|error| {
+        partition.borrow_mut().note_unreadable(&error);
+        let_another_send(broker, &partition);
+        None
+    })
+}
+
+/// Only a leader offers snapshots. If its batches cannot be read, a replica that is in sync takes over.
+fn let_another_send(broker: &Broker, partition: &PartitionRef) {
+    let group = partition.borrow().identity().owner.group;
+    let in_sync = broker.nodes().in_sync(&broker.image(), group);
+    let is_in_sync =
+        |replica| broker.node_of(group, replica).is_some_and(|it| in_sync.contains(&it));
+    let followers = broker.groups().followers(group).into_iter();
+    let able = followers.filter(|it| it.is_voter && !it.needs_snapshot && is_in_sync(it.replica));
+    let Some(heir) = able.max_by_key(|follower| follower.matched) else { return };
+    if partition.borrow_mut().may_hand_over(broker.shard().now()) {
+        leaderships::hand_over(broker, group, heir.replica);
+    }
 }
 
 fn encode(changes: &Changes) -> Bytes {
