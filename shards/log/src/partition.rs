@@ -88,6 +88,8 @@ pub(super) struct PartitionInner {
     pub has_leftovers: Cell<bool>,
     /// Of this log and of those that were to take its place.
     pub newest_generation: Cell<u32>,
+    /// Held while a log is made that is to take its place.
+    pub succession: Semaphore,
     /// Held while files of a segment are created, extended, truncated or removed.
     pub files_turn: Semaphore,
     /// Held by readers, so that compaction replaces no segment under them.
@@ -182,6 +184,7 @@ impl PartitionLog {
             has_older: Cell::new(identity.generation > 0),
             has_leftovers: Cell::new(true),
             newest_generation: Cell::new(identity.generation),
+            succession: Semaphore::new(1),
             files_turn: Semaphore::new(1),
             syncs: Syncs::default(),
             making_room: Cell::new(false),
@@ -315,10 +318,11 @@ impl PartitionLog {
     }
 
     /// The replica is gone for good: removes its folders. Current reads end with an error. Waits
-    /// for the current round.
+    /// for the current round, and for the end of a copy from another replica.
     pub async fn remove(&self) -> std::io::Result<()> {
         self.inner.removed.set(true);
         let context = &self.inner.context;
+        let _copy = self.inner.succession.acquire(1).await;
         let _alone = context.round.acquire(1).await;
         let _turn = self.inner.files_turn.acquire(1).await;
         self.inner.leave_dirty_list();

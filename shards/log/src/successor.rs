@@ -14,7 +14,7 @@ use wal::{Index, Term};
 
 use super::compaction::{swap, Compacted, Pace, SegmentWriter};
 use super::epochs::{EpochList, EpochStart};
-use super::partition::{PartitionLog, Strays};
+use super::partition::{PartitionInner, PartitionLog, Strays};
 use super::read::{ReadError, ReadRequest};
 use super::segment_flush::ProducerChanges;
 use super::state::{Flushed, LogState};
@@ -116,6 +116,9 @@ impl PartitionLog {
         producers: &dyn Fn(Index, usize) -> ProducerChanges,
         old: OldBatches<'_>,
     ) -> Result<(PartitionLog, Bytes), ReadError> {
+        // The replica's folders are not removed while this is held.
+        let _turn = self.inner.succession.acquire(1).await;
+        self.check_present()?;
         let Beginning { index, offset, epochs, log_start, .. } = beginning;
         let context = &self.inner.context;
         let epochs = EpochList::from_entries(epochs.clone())
@@ -133,7 +136,7 @@ impl PartitionLog {
         let log = PartitionLog::with(context, identity, config, state, strays);
         log.inner.has_leftovers.set(false);
         let filling = async {
-            log.copy_old(beginning, old).await?;
+            self.copy_old(&log.inner, beginning, old).await?;
             log.inner.state.borrow_mut().flushed = flushed;
             log.inner.settled.set(*offset);
             Ok::<_, ReadError>(state_file::keep(&log.inner, producers, flushed).await?)
@@ -147,9 +150,14 @@ impl PartitionLog {
         Ok((log, checkpoint.encode(&identity).into()))
     }
 
-    /// Fills this new log with the batches before the entries.
-    async fn copy_old(&self, beginning: &Beginning, old: OldBatches<'_>) -> Result<(), ReadError> {
-        let (log, context) = (&*self.inner, &self.inner.context);
+    /// Fills the new log with the batches before the entries.
+    async fn copy_old(
+        &self,
+        log: &PartitionInner,
+        beginning: &Beginning,
+        old: OldBatches<'_>,
+    ) -> Result<(), ReadError> {
+        let context = &self.inner.context;
         let (next, end) = (beginning.log_start, beginning.offset);
         // Even if there are none: a later swap would have removed aborted transactions from the producers.
         let rest = old(next, 0).await.map_err(io::Error::other)?;
@@ -159,6 +167,7 @@ impl PartitionLog {
             context.files.make_dir(&log.identity).await?;
             let mut writer = SegmentWriter::new(log);
             while let Some(fitting) = batch.take_if(|batch| writer.fits(&batch.header)) {
+                self.check_present()?;
                 writer.append(&fitting).await?;
                 pace.after(fitting.bytes.len() as u64).await;
                 batch = source.next().await?;
@@ -167,6 +176,14 @@ impl PartitionLog {
             swap(log, segment, beginning.compacted).await?;
         }
         Ok(())
+    }
+
+    /// A copy is not needed any more if the replica is gone, or if the broker stops.
+    fn check_present(&self) -> Result<(), ReadError> {
+        match self.inner.removed.get() || self.inner.context.closing.get() {
+            true => Err(ReadError::Removed),
+            false => Ok(()),
+        }
     }
 
     /// One that neither a folder has nor an earlier call has returned.

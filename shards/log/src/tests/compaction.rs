@@ -3,7 +3,14 @@
 //! The records of these batches cannot be decoded, so a pass keeps them all. Whole brokers test which
 //! records are removed (`bootstrap/tests/cluster`).
 
+use std::time::Duration;
+
 use super::*;
+
+/// The other replica has this number of compacted batches, of about this length.
+const BATCHES: i64 = 4;
+const BATCH_BYTES: usize = 100_000;
+const ANSWER_TIME: Duration = Duration::from_millis(100);
 
 async fn bench(shard: &Shard) -> Bench {
     Bench::start(shard.clone(), Rc::default(), LogOptions::default()).await
@@ -40,4 +47,50 @@ fn a_clean_segment_without_changes_is_not_written_again() {
             assert_eq!(bench.context.stats().compaction_written_bytes, pass * length);
         }
     });
+}
+
+/// Lets a log copy the batches of another replica.
+async fn copy(log: &PartitionLog) -> Result<PartitionLog, ReadError> {
+    let (index, offset) = (Index(50), Offset(BATCHES));
+    let beginning = Beginning {
+        index,
+        offset,
+        epochs: Vec::new(),
+        log_start: Offset(0),
+        compacted: Compacted { entries_start: (index, offset), ..Compacted::NEVER },
+    };
+    let producers = |_, _| ProducerChanges {
+        bytes: Bytes::new(),
+        up_to: index,
+        complete: true,
+        state_bytes: 0,
+    };
+    let old = |from: Offset, _| -> Local<'static, Result<Bytes, String>> {
+        let shard = log.inner.context.shard.clone();
+        Box::pin(async move {
+            shard.sleep(ANSWER_TIME).await;
+            Ok(batch(from.0, 1, 5, 1, &[7; BATCH_BYTES]))
+        })
+    };
+    log.succeed(&beginning, FIRST_TERM, &producers, &old).await.map(|(log, _)| log)
+}
+
+async fn has_copy(bench: &Bench) -> bool {
+    bench.context.files.newest_generation(&identity(0)).await.unwrap() > Some(0)
+}
+
+#[test]
+fn a_replica_can_be_removed_at_any_time_of_a_copy() {
+    for quarters in 0..4 * (BATCHES as u32 + 1) {
+        rt::sim::run(1, move |shard| async move {
+            let bench = bench(&shard).await;
+            let log = bench.open(0, SegmentConfig::default()).await.log;
+            let copying = log.clone();
+            let copying = shard.spawn(async move { copy(&copying).await.map(drop) });
+            shard.sleep(ANSWER_TIME / 4 * quarters).await;
+            log.remove().await.unwrap();
+            assert!(matches!(copying.await, Ok(()) | Err(ReadError::Removed)));
+            assert!(bench.context.take_fault().is_none() && !has_copy(&bench).await);
+        });
+    }
 }
