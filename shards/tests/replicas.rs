@@ -89,6 +89,10 @@ impl Replicas for Others {
         false
     }
 
+    fn copy_limits(&self) -> log::CopyLimits {
+        log::CopyLimits { bytes_per_s: u64::MAX, free_bytes_min: 0 }
+    }
+
     fn old_batches(
         &self,
         of: Owner,

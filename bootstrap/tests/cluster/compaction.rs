@@ -236,3 +236,24 @@ fn another_replica_sends_what_the_leader_cannot_read() {
     assert!(table.has_copy(away));
     assert_eq!(table.read(away), "b a");
 }
+
+/// It does not write into the reserve, and the others do not wait for it.
+#[test]
+fn a_replica_copies_the_log_only_if_its_disk_has_room() {
+    let table = Table::new(3);
+    let (leader, away) = (table.nodes[0], table.nodes[1]);
+    table.cluster.crash(away, CrashKind::Kill);
+    let keys = (0..240).map(|key| key.to_string()).collect::<Vec<_>>().join(" ");
+    table.write(&keys);
+    let (disk, reserve) = (table.cluster.disk(away), options(away, 3).disk_reserve_bytes);
+    let space = disk.space();
+    disk.set_capacity(space.total_bytes - space.available_bytes + reserve + (800 << 10));
+    table.cluster.revive(away);
+    table.write("a b a");
+    assert_eq!(table.read(leader), format!("{keys} b a"));
+    assert!(!table.has_copy(away));
+    disk.set_capacity(space.total_bytes);
+    table.settle();
+    table.settle();
+    assert_eq!(table.read(away), format!("{keys} b a"));
+}

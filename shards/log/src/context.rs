@@ -79,6 +79,8 @@ pub struct LogContext {
     pub(super) staging: Semaphore,
     /// How segments are read.
     pub(super) read_throttle: ReadThrottle,
+    /// The passes of compaction and copies from other replicas that run now.
+    pub(super) copies: Cell<u64>,
     cache: RefCell<CacheQueue>,
     /// An error after which the written data must not be used.
     fault: RefCell<Option<io::Error>>,
@@ -129,6 +131,7 @@ impl LogContext {
             round_buffers: RefCell::default(),
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             read_throttle,
+            copies: Cell::new(0),
             cache: RefCell::default(),
             fault: RefCell::default(),
             closing: Cell::new(false),

@@ -69,7 +69,7 @@ pub use segment_flush::{
 pub use segment_identity::ForeignSegment;
 pub use staged_batches::{StagedBatch, StagedEntry, STAGED_HEAD_BYTES};
 pub use state_file::StateChunks;
-pub use successor::{Beginning, OldBatches};
+pub use successor::{Beginning, CopyLimits, OldBatches};
 pub use types::{
     CommittedBatch, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset, PartitionIdentity,
     Payload, Position, RecordSearch, SegmentConfig, StagedAt, BARE_BODY_MAX_BYTES,

@@ -90,6 +90,8 @@ pub(super) struct PartitionInner {
     pub newest_generation: Cell<u32>,
     /// Held while a log is made that is to take its place.
     pub succession: Semaphore,
+    /// The disk had no room for that log just now.
+    pub lacks_room: Cell<bool>,
     /// Held while files of a segment are created, extended, truncated or removed.
     pub files_turn: Semaphore,
     /// Held by readers, so that compaction replaces no segment under them.
@@ -185,6 +187,7 @@ impl PartitionLog {
             has_leftovers: Cell::new(true),
             newest_generation: Cell::new(identity.generation),
             succession: Semaphore::new(1),
+            lacks_room: Cell::new(false),
             files_turn: Semaphore::new(1),
             syncs: Syncs::default(),
             making_room: Cell::new(false),

@@ -7,26 +7,41 @@
 //! folders are removed after it. Belongs to one shard.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use net::batch::{Batch, BatchError};
 use wal::{Index, Term};
 
-use super::compaction::{swap, Compacted, Pace, SegmentWriter};
+use super::compaction::{swap, Compacted, Pace, SegmentWriter, Space};
 use super::epochs::{EpochList, EpochStart};
 use super::partition::{PartitionInner, PartitionLog, Strays};
 use super::read::{ReadError, ReadRequest};
 use super::segment_flush::ProducerChanges;
 use super::state::{Flushed, LogState};
 use super::state_file;
+use super::syncs::is_full;
 use super::types::{Local, Offset, PartitionIdentity};
 
 /// How much of the batches before the entries is read at once, and the most that is sent at once.
 const READ_BYTES: u64 = 512 << 10;
 const PIECE_MAX_BYTES: usize = 8 << 20;
+/// The pause after a failed copy, and after one for which the disk had no room. The leader repeats its
+/// offer as soon as it hears of the failure.
+const FAILED_PAUSE: Duration = Duration::from_secs(1);
+const NO_ROOM_PAUSE: Duration = Duration::from_secs(10);
 
 /// Asks the other replica for [`PartitionLog::read_old`], with an offset and the bytes to skip.
 pub type OldBatches<'a> = &'a dyn Fn(Offset, usize) -> Local<'static, Result<Bytes, String>>;
+
+/// What the copy of another replica's batches may use.
+#[derive(Debug, Clone, Copy)]
+pub struct CopyLimits {
+    /// For all copies of the shard together, those of compaction included.
+    pub bytes_per_s: u64,
+    /// A copy is refused or given up if it would leave fewer free bytes.
+    pub free_bytes_min: u64,
+}
 
 /// Where the entries begin that a log still has.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +54,8 @@ pub struct Beginning {
     pub epochs: Vec<EpochStart>,
     /// At most `offset`. The batches in between are not entries any more, and must be copied.
     pub log_start: Offset,
+    /// The length of the segments that hold these batches.
+    pub old_bytes: u64,
     pub compacted: Compacted,
 }
 
@@ -55,7 +72,9 @@ impl PartitionLog {
         };
         let epochs = state.epochs.below(offset).entries().to_vec();
         let (log_start, compacted) = (state.log_start.min(offset), state.compacted);
-        Some(Beginning { index, offset, epochs, log_start, compacted })
+        let old = state.closed.iter().filter(|it| log_start < it.next_offset);
+        let old_bytes = old.filter(|it| it.next_offset <= offset).map(|it| it.length).sum();
+        Some(Beginning { index, offset, epochs, log_start, old_bytes, compacted })
     }
 
     /// Bytes of the batches before the entries: from the batch with offset `from`, without its first
@@ -115,6 +134,30 @@ impl PartitionLog {
         term: Term,
         producers: &dyn Fn(Index, usize) -> ProducerChanges,
         old: OldBatches<'_>,
+        limits: CopyLimits,
+    ) -> Result<(PartitionLog, Bytes), ReadError> {
+        let made = self.make_successor(beginning, term, producers, old, limits).await;
+        if let Err(ReadError::Io(error)) = &made {
+            self.inner.lacks_room.set(is_full(error));
+            let pause = if is_full(error) { NO_ROOM_PAUSE } else { FAILED_PAUSE };
+            self.inner.context.shard.sleep(pause).await;
+            self.inner.lacks_room.set(false);
+        }
+        made
+    }
+
+    /// Whether this replica cannot catch up, because its disk has no room for [`PartitionLog::succeed`].
+    pub fn lacks_room(&self) -> bool {
+        self.inner.lacks_room.get()
+    }
+
+    async fn make_successor(
+        &self,
+        beginning: &Beginning,
+        term: Term,
+        producers: &dyn Fn(Index, usize) -> ProducerChanges,
+        old: OldBatches<'_>,
+        limits: CopyLimits,
     ) -> Result<(PartitionLog, Bytes), ReadError> {
         // The replica's folders are not removed while this is held.
         let _turn = self.inner.succession.acquire(1).await;
@@ -136,7 +179,7 @@ impl PartitionLog {
         let log = PartitionLog::with(context, identity, config, state, strays);
         log.inner.has_leftovers.set(false);
         let filling = async {
-            self.copy_old(&log.inner, beginning, old).await?;
+            self.copy_old(&log.inner, beginning, old, limits).await?;
             log.inner.state.borrow_mut().flushed = flushed;
             log.inner.settled.set(*offset);
             Ok::<_, ReadError>(state_file::keep(&log.inner, producers, flushed).await?)
@@ -156,18 +199,26 @@ impl PartitionLog {
         log: &PartitionInner,
         beginning: &Beginning,
         old: OldBatches<'_>,
+        limits: CopyLimits,
     ) -> Result<(), ReadError> {
         let context = &self.inner.context;
+        let mut space = Space::new(context, limits.free_bytes_min);
+        if beginning.old_bytes > 0 && space.usable_bytes().await < beginning.old_bytes {
+            return Err(no_room(beginning));
+        }
         let (next, end) = (beginning.log_start, beginning.offset);
         // Even if there are none: a later swap would have removed aborted transactions from the producers.
         let rest = old(next, 0).await.map_err(io::Error::other)?;
         let mut source = Source { old, next, end, rest, is_first: true };
-        let (mut batch, mut pace) = (source.next().await?, Pace::new(context, u64::MAX));
+        let (mut batch, mut pace) = (source.next().await?, Pace::new(context, limits.bytes_per_s));
         while batch.is_some() {
             context.files.make_dir(&log.identity).await?;
             let mut writer = SegmentWriter::new(log);
             while let Some(fitting) = batch.take_if(|batch| writer.fits(&batch.header)) {
                 self.check_present()?;
+                if !space.take(fitting.bytes.len() as u64).await {
+                    return Err(no_room(beginning));
+                }
                 writer.append(&fitting).await?;
                 pace.after(fitting.bytes.len() as u64).await;
                 batch = source.next().await?;
@@ -203,6 +254,15 @@ impl PartitionLog {
         }
         Ok(next)
     }
+}
+
+fn no_room(beginning: &Beginning) -> ReadError {
+    let text = format!(
+        "the copy of the compacted log needs {} free bytes besides disk_reserve_bytes; free some \
+         space, or move this replica to another node",
+        beginning.old_bytes
+    );
+    io::Error::new(io::ErrorKind::StorageFull, text).into()
 }
 
 /// The batches that another replica sends.

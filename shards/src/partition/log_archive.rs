@@ -16,8 +16,8 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use log::{
-    Beginning, Compacted, EntryContent, EpochStart, Local, Offset, PartitionLog, ProducerChanges,
-    StoredEntry,
+    Beginning, Compacted, CopyLimits, EntryContent, EpochStart, Local, Offset, PartitionLog,
+    ProducerChanges, StoredEntry,
 };
 use net::batch::BatchHeader;
 use raft::{Archive, ArchivedEntry, EntriesRead, EntryKind, Offer, Prepared, TermsRead, Wanted};
@@ -42,6 +42,9 @@ pub trait Replicas {
         from: Offset,
         skip: usize,
     ) -> Local<'static, Result<Bytes, String>>;
+
+    /// What a copy of these batches may use on this shard.
+    fn copy_limits(&self) -> CopyLimits;
 
     /// Whether disks are full, and the voters with space are no majority of a group. `voters` is asked only if
     /// any disk is full.
@@ -146,7 +149,8 @@ impl Archive for LogArchive {
             let old = |from, skip| {
                 successors.replicas.old_batches(of, beginning.compacted.swaps, from, skip)
             };
-            let made = log.succeed(&beginning, term, &changes, &old).await;
+            let limits = successors.replicas.copy_limits();
+            let made = log.succeed(&beginning, term, &changes, &old, limits).await;
             let (log, application) = made.map_err(|error| error.to_string())?;
             let successor = Successor { log, producers };
             successors.prepared.borrow_mut().insert(application.clone(), successor);
@@ -171,9 +175,9 @@ pub fn changes(producers: &ProducerStates, after: Index, bytes_max: usize) -> Pr
 
 /// The manifest of an offer, little-endian: offset i64, then a list of { epoch i32, its start i64 },
 /// log start i64, and of compaction: swaps u64, clean offset i64, delete horizon i64, first batch
-/// without one i64.
+/// without one i64, bytes before the entries u64.
 fn encode(beginning: &Beginning) -> Bytes {
-    let Beginning { offset, epochs, log_start, compacted, .. } = beginning;
+    let Beginning { offset, epochs, log_start, old_bytes, compacted, .. } = beginning;
     let mut bytes = offset.0.to_le_bytes().to_vec();
     bytes.extend_from_slice(&(epochs.len() as u32).to_le_bytes());
     for EpochStart { epoch, start } in epochs {
@@ -183,6 +187,7 @@ fn encode(beginning: &Beginning) -> Bytes {
     let Compacted { swaps, clean, horizon_ms, without_horizon, .. } = *compacted;
     let numbers = [log_start.0, swaps as i64, clean.0, horizon_ms, without_horizon.0];
     bytes.extend(numbers.into_iter().flat_map(i64::to_le_bytes));
+    bytes.extend_from_slice(&old_bytes.to_le_bytes());
     bytes.into()
 }
 
@@ -201,8 +206,9 @@ fn decode(index: Index, manifest: &[u8]) -> Result<Beginning, FieldError> {
         without_horizon: Offset(fields.i64()?),
         entries_start: (index, offset),
     };
+    let old_bytes = fields.u64()?;
     fields.end()?;
-    Ok(Beginning { index, offset, epochs, log_start, compacted })
+    Ok(Beginning { index, offset, epochs, log_start, old_bytes, compacted })
 }
 
 /// The entry as it was proposed.
@@ -229,6 +235,7 @@ mod tests {
         let epochs = vec![EpochStart { epoch: 7, start: Offset(40) }];
         let beginning = Beginning {
             log_start: Offset(5),
+            old_bytes: 700,
             compacted: Compacted {
                 swaps: 2,
                 clean: Offset(6),

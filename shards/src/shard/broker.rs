@@ -66,7 +66,7 @@ pub(super) struct Inner {
     pub(super) led: RefCell<BTreeMap<GroupId, Term>>,
     pub(super) topic_configs: RefCell<BTreeMap<TopicId, Arc<TopicConfig>>>,
     /// The broker's configuration according to that image.
-    pub(super) config: RefCell<Rc<BrokerConfig>>,
+    pub(super) config: Rc<RefCell<Rc<BrokerConfig>>>,
     sessions: RefCell<Sessions>,
     producer_ids: RefCell<ProducerIdBlock>,
     stats: Stats,
@@ -108,7 +108,7 @@ impl Broker {
             admissions: Queues::default(),
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
-            config: RefCell::new(Rc::new(config)),
+            config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
             disk_full: Cell::new(false),
             stopping: Cell::new(false),

@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! question: group u64, replica that is asked u64
-//! answer:   its last committed entry u64, its clean offset i64, its clock in ms i64;
+//! answer:   its last committed entry u64, its clean offset i64, its clock in ms i64,
+//!           1 if it has no room for the snapshot that it needs, else 0 u8;
 //!           none if that replica does not run here
 //! ```
 //! Numbers are little-endian.
@@ -132,6 +133,7 @@ struct Progress {
     committed: Index,
     clean: Offset,
     wall_ms: i64,
+    lacks_room: bool,
 }
 
 /// `None` if the partition is deleted.
@@ -150,7 +152,7 @@ async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
         let progress = ask(broker, group, replica).await.unwrap_or_default();
         // A replica gets no entries until a move has added it to the group.
         let is_member = members.voters.contains(&id) || members.learners.contains(&id);
-        let is_able = nodes.is_alive(node) && !nodes.is_full(node);
+        let is_able = nodes.is_alive(node) && !nodes.is_full(node) && !progress.lacks_room;
         if is_member && is_able && !nodes.is_offline(node, group) {
             others.replicated = others.replicated.min(progress.committed);
         }
@@ -168,7 +170,12 @@ async fn ask(broker: &Broker, group: GroupId, replica: &Replica) -> Option<Progr
     let answer = answer.await.ok()?;
     let mut fields = Fields::new(&answer);
     let (committed, clean) = (Index(fields.u64().ok()?), Offset(fields.i64().ok()?));
-    Some(Progress { committed, clean, wall_ms: fields.i64().ok()? })
+    Some(Progress {
+        committed,
+        clean,
+        wall_ms: fields.i64().ok()?,
+        lacks_room: fields.u8().ok()? == 1,
+    })
 }
 
 /// Answers another node.
@@ -184,5 +191,6 @@ pub(super) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let (committed, _) = log.last_entry();
     let clean = log.compacted().clean.max(log.log_start());
     let wall_ms = broker.shard().wall_ms();
-    Some([committed.0.to_le_bytes(), clean.0.to_le_bytes(), wall_ms.to_le_bytes()].concat().into())
+    let numbers = [committed.0.to_le_bytes(), clean.0.to_le_bytes(), wall_ms.to_le_bytes()];
+    Some(numbers.into_iter().flatten().chain([u8::from(log.lacks_room())]).collect())
 }

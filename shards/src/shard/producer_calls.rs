@@ -17,13 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use log::{Local, Offset};
+use log::{CopyLimits, Local, Offset};
 use metadata::Image;
 use replication::{Place, BULK_KINDS};
 use wal::{FieldError, Fields, GroupId, Index, Owner, ReplicaId};
 
 use super::nodes::Nodes;
 use super::{leaderships, Broker};
+use crate::config::BrokerConfig;
 use crate::partition::log_archive::{ChangesRead, Replicas};
 use crate::partition::producers::Changes;
 use crate::partition::PartitionRef;
@@ -39,11 +40,20 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(super) struct OtherReplicas {
     nodes: Nodes,
     image: Rc<RefCell<Arc<Image>>>,
+    config: Rc<RefCell<Rc<BrokerConfig>>>,
+    shards: u64,
+    disk_reserve_bytes: u64,
 }
 
 impl OtherReplicas {
     pub fn new(broker: &Broker) -> OtherReplicas {
-        OtherReplicas { nodes: broker.nodes().clone(), image: broker.inner.image.clone() }
+        OtherReplicas {
+            nodes: broker.nodes().clone(),
+            image: broker.inner.image.clone(),
+            config: broker.inner.config.clone(),
+            shards: broker.shard().count().into(),
+            disk_reserve_bytes: broker.options().disk_reserve_bytes,
+        }
     }
 
     fn ask(&self, of: Owner, kind: u16, numbers: &[u64]) -> Local<'static, Result<Bytes, String>> {
@@ -66,6 +76,12 @@ impl OtherReplicas {
 }
 
 impl Replicas for OtherReplicas {
+    fn copy_limits(&self) -> CopyLimits {
+        let bytes_per_s = self.config.borrow().cleaner_bytes_per_s / self.shards;
+        // With less than the reserve, the node would refuse the records of all partitions.
+        CopyLimits { bytes_per_s, free_bytes_min: self.disk_reserve_bytes }
+    }
+
     fn lack_space(&self, group: GroupId, voters: &dyn Fn() -> Vec<u64>) -> bool {
         let image = self.image.borrow();
         let node = |voter| self.nodes.node_of(&image, group, ReplicaId(voter));

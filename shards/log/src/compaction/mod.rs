@@ -12,6 +12,7 @@
 mod filter;
 mod key_map;
 mod pace;
+mod space;
 mod swap;
 mod writer;
 
@@ -31,12 +32,10 @@ use key_map::KeyMap;
 
 pub use filter::{AbortedTransaction, Transactions};
 pub(crate) use pace::Pace;
+pub(crate) use space::Space;
 pub use swap::Compacted;
 pub(crate) use swap::{recover, swap, READERS_MAX};
 pub(crate) use writer::SegmentWriter;
-
-/// The free space is checked whenever this much was written.
-const SPACE_STEP_BYTES: u64 = 8 << 20;
 
 /// A topic's settings of compaction.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -132,8 +131,7 @@ impl PartitionLog {
             log: &self.inner,
             filter,
             pace,
-            free_bytes_min: limits.free_bytes_min,
-            allowance: 0,
+            space: Space::new(context, limits.free_bytes_min),
         }
         .run(&sources, dirty)
         .await;
@@ -214,9 +212,7 @@ struct Pass<'a> {
     log: &'a PartitionInner,
     filter: Filter,
     pace: Pace<'a>,
-    free_bytes_min: u64,
-    /// How many bytes may be written before the free space is checked again.
-    allowance: u64,
+    space: Space<'a>,
 }
 
 impl Pass<'_> {
@@ -306,28 +302,15 @@ impl Pass<'_> {
                     continue;
                 };
                 let bytes = kept.bytes.len() as u64;
-                self.check_space(bytes).await?;
+                if !self.space.take(bytes).await {
+                    let text = "the disk has no room for the copy of a segment; free some space";
+                    return Err(io::Error::new(io::ErrorKind::StorageFull, text).into());
+                }
                 writer.append(&kept).await?;
                 self.log.context.count(|stats| stats.compaction_written_bytes += bytes);
                 self.pace.after(bytes).await;
             }
         }
-        Ok(())
-    }
-
-    async fn check_space(&mut self, bytes: u64) -> io::Result<()> {
-        if self.allowance < bytes {
-            let available = self.log.context.files.available_bytes().await;
-            self.allowance =
-                available.saturating_sub(self.free_bytes_min).min(bytes + SPACE_STEP_BYTES);
-        }
-        let full = || {
-            io::Error::new(
-                io::ErrorKind::StorageFull,
-                "the disk has no room for the copy of a segment; free some space",
-            )
-        };
-        self.allowance = self.allowance.checked_sub(bytes).ok_or_else(full)?;
         Ok(())
     }
 

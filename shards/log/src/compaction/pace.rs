@@ -1,7 +1,8 @@
 //! Limits how fast segments are copied, so that clients come first.
 //!
 //! While records are committed on this node, a copy takes short steps and rests after each of them.
-//! Otherwise it only lets other tasks run, and keeps the operator's limit.
+//! Otherwise it only lets other tasks run, and keeps the operator's limit. The copies that run at the
+//! same time share that limit.
 
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ pub(crate) struct Pace<'a> {
 
 impl Pace<'_> {
     pub fn new(context: &LogContext, bytes_per_s: u64) -> Pace<'_> {
+        context.copies.set(context.copies.get() + 1);
         Pace { context, bytes_per_s: bytes_per_s.max(1), since: context.shard.now(), bytes: 0 }
     }
 
@@ -41,7 +43,8 @@ impl Pace<'_> {
         }
         let shard = &self.context.shard;
         let taken = shard.now().saturating_since(self.since);
-        let allowed = Duration::from_secs_f64(self.bytes as f64 / self.bytes_per_s as f64);
+        let bytes = self.bytes * self.context.copies.get();
+        let allowed = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s as f64);
         let mut rest = allowed.saturating_sub(taken);
         if self.context.read_throttle.is_busy() {
             rest = rest.max((taken * REST_FACTOR).min(REST_MAX));
@@ -51,6 +54,12 @@ impl Pace<'_> {
             false => shard.sleep(rest).await,
         }
         (self.since, self.bytes) = (shard.now(), 0);
+    }
+}
+
+impl Drop for Pace<'_> {
+    fn drop(&mut self) {
+        self.context.copies.set(self.context.copies.get() - 1);
     }
 }
 

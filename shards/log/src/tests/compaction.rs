@@ -10,6 +10,7 @@ use super::*;
 /// The other replica has this number of compacted batches, of about this length.
 const BATCHES: i64 = 4;
 const BATCH_BYTES: usize = 100_000;
+const UNLIMITED: CopyLimits = CopyLimits { bytes_per_s: u64::MAX, free_bytes_min: 0 };
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
 async fn bench(shard: &Shard) -> Bench {
@@ -50,13 +51,14 @@ fn a_clean_segment_without_changes_is_not_written_again() {
 }
 
 /// Lets a log copy the batches of another replica.
-async fn copy(log: &PartitionLog) -> Result<PartitionLog, ReadError> {
+async fn copy(log: &PartitionLog, limits: CopyLimits) -> Result<PartitionLog, ReadError> {
     let (index, offset) = (Index(50), Offset(BATCHES));
     let beginning = Beginning {
         index,
         offset,
         epochs: Vec::new(),
         log_start: Offset(0),
+        old_bytes: BATCHES as u64 * BATCH_BYTES as u64,
         compacted: Compacted { entries_start: (index, offset), ..Compacted::NEVER },
     };
     let producers = |_, _| ProducerChanges {
@@ -72,7 +74,7 @@ async fn copy(log: &PartitionLog) -> Result<PartitionLog, ReadError> {
             Ok(batch(from.0, 1, 5, 1, &[7; BATCH_BYTES]))
         })
     };
-    log.succeed(&beginning, FIRST_TERM, &producers, &old).await.map(|(log, _)| log)
+    log.succeed(&beginning, FIRST_TERM, &producers, &old, limits).await.map(|(log, _)| log)
 }
 
 async fn has_copy(bench: &Bench) -> bool {
@@ -86,11 +88,41 @@ fn a_replica_can_be_removed_at_any_time_of_a_copy() {
             let bench = bench(&shard).await;
             let log = bench.open(0, SegmentConfig::default()).await.log;
             let copying = log.clone();
-            let copying = shard.spawn(async move { copy(&copying).await.map(drop) });
+            let copying = shard.spawn(async move { copy(&copying, UNLIMITED).await.map(drop) });
             shard.sleep(ANSWER_TIME / 4 * quarters).await;
             log.remove().await.unwrap();
             assert!(matches!(copying.await, Ok(()) | Err(ReadError::Removed)));
             assert!(bench.context.take_fault().is_none() && !has_copy(&bench).await);
         });
     }
+}
+
+#[test]
+fn copies_share_the_limit_of_their_shard() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, since) = (bench(&shard).await, shard.now());
+        let limits = CopyLimits { bytes_per_s: BATCH_BYTES as u64, ..UNLIMITED };
+        let first = bench.open(0, SegmentConfig::default()).await.log;
+        let second = bench.open(1, SegmentConfig::default()).await.log;
+        let copies = rt::join_all(vec![copy(&first, limits), copy(&second, limits)]).await;
+        assert!(copies.iter().all(Result::is_ok));
+        assert!(shard.now() - since > Duration::from_secs(2 * BATCHES as u64 - 2));
+    });
+}
+
+#[test]
+fn a_copy_ends_if_others_fill_the_disk() {
+    rt::sim::run(1, |shard| async move {
+        let bench = bench(&shard).await;
+        let log = bench.open(0, SegmentConfig::default()).await.log;
+        let available = bench.context.files.available_bytes().await;
+        let limits = CopyLimits { free_bytes_min: available - 600_000, ..UNLIMITED };
+        let copying = shard.spawn(async move { copy(&log, limits).await.map(drop) });
+        let other = bench.open(1, SegmentConfig::default()).await;
+        shard.sleep(ANSWER_TIME / 10).await;
+        other.batch(1, 500_000, 1);
+        bench.flusher.round().await.unwrap();
+        let error = copying.await.unwrap_err().to_string();
+        assert!(error.contains("free some space") && !has_copy(&bench).await, "{error}");
+    });
 }
