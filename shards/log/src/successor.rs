@@ -240,19 +240,35 @@ impl PartitionLog {
     /// One that neither a folder has nor an earlier call has returned.
     async fn next_generation(&self) -> io::Result<u32> {
         let (newest, identity) = (&self.inner.newest_generation, self.identity());
-        let found = self.inner.context.files.newest_generation(identity).await?;
-        let next = newest.get().max(found.unwrap_or(0)) + 1;
+        let (files, has_leftovers) = (&self.inner.context.files, self.inner.has_leftovers.take());
+        let next = newest.get().max(files.newest_generation(identity).await?.unwrap_or(0)) + 1;
         newest.set(next);
-        if self.inner.has_leftovers.replace(false) {
-            for generation in identity.generation + 1..next {
-                self.inner
-                    .context
-                    .files
-                    .remove_generation(&PartitionIdentity { generation, ..*identity })
-                    .await?;
-            }
+        for generation in (identity.generation + 1..next).filter(|_| has_leftovers) {
+            files.remove_generation(&PartitionIdentity { generation, ..*identity }).await?;
         }
         Ok(next)
+    }
+
+    /// Removes what an earlier process has left of logs that were to take the place of this one. Only the
+    /// first call does anything.
+    pub async fn remove_leftovers(&self) -> Result<(), ReadError> {
+        if self.inner.has_leftovers.get() {
+            let _turn = self.inner.succession.acquire(1).await;
+            self.check_present()?;
+            self.next_generation().await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the folder of a result of [`PartitionLog::succeed`] that no checkpoint will name.
+    pub fn discard(self) {
+        let shard = self.inner.context.shard.clone();
+        let removal = async move {
+            if let Err(error) = self.inner.context.files.remove_generation(self.identity()).await {
+                tracing::warn!("cannot remove the unused copy {}: {error}", self.identity().path());
+            }
+        };
+        shard.spawn(removal).detach();
     }
 }
 

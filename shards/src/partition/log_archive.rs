@@ -79,6 +79,17 @@ impl Successors {
         self.prepared.take().remove(application)
     }
 
+    /// Removes those that are of no use, because the replica has got their entries in another way.
+    pub fn discard_up_to(&self, committed: Index) {
+        self.prepared.borrow_mut().retain(|_, successor| {
+            let is_ahead = successor.log.last_entry().0 > committed;
+            if !is_ahead {
+                successor.log.clone().discard();
+            }
+            is_ahead
+        });
+    }
+
     /// The producers of another replica, as of the entry `upto` or a later one.
     async fn fetch_producers(&self, of: Owner, upto: Index) -> Result<ProducerStates, String> {
         let (mut pieces, mut after) = (Vec::new(), Index(0));

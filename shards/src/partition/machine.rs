@@ -92,6 +92,9 @@ impl Machine for Partition {
         self.next_offset = self.next_offset.max(self.log.log_end().0);
         self.committed_index = last;
         self.producers.committed(last);
+        if let Some(successors) = &self.successors {
+            successors.discard_up_to(last);
+        }
         self.note_own_term();
         self.waiters.committed(last);
         self.waiters.data_up_to(self.high_watermark());

@@ -93,6 +93,11 @@ struct Outcome {
 
 async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, ReadError> {
     let (log, config) = (partition.borrow().log().clone(), partition.borrow().config().compaction);
+    let group = log.identity().owner.group;
+    if broker.image().partition_by_group(group).is_some_and(|it| it.partition.replicas.len() > 1) {
+        // The unfinished copy of a compacted log may be long.
+        log.remove_leftovers().await?;
+    }
     let stable = Offset(partition.borrow().last_stable_offset());
     if !log.wants_compaction(&config, stable).await? {
         return Ok(Outcome::default());

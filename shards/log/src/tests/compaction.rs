@@ -126,3 +126,22 @@ fn a_copy_ends_if_others_fill_the_disk() {
         assert!(error.contains("free some space") && !has_copy(&bench).await, "{error}");
     });
 }
+
+#[test]
+fn unused_copies_are_removed() {
+    rt::sim::run(1, |shard| async move {
+        let bench = bench(&shard).await;
+        let log = bench.open(0, SegmentConfig::default()).await.log;
+        let unused = copy(&log, UNLIMITED).await.unwrap();
+        log.remove_leftovers().await.unwrap();
+        assert!(has_copy(&bench).await, "a checkpoint may be about to name it");
+        unused.discard();
+        shard.sleep(ANSWER_TIME).await;
+        assert!(!has_copy(&bench).await);
+
+        copy(&log, UNLIMITED).await.unwrap();
+        let restarted = bench.open(0, SegmentConfig::default()).await.log;
+        restarted.remove_leftovers().await.unwrap();
+        assert!(!has_copy(&bench).await);
+    });
+}
