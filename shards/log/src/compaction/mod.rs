@@ -12,6 +12,7 @@
 mod filter;
 mod key_map;
 mod pace;
+mod replaced;
 mod space;
 mod swap;
 mod writer;
@@ -29,6 +30,7 @@ use crate::state::SegmentPart;
 use crate::types::Offset;
 use filter::{Filter, Horizons};
 use key_map::KeyMap;
+use replaced::Replaced;
 
 pub use filter::{AbortedTransaction, Transactions};
 pub(crate) use pace::Pace;
@@ -237,7 +239,11 @@ impl Pass<'_> {
             next.without_horizon = self.filter.without_horizon().min(unseen.without_horizon);
             next.entries_start = next.entries_start.max((facts.last_index, facts.next_offset));
             match segment {
-                Some(segment) => swap(self.log, segment, next).await?,
+                Some(segment) => {
+                    let replaced = Replaced::hold(self.log, neighbours).await;
+                    swap(self.log, segment, next).await?;
+                    replaced.free(&self.log.context).await;
+                }
                 // Only the horizons differ. If a restart forgets that, the next pass is early.
                 None => self.log.state.borrow_mut().compacted = next,
             }

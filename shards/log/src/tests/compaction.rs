@@ -17,37 +17,68 @@ async fn bench(shard: &Shard) -> Bench {
     Bench::start(shard.clone(), Rc::default(), LogOptions::default()).await
 }
 
+/// Each batch of [`add_and_compact`] fills a segment.
+async fn table(bench: &Bench) -> Partition {
+    let segments = SegmentConfig { segment_bytes: 16 << 10, ..SegmentConfig::default() };
+    let partition = bench.open(0, segments).await;
+    partition.batch(1, 10_000, 1);
+    bench.flusher.round().await.unwrap();
+    partition
+}
+
+/// Returns the length of the new batch.
+async fn add_and_compact(bench: &Bench, partition: &Partition) -> u64 {
+    let config = CompactionConfig {
+        dirty_ratio: 0.0,
+        min_lag_ms: 0,
+        max_lag_ms: i64::MAX,
+        delete_retention_ms: 0,
+        timestamp_after_max_ms: 0,
+    };
+    let limits = CompactionLimits {
+        stable: Offset(i64::MAX),
+        replicated: Index(u64::MAX),
+        clean_elsewhere: Offset(i64::MAX),
+        elsewhere_ms: i64::MIN,
+        key_map_bytes: 1 << 10,
+        bytes_per_s: u64::MAX,
+        free_bytes_min: 0,
+    };
+    let length = partition.batch(1, 10_000, 1).len() as u64;
+    bench.flusher.round().await.unwrap();
+    assert!(partition.log.compact(&config, &limits, &Transactions::default).await.unwrap());
+    length
+}
+
 #[test]
 fn a_clean_segment_without_changes_is_not_written_again() {
     rt::sim::run(1, |shard| async move {
         let bench = bench(&shard).await;
-        let segments = SegmentConfig { segment_bytes: 16 << 10, ..SegmentConfig::default() };
-        let partition = bench.open(0, segments).await;
-        let config = CompactionConfig {
-            dirty_ratio: 0.0,
-            min_lag_ms: 0,
-            max_lag_ms: i64::MAX,
-            delete_retention_ms: 0,
-            timestamp_after_max_ms: 0,
-        };
-        let limits = CompactionLimits {
-            stable: Offset(i64::MAX),
-            replicated: Index(u64::MAX),
-            clean_elsewhere: Offset(i64::MAX),
-            elsewhere_ms: i64::MIN,
-            key_map_bytes: 1 << 10,
-            bytes_per_s: u64::MAX,
-            free_bytes_min: 0,
-        };
-        // Each batch fills a segment.
-        partition.batch(1, 10_000, 1);
+        let partition = table(&bench).await;
         for pass in 1..=3 {
-            let length = partition.batch(1, 10_000, 1).len() as u64;
-            bench.flusher.round().await.unwrap();
-            assert!(partition.log.compact(&config, &limits, &Transactions::default).await.unwrap());
+            let length = add_and_compact(&bench, &partition).await;
             assert_eq!(bench.context.stats().compaction_written_bytes, pass * length);
         }
     });
+}
+
+#[test]
+fn a_replaced_segment_is_emptied_unless_it_has_another_name() {
+    for is_linked in [false, true] {
+        rt::sim::run(1, move |shard| async move {
+            let bench = bench(&shard).await;
+            let (partition, files) = (table(&bench).await, &bench.context.files);
+            let old = files.segment(&identity(0), Offset(0)).await.unwrap();
+            if is_linked {
+                let name = crate::files::file_name(Offset(0), crate::files::FileKind::Segment);
+                let backup = shard.create_dir("/backup").await.unwrap();
+                let folder = files.dir(&identity(0)).await.unwrap();
+                folder.link_into(&name, &backup, &name).await.unwrap();
+            }
+            let length = add_and_compact(&bench, &partition).await;
+            assert_eq!(old.size().await.unwrap(), if is_linked { length } else { 0 });
+        });
+    }
 }
 
 /// Lets a log copy the batches of another replica.
