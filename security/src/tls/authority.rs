@@ -33,7 +33,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn generate(now: Duration) -> Result<Authority, Error> {
-        Ok(Authority { key: KeyPair::generate()?, now })
+        Ok(Authority { key: new_key()?, now })
     }
 
     /// The authority whose key [`Authority::key_pem`] has returned.
@@ -62,7 +62,7 @@ impl Authority {
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = usages;
         parameters.use_authority_key_identifier_extension = true;
-        let (key, issuer) = (KeyPair::generate()?, Issuer::new(self.own_parameters()?, &self.key));
+        let (key, issuer) = (new_key()?, Issuer::new(self.own_parameters()?, &self.key));
         Ok(key.serialize_pem() + &parameters.signed_by(&key, &issuer)?.pem())
     }
 
@@ -87,4 +87,9 @@ impl Authority {
         parameters.not_after = now + DAY * days;
         Ok(parameters)
     }
+}
+
+/// The library's default is P-384, with which a handshake takes much longer.
+fn new_key() -> Result<KeyPair, Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
