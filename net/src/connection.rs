@@ -152,6 +152,7 @@ fn refusal(
         HeaderError::Refused { correlation_id }
             if login.as_ref().is_none_or(|it| it.is_authenticated()) =>
         {
+            login.map_or(Ok(()), Login::check_session).map_err(Ended::Stopped)?;
             Ok((correlation_id, crate::refused::answer(frame).map_err(|_| Ended::BadBody)?))
         }
         error => Err(Ended::Header(error)),
@@ -345,7 +346,7 @@ impl Connection {
         }
         let started = self.shard.now();
         let of_login = match login {
-            Some(login) => login.answer(&body, version).await.map(Box::new),
+            Some(login) => login.answer(&body, version).await.map_err(Ended::Stopped)?,
             None => None,
         };
         let request = Request {

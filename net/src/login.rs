@@ -3,13 +3,16 @@
 //!
 //! The connection asks [`Login::admit`] before it decodes a request, and has SASL requests answered
 //! here before it reads the next frame. Until a login succeeds, only one ApiVersions request reaches
-//! the broker. Departure: other requests during an exchange close the connection without an answer.
+//! the broker. Departure: during an exchange, a request of any API but these three closes the
+//! connection without an answer, because it is not decoded.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use kafka_protocol::messages::{
+    ApiVersionsResponse, SaslAuthenticateResponse, SaslHandshakeResponse,
+};
 use security::sasl::{Mechanism, PlainLogin, Refused, ScramServer};
 
 use crate::listener::Sasl;
@@ -20,6 +23,7 @@ use crate::{ApiKey, ConnectionContext, ErrorCode, Network, RequestKind, Response
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 /// The shortest time between two renewals of a session.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
+const INTERRUPTED: &str = "it has sent another request during the SASL exchange";
 
 pub(crate) struct Login {
     shard: rt::Shard,
@@ -92,55 +96,78 @@ impl Login {
     pub(crate) fn admit(&mut self, api: ApiKey) -> Result<(), &'static str> {
         let reason = match (&self.step, api) {
             (Step::Handshake | Step::Requests, ApiKey::SaslHandshake) => return Ok(()),
-            (Step::Requests, _) if !self.is_expired() => return Ok(()),
-            (Step::Requests, _) => "its session has expired, and it has not authenticated again",
+            (Step::Requests, _) => return self.check_session(),
             (Step::Handshake, ApiKey::ApiVersions) if self.version_requests < 2 => {
                 self.version_requests = 2;
                 return Ok(());
             }
             (Step::Handshake, _) => "the client does not authenticate; configure SASL for it",
-            (_, ApiKey::SaslAuthenticate) => return Ok(()),
-            _ => "it has sent another request during the SASL exchange",
+            (_, ApiKey::SaslAuthenticate | ApiKey::SaslHandshake | ApiKey::ApiVersions) => {
+                return Ok(())
+            }
+            _ => INTERRUPTED,
         };
+        self.fail(reason);
+        Err(reason)
+    }
+
+    /// Fails with the reason if the client has logged in, and its session has expired.
+    pub(crate) fn check_session(&mut self) -> Result<(), &'static str> {
+        let end = self.context.session_end.get().filter(|_| self.is_authenticated());
+        if end.is_none_or(|end| self.shard.now() < end) {
+            return Ok(());
+        }
+        let reason = "its session has expired, and it has not authenticated again";
         self.fail(reason);
         Err(reason)
     }
 
     /// As [`Login::admit`], for an ApiVersions request of an unknown version.
     pub(crate) fn admit_unknown_version(&mut self) -> Result<(), &'static str> {
+        if self.is_exchanging() {
+            self.fail(INTERRUPTED);
+            return Err(INTERRUPTED);
+        }
         let before = self.version_requests;
         self.admit(ApiKey::ApiVersions)?;
         self.version_requests = before.saturating_add(1);
         Ok(())
     }
 
-    /// Answers an admitted request, unless it is for the broker.
+    /// Answers an admitted request whose turn has come, unless it is for the broker. Fails like
+    /// [`Login::admit`]: the session may have expired while the request waited.
     pub(crate) async fn answer(
         &mut self,
         body: &RequestKind,
         version: i16,
-    ) -> Option<ResponseKind> {
-        match body {
+    ) -> Result<Option<Box<ResponseKind>>, &'static str> {
+        let response: ResponseKind = match body {
             RequestKind::SaslHandshake(request) => {
                 let code = self.handshake(&request.mechanism, version).code();
                 let names =
                     self.sasl.mechanisms.iter().map(|it| StrBytes::from_static_str(it.name()));
                 let response = SaslHandshakeResponse::default().with_mechanisms(names.collect());
-                Some(response.with_error_code(code).into())
+                response.with_error_code(code).into()
             }
             RequestKind::SaslAuthenticate(request) if !self.is_authenticated() => {
                 let response = SaslAuthenticateResponse::default();
-                Some(ResponseKind::from(match Box::pin(self.exchange(&request.auth_bytes)).await {
+                ResponseKind::from(match Box::pin(self.exchange(&request.auth_bytes)).await {
                     Ok(token) => {
                         response.with_auth_bytes(token).with_session_lifetime_ms(self.lifetime_ms())
                     }
                     Err(refused) => response
                         .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
                         .with_error_message(Some(refused.to_string().into())),
-                }))
+                })
             }
-            _ => None,
-        }
+            RequestKind::ApiVersions(_) if self.is_exchanging() => {
+                self.fail(INTERRUPTED);
+                let code = ErrorCode::IllegalSaslState.code();
+                ApiVersionsResponse::default().with_error_code(code).into()
+            }
+            _ => return self.check_session().map(|()| None),
+        };
+        Ok(Some(Box::new(response)))
     }
 
     /// Takes a token of the client, and returns that of the broker.
@@ -156,23 +183,29 @@ impl Login {
     }
 
     fn handshake(&mut self, name: &str, version: i16) -> ErrorCode {
+        if self.is_exchanging() {
+            self.fail(INTERRUPTED);
+            return ErrorCode::IllegalSaslState;
+        }
         if let Some(session) = &self.session {
             let is_early = session.is_renewed && self.shard.now() < session.began + RENEWAL_PAUSE;
             if session.lifetime.is_none() || is_early || version == 0 {
                 return ErrorCode::IllegalSaslState;
             }
         }
-        let is_allowed = |mechanism: &Mechanism| match &self.session {
-            Some(session) => session.mechanism == *mechanism,
-            None => self.sasl.mechanisms.contains(mechanism),
-        };
-        let Some(mechanism) = Mechanism::named(name).filter(is_allowed) else {
+        let is_enabled = |mechanism: &Mechanism| self.sasl.mechanisms.contains(mechanism);
+        let Some(mechanism) = Mechanism::named(name).filter(is_enabled) else {
             self.fail(&format!(
                 "it cannot use the mechanism {:?}; see sasl_enabled_mechanisms",
                 shortened(name)
             ));
             return ErrorCode::UnsupportedSaslMechanism;
         };
+        if self.session.as_ref().is_some_and(|session| session.mechanism != mechanism) {
+            // As in Kafka, the handshake succeeds, and then the connection closes.
+            self.fail("it cannot renew its session with another mechanism");
+            return ErrorCode::None;
+        }
         (self.step, self.has_bare_tokens) = (Step::FirstToken(mechanism), version == 0);
         ErrorCode::None
     }
@@ -236,6 +269,7 @@ impl Login {
         self.context.set_user(&user);
         let (began, is_renewed) = (self.shard.now(), self.session.is_some());
         let lifetime = self.sasl.session_max.into_iter().chain(left).min();
+        self.context.session_end.set(lifetime.map(|lifetime| began + lifetime));
         self.session = Some(Session { user, mechanism, began, lifetime, is_renewed });
         self.step = Step::Requests;
         Ok(())
@@ -250,9 +284,8 @@ impl Login {
         }
     }
 
-    fn is_expired(&self) -> bool {
-        let end = self.session.as_ref().and_then(|session| Some(session.began + session.lifetime?));
-        end.is_some_and(|end| self.shard.now() >= end)
+    fn is_exchanging(&self) -> bool {
+        matches!(self.step, Step::FirstToken(_) | Step::Proof(..) | Step::Confirmation)
     }
 
     /// Zero if there is no limit, and while the exchange goes on.

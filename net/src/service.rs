@@ -83,6 +83,8 @@ pub struct ConnectionContext {
     pub muted_until: Cell<Option<rt::Instant>>,
     /// Whether the client has logged in with a delegation token.
     pub has_delegation_token: Cell<bool>,
+    /// When the SASL session expires, if it does. No request waits for records beyond this time.
+    pub session_end: Cell<Option<rt::Instant>>,
     /// None until the client has authenticated.
     principal: std::cell::OnceCell<String>,
 }
@@ -98,6 +100,7 @@ impl ConnectionContext {
             listener,
             muted_until,
             has_delegation_token,
+            session_end: Cell::new(None),
             principal,
         }
     }

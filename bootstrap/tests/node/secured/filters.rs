@@ -86,6 +86,89 @@ fn denied_records_are_neither_written_nor_read_through_a_session() {
     );
 }
 
+/// Writes a record, and returns the error code and the bytes that the waiting Fetch of alice gets.
+async fn write_and_receive(admin: &mut Client, alice: &mut Client) -> (i16, usize) {
+    assert_eq!(talk::produce(admin, batch(1).build().unwrap().bytes).await.error_code, 0);
+    let mut answer = alice.receive::<FetchRequest>(12).await.unwrap();
+    let read = answer.responses.remove(0).partitions.remove(0);
+    (read.error_code, read.records.unwrap_or_default().len())
+}
+
+#[test]
+fn a_waiting_fetch_gets_no_records_after_its_permission_was_revoked() {
+    run(
+        |_| {},
+        |node| async move {
+            let (mut admin, mut alice) = prepare(&node).await;
+            node.set_acls([allow(Read, Topic, "t")]).await;
+            alice.send(&endless_fetch(), 12).await.unwrap();
+            node.shard.sleep(SECOND).await;
+            node.set_acls([]).await;
+            assert_eq!(write_and_receive(&mut admin, &mut alice).await, (29, 0));
+        },
+    );
+}
+
+#[test]
+fn a_waiting_fetch_ends_with_its_session_which_can_still_be_renewed() {
+    run(
+        |security| security.session_max = Some(20 * SECOND),
+        |node| async move {
+            let (_, mut alice) = prepare(&node).await;
+            node.set_acls([allow(Read, Topic, "t")]).await;
+            alice.send(&endless_fetch(), 12).await.unwrap();
+            node.shard.sleep(20 * SECOND).await;
+            let mut admin = node.client("admin").await;
+            assert_eq!(write_and_receive(&mut admin, &mut alice).await, (0, 0));
+            node.log_in(&mut alice, "alice").await.unwrap();
+        },
+    );
+}
+
+#[test]
+fn a_client_without_acls_learns_which_ids_exist_and_that_it_may_do_nothing() {
+    run(
+        |_| {},
+        |node| async move {
+            let (_, mut alice) = prepare(&node).await;
+            let known = node.broker.image().topic("t").unwrap().id.0;
+            for (id, code) in [(known, 29), (uuid::Uuid::from_u128(7), 100)] {
+                let mut request = fetch();
+                (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), id);
+                let answer = alice.call(&request, 13).await.unwrap();
+                assert_eq!(answer.responses[0].partitions[0].error_code, code);
+            }
+            let asked =
+                DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+            let answer = alice.call(&asked, 1).await.unwrap();
+            assert_eq!((answer.error_code, answer.cluster_authorized_operations), (0, 0));
+        },
+    );
+}
+
+#[test]
+fn a_denial_of_writes_hides_no_topic_and_leaves_the_rest_of_a_prefix() {
+    run(
+        |_| {},
+        |node| async move {
+            let (_, mut alice) = prepare(&node).await;
+            let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
+            let records = batch(1).build().unwrap().bytes;
+            node.client("admin").await.call(&creation("tx", 1), 7).await.unwrap();
+            let mut produce = talk::produce_request(0, 5000, records);
+            produce.topic_data[0].name = TopicName("tx".into());
+            for (denied, code) in [("tx", 0), ("*", 31)] {
+                let mut denial = allow(Write, Topic, denied);
+                (denial.grant.principal, denial.grant.allows) = ("User:*".into(), false);
+                node.set_acls([Acl { is_prefix: true, ..allow(Write, Topic, "t") }, denial]).await;
+                assert_eq!(talk::told(alice.call(&produce, 9).await.unwrap()).error_code, 29);
+                assert_eq!(metadata(&mut alice, Some("tx"), 12).await, ["tx 0"]);
+                assert_eq!(alice.call(&idempotent, 4).await.unwrap().error_code, code);
+            }
+        },
+    );
+}
+
 #[test]
 fn groups_and_their_offsets_are_hidden() {
     run(
@@ -110,6 +193,14 @@ fn groups_and_their_offsets_are_hidden() {
             for group in ["g", "h"] {
                 admin.call(&commit(group), 8).await.unwrap();
             }
+            let named = ["t", "u"].map(|name| {
+                offset_fetch_request::OffsetFetchRequestTopic::default()
+                    .with_name(TopicName(name.into()))
+                    .with_partition_indexes(vec![0])
+            });
+            let answer = alice.call(&all.clone().with_topics(Some(named.into())), 7).await.unwrap();
+            let codes = answer.topics.iter().map(|it| it.partitions[0].error_code);
+            assert_eq!(Vec::from_iter(codes), [0, 29]);
             let group = OffsetFetchRequestGroup::default().with_group_id(id("g")).with_topics(None);
             let batched = OffsetFetchRequest::default().with_groups(vec![group]);
             for (mut client, seen) in [(admin, 2), (alice, 1)] {

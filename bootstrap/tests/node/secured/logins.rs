@@ -8,6 +8,10 @@ fn handshake(mechanism: &'static str) -> SaslHandshakeRequest {
     SaslHandshakeRequest::default().with_mechanism(mechanism.into())
 }
 
+fn token(text: &'static str) -> SaslAuthenticateRequest {
+    SaslAuthenticateRequest::default().with_auth_bytes(text.into())
+}
+
 async fn is_served(client: &mut Client) -> bool {
     client.call(&MetadataRequest::default(), 9).await.is_ok()
 }
@@ -97,6 +101,110 @@ fn a_session_ends_unless_the_same_user_renews_it() {
             let refused = node.log_in(&mut renewed, "admin").await.unwrap_err().to_string();
             assert!(refused.ends_with("from User.alice: User.admin"), "{refused}");
             assert!(!is_served(&mut renewed).await);
+        },
+    );
+}
+
+#[test]
+fn a_request_that_has_waited_beyond_the_end_of_its_session_does_not_run() {
+    run(
+        |security| security.session_max = Some(20 * SECOND),
+        |node| async move {
+            let mut admin = node.client("admin").await;
+            crate::talk::create(&mut admin).await;
+            admin.send(&fetch().with_min_bytes(1).with_max_wait_ms(30_000), 12).await.unwrap();
+            admin.send(&creation("late", 1), 7).await.unwrap();
+            admin.receive::<FetchRequest>(12).await.unwrap();
+            assert!(admin.receive::<CreateTopicsRequest>(7).await.is_err());
+            assert!(node.broker.image().topic("late").is_none());
+        },
+    );
+}
+
+#[test]
+fn an_api_that_is_always_refused_needs_a_session_too() {
+    run(
+        |security| security.session_max = Some(20 * SECOND),
+        |node| async move {
+            let mut client = node.client("alice").await;
+            for is_answered in [true, false] {
+                let answer = client.call(&AlterReplicaLogDirsRequest::default(), 2).await;
+                assert_eq!(answer.is_ok(), is_answered);
+                node.shard.sleep(20 * SECOND).await;
+            }
+        },
+    );
+}
+
+#[test]
+fn a_request_that_interrupts_the_exchange_is_told_so_before_the_connection_closes() {
+    run(
+        |_| {},
+        |node| async move {
+            for asks_for_versions in [true, false] {
+                let mut client = node.connect(PORT).await;
+                client.call(&handshake("PLAIN"), 1).await.unwrap();
+                let code = match asks_for_versions {
+                    true => {
+                        client.call(&ApiVersionsRequest::default(), 3).await.unwrap().error_code
+                    }
+                    false => client.call(&handshake("PLAIN"), 1).await.unwrap().error_code,
+                };
+                assert_eq!(code, 34);
+                assert!(client.call(&token("\0alice\0alice"), 2).await.is_err());
+            }
+        },
+    );
+}
+
+#[test]
+fn a_session_without_a_lifetime_cannot_be_renewed_and_stays() {
+    run(
+        |_| {},
+        |node| async move {
+            let mut client = node.client("alice").await;
+            assert_eq!(client.call(&handshake(SCRAM.name()), 1).await.unwrap().error_code, 34);
+            assert_eq!(client.call(&token("n,,n=alice,r=1"), 2).await.unwrap().error_code, 34);
+            assert!(is_served(&mut client).await);
+        },
+    );
+}
+
+#[test]
+fn a_renewal_with_another_mechanism_closes_the_connection() {
+    run(
+        |security| security.session_max = Some(20 * SECOND),
+        |node| async move {
+            let mut client = node.client("alice").await;
+            assert_eq!(client.call(&handshake("PLAIN"), 1).await.unwrap().error_code, 0);
+            assert!(client.call(&token("\0alice\0alice"), 2).await.is_err());
+        },
+    );
+}
+
+#[test]
+fn a_failed_login_gets_the_code_and_the_text_of_kafka() {
+    const INVALID: &str = "Authentication failed: Invalid username or password";
+    const OTHER_ID: &str = "Authentication failed: Client requested an authorization id that is \
+                            different from username";
+    run(
+        |_| {},
+        |node| async move {
+            for (mechanism, sent, text) in [
+                ("PLAIN", "\0alice\0wrong", INVALID),
+                ("PLAIN", "\0eve\0eve", INVALID),
+                ("PLAIN", "bob\0alice\0alice", OTHER_ID),
+                ("PLAIN", "alice\0alice", "Invalid SASL/PLAIN response: expected 3 tokens, got 2"),
+                ("PLAIN", "\0\0alice", "Authentication failed: username not specified"),
+                ("PLAIN", "\0alice\0", "Authentication failed: password not specified"),
+                (SCRAM.name(), "n,a=bob,n=alice,r=1", OTHER_ID),
+            ] {
+                let mut client = node.connect(PORT).await;
+                client.call(&handshake(mechanism), 1).await.unwrap();
+                let answer = client.call(&token(sent), 2).await.unwrap();
+                assert_eq!((answer.error_code, answer.error_message.as_deref()), (58, Some(text)));
+                assert!(!is_served(&mut client).await);
+            }
         },
     );
 }

@@ -31,8 +31,8 @@ struct Node {
 }
 
 fn run<F: std::future::Future<Output = ()> + 'static>(
-    adjust: fn(&mut SecurityOptions),
-    test: fn(Node) -> F,
+    adjust: impl FnOnce(&mut SecurityOptions) + 'static,
+    test: impl FnOnce(Node) -> F + 'static,
 ) {
     rt::sim::run(1, move |shard| async move {
         let mut options = Options::new(NodeId(1), "/data".into());
@@ -120,4 +120,9 @@ fn fetch() -> kafka_protocol::messages::FetchRequest {
     FetchRequest::default().with_topics(vec![FetchTopic::default()
         .with_topic(crate::talk::topic())
         .with_partitions(partitions)])
+}
+
+/// The same, but it waits for records as long as it can.
+fn endless_fetch() -> kafka_protocol::messages::FetchRequest {
+    fetch().with_min_bytes(1).with_max_wait_ms(i32::MAX)
 }

@@ -44,6 +44,12 @@ impl Caller {
         })
     }
 
+    /// The same caller with the present metadata; none if these have not changed.
+    pub fn with_newer_image(self) -> Option<Caller> {
+        let image = self.broker.image();
+        (!Arc::ptr_eq(&image, &self.image)).then(|| Caller { image, ..self })
+    }
+
     /// Whether the caller has what this API needs on a resource. A denial is logged.
     pub fn may(&self, resource: Resource, name: &str) -> bool {
         let is_allowed = self.sees(resource, name);

@@ -34,6 +34,8 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const FOLLOWERS_SINCE: i16 = 11;
 /// `replica_id` of ordinary consumers, and of the debugging consumer.
 const CONSUMER_IDS: [i32; 2] = [-1, -2];
+/// The time for the last read of a request that has waited until the end of its SASL session.
+const LAST_READ_MAX: Duration = Duration::from_secs(5);
 
 pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Answer {
     let version = request.version;
@@ -60,10 +62,15 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
         return Answer::Encoded(encode_fetch(answer, version));
     }
     let burst_bytes = quota.map_or(u32::MAX, |it| it.burst() as u32);
-    let limits = Limits::of(&body, broker.config().fetch_max_bytes.min(burst_bytes));
+    let mut limits = Limits::of(&body, broker.config().fetch_max_bytes.min(burst_bytes));
+    let session_end = request.context.session_end.get();
+    if let Some(end) = session_end {
+        limits.max_wait = limits.max_wait.min(end.saturating_since(now));
+    }
     let read_committed = body.isolation_level == 1;
     let mut slots = Slots::resolve(&broker, &plan, read_committed, version >= FOLLOWERS_SINCE);
-    if let Some(caller) = Caller::of(&broker, &request) {
+    let caller = Caller::of(&broker, &request);
+    if let Some(caller) = &caller {
         slots.deny(&plan, |topic| !caller.may_fetch(topic, stranger));
     }
     if !body.rack_id.is_empty() {
@@ -75,6 +82,13 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
     // Reserves the memory until this handler returns the answer; from then on the connection
     // accounts for it.
     let _held = slots.read_until_enough(&broker, &limits).await;
+    if session_end.is_some_and(|end| broker.shard().now() > end + LAST_READ_MAX) {
+        return Answer::Close { reason: "the session has expired while a Fetch waited for memory" };
+    }
+    // After the last read, so that no record is sent that was written after a revocation.
+    if let Some(caller) = caller.and_then(Caller::with_newer_image) {
+        slots.deny(&plan, |topic| !caller.may_fetch(topic, stranger));
+    }
     let found = slots.fit(limits.max_bytes);
     answer(&broker, &request, &plan, found, read_committed)
 }
@@ -273,9 +287,9 @@ impl Slots {
     /// Refuses topics, also those that only the session names: ACLs may have changed since.
     fn deny(&mut self, plan: &Plan, is_denied: impl Fn(&TopicKey) -> bool) {
         for (slot, (topic, ..)) in plan.partitions.iter().enumerate() {
-            if is_denied(topic) {
-                self.found[slot] =
-                    Some(FetchedPartition::failed(slot, ErrorCode::TopicAuthorizationFailed));
+            let denied = ErrorCode::TopicAuthorizationFailed;
+            if self.found[slot].as_ref().is_none_or(|it| it.error != denied) && is_denied(topic) {
+                self.found[slot] = Some(FetchedPartition::failed(slot, denied));
             }
         }
         for items in self.items.values_mut() {
