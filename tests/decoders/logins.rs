@@ -37,6 +37,10 @@ impl Users for Locked {
         Some(Credential::of_salted(hash, b"unknown", b"salt", 1))
     }
 
+    fn newest_credential(&self, user: &str) -> Option<Credential> {
+        self.credential(user, Hash::Sha512)
+    }
+
     fn decoy_key(&self) -> [u8; 16] {
         [0; 16]
     }

@@ -1,7 +1,7 @@
 //! SASL mechanisms: the tokens that a client and a broker exchange, without Kafka's requests.
 //!
-//! PLAIN (RFC 4616) is verified against the SCRAM credentials, so no password is stored. An unknown
-//! user gets a made-up credential and fails at the same step as a wrong password.
+//! PLAIN (RFC 4616) is verified against the user's newest SCRAM credential, so no password is
+//! stored. An unknown user gets a made-up credential and fails at the same step as a wrong password.
 
 mod credential;
 mod delegation;
@@ -67,6 +67,9 @@ pub enum Refused {
 pub trait Users {
     fn credential(&self, user: &str, hash: Hash) -> Option<Credential>;
 
+    /// The credential that was set last. The other one may be that of an old password.
+    fn newest_credential(&self, user: &str) -> Option<Credential>;
+
     /// A secret that all nodes share, from which the salts of unknown users are derived.
     fn decoy_key(&self) -> [u8; 16];
 
@@ -101,9 +104,8 @@ impl PlainLogin {
             [_, _, _] => return Err(Refused::AuthorizationId),
             _ => return Err(Refused::PlainParts(parts.len())),
         };
-        let known = Hash::ALL.into_iter().find_map(|hash| users.credential(user, hash));
         let decoy = Credential::decoy(Hash::Sha512, &users.decoy_key(), user);
-        let credential = known.unwrap_or(decoy);
+        let credential = users.newest_credential(user).unwrap_or(decoy);
         Ok(PlainLogin { user: user.to_owned(), password: Secret::new(password), credential })
     }
 

@@ -16,6 +16,10 @@ impl Users for Only {
         (user == self.0).then(|| Credential::of_salted(hash, &salted, &salt, 4096))
     }
 
+    fn newest_credential(&self, user: &str) -> Option<Credential> {
+        self.credential(user, Hash::Sha512)
+    }
+
     fn delegation(&self, _: &str, _: Hash) -> Option<Account> {
         None
     }

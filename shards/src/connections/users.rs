@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use metadata::access::Change;
 use net::listener::{Listener, Sasl};
-use security::sasl::{Account, Credential, Hash, KeySet, TokenHmac, Users};
+use security::sasl::{Account, Credential, Hash, KeySet, Mechanism, TokenHmac, Users};
 
 use crate::config::ListenerOptions;
 use crate::shard::Broker;
@@ -44,10 +44,10 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
     match &security.initial_user {
         _ if !image.access().users.is_empty() => {}
         Some((user, password)) => {
-            let credentials =
-                Hash::ALL.map(|hash| Credential::of_password(hash, password, shard.entropy()));
+            let credentials = first_hashes(&security.mechanisms)
+                .map(|hash| Credential::of_password(hash, password, shard.entropy()));
             tracing::info!(target: "audit", "the cluster has no users, so {user:?} is created");
-            changes.push(Change::AddFirstUser(user.clone(), credentials.into()));
+            changes.push(Change::AddFirstUser(user.clone(), credentials.collect()));
         }
         None if security.issuer.is_some() => {}
         None => {
@@ -55,6 +55,17 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
         }
     }
     changes
+}
+
+/// The hashes of the first user's credentials, the strongest last. One of a mechanism that is not
+/// enabled would be forgotten when the password is changed.
+fn first_hashes(enabled: &[Mechanism]) -> impl Iterator<Item = Hash> {
+    let mut hashes = Vec::from(Hash::ALL);
+    hashes.retain(|hash| enabled.contains(&Mechanism::Scram(*hash)));
+    if hashes.is_empty() {
+        hashes.push(Hash::Sha512);
+    }
+    hashes.into_iter().rev()
 }
 
 /// Fetches the keys of the issuer now, and then regularly. While that fails, the last keys stay.
@@ -90,6 +101,10 @@ async fn fetch_keys(broker: &Broker) -> Duration {
 impl Users for Broker {
     fn credential(&self, user: &str, hash: Hash) -> Option<Credential> {
         self.image().access().credential(user, hash).cloned()
+    }
+
+    fn newest_credential(&self, user: &str) -> Option<Credential> {
+        self.image().access().users.get(user)?.last().cloned()
     }
 
     fn delegation(&self, id: &str, hash: Hash) -> Option<Account> {

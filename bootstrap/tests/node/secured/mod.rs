@@ -5,6 +5,7 @@ mod logins;
 mod matrix;
 mod quotas;
 mod tokens;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -16,8 +16,9 @@ use crate::{Outcome, State};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// No user is without a credential.
-    pub users: BTreeMap<String, BTreeMap<Hash, Credential>>,
+    /// No user is without a credential, or has two with one hash. They are in the order in which
+    /// they were set, also in a snapshot.
+    pub users: BTreeMap<String, Vec<Credential>>,
     pub acls: Acls,
     /// Delegation tokens, by id.
     pub tokens: BTreeMap<String, Arc<Token>>,
@@ -122,7 +123,7 @@ pub enum Change {
 
 impl Access {
     pub fn credential(&self, user: &str, hash: Hash) -> Option<&Credential> {
-        self.users.get(user)?.get(&hash)
+        self.users.get(user)?.iter().find(|credential| credential.hash == hash)
     }
 
     pub fn apply(&mut self, change: Change) {
@@ -130,11 +131,13 @@ impl Access {
             Change::AddAcl(acl) => self.acls.insert(acl),
             Change::RemoveAcl(acl) => self.acls.remove(&acl),
             Change::SetCredential(user, credential) => {
-                self.users.entry(user).or_default().insert(credential.hash, credential);
+                let all = self.users.entry(user).or_default();
+                all.retain(|old| old.hash != credential.hash);
+                all.push(credential);
             }
             Change::RemoveCredential(user, hash) => {
                 let mut left = self.users.remove(&user).unwrap_or_default();
-                left.remove(&hash);
+                left.retain(|old| old.hash != hash);
                 if !left.is_empty() {
                     self.users.insert(user, left);
                 }
@@ -165,7 +168,7 @@ impl Access {
         let mut changes: Vec<_> = self.acls.iter().map(Change::AddAcl).collect();
         for (user, credentials) in &self.users {
             changes.extend(
-                credentials.values().map(|it| Change::SetCredential(user.clone(), it.clone())),
+                credentials.iter().map(|it| Change::SetCredential(user.clone(), it.clone())),
             );
         }
         for ((entity, rate), limit) in &self.quotas {

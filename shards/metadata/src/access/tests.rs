@@ -82,6 +82,11 @@ fn every_change_survives_the_log_and_a_snapshot() {
         Change::RemoveAcl(acl(false, "b", false)),
         Change::AddFirstUser("first".into(), vec![credential.clone()]),
         Change::AddFirstUser("second".into(), vec![credential.clone()]),
+        Change::SetCredential(
+            "first".into(),
+            Credential::of_salted(Hash::Sha512, b"a", b"b", 4096),
+        ),
+        Change::SetCredential("first".into(), credential.clone()),
         Change::SetCredential("al".into(), credential),
         Change::RemoveCredential("al".into(), Hash::Sha256),
         Change::SetDecoyKey([1; 16]),

@@ -51,10 +51,12 @@ pub fn describe(
                 Err(Refusal::new(ErrorCode::DuplicateResource, format!("{twice}: {name}")))
             }
             None => Err(Refusal::new(ErrorCode::ResourceNotFound, format!("{missing}: {name}"))),
-            Some(credentials) => Ok(credentials.values()),
+            Some(credentials) => Ok(Vec::from_iter(credentials)),
         };
         let (code, message) = code_and_message(&found);
-        let infos = found.unwrap_or_default().map(|it| {
+        let mut credentials = found.unwrap_or_default();
+        credentials.sort_by_key(|it| it.hash);
+        let infos = credentials.into_iter().map(|it| {
             CredentialInfo::default()
                 .with_mechanism(it.hash as i8)
                 .with_iterations(it.iterations as i32)
