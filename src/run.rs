@@ -49,7 +49,7 @@ const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 512..=8192;
 
 /// Runs a broker until it is told to stop.
 pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
-    let Resolved { config, file, warnings, .. } = resolved;
+    let Resolved { mut config, file, warnings, .. } = resolved;
     rt::signals::block().map_err(|error| machine("signals cannot be blocked", &error))?;
     let logging = Logging::start(&config.log_filter)?;
     if let Some(file) = &file {
@@ -73,7 +73,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     if !batches.fit() {
         return Err(Failure::new(Exit::Usage, batches.text()).hint(batches.change()));
     }
-    let (mut security, reloader) = secrets::load(&config)?;
+    let (mut security, reloader) = secrets::load(&mut config)?;
     preflight()?;
     let _folder = DataFolder::claim(&config.data_dir)?;
     if config.force_bootstrap {

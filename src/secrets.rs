@@ -25,13 +25,14 @@ const TOKEN_MIN_BYTES: usize = 16;
 #[derive(Default)]
 pub struct Reloader(Vec<Box<dyn FnMut() + Send>>);
 
-/// The listeners have their configured addresses, in which the port may be 0.
-pub fn load(config: &Config) -> Result<(SecurityOptions, Reloader), Failure> {
-    let mut reloader = Reloader::default();
-    match options(config, &mut reloader) {
-        Ok(options) => Ok((options, reloader)),
-        Err(reason) => Err(Failure::new(Exit::Usage, reason)),
+/// The listeners have their configured addresses, in which the port may be 0. The gossip key is put
+/// into `config`.
+pub fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure> {
+    let (mut reloader, usage) = (Reloader::default(), |why: String| Failure::new(Exit::Usage, why));
+    if let Some(path) = &config.gossip_key_file {
+        config.gossip_key = Some(token(path).map_err(usage)?.reveal().to_owned());
     }
+    Ok((options(config, &mut reloader).map_err(usage)?, reloader))
 }
 
 fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, String> {

@@ -43,9 +43,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn check(matches: &ArgMatches) -> Result<(), Failure> {
-    let resolved = options::resolve(&options::sources(matches))?;
+    let mut resolved = options::resolve(&options::sources(matches))?;
     logging::check(&resolved.config.log_filter)?;
-    crate::secrets::load(&resolved.config)?;
+    crate::secrets::load(&mut resolved.config)?;
     for warning in &resolved.warnings {
         eprintln!("warning: {warning}");
     }

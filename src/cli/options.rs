@@ -23,7 +23,7 @@ const COMMON: &[&str] = &[
     "log_filter",
 ];
 
-/// Adds `--config` and a flag for every option of the registry.
+/// Adds `--config` and a flag for every option of the registry that is no secret.
 pub fn with_options(command: Command) -> Command {
     let file = Arg::new("config")
         .long("config")
@@ -36,7 +36,12 @@ pub fn with_options(command: Command) -> Command {
              every option.\n[env: {}]",
             FILE_VARIABLES.join(", ")
         ));
-    command.arg(file).args(KEYS.iter().map(flag))
+    command.arg(file).args(keys_with_flag().map(flag))
+}
+
+/// Every user of the machine can read the flags of a process.
+fn keys_with_flag() -> impl Iterator<Item = &'static Key> {
+    KEYS.iter().filter(|key| !matches!(key.kind, Kind::Secret))
 }
 
 fn flag(key: &'static Key) -> Arg {
@@ -129,7 +134,7 @@ fn environment() -> BTreeMap<String, String> {
 
 /// The flags, the environment and the file name, as they were when the process started.
 pub fn sources(matches: &ArgMatches) -> Sources {
-    let flags = KEYS.iter().filter_map(|key| {
+    let flags = keys_with_flag().filter_map(|key| {
         let text = matches.get_one::<String>(key.name)?;
         Some((key.name.to_string(), text.clone()))
     });
@@ -138,5 +143,36 @@ pub fn sources(matches: &ArgMatches) -> Sources {
         environment: environment(),
         file: matches.get_one::<PathBuf>("config").cloned(),
         host: host_name(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use shards::config::Method;
+
+    use super::*;
+    use crate::secrets::load;
+
+    #[test]
+    fn the_gossip_key_comes_from_a_private_file_and_never_from_a_flag() {
+        let (key, file) = ("0123456789abcdef", tempfile::NamedTempFile::new().unwrap());
+        std::fs::write(&file, format!("{key}\n")).unwrap();
+        let parse = |flag, value| {
+            let command = with_options(Command::new("test"));
+            let member = ["test", "--node-id=1", "--bootstrap-expect=3", "--gossip-join=a"];
+            command.try_get_matches_from(member.into_iter().chain([flag, value]))
+        };
+        assert!(!parse("--gossip-key", key).unwrap_err().to_string().contains(key));
+        let matches = parse("--gossip-key-file", file.path().to_str().unwrap()).unwrap();
+        let flags = sources(&matches).flags;
+        let sources = Sources { flags, host: "one".into(), ..Sources::default() };
+        let mut config = config::resolve(&sources).unwrap().config;
+        assert!(load(&mut config).is_ok());
+        let method = config.cluster().unwrap().discovery.unwrap().method;
+        assert!(matches!(method, Method::Gossip(gossip) if gossip.key.as_deref() == Some(key)));
+        std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
+        assert!(load(&mut config).is_err());
     }
 }

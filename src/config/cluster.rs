@@ -49,7 +49,7 @@ impl Config {
         })
     }
 
-    fn has_gossip(&self) -> bool {
+    pub(super) fn has_gossip(&self) -> bool {
         self.gossip_bind.is_some() || !self.gossip_join.is_empty()
     }
 
@@ -229,14 +229,22 @@ fn contradictory_ways(config: &Config) -> Vec<String> {
             format!("`retry_join` names no provider that can be asked\n  hint: {error}")
         }));
     }
-    if config.gossip_key.is_some() && !has_gossip {
-        found.push(
-            "`gossip.key` is set, and nodes do not gossip\n  hint: set gossip.join, or remove it"
-                .to_owned(),
-        );
-    }
+    found.extend(wrong_gossip_key(config));
     found.extend(config.discovery.as_deref().and_then(wrong_url));
     found
+}
+
+fn wrong_gossip_key(config: &Config) -> Option<String> {
+    let name = match (&config.gossip_key, &config.gossip_key_file) {
+        (None, None) => return None,
+        (Some(_), None) => "gossip.key",
+        (None, Some(_)) => "gossip.key_file",
+        (Some(_), Some(_)) => {
+            return Some("`gossip.key` and `gossip.key_file` are set\n  hint: remove one".into())
+        }
+    };
+    let hint = "hint: set gossip.join, or remove it";
+    (!config.has_gossip()).then(|| format!("`{name}` is set, and nodes do not gossip\n  {hint}"))
 }
 
 /// What is wrong with the URL of `discovery`. It may have a password, and is not shown.
@@ -256,6 +264,7 @@ fn without_effect(config: &Config) -> Vec<String> {
     let is_set = [
         ("retry_join", config.retry_join.is_some()),
         ("gossip.key", config.gossip_key.is_some()),
+        ("gossip.key_file", config.gossip_key_file.is_some()),
         ("bootstrap_expect", config.bootstrap_expect.is_some()),
     ];
     let set = is_set.into_iter().filter(|(_, is_set)| *is_set && config.enabled != Some(false));
@@ -577,6 +586,7 @@ mod tests {
             (vec![own, ("retry_join", "true")], "nothing says where other nodes are"),
             (vec![own, ("bootstrap_expect", "3")], "nothing says where other nodes are"),
             (vec![("peers", THREE), own, ("gossip.key", "0123456789abcdef")], "do not gossip"),
+            (vec![("peers", THREE), own, ("gossip.key_file", "key")], "do not gossip"),
             (vec![("kafka_port", "0"), ("bootstrap", "true")], "remove kafka_port"),
         ] {
             let error = with(&flags).map(|resolved| resolved.config).unwrap_err();

@@ -349,8 +349,17 @@ pub static KEYS: &[Key] = &[
         "gossip.key",
         Kind::Secret,
         Default::Unset("gossip is not signed, and anybody who reaches its port can take part"),
-        "What all nodes of the cluster share: gossip that was not signed with it has no effect.",
+        "What all nodes of the cluster share: gossip that was not signed with it has no effect. \
+         It has no flag, which the process list would show.",
         |config, value| config.gossip_key = Some(value.text()),
+    ),
+    key(
+        Section::Cluster,
+        "gossip.key_file",
+        Kind::Path,
+        Default::Unset("gossip.key applies"),
+        "A file whose first line is the gossip key, of at least 16 characters.",
+        |config, value| config.gossip_key_file = Some(value.text().into()),
     ),
     key(
         Section::Cluster,

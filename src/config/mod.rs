@@ -68,6 +68,8 @@ pub struct Config {
     /// `HOST:PORT` of nodes that are asked for the others.
     pub gossip_join: Vec<String>,
     pub gossip_key: Option<String>,
+    /// `crate::secrets` reads it into `gossip_key`.
+    pub gossip_key_file: Option<PathBuf>,
     /// Addresses, or a provider that knows them.
     pub retry_join: Option<String>,
     /// The URL of a folder in which nodes register.
@@ -557,6 +559,7 @@ impl Config {
             gossip_bind: None,
             gossip_join: Vec::new(),
             gossip_key: None,
+            gossip_key_file: None,
             retry_join: None,
             discovery: None,
             surroundings: BTreeMap::new(),
