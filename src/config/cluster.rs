@@ -53,6 +53,10 @@ impl Config {
         self.gossip_bind.is_some() || !self.gossip_join.is_empty()
     }
 
+    pub(super) fn has_gossip_key(&self) -> bool {
+        self.gossip_key.is_some() || self.gossip_key_file.is_some()
+    }
+
     /// How this node looks for the others.
     fn method(&self) -> Option<Method> {
         if let Some(srv) = self.discovery_srv.clone() {

@@ -686,7 +686,7 @@ pub static KEYS: &[Key] = &[
         Section::Security,
         "admin_token_file",
         Kind::Path,
-        Default::Unset("changes over HTTP are open without ACLs, and refused with them"),
+        Default::Unset("changes over HTTP are refused if there are ACLs or clients authenticate"),
         "A file with the token that HTTP requests must send to change the cluster, as \
          `Authorization: Bearer TOKEN`.",
         |config, value| config.security.admin_token_file = Some(value.text().into()),

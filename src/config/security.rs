@@ -41,7 +41,7 @@ pub struct Security {
 
 impl Security {
     pub fn has_acls(&self) -> bool {
-        self.acls_enabled.unwrap_or(self.has_sasl() || self.client_auth != "none")
+        self.acls_enabled.unwrap_or(self.authenticates())
     }
 
     pub fn mechanisms(&self) -> Result<Vec<Mechanism>, String> {
@@ -55,6 +55,15 @@ impl Security {
     pub fn principal_rules(&self) -> Result<PrincipalRules, String> {
         PrincipalRules::parse(&self.principal_rules)
             .map_err(|why| format!("ssl_principal_mapping_rules: {why}"))
+    }
+
+    /// Whether it matters who a client is. Then no other port may be open to everybody.
+    fn is_restricted(&self) -> bool {
+        self.has_acls() || self.authenticates()
+    }
+
+    fn authenticates(&self) -> bool {
+        self.has_sasl() || self.client_auth != "none"
     }
 
     fn has_sasl(&self) -> bool {
@@ -157,11 +166,11 @@ pub fn warnings(config: &Config) -> Vec<String> {
         ),
         (
             config.has_open_raft_port(),
-            "anybody who reaches the Raft port can bypass all ACLs: set raft.ssl_keystore_location",
+            "anybody who reaches the Raft port can do everything: set raft.ssl_keystore_location",
         ),
         (
-            set.has_acls() && !config.gossip_join.is_empty() && config.gossip_key.is_none(),
-            "anybody who reaches the gossip port can invent nodes: set gossip.key",
+            set.is_restricted() && config.has_gossip() && !config.has_gossip_key(),
+            "anybody who reaches the gossip port can invent nodes: set gossip.key_file",
         ),
     ];
     all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
@@ -198,7 +207,7 @@ impl Config {
     }
 
     fn has_open_raft_port(&self) -> bool {
-        self.security.has_acls()
+        self.security.is_restricted()
             && self.cluster().is_some()
             && self.security.node_keystore.is_none()
     }
@@ -233,6 +242,17 @@ mod tests {
         ] {
             let mistake = with(settings).unwrap_err();
             assert!(mistake.contains(expected), "{settings}: {mistake}");
+        }
+    }
+
+    #[test]
+    fn open_ports_between_nodes_are_warned_about_if_clients_must_authenticate() {
+        let member = "acls_enabled=false node_id=1 bootstrap_expect=3 gossip.bind=127.0.0.1";
+        let certificates = "listeners=SSL://:1 ssl_keystore_location=a ssl_truststore_location=a \
+                            ssl_client_auth=required";
+        for (clients, count) in [("", 0), ("listeners=SASL_PLAINTEXT://:1", 2), (certificates, 2)] {
+            let warnings = super::warnings(&with(&format!("{member} {clients}")).unwrap());
+            assert_eq!(warnings.len(), count, "{clients}: {warnings:?}");
         }
     }
 

@@ -62,10 +62,9 @@ fn the_admin_port_limits_its_connections() {
     let broker = Broker::start_with(&["--admin-port", "0"]);
     let admin = admin_port(&broker);
     let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).unwrap();
-    let open: Vec<TcpStream> = (0..MAX).map(|_| connect()).collect();
-    let mut refused = connect();
-    refused.set_read_timeout(Some(PATIENCE)).unwrap();
-    assert!(matches!(refused.read(&mut [0]), Ok(0)), "one more is closed at once");
+    let mut open: Vec<TcpStream> = (0..=MAX).map(|_| connect()).collect();
+    open[0].set_read_timeout(Some(PATIENCE)).unwrap();
+    assert!(matches!(open[0].read(&mut [0]), Ok(0)), "one more closes the oldest at once");
     broker.wait_for_line("the admin port already has 64 connections");
     assert_eq!(get(broker.port(), "/health/live").status, 200, "the Kafka port has its own limit");
     drop(open);

@@ -127,6 +127,7 @@ pub enum ClientAuth {
 pub struct Acceptor {
     pub(super) config: Arc<ServerConfig>,
     pub keystore: Keystore,
+    pub asks_for_certificates: bool,
 }
 
 impl Acceptor {
@@ -144,12 +145,13 @@ impl Acceptor {
             .map_err(io::Error::other)?
             .with_client_cert_verifier(verifier.map_err(io::Error::other)?)
             .with_cert_resolver(keystore.resolver());
-        if !matches!(clients, ClientAuth::None) {
+        let asks_for_certificates = !matches!(clients, ClientAuth::None);
+        if asks_for_certificates {
             // A resumed session would be accepted after its certificate has expired.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
-        Ok(Acceptor { config: Arc::new(config), keystore })
+        Ok(Acceptor { config: Arc::new(config), keystore, asks_for_certificates })
     }
 }
 

@@ -50,6 +50,14 @@ pub struct ListenerOptions {
     pub has_sasl: bool,
 }
 
+impl SecurityOptions {
+    /// Whether it matters who a client is: there are ACLs, or a listener authenticates.
+    pub fn is_restricted(&self) -> bool {
+        let asks = |tls: &Reloadable<Acceptor>| tls.current().asks_for_certificates;
+        self.has_acls || self.listeners.iter().any(|it| it.has_sasl || it.tls.iter().any(asks))
+    }
+}
+
 impl Options {
     /// There is at least one.
     pub fn listeners(&self) -> Vec<ListenerOptions> {

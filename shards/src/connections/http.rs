@@ -6,7 +6,8 @@
 //! also sends a POST to any other host before it checks whether the page may: so a request that
 //! would change something is refused if it has an `Origin` header.
 //!
-//! ACLs do not apply here. If they are enabled, or if there is an admin token, changes need that token.
+//! ACLs do not apply here. Changes need the admin token if there is one, if ACLs are enabled, or if
+//! a listener authenticates its clients.
 //!
 //! `/health/live`: the process answers. `/health/ready`: clients may use this node. Orchestrators send
 //! nobody to a node that is not ready, so one damaged partition or a full disk is no reason: the other
@@ -99,7 +100,9 @@ pub(super) fn refusal(
         _ if reads => return None,
         _ if request.has_origin => (403, "requests with an Origin header can only read\n"),
         Some(token) if request.token.as_ref() != Some(token) => (401, TOKEN_MISSING),
-        None if security.has_acls => (403, "changes need an admin token: set admin_token_file\n"),
+        None if security.is_restricted() => {
+            (403, "changes need an admin token: set admin_token_file\n")
+        }
         _ => return None,
     };
     Some(HttpAnswer::text(status, text))

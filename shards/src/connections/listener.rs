@@ -5,6 +5,7 @@
 //! connection hands the socket over to the one with the fewest. [`ConnectionCounts`] decides
 //! whether a connection is allowed.
 
+use std::collections::VecDeque;
 use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -12,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rt::{AcceptedStream, Instant, ListenOptions, Listener, Semaphore};
+use rt::{AcceptedStream, Instant, ListenOptions, Listener, Task};
 
 use crate::api::quotas;
 use crate::config::ListenerOptions;
@@ -26,8 +27,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Refused connections are logged at most once in this time, because refused clients try again.
 const REFUSAL_LINE_EVERY: Duration = Duration::from_secs(10);
 /// The most connections of the admin port at once. They do not count towards `max.connections`, so
-/// that a broker at that limit can still be observed.
-const ADMIN_CONNECTIONS_MAX: u64 = 64;
+/// that a broker at that limit can still be observed. One more closes the oldest, so that silent
+/// connections cannot keep the liveness probe out.
+const ADMIN_CONNECTIONS_MAX: usize = 64;
 
 fn listen_options(addr: SocketAddr, reuse_port: bool) -> ListenOptions {
     ListenOptions { reuse_port, ..ListenOptions::new(addr) }
@@ -67,26 +69,29 @@ async fn next_accepted(broker: &Broker, listener: &Listener) -> Option<AcceptedS
     None
 }
 
+/// The connections end with this task, when the broker stops.
 async fn accept_http(broker: Broker, listener: Listener) {
-    let places = Semaphore::new(ADMIN_CONNECTIONS_MAX);
+    let mut served: VecDeque<(IpAddr, Task<()>)> = VecDeque::new();
     let mut told = RefusalLog::default();
     while let Some(accepted) = next_accepted(&broker, &listener).await {
-        let Some(place) = places.try_acquire(1) else {
-            let refusal = format!("the admin port already has {ADMIN_CONNECTIONS_MAX} connections");
-            told.refused(accepted.peer_addr().ip(), refusal, broker.shard().now());
-            continue;
-        };
-        let serving = broker.clone();
+        served.retain(|(_, task)| !task.is_finished());
+        let is_full = served.len() >= ADMIN_CONNECTIONS_MAX;
+        if let Some((peer, _oldest)) = is_full.then(|| served.pop_front()).flatten() {
+            let refusal = format!(
+                "the admin port already has {ADMIN_CONNECTIONS_MAX} connections, and this one is \
+                 the oldest"
+            );
+            told.refused(peer, refusal, broker.shard().now());
+        }
+        let (serving, peer) = (broker.clone(), accepted.peer_addr().ip());
         let serve = async move {
-            let _place = place;
             let shard = serving.shard();
             let stream = shard.adopt(accepted);
             let service = Rc::new(Service::new(serving.clone()));
             let first = bytes::Bytes::new();
-            let http = net::http::serve(shard, &stream, first, serving.network(), service);
-            rt::either(http, serving.stopped()).await;
+            net::http::serve(shard, &stream, first, serving.network(), service).await;
         };
-        broker.shard().spawn(serve).detach();
+        served.push_back((peer, broker.shard().spawn(serve)));
     }
 }
 

@@ -81,12 +81,13 @@ async fn accept(shard: Shard, listener: Listener, answers: Rc<Answers>) {
     // Nobody has logged in here, and no Kafka request is served.
     let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
     let network = net::Network::new(limits, 1 << 20);
-    let mut served = VecDeque::new();
+    let mut served: VecDeque<Task<()>> = VecDeque::new();
     loop {
         let Ok(accepted) = listener.accept().await else {
             shard.sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        served.retain(|task| !task.is_finished());
         if served.len() >= CONNECTIONS_MAX {
             served.pop_front();
         }

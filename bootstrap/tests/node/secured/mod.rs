@@ -1,6 +1,8 @@
 //! A simulated node with SASL and ACLs, a super user `admin`, and a user `alice` without any ACL.
 
+mod certificates;
 mod filters;
+mod http;
 mod logins;
 mod matrix;
 mod quotas;
@@ -25,6 +27,7 @@ const SCRAM: Mechanism = Mechanism::Scram(Hash::Sha512);
 const SECOND: Duration = Duration::from_secs(1);
 /// A second listener, without SASL.
 const OPEN_PORT: u16 = 9094;
+const ADMIN_PORT: u16 = 9644;
 
 struct Node {
     shard: rt::Shard,
@@ -35,32 +38,35 @@ fn run<F: std::future::Future<Output = ()> + 'static>(
     adjust: impl FnOnce(&mut SecurityOptions) + 'static,
     test: impl FnOnce(Node) -> F + 'static,
 ) {
-    rt::sim::run(1, move |shard| async move {
-        let mut options = Options::new(NodeId(1), "/data".into());
-        (options.wal_budget_bytes, options.disk_reserve_bytes) = (64 << 20, 0);
-        let listener = |name: &str, port| ListenerOptions {
-            name: name.into(),
-            bind: ([0, 0, 0, 0], port).into(),
-            advertised_host: Some(name.to_lowercase()),
-            advertised_port: port,
-            tls: None,
-            has_sasl: port == PORT,
-        };
-        options.security = SecurityOptions {
-            listeners: vec![listener("OUTSIDE", PORT), listener("INSIDE", OPEN_PORT)],
-            mechanisms: vec![Mechanism::Plain, SCRAM],
-            initial_user: Some(("admin".into(), Secret::new("admin"))),
-            has_acls: true,
-            super_users: vec!["User:admin".into()],
-            ..SecurityOptions::default()
-        };
-        adjust(&mut options.security);
-        let broker = chronik_bootstrap::start(&shard, &Arc::new(options), |_| {}).await.unwrap();
-        let node = Node { shard, broker };
-        let credential = Credential::of_password(Hash::Sha512, &Secret::new("alice"), [1; 16]);
-        node.change(vec![Change::SetCredential("alice".into(), credential)]).await;
-        Box::pin(test(node)).await
-    });
+    rt::sim::run(1, move |shard| async move { Box::pin(test(start(shard, adjust).await)).await });
+}
+
+async fn start(shard: rt::Shard, adjust: impl FnOnce(&mut SecurityOptions)) -> Node {
+    let mut options = Options::new(NodeId(1), "/data".into());
+    (options.wal_budget_bytes, options.disk_reserve_bytes) = (64 << 20, 0);
+    options.admin_port = Some(ADMIN_PORT);
+    let listener = |name: &str, port| ListenerOptions {
+        name: name.into(),
+        bind: ([0, 0, 0, 0], port).into(),
+        advertised_host: Some(name.to_lowercase()),
+        advertised_port: port,
+        tls: None,
+        has_sasl: port == PORT,
+    };
+    options.security = SecurityOptions {
+        listeners: vec![listener("OUTSIDE", PORT), listener("INSIDE", OPEN_PORT)],
+        mechanisms: vec![Mechanism::Plain, SCRAM],
+        initial_user: Some(("admin".into(), Secret::new("admin"))),
+        has_acls: true,
+        super_users: vec!["User:admin".into()],
+        ..SecurityOptions::default()
+    };
+    adjust(&mut options.security);
+    let broker = chronik_bootstrap::start(&shard, &Arc::new(options), |_| {}).await.unwrap();
+    let node = Node { shard, broker };
+    let credential = Credential::of_password(Hash::Sha512, &Secret::new("alice"), [1; 16]);
+    node.change(vec![Change::SetCredential("alice".into(), credential)]).await;
+    node
 }
 
 impl Node {
@@ -77,6 +83,16 @@ impl Node {
         let mut client = self.connect(PORT).await;
         self.log_in(&mut client, user).await.unwrap();
         client
+    }
+
+    /// The status of the answer from the admin port.
+    async fn http(&self, method: &str, path: &str) -> String {
+        let stream = self.shard.connect(([127, 0, 0, 1], ADMIN_PORT).into()).await.unwrap();
+        let head = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n\r\n");
+        let _ = stream.write_all(&mut vec![head.into()]).await;
+        let mut answer = bytes::BytesMut::new();
+        while stream.read_into(&mut answer).await.is_ok_and(|bytes| bytes > 0) {}
+        String::from_utf8_lossy(&answer).split(' ').nth(1).unwrap_or("none").to_owned()
     }
 
     async fn change(&self, changes: Vec<Change>) {
