@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::slice;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,17 +14,19 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{
-    CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse, TopicName,
 };
 use metadata::access::QuotaName::{self, Absent, Exact};
 use metadata::access::{QuotaEntity, Rate};
-use metadata::Image;
+use metadata::{Image, TopicId};
 use net::{
     Answer, ApiKey, ConnectionContext, ErrorCode, LocalFuture, Request, RequestKind, ResponseKind,
 };
 use rt::Instant;
+use uuid::Uuid;
 
 use super::table;
+use super::topics::{create_partitions, create_topics};
 use crate::shard::Broker;
 
 /// How often full buckets are forgotten.
@@ -63,6 +66,10 @@ impl Quota {
     /// The most specific quota of the client of a request. The user counts more than the client id.
     pub fn of(broker: &Broker, request: &Request, rate: Rate) -> Option<Quota> {
         let image = broker.image_with_quotas()?;
+        if awaits_login(broker, &request.context) {
+            // A stranger may claim any client id, and is not the anonymous user of other listeners.
+            return None;
+        }
         let (user, client) = (request.context.user(), request.client_id.as_deref().unwrap_or(""));
         let choices = |name: &str| [Exact(name.to_owned()), QuotaName::Default, Absent];
         let sharing = |chosen: &QuotaName, name: &str| {
@@ -111,6 +118,12 @@ impl Quota {
 
     /// Returns the milliseconds that repay the debt.
     fn add(&self, amount: f64) -> i32 {
+        self.update(|_| amount)
+    }
+
+    /// The same for an amount that depends on the milliseconds that repay the present debt. No
+    /// other shard comes between the two.
+    fn update(&self, amount: impl FnOnce(i32) -> f64) -> i32 {
         let (shard, per_second) = (self.broker.shard(), self.per_second);
         let shared = shard.common(Arc::<Mutex<Buckets>>::default);
         let mut buckets = shared.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
@@ -124,11 +137,18 @@ impl Quota {
             at: now,
             per_second,
         });
-        *bucket = Bucket { used: bucket.used_at(now) + amount, at: now.max(bucket.at), per_second };
-        let throttle_ms = ((bucket.used - self.burst()) / per_second * 1e3).max(0.0) as i32;
+        let debt_ms = |used: f64| ((used - self.burst()) / per_second * 1e3).max(0.0) as i32;
+        let used = bucket.used_at(now);
+        *bucket = Bucket { used: used + amount(debt_ms(used)), at: now.max(bucket.at), per_second };
+        let throttle_ms = debt_ms(bucket.used);
         self.broker.network().stats.throttles.update(|count| count + u64::from(throttle_ms > 0));
         throttle_ms
     }
+}
+
+fn awaits_login(broker: &Broker, context: &ConnectionContext) -> bool {
+    let mut listeners = broker.options().security.listeners.iter();
+    !context.is_authenticated() && listeners.any(|it| it.has_sasl && *it.name == *context.listener)
 }
 
 /// Charges the bytes of a Produce or a Fetch, and returns `throttle_time_ms`.
@@ -155,14 +175,18 @@ pub fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
     is_admitted
 }
 
-/// Starts to handle a request, and charges the time for which its handler runs on this shard.
-pub(super) fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
+/// Has `handle` start a request, and charges the time for which that runs on this shard.
+pub(super) fn charge_time(
+    broker: Broker,
+    request: Request,
+    handle: impl FnOnce(Broker, Request) -> LocalFuture<Answer>,
+) -> LocalFuture<Answer> {
     let Some(quota) = Quota::of(&broker, &request, Rate::RequestTime) else {
-        return charge_mutations(broker, request);
+        return handle(broker, request);
     };
     let (shard, context) = (broker.shard().clone(), request.context.clone());
     let begin = shard.now();
-    let mut answering = charge_mutations(broker, request);
+    let mut answering = handle(broker, request);
     let mut used = REQUEST_OVERHEAD + shard.now().saturating_since(begin);
     Box::pin(std::future::poll_fn(move |task| {
         let begin = shard.now();
@@ -193,8 +217,9 @@ fn raise_throttle_time(answer: &mut Answer, ms: i32) {
     }
 }
 
-/// Starts to handle a request, and charges the partitions that it creates or deletes.
-fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<Answer> {
+/// Starts to handle a request, and charges the partitions that it creates or deletes. They are
+/// charged first, so that other connections see the debt at once. What is refused is given back.
+pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<Answer> {
     let strict_since = match request.api_key {
         ApiKey::CreateTopics => 6,
         ApiKey::DeleteTopics => 5,
@@ -207,46 +232,89 @@ fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<Answer> {
     let is_strict = request.version >= strict_since;
     Box::pin(async move {
         let (context, before) = (request.context.clone(), broker.image());
-        let refusal = (is_strict && quota.add(0.0) > 0).then(|| refusal(&request.body)).flatten();
-        let is_told = !is_strict || refusal.is_some();
-        let mut answer = match refusal {
+        let mut asked = asked_mutations(&broker, &before, &request.body);
+        let mut is_refused = false;
+        quota.update(|debt_ms| {
+            is_refused = is_strict && debt_ms > 0;
+            if is_refused {
+                asked.clear();
+            }
+            asked.values().sum()
+        });
+        let mut answer = match is_refused.then(|| refusal(&request.body)).flatten() {
             Some(response) => Answer::Message(response),
             None => table::answer(broker.clone(), request).await,
         };
-        if let Some((count, throttle_ms)) = mutations(&mut answer, &before, &broker.image()) {
+        if let Some(throttle_ms) = settle(&mut answer, &before, &mut asked) {
+            quota.add(-asked.values().sum::<f64>());
             // A client of a strict version learns of its debt when its next request is refused.
-            quota.add(count as f64);
-            *throttle_ms = if is_told { quota.charge(&context, 0) } else { 0 };
+            *throttle_ms = if is_refused || !is_strict { quota.charge(&context, 0) } else { 0 };
         }
         answer
     })
 }
 
-/// The number of partitions that an answer confirms, and its field for the throttle time.
-fn mutations<'a>(
+/// How many partitions a request wants to create or delete, by topic.
+fn asked_mutations(broker: &Broker, image: &Image, body: &RequestKind) -> BTreeMap<String, f64> {
+    let size = |name: &str| image.topic(name).map_or(0, |it| it.partitions.len());
+    let counts: Vec<(&str, usize)> = match body {
+        RequestKind::CreateTopics(q) if q.timeout_ms > 0 && !q.validate_only => {
+            let config = broker.config();
+            let count = |topic| create_topics::asked_partitions(slice::from_ref(topic), &config);
+            q.topics.iter().map(|it| (it.name.as_str(), count(it))).collect()
+        }
+        RequestKind::CreatePartitions(q) if q.timeout_ms > 0 && !q.validate_only => {
+            let count = |topic| create_partitions::asked_partitions(image, slice::from_ref(topic));
+            q.topics.iter().map(|it| (it.name.as_str(), count(it))).collect()
+        }
+        RequestKind::DeleteTopics(q) if q.timeout_ms > 0 => {
+            let others = q.topics.iter().filter_map(|it| name_of(image, &it.name, it.topic_id));
+            let names = q.topic_names.iter().map(|name| name.as_str()).chain(others);
+            names.map(|name| (name, size(name))).collect()
+        }
+        _ => Vec::new(),
+    };
+    counts.into_iter().map(|(name, count)| (name.to_owned(), count as f64)).collect()
+}
+
+/// Leaves in `asked` only the topics that have certainly not changed. Returns the answer's field
+/// for the throttle time.
+fn settle<'a>(
     answer: &'a mut Answer,
     before: &Image,
-    after: &Image,
-) -> Option<(usize, &'a mut i32)> {
-    let size = |image: &Image, name: &str| image.topic(name).map_or(0, |it| it.partitions.len());
-    let changed =
-        |code: i16, name: &str| (code == 0).then(|| size(before, name).abs_diff(size(after, name)));
+    asked: &mut BTreeMap<String, f64>,
+) -> Option<&'a mut i32> {
+    let mut note = |code: i16, name: &str| {
+        // A change goes on after its request has timed out.
+        if code == 0 || code == ErrorCode::RequestTimedOut.code() {
+            asked.remove(name);
+        }
+    };
     let Answer::Message(response) = answer else { return None };
-    Some(match response {
-        ResponseKind::CreateTopics(r) => (
-            r.topics.iter().filter_map(|it| changed(it.error_code, &it.name)).sum(),
-            &mut r.throttle_time_ms,
-        ),
-        ResponseKind::CreatePartitions(r) => (
-            r.results.iter().filter_map(|it| changed(it.error_code, &it.name)).sum(),
-            &mut r.throttle_time_ms,
-        ),
-        ResponseKind::DeleteTopics(r) => (
-            r.responses.iter().filter_map(|it| changed(it.error_code, it.name.as_ref()?)).sum(),
-            &mut r.throttle_time_ms,
-        ),
-        _ => return None,
-    })
+    match response {
+        ResponseKind::CreateTopics(r) => {
+            r.topics.iter().for_each(|it| note(it.error_code, &it.name));
+            Some(&mut r.throttle_time_ms)
+        }
+        ResponseKind::CreatePartitions(r) => {
+            r.results.iter().for_each(|it| note(it.error_code, &it.name));
+            Some(&mut r.throttle_time_ms)
+        }
+        ResponseKind::DeleteTopics(r) => {
+            for it in &r.responses {
+                note(it.error_code, name_of(before, &it.name, it.topic_id).unwrap_or_default());
+            }
+            Some(&mut r.throttle_time_ms)
+        }
+        _ => None,
+    }
+}
+
+fn name_of<'a>(image: &'a Image, name: &'a Option<TopicName>, id: Uuid) -> Option<&'a str> {
+    match name {
+        Some(name) => Some(name.as_str()),
+        None => Some(&image.topic_by_id(TopicId(id))?.name),
+    }
 }
 
 fn refusal(body: &RequestKind) -> Option<ResponseKind> {

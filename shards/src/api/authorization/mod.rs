@@ -59,15 +59,20 @@ impl Verdict {
     }
 }
 
-/// Starts to handle a request, as far as its client is allowed to make it.
-pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
+/// Starts to handle a request, as far as its client is allowed to make it. Its time is charged
+/// even if it is denied.
+pub fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
+    quotas::charge_time(broker, request, authorize)
+}
+
+fn authorize(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
     let Some(caller) = Caller::of(&broker, &request) else {
-        return quotas::answer(broker, request);
+        return quotas::charge_mutations(broker, request);
     };
     let answer = match screen(caller, &mut request.body) {
-        Verdict::Pass => return quotas::answer(broker, request),
+        Verdict::Pass => return quotas::charge_mutations(broker, request),
         Verdict::Amend(amend) => {
-            let answering = quotas::answer(broker, request);
+            let answering = quotas::charge_mutations(broker, request);
             return Box::pin(async move {
                 let Answer::Message(mut response) = answering.await else {
                     return Answer::Close { reason: "an answer cannot be filtered" };

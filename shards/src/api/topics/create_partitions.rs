@@ -57,7 +57,7 @@ fn plan<A: Admin>(
     whole.plan(&request.topics, |topic| &topic.name, |topic| check(image, &mut placer, topic))
 }
 
-fn asked_partitions(image: &Image, topics: &[CreatePartitionsTopic]) -> usize {
+pub(crate) fn asked_partitions(image: &Image, topics: &[CreatePartitionsTopic]) -> usize {
     let asked = topics.iter().map(|topic| {
         let now = image.topic(&topic.name).map_or(0, |found| found.partitions.len());
         usize::try_from(topic.count).unwrap_or_default().saturating_sub(now)

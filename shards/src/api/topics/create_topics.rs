@@ -115,7 +115,7 @@ fn excessive_partitions() -> Refusal {
     Refusal::new(ErrorCode::PolicyViolation, message)
 }
 
-fn asked_partitions(topics: &[CreatableTopic], config: &BrokerConfig) -> usize {
+pub(crate) fn asked_partitions(topics: &[CreatableTopic], config: &BrokerConfig) -> usize {
     let asked = topics.iter().map(|topic| match (topic.assignments.len(), topic.num_partitions) {
         (0, -1) => usize::try_from(config.num_partitions).unwrap_or_default(),
         (0, count) => usize::try_from(count).unwrap_or_default(),
