@@ -10,6 +10,9 @@ use crate::error::ErrorCode;
 use crate::registry;
 use crate::service::Software;
 
+/// So much of a client's name and version is kept. It sends them before it has logged in.
+const SOFTWARE_MAX_CHARS: usize = 255;
+
 /// Whether a client's name or version is well-formed:
 /// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`. An ill-formed one is answered with 42.
 pub fn is_well_formed(text: &str) -> bool {
@@ -30,7 +33,8 @@ pub(crate) fn from_request(request: &ApiVersionsRequest, version: i16) -> Option
     if version < 3 || !is_well_formed(name) || !is_well_formed(software) {
         return None;
     }
-    Some(Software { name: name.to_string(), version: software.to_string() })
+    let kept = |text: &str| text.chars().take(SOFTWARE_MAX_CHARS).collect();
+    Some(Software { name: kept(name), version: kept(software) })
 }
 
 /// The entries of an ApiVersions answer: the served and the refused APIs, by key.

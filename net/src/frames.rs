@@ -258,9 +258,20 @@ impl FrameReader {
         let trusted = self.last_frame_bytes.max(have).max(FIRST_GROWTH_BYTES);
         let wanted = missing.min(trusted);
         if self.buffer.capacity() - have < wanted {
-            self.buffer.reserve(wanted + LOOK_AHEAD_BYTES);
+            match self.expected {
+                Expected::Request => self.buffer.reserve(wanted + LOOK_AHEAD_BYTES),
+                Expected::Login | Expected::BareToken => self.grow_for_login(),
+            }
         }
         self.charge.set(have + wanted);
+    }
+
+    /// Takes a buffer for the longest frame of a stranger. Reserving could double the present one,
+    /// and after a shorter read TLS would keep its own copy of the frame.
+    fn grow_for_login(&mut self) {
+        let mut buffer = BytesMut::with_capacity(LENGTH_BYTES + LOGIN_FRAME_MAX_BYTES as usize);
+        buffer.extend_from_slice(&self.buffer);
+        self.buffer = buffer;
     }
 
     /// The time that is left for a frame: its grace period, and more for every byte that has

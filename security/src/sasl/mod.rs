@@ -15,6 +15,9 @@ pub use scram::{ScramClient, ScramServer};
 
 use crate::Secret;
 
+/// The longest first message of PLAIN and SCRAM. Copies of it are kept until the login ends.
+const FIRST_MAX_BYTES: usize = 1024;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
     Plain,
@@ -95,7 +98,8 @@ pub struct PlainLogin {
 
 impl PlainLogin {
     pub fn parse(token: &[u8], users: &dyn Users) -> Result<PlainLogin, Refused> {
-        let text = std::str::from_utf8(token).map_err(|_| Refused::Password)?;
+        let text = std::str::from_utf8(token).ok().filter(|text| text.len() <= FIRST_MAX_BYTES);
+        let text = text.ok_or(Refused::Password)?;
         let parts: Vec<&str> = text.splitn(4, '\0').collect();
         let (user, password) = match parts[..] {
             [_, "", _] => return Err(Refused::Missing("username")),

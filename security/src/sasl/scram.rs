@@ -4,11 +4,11 @@
 
 use data_encoding::BASE64;
 
-use super::{Account, Credential, Hash, Mechanism, Refused, Users, ITERATIONS};
+use super::{Account, Credential, Hash, Mechanism, Refused, Users, FIRST_MAX_BYTES, ITERATIONS};
 use crate::Secret;
 
-/// Parts of a client's first message are kept several times.
-const FIRST_MAX_BYTES: usize = 2048;
+/// The client's nonce is kept four times.
+const NONCE_MAX_BYTES: usize = 256;
 
 /// A broker that waits for the client's proof.
 pub struct ScramServer {
@@ -113,7 +113,8 @@ impl First<'_> {
         };
         let mut fields = bare.split(',');
         let user = unescape(fields.next()?.strip_prefix("n=")?)?;
-        let nonce = fields.next()?.strip_prefix("r=").filter(|nonce| !nonce.is_empty())?;
+        let is_usual = |nonce: &&str| (1..=NONCE_MAX_BYTES).contains(&nonce.len());
+        let nonce = fields.next()?.strip_prefix("r=").filter(is_usual)?;
         let is_token = fields.any(|extension| extension == "tokenauth=true");
         Some(First { authorization_id, user, is_token, nonce, bare })
     }

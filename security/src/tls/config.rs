@@ -16,6 +16,7 @@ use x509_cert::der::Decode;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::SubjectAltName;
 
+use super::chain::ShortChains;
 use super::Transport;
 
 /// The DNS name in the certificates of all nodes, unless the operator chooses another one.
@@ -140,10 +141,11 @@ impl Acceptor {
             ClientAuth::Requested(trusted) => verifier(trusted).allow_unauthenticated().build(),
             ClientAuth::Required(trusted) => verifier(trusted).build(),
         };
+        let verifier = ShortChains(verifier.map_err(io::Error::other)?);
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
-            .with_client_cert_verifier(verifier.map_err(io::Error::other)?)
+            .with_client_cert_verifier(Arc::new(verifier))
             .with_cert_resolver(keystore.resolver());
         let asks_for_certificates = !matches!(clients, ClientAuth::None);
         if asks_for_certificates {

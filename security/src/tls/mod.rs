@@ -4,6 +4,7 @@
 //! connection under TLS is never the same twice, in the simulator either.
 
 mod authority;
+mod chain;
 mod config;
 mod failure;
 mod principal;

@@ -18,8 +18,11 @@ use super::{principal, Acceptor, Trust};
 const READ_MIN_BYTES: usize = 2 << 10;
 /// So much is encrypted or decrypted at a time.
 const PIECE_MAX_BYTES: usize = 256 << 10;
-/// What a peer may send in all before [`Transport::lift_limit`]. It bounds the buffers of rustls.
-const STRANGER_MAX_BYTES: usize = 24 << 10;
+/// What a peer may send for the handshake. With a certificate, rustls keeps five times as much.
+const HANDSHAKE_MAX_BYTES: usize = 10 << 10;
+/// What it may send from then until [`Transport::lift_limit`]. With more, the input buffer of
+/// rustls would grow from 16 to 32 KiB.
+const STRANGER_MAX_BYTES: usize = 12 << 10;
 
 /// A connection. Clones are the same connection.
 #[derive(Clone)]
@@ -58,7 +61,7 @@ impl Transport {
     /// The peer can send only a few KiB until [`Transport::lift_limit`] is called.
     pub async fn accept(socket: rt::Stream, acceptor: &Acceptor) -> io::Result<Transport> {
         let session = ServerConnection::new(acceptor.config.clone()).map_err(io::Error::other)?;
-        Tls::new(session.into(), Some(STRANGER_MAX_BYTES)).handshake(socket).await
+        Tls::new(session.into(), Some(HANDSHAKE_MAX_BYTES)).handshake(socket).await
     }
 
     /// The peer has authenticated, or does not need to.
@@ -135,13 +138,17 @@ impl Tls {
     }
 
     async fn handshake(self: Rc<Tls>, socket: rt::Stream) -> io::Result<Transport> {
+        let mut last_read_bytes = 0;
         loop {
             // The last part of the handshake may be one that this side sends.
             self.flush(&socket, 0).await?;
             if !self.session.borrow().is_handshaking() {
+                // The last read may contain the beginning of what follows the handshake.
+                self.allowed_bytes.update(|it| it.map(|_| STRANGER_MAX_BYTES - last_read_bytes));
                 return Ok(Transport { socket, tls: Some(self) });
             }
             self.receive(&socket, 0).await?;
+            last_read_bytes = self.arrived.borrow().len();
             if let Err(error) = self.decrypt() {
                 // A Kafka client without TLS would take an alert for a frame of 352 MB.
                 let reason = error.get_ref().and_then(|inner| inner.downcast_ref());
