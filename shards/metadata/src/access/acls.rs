@@ -100,6 +100,17 @@ impl Acl {
     }
 }
 
+/// For the log, with the names of Kafka's tools.
+impl std::fmt::Display for Acl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Grant { principal, host, operation, allows } = &self.grant;
+        let permission = if *allows { "ALLOW" } else { "DENY" };
+        let pattern = if self.is_prefix { "PREFIXED" } else { "LITERAL" };
+        let (host, name) = (host.text(), &self.name);
+        write!(f, "{permission} {operation:?} for {principal:?} from {host} on {pattern} {name:?}")
+    }
+}
+
 /// What an ACL says about its resources.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Grant {
@@ -174,6 +185,24 @@ impl Acls {
         decision
     }
 
+    /// The first ACL that denies the operation, for the log.
+    pub fn denial(
+        &self,
+        client: Client<'_>,
+        operation: Operation,
+        resource: Resource,
+        name: &str,
+    ) -> Option<Acl> {
+        let of_name = |name| self.literal(resource, name).map(move |grant| (false, name, grant));
+        let of_prefixes = self
+            .prefixes(resource, name)
+            .flat_map(|(prefix, grants)| grants.iter().map(move |grant| (true, prefix, grant)));
+        let mut all = of_name(name).chain(of_prefixes).chain(of_name("*"));
+        let (is_prefix, name, grant) =
+            all.find(|(.., grant)| !grant.allows && grant.covers(client, operation))?;
+        Some(Acl { resource, is_prefix, name: name.to_owned(), grant: grant.clone() })
+    }
+
     /// Whether the operation is allowed on some resource of this type, which need not exist (KIP-679).
     pub fn allows_any(&self, client: Client<'_>, operation: Operation, resource: Resource) -> bool {
         let allows = |grant: &Grant| grant.allows && grant.covers(client, operation);
@@ -223,17 +252,26 @@ impl Acls {
         resource: Resource,
         name: &'a str,
     ) -> impl Iterator<Item = &'a Grant> {
+        let of_prefixes = self.prefixes(resource, name).flat_map(|(_, grants)| grants);
+        of_prefixes.chain(self.literal(resource, "*"))
+    }
+
+    /// The prefixes of a name that have grants, the longest first.
+    fn prefixes<'a>(
+        &'a self,
+        resource: Resource,
+        name: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a BTreeSet<Grant>)> {
         let (names, mut end) = (self.0.get(&(resource, true)), Bound::Included(name));
-        let prefixes = std::iter::from_fn(move || loop {
+        std::iter::from_fn(move || loop {
             let (found, grants) = names?.range::<str, _>((Bound::Unbounded, end)).next_back()?;
             if name.starts_with(found) {
                 end = Bound::Excluded(found);
-                return Some(grants);
+                return Some((found.as_str(), grants));
             }
             // A prefix of the name that sorts before `found` is a prefix of both.
             let common = name.chars().zip(found.chars()).take_while(|(left, right)| left == right);
             end = Bound::Included(&name[..common.map(|(it, _)| it.len_utf8()).sum()]);
-        });
-        prefixes.flatten().chain(self.literal(resource, "*"))
+        })
     }
 }

@@ -37,8 +37,12 @@ fn a_denial_wins_and_implies_nothing() {
         assert!(acls.allows_any(al(), Write, Topic));
         acls.insert(denial.clone());
         assert!(!acls.allows_any(al(), Write, Topic));
+        assert_eq!(acls.denial(al(), Write, Topic, "pre-a"), Some(denial.clone()));
         acls.remove(&denial);
     }
+    assert_eq!(acls.denial(al(), Read, Topic, "pre-x"), None);
+    let logged = acls.denial(al(), Write, Topic, "pre-x").unwrap().to_string();
+    assert_eq!(logged, r#"DENY Write for "User:al" from 10.0.0.0/8 on LITERAL "pre-x""#);
 }
 
 proptest! {

@@ -128,10 +128,13 @@ impl Caller {
         if network.denial_lines.allows(self.broker.shard().now()) {
             let (api, principal) = (self.api, self.context.principal());
             let operation = self.needs(resource).next().unwrap_or(Operation::All);
+            let denial = self.image.access().acls.denial(self.client(), operation, resource, name);
+            let rule = denial.map_or("no ACL allows it".into(), |acl| format!("the ACL is {acl}"));
             let name = format!("{name:.255}");
             tracing::info!(
                 target: "audit", peer = %self.context.peer,
-                "{principal:?} is denied {operation:?} on {resource:?} {name:?} in {api:?}"
+                "{principal:?} is denied {operation:?} on {resource:?} {name:?} in {api:?}: \
+                 {rule:.600}"
             );
         }
     }
