@@ -55,6 +55,9 @@ impl Issuer {
         let ahead_ms = |name: &str| claims[name].as_f64().map(|time| time * 1e3 - now_ms as f64);
         let is_past =
             |name: &str| claims[name].is_null() || ahead_ms(name).is_some_and(|ms| ms <= SKEW_MS);
+        if claims["iat"].is_null() {
+            return Err("the token has no `iat` claim".into());
+        }
         if !is_past("nbf") || !is_past("iat") {
             return Err("the token is not valid yet; check the clocks".into());
         }
@@ -164,7 +167,8 @@ mod tests {
         let issuer = Issuer { name: "idp".into(), audiences: vec!["kafka".into()], keys };
         let sign = |text: &[u8]| key.sign(&random, text).unwrap().as_ref().to_vec();
         let verify = |field: &str, value: Value, sign: &dyn Fn(&[u8]) -> Vec<u8>| {
-            let claims = json!({"sub": "al", "iss": "idp", "aud": "kafka", "exp": 1100});
+            let claims =
+                json!({"sub": "al", "iss": "idp", "aud": "kafka", "iat": 990, "exp": 1100});
             let mut parts = [json!({"alg": "ES256", "kid": "k"}), claims];
             parts[usize::from(!["alg", "kid"].contains(&field))][field] = value;
             let text = parts.map(|part| BASE64.encode(part.to_string().as_bytes())).join(".");
@@ -178,6 +182,7 @@ mod tests {
                 assert!(verify(field, value.clone(), &sign).is_err(), "{field} = {value}");
             }
         }
+        assert!(verify("iat", json!(null), &sign).is_err());
         assert!(verify("nbf", json!(1040), &sign).is_err());
         assert!(verify("iat", json!(1020), &|_| sign(b"another text")).is_err());
         let as_secret = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, point);
