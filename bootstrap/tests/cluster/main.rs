@@ -26,6 +26,7 @@ mod orders;
 mod outdated;
 mod recreated;
 mod rolling;
+mod secured;
 mod successions;
 mod transactional;
 mod workers;

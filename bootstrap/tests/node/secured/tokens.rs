@@ -20,6 +20,10 @@ fn a_token_belongs_to_its_owner_until_it_expires() {
                 64
             );
             assert_eq!(alice.call(&create, 3).await.unwrap().error_code, 65);
+            let group = create_delegation_token_request::CreatableRenewers::default()
+                .with_principal_type("Group".into());
+            let with_group = create.clone().with_renewers(vec![group]);
+            assert_eq!(admin.call(&with_group, 3).await.unwrap().error_code, 67);
             let token = admin.call(&create, 3).await.unwrap();
             let owner = || node.broker.delegation(&token.token_id, Hash::Sha256).map(|it| it.user);
             assert_eq!(owner().as_deref(), Some("admin"));
@@ -37,6 +41,17 @@ fn a_token_belongs_to_its_owner_until_it_expires() {
             node.set_acls([allow(Operation::CreateTokens, Resource::User, "User:admin")]).await;
             assert_eq!(alice.call(&create, 3).await.unwrap().error_code, 0);
             assert_eq!(admin.call(&renew, 2).await.unwrap().error_code, 62);
+        },
+    );
+}
+
+#[test]
+fn there_are_no_tokens_without_a_key() {
+    run(
+        |_| {},
+        |node| async move {
+            let create = CreateDelegationTokenRequest::default();
+            assert_eq!(node.client("admin").await.call(&create, 2).await.unwrap().error_code, 61);
         },
     );
 }
