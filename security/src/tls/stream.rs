@@ -18,7 +18,7 @@ use super::{principal, Acceptor, Trust};
 const READ_MIN_BYTES: usize = 2 << 10;
 /// So much is encrypted or decrypted at a time.
 const PIECE_MAX_BYTES: usize = 256 << 10;
-/// What a peer may send for the handshake. With a certificate, rustls keeps five times as much.
+/// What a peer may send for the handshake. With a certificate, rustls keeps four times as much.
 const HANDSHAKE_MAX_BYTES: usize = 10 << 10;
 /// What it may send from then until [`Transport::lift_limit`]. With more, the input buffer of
 /// rustls would grow from 16 to 32 KiB.

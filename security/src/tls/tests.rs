@@ -91,6 +91,7 @@ fn dropped_reads_and_writes_lose_no_bytes() {
 fn a_stranger_can_send_only_a_few_kilobytes() {
     rt::sim::run(1, |shard| async move {
         let (server, client) = pair(&shard).await;
+        client.write_all(&mut vec![vec![0; 1 << 10].into()]).await.unwrap();
         let _writer =
             shard.spawn(async move { client.write_all(&mut vec![vec![0; 1 << 20].into()]).await });
         let mut received = BytesMut::new();
