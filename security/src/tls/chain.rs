@@ -12,7 +12,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
 
-/// With the client's own one.
+/// The longest chain, including the client's own certificate.
 const CERTIFICATES_MAX: usize = 10;
 
 /// Refuses a long chain, and leaves every other decision to the verifier in it.

@@ -121,8 +121,8 @@ impl Quota {
         self.update(|_| amount)
     }
 
-    /// The same for an amount that depends on the milliseconds that repay the present debt. No
-    /// other shard comes between the two.
+    /// As `add`, but `amount` is given the milliseconds needed to repay the present debt. Both
+    /// steps happen under one lock.
     fn update(&self, amount: impl FnOnce(i32) -> f64) -> i32 {
         let (shard, per_second) = (self.broker.shard(), self.per_second);
         let shared = shard.common(Arc::<Mutex<Buckets>>::default);

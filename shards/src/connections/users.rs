@@ -57,8 +57,8 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
     changes
 }
 
-/// The hashes of the first user's credentials, the strongest last. One of a mechanism that is not
-/// enabled would be forgotten when the password is changed.
+/// The hashes of the first user's credentials, the strongest last. Disabled mechanisms are left
+/// out: an operator would overlook them when changing the password.
 fn first_hashes(enabled: &[Mechanism]) -> impl Iterator<Item = Hash> {
     let mut hashes = Vec::from(Hash::ALL);
     hashes.retain(|hash| enabled.contains(&Mechanism::Scram(*hash)));

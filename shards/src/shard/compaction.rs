@@ -75,8 +75,8 @@ async fn compact_all(broker: &Broker) -> bool {
     let (_, waited) = broker.stats().blocked_compactions();
     if let Some((topic, number, node)) = waiting.first().filter(|_| waited == 0) {
         tracing::warn!(
-            "the compaction of {} partition(s) waits for other replicas, that of {topic}-{number} \
-             for node {node}; if that node is down, start it or remove it from the cluster",
+            "compaction waits for other replicas in {} partition(s); for example, {topic}-{number} \
+             waits for node {node}. If that node is down, start it or remove it from the cluster",
             waiting.len()
         );
     }
@@ -122,7 +122,7 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
 
 /// How far the other replicas of a partition are.
 struct Others {
-    /// The last entry that all have which can catch up. The others will need a snapshot.
+    /// The last entry that is committed on every replica that can catch up. The others will need a snapshot.
     replicated: Index,
     /// The lowest clean offset.
     clean: Offset,

@@ -185,7 +185,7 @@ impl Filter {
         needs_horizon &= header.next_offset() <= self.end;
         let new_horizon_ms = self.horizons.of(header).filter(|_| needs_horizon && !has_horizon);
         if needs_horizon {
-            // One that is left from before the file `compaction` was lost is as good as a new one.
+            // If the file `compaction` was lost, the batch may have a horizon already, which counts.
             let old_horizon_ms = header.has_delete_horizon().then_some(header.base_timestamp);
             match new_horizon_ms.or(old_horizon_ms) {
                 Some(horizon_ms) => self.first_horizon_ms = self.first_horizon_ms.min(horizon_ms),

@@ -55,7 +55,8 @@ impl ConsumerGroup {
             if std::mem::replace(&mut matches.names, names) == matches.names {
                 continue;
             }
-            // Otherwise a new topic would be assigned to them, and each would begin an epoch to lose it.
+            // Each member's ACLs apply to the new matches now. Otherwise it could be assigned a hidden
+            // topic, and revoking that would take another epoch.
             let users = self.members.values_mut().filter(|it| it.subscriber.regex == *expression);
             for visibility in users.filter_map(|it| it.visibility.as_mut()) {
                 *visibility = Visibility::new(visibility.filter.take(), Some(matches));
