@@ -151,6 +151,16 @@ groups:
           summary: "{{ $labels.instance }} cannot read all records of partition {{ $labels.partition }} of {{ $labels.topic }}."
           action: Check the disk. The log of {{ $labels.instance }} says what is damaged, and how to repair it.
 
+      - alert: ChronikCompactionBlocked
+        expr: |
+          sum by (job, instance) (chronik_compaction_failed_partitions + chronik_compaction_waiting_partitions) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot compact {{ $value }} partition(s), so they grow."
+          action: The log of {{ $labels.instance }} names the error, or the node for which it waits.
+
       - alert: ChronikLeadersUnstable
         expr: |
           count by (job) (

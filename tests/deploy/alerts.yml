@@ -108,6 +108,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikPartitionsRefuseWrites, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikPartitionsUnderReplicated, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikPartitionDamaged, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikCompactionBlocked, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLeadersUnstable, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskFull, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskFillsUp, exp_alerts: []}
@@ -323,6 +324,21 @@ tests:
             exp_annotations:
               summary: 'node1:9092 cannot read all records of partition 0 of orders.'
               action: 'Check the disk. The log of node1:9092 says what is damaged, and how to repair it.'
+
+  - name: compaction waits for a node that is down
+    interval: 1m
+    input_series:
+      - {series: 'chronik_compaction_failed_partitions{job="chronik",instance="node1:9092",shard="1"}', values: '0x80'}
+      - {series: 'chronik_compaction_waiting_partitions{job="chronik",instance="node1:9092",shard="1"}', values: '0x5 2x75'}
+    alert_rule_test:
+      - {eval_time: 50m, alertname: ChronikCompactionBlocked, exp_alerts: []}
+      - eval_time: 70m
+        alertname: ChronikCompactionBlocked
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
+            exp_annotations:
+              summary: 'node1:9092 cannot compact 2 partition(s), so they grow.'
+              action: 'The log of node1:9092 names the error, or the node for which it waits.'
 
   - name: leaders are elected all the time
     interval: 1m
