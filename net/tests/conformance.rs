@@ -82,7 +82,8 @@ fn note(key: ApiKey) -> &'static str {
         }
         K::ConsumerGroupHeartbeat => {
             "A regular expression is resolved at once. A member of an unknown group gets error 25, so \
-             that it joins again."
+             that it joins again. A 33rd different expression in a group gets error 42; subscriptions \
+             above eight times `max.message.bytes` get error 81."
         }
         _ => "",
     }
