@@ -29,7 +29,7 @@ pub const PORT: u16 = 9092;
 pub const SHARDS: u16 = 2;
 const IN_FLIGHT: usize = 5;
 /// Three of the longer records, or one of the longest.
-const STAGED_MIN_BYTES: u32 = 12_000;
+pub const STAGED_MIN_BYTES: u32 = 12_000;
 const LONGER: usize = 5_000;
 const LONGEST: usize = 12_000;
 /// Batches that follow for each partition when [`Known::more`] is set.

@@ -457,21 +457,28 @@ fn go_on(ground: &offline::Ground, given: i64) {
 }
 
 /// The checkpoint before the lost one names an active segment, which compaction has merged into the first.
+/// What only the log has must stay too: a deletion, and records before the room for staged batches.
 #[test]
 fn compacted_segments_outlive_their_checkpoint() {
     const TABLE: &str = "table";
     let ground = offline::Ground::new();
     let disk = ground.world.disk(ground.node);
-    // Three records with one time fill a segment.
-    let write = |offsets: Range<i64>| {
+    // Three records with one time fill a segment. Record 9 is long enough to be staged.
+    let write = |offsets: Range<i64>, wait_ms| {
         ground.client(move |shard, mut client| {
             let offsets = offsets.clone();
             async move {
-                let policy = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
-                let configs = [policy[0], policy[1], ("segment.ms", "1000")];
+                let configs = [
+                    ("cleanup.policy", "compact,delete"),
+                    ("retention.ms", "-1"),
+                    ("min.cleanable.dirty.ratio", "0"),
+                    ("segment.ms", "1000"),
+                ];
                 wire::create_topic(&shard, &mut client, TABLE, 1, &configs).await?;
                 for offset in offsets {
-                    let (key, value) = (offset.to_string(), format!("{offset} 0 {:2500}", ""));
+                    let length =
+                        if offset == 9 { 2 * author::STAGED_MIN_BYTES as usize } else { 2500 };
+                    let (key, value) = (offset.to_string(), format!("{offset} 0 {:length$}", ""));
                     let (key, time) = (Some(key.as_bytes()), FIRST_MS + offset / 3 * 2000);
                     let batch = BatchBuilder::new().record(time, key, Some(value.as_bytes()));
                     let request = wire::produce(TABLE, 0, batch.build().expect("a batch").bytes);
@@ -480,7 +487,7 @@ fn compacted_segments_outlive_their_checkpoint() {
                 Ok(())
             }
         });
-        ground.world.run_for(Duration::from_secs(16));
+        ground.world.run_for(Duration::from_millis(wait_ms));
     };
     let checkpoints = || {
         let mut found = BTreeSet::new();
@@ -493,9 +500,14 @@ fn compacted_segments_outlive_their_checkpoint() {
     };
     // A new file of the log has room for both checkpoints.
     ground.restart();
-    write(0..5);
+    write(0..5, 16_000);
     let earlier = checkpoints();
-    write(5..8);
+    write(5..8, 16_000);
+    write(8..10, 200);
+    ground.client(|shard, mut client| async move {
+        assert_eq!(wire::delete_records(&shard, &mut client, TABLE, 0, 1).await?, (0, 1));
+        Ok(())
+    });
     ground.world.crash(ground.node, CrashKind::Kill);
     for (path, at) in checkpoints().difference(&earlier) {
         assert!(disk.flip_bits(path, *at, 1));
@@ -508,13 +520,14 @@ fn compacted_segments_outlive_their_checkpoint() {
     disk.replace(&left);
     ground.world.restart(ground.node);
     ground.client(|shard, mut client| async move {
-        let (mut at, mut served) = (0, BTreeSet::new());
-        while at < 8 {
+        assert_eq!(wire::list_offset(&shard, &mut client, TABLE, 0, -2).await?, (0, 1));
+        let (mut at, mut served) = (1, BTreeSet::new());
+        while at < 10 {
             let (code, _, records) = wire::fetch(&shard, &mut client, TABLE, 0, at).await?;
             assert_eq!(code, 0);
             take(records, 0, &mut at, &mut served);
         }
-        assert_eq!(served, (0..8).collect());
+        assert_eq!(served, (1..10).collect());
         Ok(())
     });
 }

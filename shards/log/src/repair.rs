@@ -203,6 +203,9 @@ impl LogSurvey {
             let Some((base, FileKind::Segment)) = parse_name(&entry.name) else { continue };
             if let Ok(map) = read_map(&self.context, &self.identity, base).await? {
                 index = index.max(map.closed.map_or(map.first_index, |facts| facts.last_index));
+            } else if last.is_some() && self.end_of(base, entry.len).await?.is_none() {
+                // Room for staged batches. The log has the records before it that no segment has.
+                continue;
             }
             if last.is_none() {
                 self.checkpoint.log_start = self.checkpoint.log_start.max(base);
@@ -210,14 +213,19 @@ impl LogSurvey {
             last = Some((base, entry.len));
         }
         let Some((base, bytes)) = last else { return Ok(()) };
+        self.checkpoint.next_offset = self.end_of(base, bytes).await?.unwrap_or(base);
+        // Of the last segment nobody knows how many entries it had.
+        self.checkpoint.flushed_index = Index(index.0 + bytes / HEADER_BYTES as u64);
+        Ok(())
+    }
+
+    /// The offset after the last intact batch in a segment file of this length.
+    async fn end_of(&self, base: Offset, bytes: u64) -> io::Result<Option<Offset>> {
         let (offsets, end) = (base..Offset(i64::MAX), Position(bytes));
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let file = context.files.segment(identity, base).await?;
         let found = scan(&file, &Expected { context, identity, offsets, end, epochs }).await?;
-        self.checkpoint.next_offset = found.last().map_or(base, |found| found.offsets.end);
-        // Of the last segment nobody knows how many entries it had.
-        self.checkpoint.flushed_index = Index(index.0 + bytes / HEADER_BYTES as u64);
-        Ok(())
+        Ok(found.last().map(|found| found.offsets.end))
     }
 
     /// What is wrong, in words.

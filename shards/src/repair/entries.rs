@@ -64,6 +64,8 @@ pub(super) enum Content {
     Staged,
     /// Makes the partition forget its producers: some of their batches are lost.
     ForgetProducers,
+    /// Deletes the records below this offset again: the new checkpoint passes the entry that did.
+    LogStart(i64),
 }
 
 /// What is to be done, and what it means for the records.

@@ -131,6 +131,8 @@ struct Findings {
     end_in_doubt: bool,
     /// The checkpoint in the log is used. Otherwise the segments tell what it would say.
     has_checkpoint: bool,
+    /// The highest log start among the entries that the new checkpoint passes.
+    log_start: Option<i64>,
 }
 
 impl Findings {
@@ -155,6 +157,7 @@ impl Findings {
             found: Vec::new(),
             end_in_doubt: true,
             has_checkpoint: false,
+            log_start: None,
         }
     }
 
@@ -165,6 +168,7 @@ impl Findings {
             self.entries.push(known);
             return;
         }
+        self.log_start = self.log_start.max(log_start_of(entry));
         let Some(offsets) = known.offsets.filter(|offsets| offsets.start >= self.base.offset)
         else {
             return;
@@ -343,6 +347,7 @@ impl Site {
             found: Vec::new(),
             end_in_doubt: false,
             has_checkpoint: true,
+            log_start: None,
         }))
     }
 
@@ -389,6 +394,7 @@ impl Site {
     }
 
     fn plan(&self, found: Findings, surviving: &SurvivingReplica) -> Result<(Plan, Loss), String> {
+        let log_start = found.log_start;
         let Findings { identity, segments, base, head, entries, found, end_in_doubt, .. } = found;
         let damaged = surviving.replica.damaged;
         let (batches, found): (Vec<FoundBatch>, Vec<Place>) = found.into_iter().unzip();
@@ -398,6 +404,10 @@ impl Site {
         let only_closed = damaged.is_none() && !needs_checkpoint && !mended.changes_entries();
         if needs_checkpoint || mended.changes_entries() {
             mended.restate_staged(&entries);
+        }
+        if let Some((start, last)) = log_start.zip(mended.restated.last()) {
+            let (index, term) = (last.index.next(), last.term);
+            mended.restated.push(Restated { index, term, content: Content::LogStart(start) });
         }
         let loss = loss(segments.as_ref(), &mended);
         let own = surviving.replica.hard_state.term;
@@ -492,10 +502,9 @@ impl Site {
             }
             Content::ForgetProducers => {
                 let leader_ms = self.shard.wall_ms();
-                let expiry = Control::Expiry(Expiry { leader_ms, up_to: index });
-                let kind = EntryKind::Control(expiry.kind());
-                return Ok(entry_body(kind, Descriptor::default(), &expiry.encode()));
+                return Ok(control_body(Control::Expiry(Expiry { leader_ms, up_to: index })));
             }
+            Content::LogStart(start) => return Ok(control_body(Control::LogStart(*start))),
             Content::Placeholder(offsets) => {
                 let offsets = Offset(offsets.start)..Offset(offsets.end);
                 placeholder(identity, &offsets, crate::partition::epoch_of(term))
@@ -558,6 +567,19 @@ fn loss(segments: Option<&LogSurvey>, mended: &Mended) -> Loss {
 fn entry_body(kind: EntryKind, descriptor: Descriptor, payload: &[u8]) -> Bytes {
     let length = u32::try_from(payload.len()).expect("a payload fits into a record");
     raft::body_of(kind, &Descriptor { length, ..descriptor }, payload)
+}
+
+fn control_body(control: Control) -> Bytes {
+    entry_body(EntryKind::Control(control.kind()), Descriptor::default(), &control.encode())
+}
+
+/// The offset below which an entry deletes records, if it does.
+fn log_start_of(entry: &RecoveredEntry) -> Option<i64> {
+    let (EntryKind::Control(_), _) = raft::head_of(entry)? else { return None };
+    match Control::decode(&entry.prefix[HEAD_BYTES..]) {
+        Ok(Control::LogStart(start)) => Some(start),
+        _ => None,
+    }
 }
 
 /// Whether an entry carries records.
