@@ -110,7 +110,10 @@ async fn storm(
     is_over: Arc<AtomicBool>,
 ) -> Result<f64, ClientError> {
     // These clients would run on other machines, so their own work must not delay the broker.
-    rustix::process::nice(19).map_err(std::io::Error::from)?;
+    let own = fs::read_link("/proc/thread-self")?;
+    let thread = own.file_name().unwrap_or_default();
+    run(Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread))
+        .map_err(|error| std::io::Error::other(error.to_string()))?;
     let (begin, count) = (shard.now(), std::cell::Cell::new(0));
     let client = async |_| {
         while !is_over.load(Ordering::Relaxed) {
