@@ -17,19 +17,23 @@ pub(super) struct AbortedList {
     pub entries: VecDeque<(Index, AbortedTransaction)>,
     /// Transactions whose markers are below this offset are forgotten.
     pub floor: i64,
-    /// No transaction in the list spans more offsets.
+    /// The most offsets that a transaction in the list spans.
     span_max: i64,
 }
 
 impl AbortedList {
     pub fn push(&mut self, index: Index, aborted: AbortedTransaction) {
-        self.span_max = self.span_max.max(aborted.marker_offset - aborted.first_offset);
+        self.span_max = self.span_max.max(span(&aborted));
         self.entries.push_back((index, aborted));
     }
 
     fn ended_before(&self, offset: i64) -> usize {
         self.entries.partition_point(|(_, aborted)| aborted.marker_offset < offset)
     }
+}
+
+fn span(aborted: &AbortedTransaction) -> i64 {
+    aborted.marker_offset - aborted.first_offset
 }
 
 impl ProducerStates {
@@ -72,7 +76,11 @@ impl ProducerStates {
     pub fn forget_aborted(&mut self, below: i64) {
         let list = &mut self.aborted;
         list.floor = list.floor.max(below);
-        list.entries.drain(..list.ended_before(list.floor));
+        let forgotten = list.entries.drain(..list.ended_before(list.floor));
+        if forgotten.map(|(_, aborted)| span(&aborted)).max() == Some(list.span_max) {
+            let spans = list.entries.iter().map(|(_, aborted)| span(aborted));
+            list.span_max = spans.max().unwrap_or(0);
+        }
     }
 
     /// The state of a log that was cut after the entry `index` and before the offset `end`.
