@@ -142,7 +142,7 @@ impl Acceptor {
             ClientAuth::Required(trusted) => verifier(trusted).build(),
         };
         let verifier = ShortChains(verifier.map_err(io::Error::other)?);
-        let mut config = ServerConfig::builder_with_provider(provider())
+        let mut config = ServerConfig::builder_with_provider(server_provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_client_cert_verifier(Arc::new(verifier))
@@ -225,6 +225,14 @@ fn certificates(pem: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
              FILE.p12`",
         )
     })
+}
+
+/// rustls would choose P-384 for every client that knows it, whatever the client prefers. Such a key
+/// exchange holds the shard up for a millisecond, and every client of TLS 1.3 has P-256 (RFC 8446, 9.1).
+fn server_provider() -> Arc<CryptoProvider> {
+    let mut provider = CryptoProvider::clone(&provider());
+    provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
+    Arc::new(provider)
 }
 
 #[expect(

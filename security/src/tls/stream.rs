@@ -81,6 +81,11 @@ impl Transport {
         shown.map(|shown| principal::subject(&shown).ok_or_else(unreadable)).transpose()
     }
 
+    #[cfg(test)]
+    pub(super) fn key_exchange(&self) -> Option<rustls::NamedGroup> {
+        Some(self.tls.as_ref()?.session.borrow().negotiated_key_exchange_group()?.name())
+    }
+
     pub(super) fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
         self.tls.as_ref()?.session.borrow().peer_certificates()?.first().cloned()
     }

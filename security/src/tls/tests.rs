@@ -38,6 +38,14 @@ async fn pair(shard: &rt::Shard) -> (Transport, Transport) {
 }
 
 #[test]
+fn a_client_that_also_offers_p384_gets_the_fast_key_exchange() {
+    rt::sim::run(1, |shard| async move {
+        let (server, _client) = pair(&shard).await;
+        assert_eq!(server.key_exchange(), Some(rustls::NamedGroup::X25519));
+    });
+}
+
+#[test]
 fn only_a_current_node_certificate_of_the_authority_makes_a_node() {
     rt::sim::run(1, |shard| async move {
         let ours = authority();
