@@ -145,7 +145,7 @@ fn certificate(pem: &str) -> Vec<u8> {
     bytes.iter().map(|bits| bits.iter().fold(0, |byte, bit| byte << 1 | *bit as u8)).collect()
 }
 
-/// `head`, then the length of `body` in so many bytes, then `body`.
+/// `head`, then the length of `body` in `length_bytes` bytes, then `body`.
 fn framed(head: &[u8], length_bytes: usize, body: &[u8]) -> Vec<u8> {
     [head, &(body.len() as u32).to_be_bytes()[4 - length_bytes..], body].concat()
 }

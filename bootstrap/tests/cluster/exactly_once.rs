@@ -427,7 +427,7 @@ fn records_are_deleted_under_an_open_transaction() {
     });
 }
 
-/// A node that wins a partition again loads its groups anew. The former coordinator may have
+/// A node that wins a partition again reloads its groups. The former coordinator may have
 /// appended a marker just before, and the partition takes its repetition for done.
 #[test]
 fn groups_that_are_loaded_get_the_marker_that_is_not_committed_yet() {

@@ -30,7 +30,7 @@ pub const INPUT: &str = "input";
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_millis(700);
 const RETRIABLE: [i16; 11] = [3, 6, 7, 14, 15, 16, 19, 20, 51, 56, 88];
-/// One in so many requests is copied.
+/// A request is copied with a chance of one in this number.
 const COPIED_ONE_IN: u64 = 12;
 
 /// A key, and a value unless it is a tombstone.

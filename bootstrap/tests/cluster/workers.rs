@@ -162,7 +162,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Goes on in one of the ways in which clients do after an error or a new start.
+    /// Continues in one of the ways that clients use after an error or a new start.
     async fn restart(&mut self) {
         let before = self.producer.clone();
         (self.position, self.zombie) = (None, None);

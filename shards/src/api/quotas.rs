@@ -218,7 +218,7 @@ fn raise_throttle_time(answer: &mut Answer, ms: i32) {
 }
 
 /// Starts to handle a request, and charges the partitions that it creates or deletes. They are
-/// charged first, so that other connections see the debt at once. What is refused is given back.
+/// charged first, so that other connections see the debt at once. Refused partitions are refunded.
 pub(super) fn charge_mutations(broker: Broker, request: Request) -> LocalFuture<Answer> {
     let strict_since = match request.api_key {
         ApiKey::CreateTopics => 6,

@@ -136,7 +136,7 @@ struct Findings {
 }
 
 impl Findings {
-    /// Begins the replica anew behind all that its segments hold. Only a partition with one replica
+    /// Restarts the replica after the last batch in its segments. Only a partition with one replica
     /// is repaired, so this one is the voter.
     fn without_checkpoint(segments: LogSurvey) -> Findings {
         let ((index, term), identity) = (segments.flushed(), segments.identity());

@@ -1,8 +1,8 @@
 //! The task that compacts the replicas of a shard, one after the other. `shards/log/src/compaction`
 //! does the work; this decides how far it may go.
 //!
-//! Before a pass, a replica asks all other ones, whoever leads. It keeps the entries that a live one
-//! lacks, and sets delete horizons only where all of them are compacted, dead ones included.
+//! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
+//! one lacks, and sets delete horizons only where all of them are compacted, dead ones included.
 //!
 //! ```text
 //! question: group u64, replica that is asked u64

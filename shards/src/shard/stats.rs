@@ -60,8 +60,8 @@ impl Stats {
         self.elections_won.get()
     }
 
-    /// The cleaner has looked at all partitions. It has failed in so many, and so many wait for
-    /// another replica.
+    /// The cleaner has looked at all partitions: the number in which it has failed, and the number
+    /// that wait for another replica.
     pub fn note_blocked_compactions(&self, failed: usize, waiting: usize) {
         self.blocked_compactions.set((failed, waiting));
     }
