@@ -238,7 +238,7 @@ impl Pieces {
                 .back()
                 .is_none_or(|(at, last)| *at < index && last.marker_offset < marker_offset);
             if !follows
-                || index > self.committed_index
+                || !(Index(1)..=self.committed_index).contains(&index)
                 || !(0..marker_offset).contains(&first_offset)
             {
                 return Err(SnapshotError::Malformed("aborted transactions are out of order"));
