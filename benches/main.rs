@@ -17,7 +17,7 @@ use std::time::Duration;
 use criterion::{criterion_group, criterion_main, Criterion};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: rt::Allocator = rt::Allocator;
 
 /// Short: every figure in about three seconds.
 fn settings() -> Criterion {

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 compile_error!("chronik-server runs on Linux only: it needs io_uring (kernel 5.15 or newer)");
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: rt::Allocator = rt::Allocator;
 
 fn main() -> ExitCode {
     rt::use_small_pages();

@@ -10,6 +10,7 @@
 //! Futures and handles are `!Send`: they stay on one shard. The types that may cross shards are
 //! [`Mesh`], [`thread_channel`], [`AcceptedStream`] and `bytes::Bytes`.
 
+mod allocator;
 mod buf;
 mod checksum;
 mod datagrams;
@@ -33,6 +34,7 @@ pub mod thread_channel;
 mod time;
 pub mod uring;
 
+pub use allocator::Allocator;
 pub use buf::{Buf, BLOCK_BYTES};
 pub use checksum::{crc32c_append, crc32c_join};
 pub use datagrams::DatagramSocket;

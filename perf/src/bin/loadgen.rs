@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use chronik_perf::load::{self, Options};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: rt::Allocator = rt::Allocator;
 
 fn main() -> ExitCode {
     let matches = load::command().get_matches();

@@ -12,7 +12,7 @@ use chronik_perf::null::{serve, When};
 use clap::{value_parser, Arg, Command};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: rt::Allocator = rt::Allocator;
 
 fn main() -> ExitCode {
     let matches = Command::new("null-broker")

@@ -20,7 +20,14 @@ const EVENTS: [(&str, &str); 3] = [
 ];
 
 /// The functions through which Rust asks mimalloc for memory.
-const ALLOCATIONS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
+const ALLOCATIONS: [&str; 6] = [
+    "mi_malloc",
+    "mi_zalloc",
+    "mi_realloc",
+    "mi_malloc_aligned",
+    "mi_zalloc_aligned",
+    "mi_realloc_aligned",
+];
 
 /// Callgrind would count `rep movsb` as one instruction for each byte, so glibc must not use it.
 const PLAIN_COPIES: &str = "GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold=1000000000:\
