@@ -58,7 +58,8 @@ async fn append_each(shard: &Shard, wal: &Wal, body: &[u8], indexes: RangeInclus
         while !wal.has_data_room(body.len() as u64 + HEADERS_BYTES) {
             rt::either(wal.gains_room(), shard.sleep(Duration::from_millis(1))).await;
         }
-        let record = RecordRef::Append { owner: OWNER, index, term: TERM, body: &[body] };
+        let record =
+            RecordRef::Append { owner: OWNER, index, term: TERM, body: &[body], tail: None };
         wal.append(record).expect("room");
         wal.wait_durable(wal.newest()).await.expect("durable");
         // Leaves with the next frame, so that the file of this entry can be used anew.

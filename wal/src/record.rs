@@ -18,6 +18,8 @@ pub enum RecordRef<'a> {
         index: Index,
         term: Term,
         body: &'a [&'a [u8]],
+        /// The end of `body`, if its checksum is known.
+        tail: Option<Tail>,
     },
     /// Truncates all entries from `from` on. `term` is only shown by tools.
     Truncate {
@@ -107,9 +109,10 @@ impl RecordRef<'_> {
             tail: Tail::default(),
         };
         match *self {
-            RecordRef::Append { index, term, body, .. } => {
-                plain(RecordKind::Append, index, term, body)
-            }
+            RecordRef::Append { index, term, body, tail, .. } => Parts {
+                tail: tail.unwrap_or_default(),
+                ..plain(RecordKind::Append, index, term, body)
+            },
             RecordRef::Truncate { from, term, .. } => plain(RecordKind::Truncate, from, term, &[]),
             RecordRef::HardState { state, .. } => Parts {
                 head: Head::of(&state.vote.0.to_le_bytes()),

@@ -74,12 +74,6 @@ impl Wal {
         self.append_checked(record, RecordClass::Needed)
     }
 
-    /// As [`Self::append_reserved`], for an entry whose body ends with `tail`.
-    pub fn append_with_tail(&self, record: RecordRef<'_>, tail: Tail) -> Result<Placed, WalError> {
-        assert!(matches!(record, RecordRef::Append { .. }), "only entries have a known tail");
-        self.core.put(&Parts { tail, ..record.parts() }, RecordClass::Needed)
-    }
-
     /// As [`Self::append_reserved`], for a pointer whose payload is being written: its frame is
     /// written when `payload` is durable, so every pointer in the log refers to an existing
     /// payload. If writing the payload fails, the log fails.

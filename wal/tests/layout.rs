@@ -143,7 +143,7 @@ async fn work(wals: &[Wal], model: &Rc<RefCell<Model>>) {
         let (index, term) = (Index(next), Term(5));
         if next < 30 && length(index) as u64 <= wal.body_max_bytes() {
             let body: &[&[u8]] = &[&vec![next as u8; length(index)]];
-            let record = RecordRef::Append { owner, index, term, body };
+            let record = RecordRef::Append { owner, index, term, body, tail: None };
             if is_pointer(index) {
                 let pointer = Pointer { segment: 1, position: next, length: 9, crc: 9 };
                 let record = RecordRef::Pointer { owner, index, term, pointer, prefix: body };

@@ -27,8 +27,13 @@ async fn open(shard: &Shard, dir: &Dir, options: WalOptions) -> (Wal, chronik_wa
 
 /// Waits for room: the disk may need longer for recycling a file than for writing entries.
 async fn entry(shard: &Shard, wal: &Wal, index: u64, body: &[u8]) {
-    let record =
-        RecordRef::Append { owner: OWNER, index: Index(index), term: Term(5), body: &[body] };
+    let record = RecordRef::Append {
+        owner: OWNER,
+        index: Index(index),
+        term: Term(5),
+        body: &[body],
+        tail: None,
+    };
     while let Err(error) = wal.append(record) {
         assert_eq!(error, WalError::Exhausted);
         shard.sleep(Duration::from_millis(1)).await;

@@ -118,7 +118,8 @@ async fn write(shard: &Shard, wal: &Wal, groups: &Groups, job: &Job) {
             };
             let index = Index(groups.borrow()[&group].last() + 1);
             let body: &[&[u8]] = &[&vec![group as u8; length as usize]];
-            let record = RecordRef::Append { owner: owner(group), index, term: TERM, body };
+            let record =
+                RecordRef::Append { owner: owner(group), index, term: TERM, body, tail: None };
             match wal.append(record) {
                 Ok(_) => {
                     let mut groups = groups.borrow_mut();

@@ -3,7 +3,7 @@
 //! The driver appends records, and events ([`super::Driver::durable`]) inform it which frames are
 //! durable. It never waits. Tests use a log in memory.
 
-use wal::{FrameNumber, Location, PayloadDurable, RecordRef, Tail, Wal, WalError};
+use wal::{FrameNumber, Location, PayloadDurable, RecordRef, Wal, WalError};
 
 /// The place of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,10 +35,6 @@ pub enum JournalError {
 pub trait Journal {
     /// Appends a record. An entry truncates all entries of its owner from its index on.
     fn append(&mut self, record: RecordRef<'_>) -> Result<Placed, JournalError>;
-    /// Appends an entry whose body ends with `tail`. A journal need not use its checksum.
-    fn append_with_tail(&mut self, record: RecordRef<'_>, _: Tail) -> Result<Placed, JournalError> {
-        self.append(record)
-    }
     /// Appends a pointer record. Its frame becomes durable after `payload`.
     fn append_pointer(
         &mut self,
@@ -55,14 +51,6 @@ impl Journal for WalJournal<'_> {
     /// raft-rs cannot give it back.
     fn append(&mut self, record: RecordRef<'_>) -> Result<Placed, JournalError> {
         judged(self.0.append_reserved(record))
-    }
-
-    fn append_with_tail(
-        &mut self,
-        record: RecordRef<'_>,
-        tail: Tail,
-    ) -> Result<Placed, JournalError> {
-        judged(self.0.append_with_tail(record, tail))
     }
 
     fn append_pointer(

@@ -191,7 +191,7 @@ impl Journal for MemoryJournal {
             Bytes::from(slices.concat())
         };
         let (record, text) = match record {
-            RecordRef::Append { owner, index, term, body } => {
+            RecordRef::Append { owner, index, term, body, .. } => {
                 let body = put(body);
                 let (position, length) = (u64::from(position), body.len() as u32);
                 let location = Location { file: FileSequence(frame.0), position, length };

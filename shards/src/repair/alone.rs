@@ -114,7 +114,7 @@ fn rule_alone(
         let length = u32::try_from(command.len()).expect("a command fits into a record");
         let descriptor = Descriptor { length, ..Descriptor::default() };
         let body = raft::body_of(EntryKind::Control(COMMAND), &descriptor, command);
-        wal.append(RecordRef::Append { owner, index: last, term, body: &[&body] })?;
+        wal.append(RecordRef::Append { owner, index: last, term, body: &[&body], tail: None })?;
     }
     let body = raft::sole_voter(owner.replica);
     // The entry after the last one is empty: a leader begins with it.

@@ -81,6 +81,7 @@ fn records_of_one_turn_share_a_frame_and_come_back() {
                 index: Index(2),
                 term: Term(5),
                 body: &[b"head", b"payload"],
+                tail: None,
             })
             .unwrap();
         let frame = wal.next_durable().await.unwrap();

@@ -39,7 +39,8 @@ pub async fn open(shard: &Shard) -> (Wal, Recovered) {
 pub fn entry(wal: &Wal, group: u64, index: u64, body: &[u8]) -> Result<FrameNumber, WalError> {
     let body: &[&[u8]] = &[body];
     let (owner, index, term) = (owner(group), Index(index), Term(5));
-    wal.append(RecordRef::Append { owner, index, term, body }).map(|placed| placed.frame)
+    wal.append(RecordRef::Append { owner, index, term, body, tail: None })
+        .map(|placed| placed.frame)
 }
 
 pub fn vote(wal: &Wal, group: u64, term: u64, commit: u64) -> Result<FrameNumber, WalError> {

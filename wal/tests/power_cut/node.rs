@@ -266,9 +266,13 @@ fn append(wal: &Wal, job: &Job, owner: Owner, op: Op) -> Result<Option<()>, End>
         return append_pointer(wal, job, owner, op);
     }
     let record = |body: &[&[u8]], place: &mut dyn FnMut(RecordRef<'_>)| match &op {
-        Op::Append { index, term, .. } => {
-            place(RecordRef::Append { owner, index: Index(*index), term: Term(*term), body })
-        }
+        Op::Append { index, term, .. } => place(RecordRef::Append {
+            owner,
+            index: Index(*index),
+            term: Term(*term),
+            body,
+            tail: None,
+        }),
         Op::Truncate { from } => {
             place(RecordRef::Truncate { owner, from: Index(*from), term: Term(0) })
         }

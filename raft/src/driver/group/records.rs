@@ -216,9 +216,8 @@ impl Group {
             bytes: slot.descriptor.length as usize - from,
             crc: slot.descriptor.crc,
         });
-        let tail = tail.unwrap_or_default();
         let mut append =
-            |body| journal.append_with_tail(RecordRef::Append { owner, index, term, body }, tail);
+            |body| journal.append(RecordRef::Append { owner, index, term, body, tail });
         match &slices[..] {
             [] => append(&[&encoded]),
             [one] => append(&[&encoded, one]),
