@@ -2,10 +2,12 @@
 //!
 //! Both backends use the same plain memory. It may be read, frozen and freed on any shard or
 //! thread, so a batch that another shard is still sending keeps its frame's buffer in memory.
+//! Buffers that were split from one another share an allocation, which is freed with the last one.
 
 use std::alloc::{alloc, dealloc, handle_alloc_error, Layout};
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -14,7 +16,10 @@ pub const BLOCK_BYTES: usize = 4096;
 
 /// A buffer of fixed capacity, aligned to 4096 bytes.
 pub struct Buf {
-    memory: Aligned,
+    memory: Arc<Aligned>,
+    /// No other buffer has a byte of `start..start + capacity`, which lies within `memory`.
+    start: usize,
+    capacity: usize,
     len: usize,
     /// `len <= initialised <= capacity`; bytes between were written before a `set_len`.
     initialised: usize,
@@ -24,7 +29,7 @@ impl Buf {
     /// Allocates an empty buffer. The capacity is rounded up to whole blocks, at least one.
     pub(crate) fn allocate(capacity: usize) -> Buf {
         let capacity = capacity.max(1).next_multiple_of(BLOCK_BYTES);
-        Buf { memory: Aligned::new(capacity), len: 0, initialised: 0 }
+        Buf { memory: Arc::new(Aligned::new(capacity)), start: 0, capacity, len: 0, initialised: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -36,7 +41,7 @@ impl Buf {
     }
 
     pub fn capacity(&self) -> usize {
-        self.memory.layout.size()
+        self.capacity
     }
 
     /// Sets the length; bytes that become visible keep whatever was written there before, and are
@@ -48,8 +53,8 @@ impl Buf {
         assert!(len <= self.capacity(), "length beyond the capacity");
         if len > self.initialised {
             let start = self.initialised;
-            // SAFETY: start < len <= capacity, within our own allocation.
-            unsafe { self.memory.data.as_ptr().add(start).write_bytes(0, len - start) };
+            // SAFETY: start < len <= capacity, within our own memory.
+            unsafe { self.data().add(start).write_bytes(0, len - start) };
             self.initialised = len;
         }
         self.len = len;
@@ -60,10 +65,10 @@ impl Buf {
     pub fn extend_from_slice(&mut self, bytes: &[u8]) {
         let end = self.len + bytes.len();
         assert!(end <= self.capacity(), "length beyond the capacity");
-        // SAFETY: the range lies within our own allocation, which `bytes` cannot overlap since
+        // SAFETY: the range lies within our own memory, which `bytes` cannot overlap since
         // it is borrowed mutably.
         unsafe {
-            let target = self.memory.data.as_ptr().add(self.len);
+            let target = self.data().add(self.len);
             target.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
         }
         self.len = end;
@@ -80,6 +85,14 @@ impl Buf {
         self.set_len(len);
     }
 
+    /// Reduces the capacity to the blocks that have content. Returns the others as an empty buffer.
+    pub fn split_off_unused(&mut self) -> Buf {
+        let used = self.len.next_multiple_of(BLOCK_BYTES);
+        let (start, capacity) = (self.start + used, self.capacity - used);
+        (self.capacity, self.initialised) = (used, self.initialised.min(used));
+        Buf { memory: Arc::clone(&self.memory), start, capacity, len: 0, initialised: 0 }
+    }
+
     /// The content as `Bytes`, without a copy. They may be dropped on any shard or thread.
     pub fn freeze(self) -> Bytes {
         if self.is_empty() {
@@ -88,10 +101,15 @@ impl Buf {
         Bytes::from_owner(Frozen(self))
     }
 
+    fn data(&self) -> *mut u8 {
+        // SAFETY: `start` is at most the size of the allocation.
+        unsafe { self.memory.data.as_ptr().add(self.start) }
+    }
+
     /// Where the kernel writes the bytes that it reads: between the length and the capacity.
     pub(crate) fn end(&mut self) -> *mut u8 {
         // SAFETY: the length is at most the capacity.
-        unsafe { self.memory.data.as_ptr().add(self.len) }
+        unsafe { self.data().add(self.len) }
     }
 
     /// Extends the length by bytes that were written at the end.
@@ -111,14 +129,14 @@ impl Deref for Buf {
 
     fn deref(&self) -> &[u8] {
         // SAFETY: `len <= initialised`, and the memory is owned by us.
-        unsafe { std::slice::from_raw_parts(self.memory.data.as_ptr(), self.len) }
+        unsafe { std::slice::from_raw_parts(self.data(), self.len) }
     }
 }
 
 impl DerefMut for Buf {
     fn deref_mut(&mut self) -> &mut [u8] {
         // SAFETY: as in `deref`; a buffer that is being written is owned by its operation.
-        unsafe { std::slice::from_raw_parts_mut(self.memory.data.as_ptr(), self.len) }
+        unsafe { std::slice::from_raw_parts_mut(self.data(), self.len) }
     }
 }
 
@@ -157,9 +175,9 @@ impl Aligned {
     }
 }
 
-// SAFETY: uniquely owned plain memory.
+// SAFETY: plain memory, which any thread may free.
 unsafe impl Send for Aligned {}
-// SAFETY: shared access only reads.
+// SAFETY: each byte belongs to one `Buf`, and is written only through a unique reference to it.
 unsafe impl Sync for Aligned {}
 
 impl Drop for Aligned {
@@ -184,6 +202,21 @@ mod tests {
         buf.set_len(1);
         buf.resize_zeroed(4);
         assert_eq!(&buf[..], b"a\0\0\0");
+    }
+
+    #[test]
+    fn split_buffers_are_aligned_and_independent() {
+        let mut first = Buf::allocate(3 * BLOCK_BYTES);
+        first.extend_from_slice(&[1; BLOCK_BYTES + 1]);
+        let mut second = first.split_off_unused();
+        assert_eq!((first.capacity(), second.capacity()), (2 * BLOCK_BYTES, BLOCK_BYTES));
+        assert_eq!(second.as_ptr() as usize % BLOCK_BYTES, 0);
+        second.extend_from_slice(&[2; BLOCK_BYTES]);
+        first.resize_zeroed(2 * BLOCK_BYTES);
+        assert_eq!(first[BLOCK_BYTES..][..2], [1, 0]);
+        drop(first);
+        assert_eq!(second.split_off_unused().capacity(), 0);
+        assert_eq!(second[..], [2; BLOCK_BYTES]);
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub(crate) const STALLED_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct DurableFrame {
     pub number: FrameNumber,
-    /// The whole frame; [`Placed::offset`] is a position in it.
+    /// The frame, at least up to the end of its records; [`Placed::offset`] is a position in it.
     pub bytes: Bytes,
 }
 

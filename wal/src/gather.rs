@@ -2,14 +2,15 @@
 //!
 //! The place of a record is known when it is appended, so each frame gets its place when it is
 //! begun: one after the other in a file, then in the next file. Body bytes are copied here and
-//! nowhere else. The buffer of a frame never grows: a full frame is closed, and the next one gets a
-//! larger buffer, so that a few commits are enough to adapt to a burst. Each frame reserves room
-//! for the inventory of the previous one (`inventory`). Without I/O; one per shard.
+//! nowhere else. The buffer of a frame never grows (`buffers`): a full frame is closed, and the next
+//! one is begun. Each frame reserves room for the inventory of the previous one (`inventory`).
+//! Without I/O; one per shard.
 
 use std::collections::VecDeque;
 
 use rt::{Buf, Shard};
 
+use crate::buffers::FrameBuffers;
 use crate::format::{
     blocks, record_bytes, FileBefore, FrameHeader, RecordHeader, RecordSeal, BLOCK_BYTES,
     FRAME_HEADER_BYTES, RECORD_HEADER_BYTES,
@@ -17,9 +18,6 @@ use crate::format::{
 use crate::inventory::{self, Contents, History};
 use crate::record::{Parts, PayloadDurable};
 use crate::types::{FileSequence, FrameNumber, Location};
-
-/// The initial size of buffers, and their size while there is little traffic.
-const CAPACITY_MIN_BYTES: u64 = 16 << 10;
 
 /// A frame to which records are added.
 pub(crate) struct Frame {
@@ -62,7 +60,9 @@ pub(crate) struct Gather {
     next_number: FrameNumber,
     next_file_bytes: u64,
     frame_max_bytes: u64,
-    capacity_bytes: u64,
+    /// The next frame that is begun must have this much room.
+    expected_bytes: u64,
+    buffers: FrameBuffers,
     salts: Salts,
     /// The records of the frames that the writer has taken, for inventories.
     history: History,
@@ -114,7 +114,8 @@ impl Gather {
             next_number: start.next_number,
             next_file_bytes: start.next_file_bytes,
             frame_max_bytes: start.frame_max_bytes,
-            capacity_bytes: CAPACITY_MIN_BYTES,
+            expected_bytes: 0,
+            buffers: FrameBuffers::new(start.frame_max_bytes as usize),
             salts: start.salts,
             history: History::default(),
             last_inventory_bytes: 0,
@@ -189,19 +190,14 @@ impl Gather {
 
     /// Announces records of this total size: the next frame must have room for all of them.
     pub fn expect(&mut self, record_bytes: u64) {
-        let wanted = blocks(FRAME_HEADER_BYTES as u64 + record_bytes).min(self.frame_max_bytes);
-        self.capacity_bytes = self.capacity_bytes.max(wanted);
+        self.expected_bytes =
+            blocks(FRAME_HEADER_BYTES as u64 + record_bytes).min(self.frame_max_bytes);
     }
 
     /// Copies a record into the current frame, or begins a new one for it.
     pub fn push(&mut self, shard: &Shard, parts: &Parts<'_>) -> Pushed {
         let bytes = record_bytes(parts.body_length()) as u64;
         if !self.frames.back().is_some_and(|frame| self.fits(frame, bytes)) {
-            if let Some(full) = self.frames.back() {
-                if full.limit_bytes >= self.capacity_bytes {
-                    self.capacity_bytes = (self.capacity_bytes * 4).min(self.frame_max_bytes);
-                }
-            }
             self.begin(shard, bytes);
         }
         let frame = self.frames.back_mut().expect("a frame was begun above");
@@ -224,20 +220,18 @@ impl Gather {
     }
 
     /// The next frame to write; it takes no further records.
-    pub fn take(&mut self) -> Option<Frame> {
+    pub fn take(&mut self, shard: &Shard) -> Option<Frame> {
         let end = self.end_of_plan();
         let mut frame = self.frames.pop_front()?;
         let contents = std::mem::take(&mut frame.contents);
         if self.frames.is_empty() {
             self.position = end;
             self.last_inventory_bytes = contents.inventory_bytes();
-            if (frame.buf.len() as u64) < frame.limit_bytes / 4 {
-                self.capacity_bytes = (self.capacity_bytes / 2).max(CAPACITY_MIN_BYTES);
-            }
         }
         frame.length = frame.buf.len();
         self.history.append_to(&mut frame.buf, frame.inventory_bytes);
         self.history.add(contents);
+        self.buffers.trim(shard, &mut frame.buf);
         Some(frame)
     }
 
@@ -272,8 +266,9 @@ impl Gather {
         let inventory_bytes = before.unwrap_or(self.last_inventory_bytes);
         let inventory_bytes = if needed + inventory_bytes <= room { inventory_bytes } else { 0 };
         let needed = needed + inventory_bytes;
-        let capacity = blocks(needed).max(self.capacity_bytes.min(room)).min(room);
-        let mut buf = shard.buffer(capacity as usize);
+        let least = blocks(needed).max(std::mem::take(&mut self.expected_bytes)).min(room);
+        let mut buf = self.buffers.take(shard, least as usize);
+        let limit_bytes = (buf.capacity() as u64).min(self.frame_max_bytes.max(least)).min(room);
         buf.resize_zeroed(FRAME_HEADER_BYTES);
         let salt = self.salt_of(self.file);
         self.frames.push_back(Frame {
@@ -287,7 +282,7 @@ impl Gather {
             length: FRAME_HEADER_BYTES,
             contents: Contents::default(),
             inventory_bytes,
-            limit_bytes: capacity,
+            limit_bytes,
             payloads: Vec::new(),
             buf,
         });
@@ -296,6 +291,11 @@ impl Gather {
 }
 
 impl Frame {
+    /// The length of the header and the records, once the writer has taken the frame.
+    pub fn records_end(&self) -> usize {
+        self.length
+    }
+
     /// Without the padding to the block.
     fn planned_bytes(&self) -> u64 {
         self.buf.len() as u64 + self.inventory_bytes

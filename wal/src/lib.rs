@@ -12,6 +12,7 @@
 //! one shard.
 
 mod background;
+mod buffers;
 mod builder;
 mod core;
 mod error;

@@ -69,7 +69,7 @@ fn next(core: &Core) -> Next {
             }
         }
     }
-    match state.gather.take() {
+    match state.gather.take(&core.shard) {
         Some(frame) => {
             state.in_flight = Some((frame.number, core.shard.now()));
             Next::Write(Box::new(frame))
@@ -94,6 +94,7 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<(), WalError> {
         file: frame.file,
         position: frame.position,
         records: frame.records,
+        records_end: frame.records_end(),
     };
     let buf = {
         let mut state = core.state_mut();
@@ -181,6 +182,7 @@ struct Written {
     file: FileSequence,
     position: u64,
     records: u32,
+    records_end: usize,
 }
 
 fn complete(core: &Rc<Core>, written: &Written, buf: Buf) {
@@ -199,7 +201,7 @@ fn complete(core: &Rc<Core>, written: &Written, buf: Buf) {
         state.stats.empty_frames += 1;
     } else {
         state.reached = number;
-        state.outbox.push_back(DurableFrame { number, bytes: kept(buf) });
+        state.outbox.push_back(DurableFrame { number, bytes: kept(buf, written.records_end) });
     }
     drop(state);
     core.last_written.set(now);
@@ -211,12 +213,11 @@ fn complete(core: &Rc<Core>, written: &Written, buf: Buf) {
     core.recycler_bell.notify_one();
 }
 
-/// The bytes of a durable frame, for callers that cache slices of them. A frame that is much
-/// shorter than its buffer is copied: its slices would keep the whole buffer in memory, and the
-/// next frame can reuse the buffer.
-fn kept(buf: Buf) -> Bytes {
-    match buf.len() * 2 <= buf.capacity() {
-        true => Bytes::copy_from_slice(&buf),
+/// The records of a durable frame, for callers that cache slices of them. They are copied if they
+/// fill little of their block, because a slice keeps the whole buffer in memory.
+fn kept(buf: Buf, records_end: usize) -> Bytes {
+    match records_end * 2 <= buf.len() {
+        true => Bytes::copy_from_slice(&buf[..records_end]),
         false => buf.freeze(),
     }
 }

@@ -1,0 +1,47 @@
+//! The memory of frames.
+//!
+//! Callers cache slices of durable frames, so a frame must not keep much more memory than its
+//! length. But its length is not known when it is begun. So consecutive frames share an allocation:
+//! each one gives back the blocks that it has not used, and the next one begins there. Short frames
+//! are copied instead. Most of them are not cached, and would only fill the allocation.
+//!
+//! Allocations have one size, so that the allocator can use each of them again. With sizes that
+//! followed the load, the broker needed twice the memory. One per shard.
+
+use rt::{Buf, Shard};
+
+/// No frame is begun in the last part of an allocation, because it would soon be full.
+const PARTS: usize = 16;
+/// Frames up to this length are copied.
+const SHORT_BYTES: usize = 12 << 10;
+
+pub(crate) struct FrameBuffers {
+    allocation_bytes: usize,
+    unused: Option<Buf>,
+}
+
+impl FrameBuffers {
+    pub fn new(allocation_bytes: usize) -> FrameBuffers {
+        FrameBuffers { allocation_bytes, unused: None }
+    }
+
+    /// An empty buffer with at least this capacity.
+    pub fn take(&mut self, shard: &Shard, bytes: usize) -> Buf {
+        let least = bytes.max(self.allocation_bytes / PARTS);
+        let unused = self.unused.take().filter(|unused| unused.capacity() >= least);
+        unused.unwrap_or_else(|| shard.buffer(self.allocation_bytes.max(bytes)))
+    }
+
+    /// The frame in `buf` is complete: leaves it only the blocks that it needs.
+    pub fn trim(&mut self, shard: &Shard, buf: &mut Buf) {
+        let mut unused = if buf.len() > SHORT_BYTES {
+            buf.split_off_unused()
+        } else {
+            let mut copy = shard.buffer(buf.len());
+            copy.extend_from_slice(buf);
+            std::mem::replace(buf, copy)
+        };
+        unused.set_len(0);
+        self.unused = Some(unused);
+    }
+}
