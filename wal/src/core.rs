@@ -420,10 +420,7 @@ impl State {
         let checkpoint = replica.checkpoint.as_ref().map(|mark| mark.index);
         assert!(index <= last.next(), "{owner}: entry {index} appended after {last}");
         assert!(Some(index) > checkpoint, "{owner}: entry {index} is not above its checkpoint");
-        // Nearly every entry follows the last one, which is found without a search.
-        let before = replica.entries.last_key_value().filter(|(last, _)| **last < index);
-        let before = before.or_else(|| replica.entries.range(..index).next_back());
-        let before = before.map(|(_, entry)| entry.term);
+        let before = replica.entries.before(index).map(|entry| entry.term);
         let before = before.or(replica.checkpoint.as_ref().map(|mark| mark.term));
         assert!(
             Some(term) >= before,

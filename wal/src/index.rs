@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 
 use crate::format::{record_bytes, RecordHeader, RecordKind};
+use crate::index_map::IndexMap;
 use crate::inventory::{Item, INVENTORY_ITEM_BYTES};
 use crate::record::Damage;
 use crate::types::{FileSequence, HardState, Index, Location, Owner, ReplicaId, Term, LOG_ITSELF};
@@ -77,7 +78,7 @@ pub struct Replica<P> {
     pub hard_state: Option<(HardState, Location)>,
     pub membership: Option<Marked<P>>,
     pub checkpoint: Option<Marked<P>>,
-    pub entries: BTreeMap<Index, Entry<P>>,
+    pub entries: IndexMap<Entry<P>>,
     pub tombstone: Option<Location>,
     pub fence: Option<(Damage, Location)>,
     pub lost: Option<Lost>,
@@ -89,7 +90,7 @@ impl<P> Default for Replica<P> {
             hard_state: None,
             membership: None,
             checkpoint: None,
-            entries: BTreeMap::new(),
+            entries: IndexMap::default(),
             tombstone: None,
             fence: None,
             lost: None,
@@ -100,7 +101,7 @@ impl<P> Default for Replica<P> {
 impl<P> Replica<P> {
     /// The index up to which this replica's log reaches; `None` before its first record.
     pub fn last_index(&self) -> Option<Index> {
-        let entry = self.entries.last_key_value().map(|(index, _)| *index);
+        let entry = self.entries.last().map(|(index, _)| index);
         entry.max(self.checkpoint.as_ref().map(|checkpoint| checkpoint.index))
     }
 
@@ -120,7 +121,7 @@ impl<P> Replica<P> {
             return Some(lost.by);
         }
         let mut expected = self.checkpoint.as_ref().map(|checkpoint| checkpoint.index.next());
-        for found in self.entries.keys().copied() {
+        for found in self.entries.indexes() {
             let expected_here = expected.unwrap_or(found);
             if found != expected_here {
                 return Some(Damage::Gap { expected: expected_here, found });
@@ -195,7 +196,7 @@ impl<P> LiveIndex<P> {
     }
 
     pub fn entry(&self, owner: Owner, index: Index) -> Option<&Entry<P>> {
-        self.replicas.get(&owner)?.entries.get(&index)
+        self.replicas.get(&owner)?.entries.get(index)
     }
 
     pub fn file(&self, file: FileSequence) -> Option<&FileLive> {
@@ -222,7 +223,7 @@ impl<P> LiveIndex<P> {
         let Some(replica) = self.replicas.get(&header.owner) else { return false };
         let live = match header.kind {
             RecordKind::Append | RecordKind::Relocated | RecordKind::Pointer => {
-                replica.entries.get(&header.index).map(|entry| entry.location)
+                replica.entries.get(header.index).map(|entry| entry.location)
             }
             RecordKind::HardState => replica.hard_state.map(|(_, location)| location),
             RecordKind::Membership => replica.membership.as_ref().map(|mark| mark.location),
@@ -276,8 +277,7 @@ impl<P> LiveIndex<P> {
     /// Whether a checkpoint at this index and term contradicts the entries above it.
     pub fn conflicts(&self, owner: Owner, index: Index, term: Term) -> bool {
         let Some(replica) = self.replicas.get(&owner) else { return false };
-        let mut above = replica.entries.range(index.next()..);
-        above.next().is_some_and(|(_, entry)| entry.term < term)
+        replica.entries.after(index).is_some_and(|entry| entry.term < term)
     }
 
     /// Applies the next record of the log if its header is intact and its body is damaged.
@@ -371,7 +371,7 @@ impl<P> LiveIndex<P> {
             payload: (),
         };
         let replicas = self.replicas.into_iter().map(|(owner, replica)| {
-            let entries = replica.entries.into_iter();
+            let entries = replica.entries.into_entries();
             let replica = Replica {
                 hard_state: replica.hard_state,
                 membership: replica.membership.map(bare),
@@ -450,12 +450,11 @@ impl<P> Replica<P> {
 
     fn drop_damaged(&mut self, files: &mut Files, owner: Owner) {
         self.lost = None;
-        self.entries.retain(|_, entry| {
-            if entry.damaged {
-                files.release(owner, Some(entry.location));
-            }
-            !entry.damaged
-        });
+        for entry in self.entries.values().filter(|entry| entry.damaged) {
+            files.release(owner, Some(entry.location));
+        }
+        let entries = std::mem::take(&mut self.entries).into_entries();
+        self.entries = entries.filter(|(_, entry)| !entry.damaged).collect();
     }
 
     /// What an intact record proves about earlier damaged ones.
@@ -486,7 +485,7 @@ impl<P> Replica<P> {
 
     /// The term of an intact entry, or of the checkpoint.
     fn term_of(&self, index: Index) -> Option<Term> {
-        let entry = self.entries.get(&index).filter(|entry| !entry.damaged);
+        let entry = self.entries.get(index).filter(|entry| !entry.damaged);
         let checkpoint = self.checkpoint.as_ref().filter(|mark| mark.index == index);
         entry.map(|entry| entry.term).or(checkpoint.map(|mark| mark.term))
     }
@@ -505,9 +504,11 @@ impl<P> Replica<P> {
                 if !again {
                     self.cut(files, owner, index);
                 }
-                if !self.entries.contains_key(&index) {
+                if self.entries.get(index).is_none() {
                     self.insert(files, header, at, P::default());
-                    self.entries.entry(index).and_modify(|entry| entry.damaged = true);
+                    if let Some(entry) = self.entries.get_mut(index) {
+                        entry.damaged = true;
+                    }
                 }
             }
             RecordKind::Truncate => self.cut(files, owner, index),
@@ -538,24 +539,19 @@ impl<P> Replica<P> {
 
     /// Cuts the entries from `from` on.
     fn cut(&mut self, files: &mut Files, owner: Owner, from: Index) {
-        while let Some(last) = self.entries.last_entry() {
-            if *last.key() < from {
-                break;
-            }
-            files.release(owner, Some(last.remove().location));
+        while let Some(last) = self.entries.pop_from(from) {
+            files.release(owner, Some(last.location));
         }
     }
 
     /// Removes the records that a checkpoint replaces: entries up to it, and all later entries if
     /// they continue with a lower term, because that log never contained the checkpoint's entry.
     fn drop_below(&mut self, files: &mut Files, owner: Owner, index: Index, term: Term) {
-        while let Some(first) = self.entries.first_entry() {
-            if *first.key() > index {
-                break;
-            }
-            files.release(owner, Some(first.remove().location));
+        while let Some(first) = self.entries.pop_up_to(index) {
+            files.release(owner, Some(first.location));
         }
-        if self.entries.first_key_value().is_some_and(|(_, entry)| entry.term < term) {
+        self.entries.release_memory();
+        if self.entries.first().is_some_and(|(_, entry)| entry.term < term) {
             self.cut(files, owner, index.next());
         }
     }

@@ -236,7 +236,7 @@ fn describe_replica<P>(replica: &crate::index::Replica<P>, owner: &str) -> Strin
     if let Some(mark) = &replica.checkpoint {
         let _ = write!(text, ", checkpoint {} term {}", mark.index, mark.term);
     }
-    match (replica.entries.first_key_value(), replica.entries.last_key_value()) {
+    match (replica.entries.first(), replica.entries.last()) {
         (Some((first, _)), Some((last, _))) => {
             let _ = write!(text, ", entries {first} to {last}");
         }

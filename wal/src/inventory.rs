@@ -107,6 +107,10 @@ pub(crate) struct Contents(Vec<u8>);
 
 impl Contents {
     pub fn push(&mut self, header: &RecordHeader) {
+        if self.0.is_empty() {
+            // This saves most frames several reallocations.
+            self.0.reserve(32 * INVENTORY_ITEM_BYTES);
+        }
         self.0.extend_from_slice(&Item::of(header).encode());
     }
 
@@ -121,19 +125,20 @@ impl Contents {
 pub(crate) struct History {
     /// The frames as an inventory lists them, so that one copy appends all that fit.
     encoded: Vec<u8>,
-    /// The length of each frame in `encoded`.
-    lengths: VecDeque<usize>,
+    /// The bytes of all frames that were ever added.
+    total: u64,
+    /// For each frame in `encoded`, what `total` was before it. It ends at the difference.
+    totals_before: VecDeque<u64>,
 }
 
 impl History {
     /// The next frame has these records.
     pub fn add(&mut self, contents: Contents) {
-        let mut older = self.encoded.len();
-        while older > BLOCK_BYTES as usize {
-            older -= self.lengths.pop_back().expect("all bytes belong to a frame");
-        }
+        let (frames, older) = self.newest_within(BLOCK_BYTES as usize);
         let newest = FRAME_BYTES + contents.0.len();
-        self.lengths.push_front(newest);
+        self.totals_before.truncate(frames);
+        self.totals_before.push_front(self.total);
+        self.total += newest as u64;
         self.encoded.resize(newest + older, 0);
         self.encoded.copy_within(..older, newest);
         self.encoded[..FRAME_BYTES].fill(0);
@@ -146,21 +151,21 @@ impl History {
     pub fn append_to(&self, frame: &mut Buf, set_aside: u64) {
         let start = frame.len();
         let room = blocks(start as u64 + set_aside) as usize - start;
-        let (mut taken, mut bytes) = (0, 0);
-        for length in &self.lengths {
-            if HEAD_BYTES + bytes + length > room {
-                break;
-            }
-            bytes += length;
-            taken += 1;
-        }
+        let (taken, bytes) = self.newest_within(room.saturating_sub(HEAD_BYTES));
         if taken == 0 {
             return;
         }
         let mut head = [0; HEAD_BYTES];
-        put_u32(&mut head, 4, taken);
+        put_u32(&mut head, 4, taken as u32);
         frame.extend_from_slice(&head);
         frame.extend_from_slice(&self.encoded[..bytes]);
+    }
+
+    /// How many of the newest frames fit into `room` bytes, and their length.
+    fn newest_within(&self, room: usize) -> (usize, usize) {
+        let end = |before: &u64| (self.total - before) as usize;
+        let frames = self.totals_before.partition_point(|before| end(before) <= room);
+        (frames, frames.checked_sub(1).map_or(0, |last| end(&self.totals_before[last])))
     }
 }
 

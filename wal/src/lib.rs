@@ -23,6 +23,7 @@ mod frame_scan;
 mod gather;
 mod histograms;
 mod index;
+mod index_map;
 pub mod inspect;
 mod inventory;
 pub mod layout;

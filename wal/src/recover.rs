@@ -316,8 +316,8 @@ pub(crate) fn describe(found: &LogFolder, replayed: &Replayed) -> (Recovered, Fe
 fn describe_replica(replica: &Replica<Bytes>) -> RecoveredReplica {
     let state = replica.hard_state.map(|(state, _)| state).unwrap_or_default();
     let mark = |mark: &Marked<Bytes>| (mark.index, mark.term, mark.payload.clone());
-    let entry = |(index, entry): (&Index, &Entry<Bytes>)| RecoveredEntry {
-        index: *index,
+    let entry = |(index, entry): (Index, &Entry<Bytes>)| RecoveredEntry {
+        index,
         term: entry.term,
         prefix: entry.payload.clone(),
         location: entry.location,

@@ -235,7 +235,7 @@ pub(crate) fn live_of<P>(owner: Owner, replica: &Replica<P>) -> Vec<Live> {
     }
     for (index, entry) in replica.entries.iter().filter(|(_, entry)| !entry.damaged) {
         let kind = if entry.pointer { RecordKind::Pointer } else { RecordKind::Relocated };
-        live.push(at(kind, *index, entry.term, entry.location, Head::default()));
+        live.push(at(kind, index, entry.term, entry.location, Head::default()));
     }
     if let Some(location) = replica.tombstone {
         live.push(at(RecordKind::Tombstone, Index(0), Term(0), location, Head::default()));

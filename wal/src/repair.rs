@@ -76,7 +76,7 @@ impl StoppedLog {
 
 fn is_end_in_doubt(replica: &Replica<Bytes>) -> bool {
     let last = replica.last_index();
-    let last_is_damaged = replica.entries.last_key_value().is_some_and(|(_, last)| last.damaged);
+    let last_is_damaged = replica.entries.last().is_some_and(|(_, last)| last.damaged);
     // The damaged frames are gone, and what they told of a fenced replica with them.
     let fence = replica.fence.filter(|(damage, _)| *damage != Damage::UnderRepair);
     let forgotten = fence.is_some() && replica.lost.is_none();
@@ -88,9 +88,9 @@ fn is_end_in_doubt(replica: &Replica<Bytes>) -> bool {
 }
 
 fn are_entries_in_doubt(replica: &Replica<Bytes>) -> bool {
-    let follow = |pair: (&Index, &Index)| pair.0.next() == *pair.1;
-    let first = replica.checkpoint.as_ref().map(|mark| &mark.index);
-    let indexes = || first.into_iter().chain(replica.entries.keys());
+    let follow = |pair: (Index, Index)| pair.0.next() == pair.1;
+    let first = replica.checkpoint.as_ref().map(|mark| mark.index);
+    let indexes = || first.into_iter().chain(replica.entries.indexes());
     let whole = indexes().zip(indexes().skip(1)).all(follow)
         && replica.entries.values().all(|entry| !entry.damaged);
     !whole || is_end_in_doubt(replica) || replica.lost.is_some_and(|lost| lost.checkpoint)
