@@ -11,8 +11,8 @@ use std::task::{ready, Context, Poll};
 use bytes::BytesMut;
 use socket2::{Domain, Protocol, SockRef, Type};
 
+use super::interest::Interest;
 use super::net::{canonical, ring};
-use super::ring::Interest;
 use crate::Shard;
 
 pub(crate) struct Socket {

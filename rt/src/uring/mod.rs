@@ -11,6 +11,7 @@ pub(crate) mod datagrams;
 mod executor;
 pub(crate) mod fs;
 mod host;
+mod interest;
 mod last_writes;
 pub(crate) mod net;
 mod ring;

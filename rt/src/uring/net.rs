@@ -12,7 +12,8 @@ use std::task::{ready, Context, Poll};
 use bytes::{Buf as _, Bytes, BytesMut};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-use super::ring::{Interest, Ring};
+use super::interest::Interest;
+use super::ring::Ring;
 use crate::shard::Backend;
 use crate::{ListenOptions, Shard};
 
