@@ -10,8 +10,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
-use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::rc::Rc;
 use std::sync::{mpsc, Arc};
@@ -19,6 +17,7 @@ use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
+use super::bell::{self, Bell};
 use super::ring::Ring;
 use super::{clock, Host, LaunchError, Node};
 use crate::pool::panic_text;
@@ -29,6 +28,8 @@ use crate::{Instant, Shard, ShardId};
 
 /// How long tasks run before completions are checked.
 const SLICE: Duration = Duration::from_micros(300);
+/// How long they run after one of them has sent a wake-up to another shard.
+const WAKE_DELAY: Duration = Duration::from_micros(50);
 /// Longer than any process runs, and far from overflow.
 const FAR: Duration = Duration::from_secs(3600 * 24 * 365);
 /// How often a shard that ends checks whether its last operations are complete.
@@ -55,8 +56,8 @@ where
     let id = spec.id;
     let report = spec.started.clone();
     let made = executor(spec.cpu)
-        .and_then(|executor| Ok((executor, Bells::new().map_err(|error| error.to_string())?)));
-    let (executor, bells) = match made {
+        .and_then(|executor| Ok((executor, Ring::new().map_err(|error| error.to_string())?)));
+    let (executor, (ring, bell)) = match made {
         Ok(made) => made,
         Err(reason) => {
             // The launcher waits for all reports, so the receiver exists.
@@ -65,20 +66,7 @@ where
         }
     };
     drop(report);
-    executor.run(async move { shard(spec, bells, main) });
-}
-
-/// The shard's ring, and the event with which other threads end its sleep.
-struct Bells {
-    ring: Rc<Ring>,
-    wake: Arc<EventFd>,
-}
-
-impl Bells {
-    fn new() -> io::Result<Bells> {
-        let wake = Arc::new(EventFd::new()?);
-        Ok(Bells { ring: Ring::new(Arc::clone(&wake))?, wake })
-    }
+    executor.run(async move { shard(spec, ring, bell, main) });
 }
 
 fn executor(cpu: Option<usize>) -> Result<LocalExecutor, String> {
@@ -98,13 +86,12 @@ fn executor(cpu: Option<usize>) -> Result<LocalExecutor, String> {
     }
 }
 
-fn shard<M, F>(spec: Spec, bells: Bells, main: M)
+fn shard<M, F>(spec: Spec, ring: Rc<Ring>, bell: Arc<Bell>, main: M)
 where
     M: FnOnce(Shard) -> F,
     F: Future<Output = ()> + 'static,
 {
-    let ring = Rc::clone(&bells.ring);
-    let core = core(&spec, bells);
+    let core = core(&spec, Rc::clone(&ring), bell);
     // This thread runs only this shard, and completions wake tasks outside of its polls.
     let entered = core.queue.enter();
     let shard = Shard(Rc::clone(&core));
@@ -126,10 +113,14 @@ where
         node: Arc::clone(&spec.node),
         ring: Rc::clone(&ring),
         slice_ticks: clock::ticks_in(SLICE),
+        wake_ticks: clock::ticks_in(WAKE_DELAY),
     };
+    bell::send_through(Some(Rc::clone(&ring)));
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| turns.run())) {
         fail(&spec.node, spec.id, &*panic);
     }
+    bell::send_through(None);
+    ring.repeat_wakes();
     let dropped = catch_unwind(AssertUnwindSafe(|| {
         core.queue.drop_all();
         drop(core.timers.borrow_mut().clear());
@@ -146,9 +137,8 @@ where
 }
 
 /// Creates the shard's state, and registers it so that the node's other threads can reach it.
-fn core(spec: &Spec, bells: Bells) -> Rc<Core> {
-    let Bells { ring, wake } = bells;
-    let remote = Remote::new(Box::new(move || wake.ring()));
+fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
+    let remote = Remote::new(Box::new(move || bell.wake()));
     let mut seed = [0; 8];
     // The seed is used only for jitter, so the clock suffices if the system has no randomness.
     if getrandom::fill(&mut seed).is_err() {
@@ -178,6 +168,7 @@ struct Loop {
     node: Arc<Node>,
     ring: Rc<Ring>,
     slice_ticks: u64,
+    wake_ticks: u64,
 }
 
 impl Loop {
@@ -197,36 +188,44 @@ impl Loop {
                 if polls.is_multiple_of(POLLS_PER_TIMER_CHECK) {
                     self.fire_timers();
                 }
-                if clock::ticks().wrapping_sub(start) <= self.slice_ticks {
+                if !self.is_slice_over(start) {
                     continue;
                 }
                 self.ring.turn();
                 self.fire_timers();
-            } else {
-                self.rest();
+            } else if !self.rest() {
+                continue;
             }
             self.count_turn();
             start = clock::ticks();
         }
     }
 
-    /// No task can run: sleeps until there is work.
-    fn rest(&self) {
-        if self.ring.has_completions() {
-            self.ring.turn();
-        }
+    fn is_slice_over(&self, start: u64) -> bool {
+        let now = clock::ticks();
+        now.wrapping_sub(start) > self.slice_ticks
+            || self.ring.waking_since().is_some_and(|at| now.wrapping_sub(at) > self.wake_ticks)
+    }
+
+    /// No task can run: sleeps until there is work. False if there is work before the ring was used.
+    fn rest(&self) -> bool {
         self.fire_timers();
-        // The last operation of a shard that is stopping may have completed just now.
-        if !self.core.queue.is_idle() || self.is_over() {
-            return;
+        if !self.core.queue.is_idle() {
+            return false;
         }
         let next = self.core.timers.borrow().next_deadline().unwrap_or(Instant::FAR);
         let wait = next.saturating_since(clock::now()).min(FAR);
         let remote = self.core.queue.remote();
-        if !wait.is_zero() && remote.prepare_sleep() {
+        if wait.is_zero() || self.ring.has_completions() {
+            self.ring.turn();
+        } else if remote.prepare_sleep() {
             self.ring.sleep(wait);
             remote.awake();
+        } else {
+            return false;
         }
+        self.fire_timers();
+        true
     }
 
     /// Whether the shard must end and has no operations in flight.
@@ -252,33 +251,5 @@ impl Loop {
                 None => break,
             }
         }
-    }
-}
-
-/// Wakes a sleeping shard from any thread.
-pub(super) struct EventFd(OwnedFd);
-
-impl EventFd {
-    pub(super) fn new() -> io::Result<EventFd> {
-        // SAFETY: no pointers; the result is checked.
-        let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) };
-        if fd < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: freshly made and owned by nobody else.
-        Ok(EventFd(unsafe { OwnedFd::from_raw_fd(fd) }))
-    }
-
-    pub(super) fn ring(&self) {
-        let one = 1_u64.to_ne_bytes();
-        // The counter cannot overflow at this rate, and there is no way to handle an error.
-        // SAFETY: the buffer is valid for 8 bytes.
-        unsafe { libc::write(self.0.as_raw_fd(), one.as_ptr().cast(), one.len()) };
-    }
-}
-
-impl AsRawFd for EventFd {
-    fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
     }
 }

@@ -15,14 +15,15 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::ffi::CString;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use io_uring::{cqueue, opcode, squeue, types, IoUring};
 
-use super::executor::EventFd;
+use super::bell::Bell;
+use super::clock;
 use super::interest::Interest;
 use crate::buf::BLOCK_BYTES;
 use crate::local::oneshot::{oneshot, Receiver, Sender};
@@ -36,6 +37,10 @@ const COMPLETIONS: u32 = 4096;
 const ENTER_GETEVENTS: u32 = 1;
 /// Marks the removal of the poll that has the rest of the number.
 const REMOVAL: u64 = 1 << 63;
+/// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::woken`].
+const FAILED_WAKE: u64 = 1 << 62;
+/// The number of completions that no operation waits for.
+const UNTRACKED: u64 = 1 << 61;
 /// Only the owner may use a new file.
 pub(super) const FILE_MODE: libc::mode_t = 0o600;
 /// The most bytes of one read or write system call.
@@ -92,6 +97,12 @@ pub(crate) struct Ring {
     backlog: RefCell<VecDeque<squeue::Entry>>,
     /// The number of operations on files that are not complete.
     busy: Cell<u64>,
+    /// Linux 6.1 or newer. Older kernels only report readiness, and are woken by their eventfd.
+    is_recent: bool,
+    /// The shards that this ring has ever woken.
+    woken: RefCell<Vec<Arc<Bell>>>,
+    /// When the oldest wake-up that is not submitted yet was sent, in ticks.
+    waking_since: Cell<Option<u64>>,
     /// Kept to reuse its memory.
     completions: RefCell<Vec<Completion>>,
 }
@@ -100,20 +111,24 @@ pub(crate) struct Ring {
 type Completion = (u64, i32, u32);
 
 impl Ring {
-    /// Creates a ring for this thread. `wake` ends its sleep from any thread.
-    pub(super) fn new(wake: Arc<EventFd>) -> io::Result<Rc<Ring>> {
-        let uring = build()?;
+    /// Creates a ring for this thread. The bell ends its sleep from any thread.
+    pub(super) fn new() -> io::Result<(Rc<Ring>, Arc<Bell>)> {
+        let (uring, is_recent) = build()?;
+        let bell = Arc::new(Bell::new(uring.as_raw_fd())?);
         let ring = Rc::new(Ring {
             uring: RefCell::new(Some(uring)),
             ops: RefCell::default(),
             backlog: RefCell::default(),
             busy: Cell::new(0),
+            is_recent,
+            woken: RefCell::default(),
+            waking_since: Cell::new(None),
             completions: RefCell::default(),
         });
         // The event is never read. Each signal is a change, and a poll reports every change.
-        let interest = Interest::bare(&ring, Rc::new(Shared(wake)), libc::POLLIN);
+        let interest = Interest::bare(&ring, Rc::new(Arc::clone(&bell)), libc::POLLIN);
         ring.arm(&Rc::new(interest));
-        Ok(ring)
+        Ok((ring, bell))
     }
 
     /// Whether operations on files are in flight.
@@ -167,6 +182,22 @@ impl Ring {
         receiver
     }
 
+    /// Wakes another shard when new operations are submitted. False if this kernel cannot.
+    pub(super) fn send_wake(&self, bell: &Arc<Bell>) -> bool {
+        if !self.is_recent {
+            return false;
+        }
+        let mut woken = self.woken.borrow_mut();
+        let place = woken.iter().position(|known| Arc::ptr_eq(known, bell)).unwrap_or_else(|| {
+            woken.push(Arc::clone(bell));
+            woken.len() - 1
+        });
+        let message = opcode::MsgRingData::new(types::Fd(bell.ring_fd), 0, UNTRACKED, None).build();
+        self.push(message.flags(squeue::Flags::SKIP_SUCCESS).user_data(FAILED_WAKE | place as u64));
+        self.waking_since.update(|since| since.or_else(|| Some(clock::ticks())));
+        true
+    }
+
     fn begin(&self, op: Op) {
         self.busy.set(self.busy.get() + 1);
         self.submit(op);
@@ -203,6 +234,16 @@ impl Ring {
                 return;
             }
         }
+    }
+
+    /// See the field.
+    pub(super) fn waking_since(&self) -> Option<u64> {
+        self.waking_since.get()
+    }
+
+    /// For a shard that ends: its last wake-ups may not be submitted, and it would not see them fail.
+    pub(super) fn repeat_wakes(&self) {
+        self.woken.borrow().iter().for_each(|bell| bell.write_event());
     }
 
     /// Whether there are completions now.
@@ -247,6 +288,7 @@ impl Ring {
             queue.len()
         };
         drop(backlog);
+        self.waking_since.set(None);
         let entered = match wait {
             // SAFETY: no argument is passed; the ring's memory is mapped.
             Wait::No => unsafe {
@@ -282,10 +324,12 @@ impl Ring {
     fn process(&self) {
         let taken = self.collect();
         for &(key, result, flags) in &taken {
-            match key & REMOVAL {
+            let number = key & !(REMOVAL | FAILED_WAKE | UNTRACKED);
+            match key - number {
                 0 => self.complete(key, result, cqueue::more(flags)),
                 // The kernel was about to report an event, so the poll goes on.
-                _ if result == -libc::EALREADY => self.disarm_again(key & !REMOVAL),
+                REMOVAL if result == -libc::EALREADY => self.disarm_again(number),
+                FAILED_WAKE => self.woken.borrow()[number as usize].write_event(),
                 _ => {}
             }
         }
@@ -353,16 +397,16 @@ enum Wait {
 
 /// Creates the ring with the newest flags that this kernel supports. They state that only one
 /// thread submits, and let the kernel process completions when that thread asks for them instead of
-/// interrupting it.
-fn build() -> io::Result<IoUring> {
+/// interrupting it. Also returns whether it supports all of them.
+fn build() -> io::Result<(IoUring, bool)> {
     let mut newest = IoUring::builder();
     newest.setup_single_issuer().setup_defer_taskrun().setup_taskrun_flag();
     let mut newer = IoUring::builder();
     newer.setup_coop_taskrun().setup_taskrun_flag();
     let mut last = Err(io::Error::from(io::ErrorKind::Unsupported));
-    for mut builder in [newest, newer, IoUring::builder()] {
+    for (mut builder, is_newest) in [(newest, true), (newer, false), (IoUring::builder(), false)] {
         builder.setup_clamp().setup_cqsize(COMPLETIONS);
-        last = builder.build(ENTRIES);
+        last = builder.build(ENTRIES).map(|uring| (uring, is_newest));
         if !last.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL)) {
             break;
         }
@@ -448,13 +492,4 @@ fn finish(op: Op, result: i32) -> Option<Op> {
         (Op::Poll(_), _) => {}
     }
     None
-}
-
-/// An eventfd that other threads use too.
-struct Shared(Arc<EventFd>);
-
-impl AsRawFd for Shared {
-    fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
-    }
 }

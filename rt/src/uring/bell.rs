@@ -1,0 +1,64 @@
+//! Wakes a sleeping shard from any thread.
+//!
+//! A plain thread writes to the shard's eventfd. Another shard sends a message from ring to ring
+//! (`IORING_OP_MSG_RING`) instead, which is submitted together with its other operations and needs no
+//! system call of its own. The executor submits it before it sleeps or ends, and otherwise soon.
+
+use std::cell::RefCell;
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::ring::Ring;
+
+thread_local! {
+    /// The ring of the shard that runs on this thread, while it submits messages.
+    static OWN_RING: RefCell<Option<Rc<Ring>>> = const { RefCell::new(None) };
+}
+
+/// Sets the ring through which this thread wakes other shards.
+pub(super) fn send_through(ring: Option<Rc<Ring>>) {
+    OWN_RING.set(ring);
+}
+
+/// The two ways to one shard.
+pub(super) struct Bell {
+    /// The shard's ring polls it.
+    event: OwnedFd,
+    /// This does not keep the ring open, because a ring keeps its sockets open. After the shard's end
+    /// a message fails, or at worst wakes another ring that has got the number.
+    pub(super) ring_fd: RawFd,
+}
+
+impl Bell {
+    pub(super) fn new(ring_fd: RawFd) -> io::Result<Bell> {
+        // SAFETY: no pointers; the result is checked.
+        let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) };
+        if fd < 0 {
+            return Err(io::Error::last_os_error());
+        }
+        // SAFETY: freshly made and owned by nobody else.
+        Ok(Bell { event: unsafe { OwnedFd::from_raw_fd(fd) }, ring_fd })
+    }
+
+    pub(super) fn wake(self: &Arc<Bell>) {
+        let send = |ring: &Rc<Ring>| ring.send_wake(self);
+        if OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) != Ok(true) {
+            self.write_event();
+        }
+    }
+
+    pub(super) fn write_event(&self) {
+        let one = 1_u64.to_ne_bytes();
+        // The counter cannot overflow at this rate, and there is no way to handle an error.
+        // SAFETY: the buffer is valid for 8 bytes.
+        unsafe { libc::write(self.event.as_raw_fd(), one.as_ptr().cast(), one.len()) };
+    }
+}
+
+impl AsRawFd for Bell {
+    fn as_raw_fd(&self) -> RawFd {
+        self.event.as_raw_fd()
+    }
+}
