@@ -62,6 +62,7 @@ conform!(
     big_writes_meet_a_slow_reader,
     refused_connections,
     a_detached_stream_is_adopted_again,
+    a_dropped_read_loses_nothing,
     datagrams_arrive_whole_with_their_sender,
     addresses_resolve_to_themselves,
     mesh_to_itself,
@@ -506,6 +507,30 @@ async fn a_detached_stream_is_adopted_again(shard: Shard, _: PathBuf) {
     let end = client.read_into(&mut nothing);
     let end = shard.timeout(PATIENCE, end).await.expect("the end is seen");
     assert_eq!(end.expect("end"), 0);
+}
+
+async fn a_dropped_read_loses_nothing(shard: Shard, _: PathBuf) {
+    for pause in [None, Some(Duration::from_millis(5))] {
+        let (client, server) = pair(&shard).await;
+        let mut buffer = BytesMut::with_capacity(100);
+        buffer.extend_from_slice(b"old");
+        let mut read = Box::pin(server.read_into(&mut buffer));
+        assert!(shard.timeout(Duration::from_millis(2), &mut read).await.is_err());
+        client.write_all(&mut vec![Bytes::from_static(b"hello")]).await.expect("write");
+        if let Some(pause) = pause {
+            shard.sleep(pause).await;
+        }
+        drop(read);
+        assert_eq!((&buffer[..], buffer.capacity()), (&b"old"[..], 100));
+        client.write_all(&mut vec![Bytes::from_static(b"!")]).await.expect("write");
+        let mut first = BytesMut::with_capacity(2);
+        while first.len() < 2 {
+            server.read_into(&mut first).await.expect("read");
+        }
+        let server = shard.adopt(server.detach().expect("detach"));
+        let rest = shard.timeout(PATIENCE, read_exactly(&server, 4)).await.expect("all arrives");
+        assert_eq!([first, rest].concat(), b"hello!");
+    }
 }
 
 async fn datagrams_arrive_whole_with_their_sender(shard: Shard, _: PathBuf) {

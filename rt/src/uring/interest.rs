@@ -60,6 +60,16 @@ impl Interest {
         self.ready.set(self.hung_up.get());
     }
 
+    /// Whether a system call is likely to succeed.
+    pub(super) fn is_ready(&self) -> bool {
+        self.ready.get()
+    }
+
+    /// A read in the ring has filled its buffer, so there may be more.
+    pub(super) fn expect_more(&self) {
+        self.ready.set(true);
+    }
+
     /// Ready when a system call is likely to succeed.
     pub(super) fn poll_ready(self: &Rc<Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(code) = self.failed.get() {

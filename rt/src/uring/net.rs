@@ -1,6 +1,10 @@
-//! Sockets on io_uring. The shard's ring reports readiness; plain system calls that never block
-//! transfer the bytes. Writes are vectored.
+//! Sockets on io_uring.
+//!
+//! Plain system calls that never block transfer the bytes, and the shard's ring reports when a
+//! socket is ready for them again. Writes are vectored. A read that has to wait is made in the ring
+//! instead (Linux 6.1), so the system call that ends the shard's sleep brings the bytes too.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
@@ -13,7 +17,8 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use super::interest::Interest;
-use super::ring::Ring;
+use super::ring::{Received, Ring, RECEIVE_MAX_BYTES};
+use crate::local::oneshot::Receiver;
 use crate::shard::Backend;
 use crate::{ListenOptions, Shard};
 
@@ -62,7 +67,7 @@ impl Listener {
         let (socket, peer) = poll_fn(|context| self.incoming.attempt(context, call)).await?;
         socket.set_tcp_nodelay(true)?;
         let (peer, local) = peer_and_local(peer.as_socket(), &SockRef::from(&socket))?;
-        Ok(Accepted { fd: OwnedFd::from(socket), peer, local })
+        Ok(Accepted { fd: OwnedFd::from(socket), peer, local, unread: None })
     }
 
     pub(crate) fn local_addr(&self) -> SocketAddr {
@@ -93,7 +98,11 @@ pub(crate) struct Accepted {
     fd: OwnedFd,
     peer: SocketAddr,
     local: SocketAddr,
+    unread: Unread,
 }
+
+/// What a read in the ring had got when its future was dropped. The next read returns it.
+type Unread = Option<io::Result<Bytes>>;
 
 impl Accepted {
     pub(crate) fn peer_addr(&self) -> SocketAddr {
@@ -102,6 +111,8 @@ impl Accepted {
 }
 
 pub(crate) struct Stream {
+    ring: Rc<Ring>,
+    unread: RefCell<Unread>,
     socket: Rc<OwnedFd>,
     readable: Rc<Interest>,
     writable: Rc<Interest>,
@@ -134,15 +145,18 @@ impl Stream {
     }
 
     pub(crate) fn adopt(shard: &Shard, accepted: Accepted) -> Stream {
-        let Accepted { fd, peer, local } = accepted;
-        Stream::new(shard, fd, peer, local)
+        let Accepted { fd, peer, local, unread } = accepted;
+        let stream = Stream::new(shard, fd, peer, local);
+        stream.unread.replace(unread);
+        stream
     }
 
     fn new(shard: &Shard, fd: OwnedFd, peer: SocketAddr, local: SocketAddr) -> Stream {
         let socket = Rc::new(fd);
         let readable = Interest::readable(ring(shard), &socket);
         let writable = Interest::writable(ring(shard), &socket);
-        Stream { socket, readable, writable, peer, local }
+        let ring = Rc::clone(ring(shard));
+        Stream { ring, unread: RefCell::new(None), socket, readable, writable, peer, local }
     }
 
     fn fd(&self) -> RawFd {
@@ -151,27 +165,61 @@ impl Stream {
 
     /// Duplicates the descriptor, because the ring may still use the old one for a moment.
     pub(crate) fn detach(&self) -> io::Result<Accepted> {
-        Ok(Accepted { fd: self.socket.try_clone()?, peer: self.peer, local: self.local })
+        let fd = self.socket.try_clone()?;
+        Ok(Accepted { fd, peer: self.peer, local: self.local, unread: self.unread.take() })
     }
 
     pub(crate) async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
-        poll_fn(|context| self.poll_read(buffer, context)).await
+        if let Some(unread) = self.unread.take() {
+            let mut unread = unread?;
+            let count = unread.len().min(buffer.capacity() - buffer.len());
+            buffer.extend_from_slice(&unread.split_to(count));
+            self.unread.replace((!unread.is_empty()).then_some(Ok(unread)));
+            return Ok(count);
+        }
+        loop {
+            let read = if self.readable.is_ready() {
+                self.read_now(buffer)
+            } else if self.ring.receives() {
+                self.read_in_ring(buffer).await
+            } else {
+                poll_fn(|context| self.readable.poll_ready(context)).await?;
+                continue;
+            };
+            match read {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.readable.exhausted();
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                done => return done,
+            }
+        }
     }
 
-    fn poll_read(
-        &self,
-        buffer: &mut BytesMut,
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<usize>> {
+    fn read_now(&self, buffer: &mut BytesMut) -> io::Result<usize> {
         let spare = buffer.spare_capacity_mut();
-        let count = ready!(self.readable.attempt(context, || receive(self.fd(), spare)))?;
+        let count = receive(self.fd(), spare)?;
         if count < spare.len() {
             // There are no more bytes now. This saves the system call that would return an error.
             self.readable.exhausted();
         }
         // SAFETY: the kernel has written so many bytes of the spare capacity.
         unsafe { buffer.set_len(buffer.len() + count) };
-        Poll::Ready(Ok(count))
+        Ok(count)
+    }
+
+    async fn read_in_ring(&self, buffer: &mut BytesMut) -> io::Result<usize> {
+        let asked = (buffer.capacity() - buffer.len()).min(RECEIVE_MAX_BYTES);
+        let (key, result) = self.ring.receive(Rc::clone(&self.socket) as _, std::mem::take(buffer));
+        let mut read = RingRead { stream: self, buffer, key: Some(key), result };
+        let received = (&mut read.result).await;
+        read.key = None;
+        let (filled, count) = received.map_err(|_| io::Error::other("the shard has ended"))?;
+        *read.buffer = filled;
+        if count.as_ref().is_ok_and(|count| *count == asked) {
+            self.readable.expect_more();
+        }
+        count
     }
 
     pub(crate) async fn write_all(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
@@ -225,6 +273,37 @@ impl Drop for Stream {
     fn drop(&mut self) {
         self.readable.discard();
         self.writable.discard();
+    }
+}
+
+/// A read in the ring, which has taken the caller's buffer. Dropping it gives that back unchanged.
+struct RingRead<'a> {
+    stream: &'a Stream,
+    buffer: &'a mut BytesMut,
+    /// `None` once the result was taken.
+    key: Option<u64>,
+    result: Receiver<Received>,
+}
+
+impl Drop for RingRead<'_> {
+    fn drop(&mut self) {
+        let cancel = |key| self.stream.ring.cancel_receive(key, &mut self.result);
+        let Some((mut buffer, count)) = self.key.and_then(cancel) else { return };
+        self.stream.unread.replace(match count {
+            // The next read finds the end of the stream again.
+            Ok(0) => None,
+            Ok(count) => {
+                let before = buffer.len() - count;
+                let unread = Bytes::copy_from_slice(&buffer[before..]);
+                buffer.truncate(before);
+                Some(Ok(unread))
+            }
+            Err(error) => match error.raw_os_error() {
+                Some(libc::ECANCELED | libc::EINTR | libc::EAGAIN) => None,
+                _ => Some(Err(error)),
+            },
+        });
+        *self.buffer = buffer;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The shard's own io_uring, which every produce and fetch uses.
 //!
 //! Owns one ring per shard and all operations in it: opening, reading, writing and syncing files,
-//! and the readiness of sockets. Each time that glommio's thread sleeps and wakes, its loop makes
+//! the readiness of sockets, and reads that wait for them. Each time that glommio's thread sleeps and wakes, its loop makes
 //! about five system calls and a memory barrier across all cores. That took a third of the broker's
 //! time with 16 KiB batches (perf/runs/2026-11-21-profile.md). Here, one system call submits new
 //! operations, sleeps until a completion or the next timer, and returns the completions.
@@ -9,7 +9,8 @@
 //! An operation owns its buffer and its file from submission to completion, even if its caller no
 //! longer waits.
 //!
-//! Used only on its shard's thread. The executor checks for completions, never a task.
+//! Used only on its shard's thread. The executor checks for completions; a task does so only to
+//! cancel a read from a socket.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -20,6 +21,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use io_uring::{cqueue, opcode, squeue, types, IoUring};
 
 use super::bell::Bell;
@@ -35,6 +37,13 @@ const ENTRIES: u32 = 256;
 const COMPLETIONS: u32 = 4096;
 /// `IORING_ENTER_GETEVENTS`, which the crate does not export.
 const ENTER_GETEVENTS: u32 = 1;
+/// `IORING_RECVSEND_POLL_FIRST`: the socket is known to be empty.
+const POLL_FIRST: u16 = 1;
+/// The most bytes that a read from a socket takes in the ring. No task runs while the kernel copies
+/// them, and it does so for all sockets at once.
+pub(super) const RECEIVE_MAX_BYTES: usize = 256 << 10;
+/// How often a task that has cancelled a read checks for its end, if nothing else completes.
+const CANCEL_LOOK: Duration = Duration::from_millis(1);
 /// Marks the removal of the poll that has the rest of the number.
 const REMOVAL: u64 = 1 << 63;
 /// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::woken`].
@@ -54,8 +63,12 @@ enum Op {
     Write { file: FileHold, buf: Buf, position: u64, done: usize, sender: WriteSender },
     Read { file: FileHold, buf: Buf, position: u64, most: usize, sender: ReadSender },
     Sync { file: FileHold, sender: Sender<io::Result<()>> },
+    Receive { socket: FileHold, buffer: BytesMut, sender: Sender<Received> },
     Poll(Rc<Interest>),
 }
+
+/// The buffer of a read from a socket, and the number of bytes that it has gained.
+pub(super) type Received = (BytesMut, io::Result<usize>);
 
 type WriteSender = Sender<io::Result<Buf>>;
 type ReadSender = Sender<io::Result<Buf>>;
@@ -182,6 +195,38 @@ impl Ring {
         receiver
     }
 
+    /// Whether [`Ring::receive`] may be used.
+    pub(super) fn receives(&self) -> bool {
+        self.is_recent
+    }
+
+    /// Waits for bytes of an empty socket, and appends them to the buffer, up to its capacity. Also
+    /// returns the number of the operation, for [`Ring::cancel_receive`].
+    pub(super) fn receive(&self, socket: FileHold, buffer: BytesMut) -> (u64, Receiver<Received>) {
+        let (sender, receiver) = oneshot();
+        (self.submit(Op::Receive { socket, buffer, sender }), receiver)
+    }
+
+    /// Ends a read whose result was not taken yet, and returns that. It may have got bytes all the
+    /// same. This blocks, but the kernel ends such a read at once.
+    pub(super) fn cancel_receive(
+        &self,
+        key: u64,
+        result: &mut Receiver<Received>,
+    ) -> Option<Received> {
+        if let Some(received) = result.try_recv() {
+            return Some(received);
+        }
+        self.push(opcode::AsyncCancel::new(key).build().user_data(UNTRACKED));
+        while self.uring.borrow().is_some() {
+            self.sleep(CANCEL_LOOK);
+            if let Some(received) = result.try_recv() {
+                return Some(received);
+            }
+        }
+        None
+    }
+
     /// Wakes another shard when new operations are submitted. False if this kernel cannot.
     pub(super) fn send_wake(&self, bell: &Arc<Bell>) -> bool {
         if !self.is_recent {
@@ -203,12 +248,13 @@ impl Ring {
         self.submit(op);
     }
 
-    fn submit(&self, mut op: Op) {
+    fn submit(&self, mut op: Op) -> u64 {
         // The entry's pointers stay valid when the operation moves, because paths and buffers are
         // on the heap.
         let entry = entry_of(&mut op);
         let key = self.ops.borrow_mut().insert(op);
         self.push(entry.user_data(key));
+        key
     }
 
     fn push(&self, entry: squeue::Entry) {
@@ -269,7 +315,12 @@ impl Ring {
     pub(super) fn close(&self) {
         drop(self.uring.borrow_mut().take());
         let ops = std::mem::take(&mut *self.ops.borrow_mut());
-        drop(ops);
+        for op in ops.slots.into_iter().flatten() {
+            // Its future was leaked instead of dropped, so the kernel may still write to the buffer.
+            if let Op::Receive { buffer, .. } = op {
+                std::mem::forget(buffer);
+            }
+        }
     }
 
     fn enter(&self, wait: Wait) -> io::Result<()> {
@@ -346,8 +397,14 @@ impl Ring {
             return self.reported(key, &interest, result, more);
         }
         let op = self.ops.borrow_mut().take(key);
+        if let Some(Op::Receive { mut buffer, sender, .. }) = op {
+            let count = outcome(result);
+            // SAFETY: the kernel has written this many bytes of the spare capacity.
+            unsafe { buffer.set_len(buffer.len() + count.as_ref().unwrap_or(&0)) };
+            return drop(sender.send((buffer, count)));
+        }
         match op.and_then(|op| finish(op, result)) {
-            Some(unfinished) => self.submit(unfinished),
+            Some(unfinished) => drop(self.submit(unfinished)),
             None => self.busy.set(self.busy.get() - 1),
         }
     }
@@ -443,6 +500,13 @@ fn entry_of(op: &mut Op) -> squeue::Entry {
         Op::Sync { file, .. } => opcode::Fsync::new(types::Fd(file.as_raw_fd()))
             .flags(types::FsyncFlags::DATASYNC)
             .build(),
+        Op::Receive { socket, buffer, .. } => {
+            let spare = buffer.spare_capacity_mut();
+            let length = spare.len().min(RECEIVE_MAX_BYTES) as u32;
+            opcode::Recv::new(types::Fd(socket.as_raw_fd()), spare.as_mut_ptr().cast(), length)
+                .ioprio(POLL_FIRST)
+                .build()
+        }
         Op::Poll(interest) => poll_entry(interest),
     }
 }
@@ -453,14 +517,17 @@ fn poll_entry(interest: &Interest) -> squeue::Entry {
     opcode::PollAdd::new(fd, interest.mask).multi(true).build()
 }
 
+fn outcome(result: i32) -> io::Result<usize> {
+    usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result))
+}
+
 /// Sends the result to the caller, or returns the operation if it must continue.
 fn finish(op: Op, result: i32) -> Option<Op> {
     if matches!(-result, libc::EINTR | libc::EAGAIN) {
         return Some(op);
     }
-    let outcome = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
     // Results are dropped if the caller no longer waits.
-    match (op, outcome) {
+    match (op, outcome(result)) {
         (Op::Open { sender, .. }, outcome) => {
             // SAFETY: a descriptor that was made for this operation; nobody else knows it.
             let open = |_| unsafe { OwnedFd::from_raw_fd(result) };
@@ -489,7 +556,7 @@ fn finish(op: Op, result: i32) -> Option<Op> {
             drop(sender.send(Ok(buf)));
         }
         (Op::Sync { sender, .. }, outcome) => drop(sender.send(outcome.map(drop))),
-        (Op::Poll(_), _) => {}
+        (Op::Receive { .. } | Op::Poll(_), _) => {}
     }
     None
 }
