@@ -133,12 +133,13 @@ impl<T: Send> Inner<T> {
         }
     }
 
-    fn push(&self, target: usize, value: T) -> Result<(), T> {
+    fn push(&self, target: usize, value: T, is_awaited: Option<&AtomicBool>) -> Result<(), T> {
         match &self.to[target] {
             Some(producer) => {
-                producer.push(value)?;
-                self.tell(target);
-                Ok(())
+                let pushed = producer.push(value);
+                // A ring may be full of messages that have not woken its shard.
+                self.tell(target, is_awaited.filter(|_| pushed.is_ok()));
+                pushed
             }
             None => {
                 if self.own.borrow().len() >= self.mesh.capacity {
@@ -154,14 +155,14 @@ impl<T: Send> Inner<T> {
     /// Makes the target check its rings. The fence pairs with the one in the signal that a shard
     /// sends itself when it joins: either this shard sees that the target has joined, or the target
     /// sees the pushed message.
-    fn tell(&self, target: usize) {
+    fn tell(&self, target: usize, is_awaited: Option<&AtomicBool>) {
         let seat = &self.mesh.seats[target];
         let remote = seat.remote.get().or_else(|| {
             fence(Ordering::SeqCst);
             seat.remote.get()
         });
         if let Some(remote) = remote {
-            remote.signal();
+            remote.signal_if(is_awaited);
         }
     }
 
@@ -220,7 +221,7 @@ impl<T: Send> Inner<T> {
         let seat = &self.mesh.seats[usize::from(self.me.0)];
         let wants = &seat.wants_room[source];
         if wants.load(Ordering::Relaxed) && wants.swap(false, Ordering::AcqRel) {
-            self.tell(source);
+            self.tell(source, None);
         }
     }
 
@@ -323,10 +324,16 @@ impl<T: Send + 'static> Sender<T> {
 
     /// Returns the message if the ring is full or earlier senders wait.
     pub fn try_send(&self, value: T) -> Result<(), T> {
+        self.try_send_waking_if(value, None)
+    }
+
+    /// The same, but a sleeping target is not woken while `is_awaited` is false: it finds the message
+    /// when something else wakes it. Only a task of the target may set the flag.
+    pub fn try_send_waking_if(&self, value: T, is_awaited: Option<&AtomicBool>) -> Result<(), T> {
         if !self.inner.senders[self.target].borrow().is_empty() {
             return Err(value);
         }
-        self.inner.push(self.target, value)
+        self.inner.push(self.target, value, is_awaited)
     }
 
     /// Waits for room, in order of arrival. Dropping the future sends nothing.
@@ -342,7 +349,7 @@ impl<T: Send + 'static> Sender<T> {
             let turn = waiting.id.is_some_and(|id| !waiters.borrow().contains(id));
             if turn || waiters.borrow().is_empty() {
                 if let Some(item) = value.take() {
-                    match self.inner.push(self.target, item) {
+                    match self.inner.push(self.target, item, None) {
                         Ok(()) => return Poll::Ready(()),
                         Err(item) => value = Some(item),
                     }
@@ -405,6 +412,23 @@ mod tests {
         (queue, inner)
     }
 
+    #[test]
+    fn a_message_that_is_not_awaited_wakes_its_shard_only_if_the_ring_is_full() {
+        let mesh = Mesh::new(2, 2);
+        let ((_, from), (queue, to)) = (seat(&mesh, 0), seat(&mesh, 1));
+        let sender = Sender { inner: from, target: 1 };
+        let wakes = |is_awaited| {
+            queue.take_mail();
+            assert!(queue.remote().prepare_sleep());
+            let _ = sender.try_send_waking_if(0, Some(&AtomicBool::new(is_awaited)));
+            assert!(queue.remote().has_mail());
+            !queue.remote().sleeping.load(Ordering::Relaxed)
+        };
+        assert!(wakes(true));
+        to.pop().expect("a message");
+        assert_eq!([wakes(false), wakes(false), wakes(false)], [false, false, true]);
+    }
+
     /// The receiver has popped a message, but reports the room only after the sender has used it
     /// and asked for more.
     #[test]
@@ -412,7 +436,7 @@ mod tests {
         let mesh = Mesh::new(2, 2);
         let ((queue, from), (_, to)) = (seat(&mesh, 0), seat(&mesh, 1));
         for value in 0..2 {
-            from.push(1, value).expect("room");
+            from.push(1, value, None).expect("room");
         }
         let sender = Sender { inner: Rc::clone(&from), target: 1 };
         let woken = Arc::new(Count::default());

@@ -121,11 +121,21 @@ impl Remote {
 
     /// Tells the shard that something was pushed to it, and wakes its thread if it sleeps.
     pub(crate) fn signal(&self) {
+        self.signal_if(None);
+    }
+
+    /// The same, but the thread sleeps on if `is_awaited` is false. Only the shard sets that, and it
+    /// checks its mail afterwards.
+    pub(crate) fn signal_if(&self, is_awaited: Option<&AtomicBool>) {
         self.mail.store(true, Ordering::Release);
-        // Pairs with the fence in `prepare_sleep`: either this thread sees `sleeping`, or the shard
-        // sees `mail`.
+        // Pairs with the fence in `prepare_sleep`: either this thread sees `sleeping` and
+        // `is_awaited`, or the shard sees `mail`.
         fence(Ordering::SeqCst);
-        if self.sleeping.load(Ordering::Relaxed) && self.sleeping.swap(false, Ordering::AcqRel) {
+        let is_awaited = is_awaited.is_none_or(|it| it.load(Ordering::Relaxed));
+        if is_awaited
+            && self.sleeping.load(Ordering::Relaxed)
+            && self.sleeping.swap(false, Ordering::AcqRel)
+        {
             (self.wake)();
         }
     }

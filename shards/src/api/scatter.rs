@@ -3,13 +3,15 @@
 //! The slots of a request are its partitions in request order. For each slot, a handler either sets
 //! the answer at once or sends a request to the owning shard.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 
 use rt::ShardId;
 use wal::GroupId;
 
 use crate::shard::Broker;
+
+/// Most requests have no more partitions than this.
+const USUAL_SLOTS: usize = 8;
 
 /// The request to a shard for one slot.
 #[derive(Clone, Copy, Debug)]
@@ -21,13 +23,13 @@ pub struct Ask<A> {
 
 /// The slots of one request, with their answers or the requests to be sent.
 pub struct Scatter<A, T> {
-    asks: BTreeMap<ShardId, Vec<Ask<A>>>,
+    asks: Vec<(ShardId, Vec<Ask<A>>)>,
     found: Vec<Option<T>>,
 }
 
 impl<A, T> Default for Scatter<A, T> {
     fn default() -> Scatter<A, T> {
-        Scatter { asks: BTreeMap::new(), found: Vec::new() }
+        Scatter { asks: Vec::new(), found: Vec::with_capacity(USUAL_SLOTS) }
     }
 }
 
@@ -41,8 +43,12 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
     pub fn ask(&mut self, broker: &Broker, group: GroupId, what: A) {
         let slot = self.found.len();
         self.found.push(None);
-        let asks = self.asks.entry(broker.shard_of(group)).or_default();
-        asks.push(Ask { slot, group, what });
+        let shard = broker.shard_of(group);
+        let place = self.asks.iter().position(|(known, _)| *known == shard).unwrap_or_else(|| {
+            self.asks.push((shard, Vec::new()));
+            self.asks.len() - 1
+        });
+        self.asks[place].1.push(Ask { slot, group, what });
     }
 
     /// Sends the requests to all shards. They have been sent, in order, when this returns; the
@@ -52,14 +58,16 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
         F: Fn(Broker, Vec<Ask<A>>) -> Fut + Copy + Send + 'static,
         Fut: Future<Output = Vec<(usize, T)>> + 'static,
     {
-        let mut found = self.found;
-        let calls: Vec<_> = self
-            .asks
+        let Scatter { mut asks, mut found } = self;
+        // This shard begins its part last, and waits for it first: the others work meanwhile, and
+        // need not wake it.
+        asks.sort_by_key(|(shard, _)| *shard == broker.shard().id());
+        let calls: Vec<_> = asks
             .into_iter()
             .map(|(shard, asks)| broker.call(shard, move |broker| run(broker, asks)))
             .collect();
         async move {
-            for call in calls {
+            for call in calls.into_iter().rev() {
                 for (slot, one) in call.await {
                     found[slot] = Some(one);
                 }

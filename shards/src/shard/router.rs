@@ -8,6 +8,9 @@
 //! There is one instance per shard. It never blocks and never drops a call: if a ring is full,
 //! calls wait in an outbox of this shard, whose size is limited by the requests in flight. The
 //! receive loop never awaits a send, so two full rings cannot cause a deadlock.
+//!
+//! A reply wakes its caller's shard only if the caller has begun to wait for it. A request for
+//! several shards waits for one after the other, so most of its replies wake nobody.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -15,6 +18,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rt::local::{oneshot, Notify};
@@ -28,7 +33,7 @@ type Running = Pin<Box<dyn Future<Output = Boxed>>>;
 /// One message between two shards. `H` is the handle that calls run against (the broker).
 pub enum Message<H> {
     /// Run this call on the receiving shard and answer with the same number.
-    Call { id: u64, run: Box<dyn FnOnce(H) -> Running + Send> },
+    Call { id: u64, run: Box<dyn FnOnce(H) -> Running + Send>, is_awaited: Arc<AtomicBool> },
     /// The answer to the receiver's call with this number.
     Reply { id: u64, result: Boxed },
     /// The call with this number is cancelled, because its caller does not wait any more.
@@ -95,7 +100,9 @@ impl<H: Clone + 'static> Router<H> {
         loop {
             let (from, message) = port.recv().await;
             match message {
-                Message::Call { id, run } => self.start(from, id, run(handle.clone())),
+                Message::Call { id, run, is_awaited } => {
+                    self.start(from, id, run(handle.clone()), is_awaited)
+                }
                 Message::Reply { id, result } => {
                     let waiting = self.inner.waiting.borrow_mut().remove(&id);
                     if let Some(sender) = waiting {
@@ -130,17 +137,18 @@ impl<H: Clone + 'static> Router<H> {
             let future = call(handle);
             Box::pin(async move { Box::new(future.await) as Boxed }) as Running
         });
-        self.post(to, Message::Call { id, run });
-        CallFuture { state: State::Remote { router: self.clone(), to, id, receiver } }
+        let is_awaited = Arc::new(AtomicBool::new(false));
+        self.post(to, Message::Call { id, run, is_awaited: is_awaited.clone() }, None);
+        CallFuture { state: State::Remote { router: self.clone(), to, id, receiver, is_awaited } }
     }
 
     /// Runs one call of another shard: at once if it does not wait, otherwise as a task.
-    fn start(&self, from: ShardId, id: u64, mut running: Running) {
+    fn start(&self, from: ShardId, id: u64, mut running: Running, is_awaited: Arc<AtomicBool>) {
         let mut context = Context::from_waker(std::task::Waker::noop());
         // Most calls are done after their synchronous part. A future that is pending is polled
         // again by its task, with a waker that counts.
         if let Poll::Ready(result) = running.as_mut().poll(&mut context) {
-            self.post(from, Message::Reply { id, result });
+            self.post(from, Message::Reply { id, result }, Some(&is_awaited));
             return;
         }
         let router = self.clone();
@@ -149,20 +157,20 @@ impl<H: Clone + 'static> Router<H> {
             let me = router.inner.running.borrow_mut().remove(&(from, id));
             if let Some(me) = me {
                 me.detach();
-                router.post(from, Message::Reply { id, result });
+                router.post(from, Message::Reply { id, result }, Some(&is_awaited));
             }
         });
         self.inner.running.borrow_mut().insert((from, id), task);
     }
 
-    fn post(&self, to: ShardId, message: Message<H>) {
+    fn post(&self, to: ShardId, message: Message<H>, is_awaited: Option<&AtomicBool>) {
         let outbox = &self.inner.outboxes[to.0 as usize];
         let mut queue = outbox.queue.borrow_mut();
         if !queue.is_empty() || outbox.sending.get() {
             queue.push_back(message);
             return;
         }
-        if let Err(message) = outbox.sender.try_send(message) {
+        if let Err(message) = outbox.sender.try_send_waking_if(message, is_awaited) {
             queue.push_back(message);
             outbox.filled.notify_one();
         }
@@ -204,7 +212,13 @@ pub struct CallFuture<H: Clone + 'static, T> {
 
 enum State<H: Clone + 'static, T> {
     Local(Pin<Box<dyn Future<Output = T>>>),
-    Remote { router: Router<H>, to: ShardId, id: u64, receiver: oneshot::Receiver<Boxed> },
+    Remote {
+        router: Router<H>,
+        to: ShardId,
+        id: u64,
+        receiver: oneshot::Receiver<Boxed>,
+        is_awaited: Arc<AtomicBool>,
+    },
     Done,
 }
 
@@ -214,8 +228,11 @@ impl<H: Clone + 'static, T: 'static> Future for CallFuture<H, T> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         let result = match &mut self.state {
             State::Local(future) => return future.as_mut().poll(context),
-            State::Remote { receiver, .. } => match Pin::new(receiver).poll(context) {
-                Poll::Pending => return Poll::Pending,
+            State::Remote { receiver, is_awaited, .. } => match Pin::new(receiver).poll(context) {
+                Poll::Pending => {
+                    is_awaited.store(true, Ordering::Relaxed);
+                    return Poll::Pending;
+                }
                 Poll::Ready(result) => result,
             },
             State::Done => panic!("a call was polled after it was answered"),
@@ -231,7 +248,7 @@ impl<H: Clone + 'static, T> Drop for CallFuture<H, T> {
     fn drop(&mut self) {
         if let State::Remote { router, to, id, .. } = &self.state {
             if router.inner.waiting.borrow_mut().remove(id).is_some() {
-                router.post(*to, Message::Cancel { id: *id });
+                router.post(*to, Message::Cancel { id: *id }, None);
             }
         }
     }
@@ -287,6 +304,32 @@ mod tests {
             assert!(order.lock().expect("no panic").is_sorted());
             assert_eq!(router.calls_in_flight(), 0);
         });
+    }
+
+    /// On real threads, because the simulator finds messages without being woken.
+    #[test]
+    fn a_reply_arrives_whenever_its_caller_begins_to_wait() {
+        let options = rt::uring::Options { shards: Some(2), cpus: Some(Vec::new()) };
+        let running = rt::uring::launch(options, |shard: Shard| async move {
+            let mesh = shard.common(|| Mesh::<Message<Shard>>::new(2, 2));
+            let (router, port) = Router::join(&shard, &mesh);
+            let serving = shard.spawn(router.clone().serve(port, shard.clone()));
+            if shard.id().0 == 1 {
+                return serving.await;
+            }
+            let pause = |shard: &Shard| shard.sleep(Duration::from_micros(shard.random() % 200));
+            for _ in 0..300 {
+                let call = |_| router.call(ShardId(1), &shard, move |there| pause(&there));
+                let calls: Vec<_> = (0..4).map(call).collect();
+                for call in calls {
+                    pause(&shard).await;
+                    let lost = shard.sleep(Duration::from_secs(60));
+                    assert!(matches!(rt::either(lost, call).await, rt::Either::Right(())));
+                }
+            }
+            shard.stop_node();
+        });
+        running.and_then(rt::uring::Running::join).expect("every reply wakes its caller");
     }
 
     #[test]
