@@ -64,8 +64,17 @@ pub enum TimestampType {
 
 impl BatchHeader {
     /// Reads the header at the start of `bytes`. Checks only the length field and the magic.
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
-        let mut reader = Reader::new(bytes);
+        // With a known length, the compiler leaves out the check before each field.
+        match bytes.first_chunk::<HEADER_BYTES>() {
+            Some(whole) => BatchHeader::read(Reader::new(whole)),
+            None => BatchHeader::read(Reader::new(bytes)),
+        }
+    }
+
+    #[inline(always)]
+    fn read(mut reader: Reader<'_>) -> Result<BatchHeader, BatchError> {
         let base_offset = reader.i64()?;
         let batch_length = reader.i32()?;
         let partition_leader_epoch = reader.i32()?;

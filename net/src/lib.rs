@@ -24,6 +24,7 @@ mod login;
 mod pipeline;
 pub mod reader;
 pub mod record_scan;
+pub mod record_summary;
 pub mod records;
 pub mod refused;
 pub mod registry;

@@ -46,19 +46,7 @@ fn scan_plain(
     batch: &Batch,
     mut see: impl FnMut(Seen) -> ControlFlow<()>,
 ) -> Result<(), RecordError> {
-    let (header, mut rest) = (&batch.header, &batch.bytes[HEADER_BYTES..]);
-    // The last record is left to the full parser, which also checks the end of the batch.
-    let usual_max = header.record_count.saturating_sub(1).min(header.last_offset_delta).max(0);
-    let mut delta = 0;
-    while delta < usual_max {
-        let Some((time_delta, has_key)) = split_usual(&mut rest, delta as usize) else { break };
-        let offset = header.base_offset.wrapping_add(delta.into());
-        if see(Seen { offset, timestamp: header.timestamp_of(time_delta), has_key }).is_break() {
-            return Ok(());
-        }
-        delta += 1;
-    }
-    for record in Records::resume(*header, rest, delta) {
+    for record in Records::new(batch.header, &batch.bytes[HEADER_BYTES..]) {
         let record = record?;
         record.check_headers()?;
         let (offset, timestamp, has_key) = (record.offset, record.timestamp, record.key.is_some());
@@ -67,42 +55,6 @@ fn scan_plain(
         }
     }
     Ok(())
-}
-
-/// Takes the first record from `records` if it is like nearly all: it has this offset delta and no
-/// headers, and its numbers have at most two bytes. Returns its time delta and whether it has a key.
-/// This needs less than half the instructions of the full parser, which judges all other records.
-#[inline(always)]
-fn split_usual(records: &mut &[u8], offset_delta: usize) -> Option<(i64, bool)> {
-    // All numbers stay in their zigzag form: a length is twice its value, and 1 stands for null.
-    let head: &[u8; 9] = records.first_chunk()?;
-    let (length, start) = short_varint(head, 0)?;
-    let (time, at) = short_varint(head, start + 1)?;
-    let (offset, at) = short_varint(head, at)?;
-    let (key, at) = short_varint(head, at)?;
-    let (value, at) = short_varint(records, at + key / 2)?;
-    let (record, rest) = records.split_at_checked(at + value / 2 + 1)?;
-    let is_length = |zigzag: usize| zigzag == 1 || zigzag.is_multiple_of(2);
-    let is_usual = length == 2 * (record.len() - start)
-        && offset == 2 * offset_delta
-        && is_length(key)
-        && is_length(value)
-        && record.last() == Some(&0);
-    is_usual.then(|| {
-        *records = rest;
-        ((time >> 1) as i64 ^ -((time & 1) as i64), key != 1)
-    })
-}
-
-/// The unsigned varint of one or two bytes at this position, and the position after it.
-#[inline(always)]
-fn short_varint(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
-    let low = usize::from(*bytes.get(at)?);
-    if low < 0x80 {
-        return Some((low, at + 1));
-    }
-    let high = usize::from(*bytes.get(at + 1)?);
-    (high < 0x80).then_some((low - 0x80 + (high << 7), at + 2))
 }
 
 /// The codec and limits for a recompressed batch.

@@ -134,7 +134,7 @@ impl DecompressedRecords {
     }
 
     pub fn iter(&self) -> Records<'_> {
-        Records::resume(self.header, &self.records, 0)
+        Records::new(self.header, &self.records)
     }
 }
 
@@ -171,10 +171,9 @@ impl<'a> Iterator for Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Continues after the first `taken` records of a batch, whose offsets had no gaps.
-    pub(crate) fn resume(header: BatchHeader, rest: &'a [u8], taken: i32) -> Records<'a> {
-        let left = (header.record_count.max(0) - taken) as u32;
-        Records { header, reader: Reader::new(rest), left, last_delta: i64::from(taken) - 1 }
+    pub(crate) fn new(header: BatchHeader, records: &'a [u8]) -> Records<'a> {
+        let left = header.record_count.max(0) as u32;
+        Records { header, reader: Reader::new(records), left, last_delta: -1 }
     }
 
     /// Inlined, so that a caller pays only for the fields that it uses.

@@ -14,6 +14,7 @@ use crate::builder::{BatchBuilder, Marker};
 use crate::compress::CompressError;
 use crate::decompress::decompressed_max_bytes;
 use crate::record_scan::{recompress, scan, Seen, Target};
+use crate::record_summary::{summary, Summary};
 use crate::records::{DecompressedRecords, Record, RecordError};
 
 const LIMIT: usize = 1 << 20;
@@ -209,29 +210,31 @@ fn scanned(batch: &Batch) -> (Vec<Seen>, Result<(), RecordError>) {
     (seen, result)
 }
 
-/// A scan has a parser of its own for usual records.
 #[test]
-fn a_scan_judges_every_changed_byte_as_the_full_parser_does() {
-    let batch = BatchBuilder::new()
-        .record(500, None, Some(&[0; 70]))
-        .record(300, Some(b"key"), None)
-        .record(9_999, Some(b""), Some(b"\0\0"))
-        .record(501, None, Some(b"last"));
-    let batch = batch.build().expect("builds");
-    for (at, byte) in (23..batch.bytes.len()).flat_map(|at| (0..=255).map(move |byte| (at, byte))) {
-        let mut bytes = batch.bytes.to_vec();
-        bytes[at] = byte;
-        let changed = Batch::split_from(&mut bytes.into()).expect("its length is the same");
-        let mut expected = Vec::new();
-        let records = DecompressedRecords::new(&changed, LIMIT).expect("not compressed");
-        let result = records.iter().try_for_each(|record| {
-            let record = record?;
-            record.check_headers()?;
-            let (offset, timestamp) = (record.offset, record.timestamp);
-            expected.push(Seen { offset, timestamp, has_key: record.key.is_some() });
-            Ok(())
-        });
-        assert_eq!(scanned(&changed), (expected, result), "byte {at} is {byte}");
+fn a_summary_agrees_with_a_scan_whichever_byte_is_changed() {
+    for first_key in [None, Some(&b"k"[..])] {
+        let batch = BatchBuilder::new()
+            .record(500, first_key, Some(&[0; 70]))
+            .record(300, Some(b"key"), None)
+            .record(7_999, Some(b""), Some(b"\0\0"))
+            .record(501, Some(b"k"), Some(b"last"));
+        let batch = batch.build().expect("builds");
+        assert!(summary(&batch).is_some());
+        for (at, byte) in (21..batch.bytes.len()).flat_map(|at| (0..=255).map(move |it| (at, it))) {
+            let mut bytes = batch.bytes.to_vec();
+            bytes[at] = byte;
+            let changed = Batch::split_from(&mut bytes.into()).expect("its length is the same");
+            let Some(found) = summary(&changed) else { continue };
+            let (seen, result) = scanned(&changed);
+            assert_eq!(result, Ok(()), "byte {at} is {byte}");
+            let times = || seen.iter().map(|seen| seen.timestamp);
+            let expected = Summary {
+                earliest_ms: times().min().expect("a record"),
+                latest_ms: times().max().expect("a record"),
+                all_have_keys: seen.iter().all(|seen| seen.has_key),
+            };
+            assert_eq!(found, expected, "byte {at} is {byte}");
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use net::batch::{Batch, BatchError, BatchHeader};
 use net::compress::{Codec, CompressError};
 use net::decompress::decompressed_max_bytes;
 use net::record_scan::{recompress, scan, Seen, Target};
+use net::record_summary::{summary, Summary};
 use net::records::RecordError;
 use net::ErrorCode;
 
@@ -145,8 +146,18 @@ impl Rules<'_> {
         time != -1 && self.times.as_ref().is_some_and(|range| !range.contains(&time))
     }
 
+    fn allow(&self, summary: &Summary) -> bool {
+        let Summary { earliest_ms, latest_ms, all_have_keys } = summary;
+        let is_within =
+            |range: &RangeInclusive<i64>| range.contains(earliest_ms) && range.contains(latest_ms);
+        (*all_have_keys || !self.keys) && self.times.as_ref().is_none_or(is_within)
+    }
+
     /// Checks all records and returns their largest time. The error lists the invalid ones.
     fn check(&self, batch: &Batch) -> Result<i64, Refused> {
+        if let Some(summary) = summary(batch).filter(|summary| self.allow(summary)) {
+            return Ok(summary.latest_ms.max(-1));
+        }
         let mut found = RecordFindings::default();
         let scanned = scan(batch, decompressed_max_bytes(batch), |seen| {
             self.judge(seen, &mut found);
