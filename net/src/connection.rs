@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use std::future::{poll_fn, Future};
 use std::pin::pin;
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -363,7 +363,7 @@ impl Connection {
             None => self.service.call(request),
         };
         // The first poll happens here, in order of arrival. The writing half does all others.
-        let state = match poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await {
+        let state = match poll_once(|context| answer.as_mut().poll(context).map(Box::new)).await {
             Poll::Ready(answer) => State::Done(answer),
             Poll::Pending => State::Running(answer),
         };
@@ -405,7 +405,7 @@ impl Connection {
         let Some(api) = registry::api(ApiKey::ApiVersions) else {
             return Err(Ended::BadBody);
         };
-        let state = State::Done(Answer::Encoded(vec![answer]));
+        let state = State::Done(Box::new(Answer::Encoded(vec![answer])));
         let started = self.shard.now();
         let entry = Entry { api, version: 0, correlation_id, size_bytes, started, state, charge };
         self.pipeline.borrow_mut().started(entry, false);
@@ -463,12 +463,17 @@ impl Connection {
         let mut scratch = BytesMut::new();
         let mut parts = Vec::new();
         let mut written = Vec::new();
-        while let Some(entry) = self.next_entry().await {
-            let (entry, answer) = self.answer_of(entry).await;
+        while let Some(mut entry) = self.next_entry().await {
+            let answer = self.answer_of(&mut entry).await;
             let mut bytes = self.encode(&entry, answer, &mut scratch, &mut parts);
             written.push(entry);
             while bytes < self.network.limits.write_together_max_bytes {
-                let Some((entry, answer)) = self.next_if_done().await else { break };
+                let Some(mut entry) = self.take_unless_stopped() else { break };
+                let polled = poll_once(|context| entry.state.poll_answer(context));
+                let Poll::Ready(answer) = polled.await else {
+                    self.pipeline.borrow_mut().put_back(entry);
+                    break;
+                };
                 bytes += self.encode(&entry, answer, &mut scratch, &mut parts);
                 written.push(entry);
             }
@@ -498,53 +503,29 @@ impl Connection {
 
     /// Waits for the answer. If the client is gone, a Fetch is dropped, and all other requests run
     /// to their end.
-    async fn answer_of(&self, mut entry: Entry) -> (Entry, Answer) {
-        let answer = match std::mem::replace(&mut entry.state, State::Done(Answer::None)) {
-            State::Done(answer) => answer,
-            State::Running(mut answer) => {
-                let answered = poll_fn(|context| {
-                    let hung_up = self.pipeline.borrow().hung_up;
-                    if hung_up && entry.api.key == ApiKey::Fetch {
-                        return Poll::Ready(Answer::None);
-                    }
-                    answer.as_mut().poll(context)
-                });
-                match entry.charge.is_overdraft() {
-                    false => answered.await,
-                    true => {
-                        let linger = self.network.limits.linger;
-                        let too_long = "a request waits too long while others need its memory";
-                        let answer = self.shard.timeout(linger, answered).await;
-                        answer.unwrap_or(Answer::Close { reason: too_long })
-                    }
-                }
+    async fn answer_of(&self, entry: &mut Entry) -> Answer {
+        let is_fetch = entry.api.key == ApiKey::Fetch;
+        let is_overdraft = entry.charge.is_overdraft();
+        let answered = poll_fn(|context| match entry.state {
+            State::Running(_) if is_fetch && self.pipeline.borrow().hung_up => {
+                entry.state = State::Taken;
+                Poll::Ready(Answer::None)
             }
-        };
-        (entry, answer)
+            _ => entry.state.poll_answer(context),
+        });
+        if !is_overdraft {
+            return answered.await;
+        }
+        let answer = self.shard.timeout(self.network.limits.linger, answered).await;
+        answer.unwrap_or_else(|rt::Elapsed| {
+            entry.state = State::Taken;
+            Answer::Close { reason: "a request waits too long while others need its memory" }
+        })
     }
 
-    /// The next answer, if it is ready. Otherwise the request keeps its place.
-    async fn next_if_done(&self) -> Option<(Entry, Answer)> {
-        if self.pipeline.borrow().stopped.is_some() {
-            return None;
-        }
-        let mut entry = self.pipeline.borrow_mut().take()?;
-        let answer = match &mut entry.state {
-            State::Done(answer) => Poll::Ready(std::mem::replace(answer, Answer::None)),
-            State::Running(answer) => {
-                poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await
-            }
-        };
-        match answer {
-            Poll::Ready(answer) => {
-                entry.state = State::Done(Answer::None);
-                Some((entry, answer))
-            }
-            Poll::Pending => {
-                self.pipeline.borrow_mut().put_back(entry);
-                None
-            }
-        }
+    fn take_unless_stopped(&self) -> Option<Entry> {
+        let mut pipeline = self.pipeline.borrow_mut();
+        pipeline.stopped.is_none().then(|| pipeline.take())?
     }
 
     /// Appends the answer's frame to `parts` and returns its length.
@@ -632,6 +613,13 @@ impl Connection {
         let context = &self.context;
         tracing::debug!(id = context.id, peer = %context.peer, "connection ended: {ended}");
     }
+}
+
+/// The result of one poll with the waker of the present task.
+fn poll_once<T>(
+    mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
+) -> impl Future<Output = Poll<T>> {
+    poll_fn(move |context| Poll::Ready(poll(context)))
 }
 
 /// Appends length field, header and body as slices, without a copy of the body.

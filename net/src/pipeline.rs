@@ -9,6 +9,7 @@
 //! with `produces == 0` whenever `others == 1`.
 
 use std::collections::VecDeque;
+use std::task::{Context, Poll};
 
 use crate::limits::{Charge, Limits};
 use crate::registry::Api;
@@ -26,13 +27,29 @@ pub(crate) struct Entry {
     pub charge: Charge,
 }
 
-#[expect(
-    clippy::large_enum_variant,
-    reason = "an answer is moved once; boxing it would allocate per request"
-)]
 pub(crate) enum State {
     Running(LocalFuture<Answer>),
-    Done(Answer),
+    /// Boxed, because an entry is moved several times, and an answer is large.
+    Done(Box<Answer>),
+    /// The writing half has the answer.
+    Taken,
+}
+
+impl State {
+    /// Takes the answer when it is ready. Must not be called again after that.
+    pub(crate) fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Answer> {
+        match std::mem::replace(self, State::Taken) {
+            State::Done(answer) => Poll::Ready(*answer),
+            State::Running(mut answer) => {
+                let polled = answer.as_mut().poll(context);
+                if polled.is_pending() {
+                    *self = State::Running(answer);
+                }
+                polled
+            }
+            State::Taken => unreachable!("an answer is taken once"),
+        }
+    }
 }
 
 /// Has only getters and events; the halves of the connection do the work.
@@ -113,7 +130,7 @@ mod tests {
             correlation_id: 0,
             size_bytes,
             started: rt::Instant::ZERO,
-            state: State::Done(Answer::None),
+            state: State::Taken,
             charge: MemoryBudget::new(1).charge(size_bytes),
         }
     }

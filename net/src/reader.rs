@@ -113,6 +113,7 @@ impl<'a> Reader<'a> {
 
     /// The length field of a string, byte field or array: `-1` (compact: 0) is null. It is not
     /// compared with the remaining bytes, because the length of an array is its number of elements.
+    #[inline]
     pub fn length(&mut self, width: LengthWidth) -> Result<Option<usize>, Malformed> {
         let length = match width {
             LengthWidth::Two => i64::from(self.i16()?),
@@ -127,6 +128,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A nullable byte field: its length, then its bytes.
+    #[inline]
     pub fn nullable_bytes(&mut self, width: LengthWidth) -> Result<Option<&'a [u8]>, Malformed> {
         match self.length(width)? {
             None => Ok(None),

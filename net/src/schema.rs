@@ -252,20 +252,27 @@ struct Walk<'a> {
 impl Walk<'_> {
     fn structure(&mut self, fields: &'static [Field]) -> Result<(), Malformed> {
         for field in fields {
-            if field.tag.is_none() && field.is_in(self.version) {
-                self.value(field.kind)?;
+            match field.kind {
+                _ if field.tag.is_some() || !field.is_in(self.version) => {}
+                // These are the fields of each partition in a Produce or Fetch.
+                Kind::Fixed(bytes) => self.reader.skip(bytes)?,
+                Kind::Bytes => drop(self.reader.nullable_bytes(self.array_width())?),
+                kind => self.value(kind)?,
             }
         }
-        match self.flexible {
-            true => self.tagged_section(fields),
-            false => Ok(()),
+        if !self.flexible {
+            return Ok(());
+        }
+        match self.reader.unsigned_varint()? {
+            0 => Ok(()),
+            count => self.tagged_fields(fields, count),
         }
     }
 
     /// A known tagged field must have exactly the size that it claims. The codec ignores that size,
     /// and would continue at another position than this check.
-    fn tagged_section(&mut self, fields: &'static [Field]) -> Result<(), Malformed> {
-        let count = self.reader.unsigned_varint()?;
+    #[inline(never)]
+    fn tagged_fields(&mut self, fields: &'static [Field], count: u32) -> Result<(), Malformed> {
         self.count(count as usize, 2)?;
         for _ in 0..count {
             let tag = self.reader.unsigned_varint()?;
