@@ -251,7 +251,7 @@ impl Group {
             return Err(ProposeError::TooMuchUncommitted);
         }
         let descriptor = Descriptor { length, ..proposal.descriptor };
-        let data = Bytes::copy_from_slice(&entry::encode(proposal.kind, &descriptor));
+        let data = rt::short_lived_copy(&entry::encode(proposal.kind, &descriptor));
         let placed = self.step_proposal(EntryType::EntryNormal, data)?;
         self.pending_bytes += u64::from(length);
         self.load.uncommitted_bytes += u64::from(length);

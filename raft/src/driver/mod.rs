@@ -533,13 +533,17 @@ impl Driver {
 
     /// Writes the records of all ready groups to the journal, in one frame if they fit.
     pub fn turn(&mut self, journal: &mut dyn Journal) -> Result<(), JournalError> {
-        for key in std::mem::take(&mut self.ready) {
+        let mut ready = std::mem::take(&mut self.ready);
+        for key in ready.drain(..) {
             self.with(key, journal, |group, turn| {
                 group.queued = false;
                 group.handle_ready(turn)
             })?;
             self.place_in_wheel(key);
         }
+        // The list keeps its memory.
+        ready.append(&mut self.ready);
+        self.ready = ready;
         self.begin_fetches();
         Ok(())
     }

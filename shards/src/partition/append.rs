@@ -128,7 +128,7 @@ impl Partition {
         let mut header = batch.header;
         header.place(base_offset, epoch_of(term));
         let descriptor = descriptor_of(&header);
-        let payload = [Bytes::copy_from_slice(&header.encode()), batch.body()];
+        let payload = [rt::short_lived_copy(&header.encode()), batch.body()];
         let proposal = Proposal { kind: EntryKind::Data, descriptor, payload: &payload };
         let (index, proposed_term) =
             self.groups.propose(self.identity.owner.group, proposal).map_err(append_error)?;

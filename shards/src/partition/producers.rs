@@ -292,7 +292,9 @@ impl ProducerStates {
                 _ => Verdict::Reject(Reject::OutOfOrderSequence),
             };
         }
-        if let Some(batch) = self.original(info) {
+        let sequences = (info.first_sequence, info.last_sequence);
+        let is_original = |batch: &Batch| (batch.first_sequence, batch.last_sequence) == sequences;
+        if let Some(batch) = producer.find_recent(epoch, self.window_batches, is_original) {
             return Verdict::Duplicate {
                 base_offset: batch.base_offset,
                 max_timestamp: batch.max_timestamp,
@@ -303,14 +305,6 @@ impl ProducerStates {
             return Verdict::Append;
         }
         Verdict::Reject(Reject::OutOfOrderSequence)
-    }
-
-    /// The remembered batch with the same sequences, among the last five of the current epoch.
-    fn original(&self, info: &BatchInfo) -> Option<Batch> {
-        let producer = self.producers.get(&info.producer_id)?;
-        producer.newest_first(info.epoch).take(self.window_batches).find(|batch| {
-            batch.first_sequence == info.first_sequence && batch.last_sequence == info.last_sequence
-        })
     }
 
     /// The log has a batch of an idempotent producer at `index`. Indexes must ascend; one that was
@@ -514,16 +508,29 @@ impl Producer {
 
     /// -1 if a marker has begun the epoch, and no batch has followed.
     fn last_sequence(&self, epoch: i16) -> i32 {
-        self.newest_first(epoch).next().map_or(-1, |last| last.last_sequence)
+        self.find_recent(epoch, 1, |_| true).map_or(-1, |last| last.last_sequence)
     }
 
-    /// Batches of `epoch`, the newest first.
-    fn newest_first(&self, epoch: i16) -> impl Iterator<Item = Batch> + '_ {
-        let uncommitted =
-            self.uncommitted.iter().rev().take_while(move |u| u.status.epoch == epoch);
-        let uncommitted = uncommitted.filter(|u| !matches!(u.kind, Kind::Marker(..)));
-        let committed = self.committed.iter().filter(move |c| c.status.epoch == epoch);
-        uncommitted.map(|u| u.batch).chain(committed.flat_map(|c| c.window.iter().rev().copied()))
+    /// The newest one that is wanted among the last `count` batches of `epoch`.
+    fn find_recent(
+        &self,
+        epoch: i16,
+        mut count: usize,
+        is_wanted: impl Fn(&Batch) -> bool,
+    ) -> Option<&Batch> {
+        for Uncommitted { status, kind, batch } in self.uncommitted.iter().rev() {
+            if status.epoch != epoch {
+                break;
+            }
+            if !matches!(kind, Kind::Marker(..)) {
+                count = count.checked_sub(1)?;
+                if is_wanted(batch) {
+                    return Some(batch);
+                }
+            }
+        }
+        let committed = self.committed.as_ref().filter(|it| it.status.epoch == epoch)?;
+        committed.window.iter().rev().take(count).find(|batch| is_wanted(batch))
     }
 }
 
