@@ -140,16 +140,18 @@ impl Shard {
         duration: Duration,
         future: F,
     ) -> Result<F::Output, Elapsed> {
-        let (mut future, mut sleep) = (pin!(future), None);
-        std::future::poll_fn(|context| {
-            if let Poll::Ready(output) = future.as_mut().poll(context) {
-                return Poll::Ready(Ok(output));
-            }
-            // Most futures are ready at once, and need no look at the clock.
-            let sleep = sleep.get_or_insert_with(|| self.sleep(duration));
-            Pin::new(sleep).poll(context).map(|()| Err(Elapsed))
-        })
-        .await
+        let future = pin!(future);
+        limited(future, || self.sleep(duration)).await
+    }
+
+    /// Runs `future` until `deadline` at most, then drops it.
+    pub async fn timeout_at<F: Future>(
+        &self,
+        deadline: Instant,
+        future: F,
+    ) -> Result<F::Output, Elapsed> {
+        let future = pin!(future);
+        limited(future, || self.sleep_until(deadline)).await
     }
 
     /// Lets all other runnable tasks of the shard run first. Call it in long loops.
@@ -284,4 +286,19 @@ impl Shard {
     pub(crate) fn timers(&self) -> &RefCell<Timers> {
         &self.0.timers
     }
+}
+
+/// Polls `future` until it is ready, or the sleep that `begin` returns is over.
+fn limited<'a, F: Future>(
+    mut future: Pin<&'a mut F>,
+    begin: impl Fn() -> Sleep + 'a,
+) -> impl Future<Output = Result<F::Output, Elapsed>> + 'a {
+    let mut sleep = None;
+    std::future::poll_fn(move |context| {
+        if let Poll::Ready(output) = future.as_mut().poll(context) {
+            return Poll::Ready(Ok(output));
+        }
+        // Most futures are ready at once, and need neither the clock nor a timer.
+        Pin::new(sleep.get_or_insert_with(&begin)).poll(context).map(|()| Err(Elapsed))
+    })
 }

@@ -61,6 +61,12 @@ struct PartitionAnswer {
     base_offset: i64,
     log_append_time_ms: i64,
     log_start: i64,
+    /// Boxed, because an answer is moved several times and seldom has one.
+    explanation: Option<Box<Explanation>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Explanation {
     /// (place in the batch, message)
     record_errors: Vec<(i32, String)>,
     message: Option<String>,
@@ -73,8 +79,9 @@ impl PartitionAnswer {
             base_offset: -1,
             log_append_time_ms: -1,
             log_start: -1,
-            record_errors: Vec::new(),
-            message,
+            explanation: message.map(|message| {
+                Box::new(Explanation { message: Some(message), record_errors: Vec::new() })
+            }),
         }
     }
 }
@@ -94,17 +101,24 @@ struct Append {
     batch: Batch,
     /// With LogAppendTime: the time that was stamped into the batch.
     log_append_time_ms: i64,
-    until: Until,
+    terms: Terms,
     /// Set if the batch is transactional.
     claim: Option<Claim>,
+}
+
+/// What the producer waits for, for how long, and which error codes it knows.
+#[derive(Clone, Copy)]
+struct Terms {
+    acks: Acks,
+    timeout_ms: u32,
+    /// Of the request.
     version: i16,
 }
 
-/// What the producer waits for, and for how long.
-#[derive(Clone, Copy)]
-struct Until {
-    acks: Acks,
-    timeout: Duration,
+impl Terms {
+    fn timeout(self) -> Duration {
+        Duration::from_millis(self.timeout_ms.into())
+    }
 }
 
 /// Starts at once: the batches have been sent to their shards when this returns.
@@ -116,24 +130,25 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
         .as_ref()
         .map(|id| Claim { transactional_id: id.as_str().into(), adds });
     let caller = Caller::of(&broker, &request);
-    let until = caller.iter().try_for_each(|it| it.check_transaction(&body)).and(until(&body));
+    let terms =
+        caller.iter().try_for_each(|it| it.check_transaction(&body)).and(terms(&body, version));
     let throttle_time_ms =
         quotas::charge(&broker, &request, Rate::Produce, request.size_bytes as usize);
     let mut scatter = Scatter::default();
     let mut names = Vec::with_capacity(body.topic_data.len());
     {
-        let image = broker.image();
+        let (image, now_ms) = (broker.image(), broker.shard().wall_ms());
         for topic in &body.topic_data {
             let allowed =
                 caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
             let known = allowed.and(topic_of(&image, topic, version));
             let config = known.as_ref().ok().and_then(|known| broker.topic_config(known.id));
             for partition in &topic.partition_data {
-                let checked = match (until, &known) {
+                let checked = match (terms, &known) {
                     (Err(error), _) => Err(Refused::code(error)),
                     (_, Err(error)) => Err(Refused::code(*error)),
-                    (Ok(until), Ok(known)) => {
-                        check(&broker, known, config.as_deref(), partition, version, until, &claim)
+                    (Ok(terms), Ok(known)) => {
+                        check(&broker, known, config.as_deref(), partition, now_ms, terms, &claim)
                     }
                 };
                 match checked {
@@ -163,7 +178,7 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
 }
 
 /// The kind of acknowledgement, or why the whole request is refused.
-fn until(body: &ProduceRequest) -> Result<Until, ErrorCode> {
+fn terms(body: &ProduceRequest, version: i16) -> Result<Terms, ErrorCode> {
     let mut producers = body
         .topic_data
         .iter()
@@ -184,7 +199,7 @@ fn until(body: &ProduceRequest) -> Result<Until, ErrorCode> {
         -1 => Acks::All,
         _ => return Err(ErrorCode::InvalidRequiredAcks),
     };
-    Ok(Until { acks, timeout: Duration::from_millis(u64::try_from(body.timeout_ms).unwrap_or(0)) })
+    Ok(Terms { acks, timeout_ms: u32::try_from(body.timeout_ms).unwrap_or(0), version })
 }
 
 fn transactional_producer(data: &PartitionProduceData) -> Option<(i64, i16)> {
@@ -218,8 +233,8 @@ fn check(
     topic: &Topic,
     config: Option<&TopicConfig>,
     data: &PartitionProduceData,
-    version: i16,
-    until: Until,
+    now_ms: i64,
+    terms: Terms,
     claim: &Option<Claim>,
 ) -> Result<(GroupId, PartitionRequest), Refused> {
     let Some((located, config)) = topic.partition(data.index).zip(config) else {
@@ -229,12 +244,11 @@ fn check(
         let message = "the broker's disk has reached disk_reserve_bytes".to_owned();
         return Err(Refused::with_message(ErrorCode::KafkaStorageError, message));
     }
-    let now_ms = broker.shard().wall_ms();
     let name = (&*topic.name, data.index);
-    let what = match validation::batch(data.records.as_ref(), config, name, now_ms, version) {
+    let what = match validation::batch(data.records.as_ref(), config, name, now_ms, terms.version) {
         Ok(Stored { batch, log_append_time_ms }) => {
             let claim = claim.clone().filter(|_| batch.header.is_transactional());
-            PartitionRequest::Append(Append { batch, log_append_time_ms, until, claim, version })
+            PartitionRequest::Append(Append { batch, log_append_time_ms, terms, claim })
         }
         Err(refused) if refused.hides_log_start => return Err(refused),
         Err(refused) => PartitionRequest::Refuse(refused),
@@ -243,8 +257,9 @@ fn check(
 }
 
 fn answer_of(refused: Refused, log_start: i64) -> PartitionAnswer {
-    let told = PartitionAnswer::failed(refused.error, refused.message);
-    PartitionAnswer { record_errors: refused.record_errors, log_start, ..told }
+    let Refused { error, record_errors, message, .. } = refused;
+    let explanation = Some(Box::new(Explanation { record_errors, message }));
+    PartitionAnswer { explanation, log_start, ..PartitionAnswer::failed(error, None) }
 }
 
 /// Runs on the shard that owns the partitions. First it appends all batches in order, then it
@@ -253,12 +268,13 @@ fn append(
     broker: Broker,
     asks: Vec<Ask<PartitionRequest>>,
 ) -> impl std::future::Future<Output = Vec<(usize, PartitionAnswer)>> {
-    let started: Vec<_> = asks.into_iter().map(|ask| (ask.slot, start(&broker, ask))).collect();
+    let at = broker.shard().now();
+    let started: Vec<_> = asks.iter().map(|ask| (ask.slot, start(&broker, ask))).collect();
     async move {
         let mut all = Vec::with_capacity(started.len());
         for (slot, started) in started {
             let told = match started {
-                Ok(started) => finish(&broker, started).await,
+                Ok(started) => finish(&broker, started, at).await,
                 Err(told) => told,
             };
             all.push((slot, told));
@@ -271,8 +287,16 @@ fn append(
 struct Started {
     partition: PartitionRef,
     stage: Stage,
-    what: Append,
-    at: rt::Instant,
+    what: Facts,
+}
+
+/// What is still needed of an [`Append`] when the partition has its batch.
+struct Facts {
+    terms: Terms,
+    log_append_time_ms: i64,
+    is_transactional: bool,
+    bytes: u32,
+    records: u32,
 }
 
 enum Stage {
@@ -280,42 +304,43 @@ enum Stage {
     Admitting(oneshot::Receiver<Admitted>),
     /// It waits for room in the write-ahead log.
     Queued(Place),
-    Appended(Appended, Option<Wait>),
+    Appended(Appended, Wait),
 }
 
-fn start(broker: &Broker, ask: Ask<PartitionRequest>) -> Result<Started, PartitionAnswer> {
+fn start(broker: &Broker, ask: &Ask<PartitionRequest>) -> Result<Started, PartitionAnswer> {
     let Some(partition) = broker.partition(ask.group) else {
         return Err(PartitionAnswer::failed(broker.absent(ask.group), None));
     };
-    let what = match ask.what {
+    let Append { batch, log_append_time_ms, terms, claim } = match &ask.what {
         PartitionRequest::Append(append) => append,
         PartitionRequest::Refuse(refused) => {
-            return Err(answer_of(refused, partition.borrow().log_start()))
+            return Err(answer_of(refused.clone(), partition.borrow().log_start()))
         }
     };
-    if what.until.acks == Acks::All && !partition.borrow().has_min_in_sync() {
+    if terms.acks == Acks::All && !partition.borrow().has_min_in_sync() {
         let message = "fewer replicas are in sync than min.insync.replicas asks for";
         let refused =
             PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message.to_owned()));
         return Err(PartitionAnswer { log_start: partition.borrow().log_start(), ..refused });
     }
-    let at = broker.shard().now();
-    let stage = match &what.claim {
-        Some(claim) => Stage::Admitting(admission::append(broker, &partition, claim, &what.batch)),
-        None => {
-            let begun = broker.backlog().append(&partition, &what.batch);
-            stage_of(
-                broker,
-                &partition,
-                &what,
-                begun.map_err(|error| refused_by(&partition, &error))?,
-            )
-        }
+    let what = Facts {
+        terms: *terms,
+        log_append_time_ms: *log_append_time_ms,
+        is_transactional: claim.is_some(),
+        bytes: batch.bytes.len() as u32,
+        records: batch.header.record_count as u32,
     };
-    Ok(Started { partition, stage, what, at })
+    let stage = match claim {
+        Some(claim) => Stage::Admitting(admission::append(broker, &partition, claim, batch)),
+        None => match broker.backlog().append(&partition, batch) {
+            Ok(begun) => stage_of(broker, &partition, &what, begun),
+            Err(error) => return Err(refused_by(&partition, &error)),
+        },
+    };
+    Ok(Started { partition, stage, what })
 }
 
-fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Append, begun: Begun) -> Stage {
+fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Facts, begun: Begun) -> Stage {
     match begun {
         Begun::Waits(place) => Stage::Queued(place),
         Begun::Appended(appended) => {
@@ -349,35 +374,35 @@ fn refused_by(partition: &PartitionRef, error: &AppendError) -> PartitionAnswer 
 fn note_appended(
     broker: &Broker,
     partition: &PartitionRef,
-    what: &Append,
+    what: &Facts,
     appended: Appended,
-) -> Option<Wait> {
+) -> Wait {
     let mut state = partition.borrow_mut();
     if appended.duplicate_of_ms.is_none() {
-        let (bytes, records) =
-            (what.batch.bytes.len() as u64, what.batch.header.record_count as u64);
+        let (bytes, records) = (what.bytes.into(), what.records.into());
         state.traffic().appended(bytes, records);
         broker.stats().appended(bytes, records);
     }
     let acks = match broker.options().acknowledge {
         // If an acknowledged batch were lost, the rest of its transaction would still commit.
-        _ if what.claim.is_some() => Acks::All,
+        _ if what.is_transactional => Acks::All,
         Acknowledge::Relaxed => Acks::None,
-        _ => what.until.acks,
+        _ => what.terms.acks,
     };
     match acks {
-        Acks::None => None,
+        Acks::None => Wait::Over(Outcome::Done),
         // The append waited in the queue, and this handler for another partition. Another leader may have
         // replaced the entry meanwhile.
-        _ if !state.has_led_since(&appended) => Some(Wait::Over(Outcome::LeadershipLost)),
-        Acks::Leader => Some(state.wait_for_persist(appended.index)),
-        Acks::All => Some(state.wait_for_commit(appended.index)),
+        _ if !state.has_led_since(&appended) => Wait::Over(Outcome::LeadershipLost),
+        Acks::Leader => state.wait_for_persist(appended.index),
+        Acks::All => state.wait_for_commit(appended.index),
     }
 }
 
-async fn finish(broker: &Broker, started: Started) -> PartitionAnswer {
-    let Started { partition, mut stage, what, at } = started;
-    let left = |limit: Duration| (at + limit).saturating_since(broker.shard().now());
+/// Waits for the outcome of an append that was started at this time.
+async fn finish(broker: &Broker, started: Started, at: rt::Instant) -> PartitionAnswer {
+    let Started { partition, mut stage, what } = started;
+    let until = at + what.terms.timeout();
     let (appended, wait) = loop {
         let begun = match stage {
             Stage::Appended(appended, wait) => break (appended, wait),
@@ -386,7 +411,8 @@ async fn finish(broker: &Broker, started: Started) -> PartitionAnswer {
             }
             Stage::Queued(place) => {
                 // Half of the request's time, so that the client still waits for the answer.
-                let appended = broker.shard().timeout(left(what.until.timeout / 2), place).await;
+                let appended =
+                    broker.shard().timeout_at(at + what.terms.timeout() / 2, place).await;
                 appended
                     .unwrap_or(Err(AppendError::Full(Full::Log)))
                     .map(Begun::Appended)
@@ -395,18 +421,12 @@ async fn finish(broker: &Broker, started: Started) -> PartitionAnswer {
         };
         match begun {
             Ok(begun) => stage = stage_of(broker, &partition, &what, begun),
-            Err(error) => return not_admitted(&partition, error, what.version),
+            Err(error) => return not_admitted(&partition, error, what.terms.version),
         }
     };
-    let outcome = match wait {
-        None => Ok(Outcome::Done),
-        Some(Wait::Over(outcome)) => Ok(outcome),
-        Some(pending) => broker.shard().timeout(left(what.until.timeout), pending).await,
-    };
-    let until = at + what.until.timeout;
-    let error = match outcome {
+    let error = match broker.shard().timeout_at(until, wait).await {
         Ok(Outcome::Done)
-            if what.until.acks == Acks::All
+            if what.terms.acks == Acks::All
                 && !has_enough_copies(broker, &partition, appended.index, until).await =>
         {
             ErrorCode::NotEnoughReplicasAfterAppend
@@ -508,8 +528,8 @@ fn answer(
 }
 
 fn partition_answer(index: i32, told: PartitionAnswer) -> ProducePartition {
-    let record_errors = told
-        .record_errors
+    let Explanation { record_errors, message } = told.explanation.map(|it| *it).unwrap_or_default();
+    let record_errors = record_errors
         .into_iter()
         .map(|(batch_index, message)| RefusedRecord { batch_index, message: Some(message) });
     ProducePartition {
@@ -519,7 +539,7 @@ fn partition_answer(index: i32, told: PartitionAnswer) -> ProducePartition {
         log_append_time_ms: told.log_append_time_ms,
         log_start_offset: told.log_start,
         record_errors: record_errors.collect(),
-        error_message: told.message,
+        error_message: message,
         current_leader: None,
     }
 }
