@@ -22,6 +22,7 @@ use crate::header::{self, HeaderError, RequestHeader};
 use crate::limits::{Charge, Network};
 use crate::listener::Listener;
 use crate::login::Login;
+use crate::moving::{Departure, Moving};
 use crate::pipeline::{Entry, Pipeline, State};
 use crate::registry::{self, Api};
 use crate::service::{Answer, ConnectionContext, Request, Service};
@@ -29,65 +30,78 @@ use crate::stats::add;
 use crate::tls::Transport;
 use crate::{api_versions, http, schema};
 
-/// Serves a connection without TLS and SASL; see [`serve_on_listener`].
-pub fn serve_connection(
+/// Serves a connection without TLS and SASL, for a service that allows no move; see
+/// [`serve_on_listener`].
+pub async fn serve_connection(
     shard: rt::Shard,
     stream: rt::Stream,
     network: Network,
     service: Rc<dyn Service>,
-) -> impl Future<Output = ()> {
-    serve_on_listener(Rc::new(Listener::plaintext()), shard, stream, network, service)
+) {
+    serve_on_listener(Rc::new(Listener::plaintext()), shard, stream, network, service).await;
 }
 
-/// Serves a connection until either side ends it. Dropping the future ends it at once.
+/// Serves a connection until either side ends it, or returns it if it moves to another shard.
+/// Dropping the future ends it at once.
 pub async fn serve_on_listener(
     listener: Rc<Listener>,
     shard: rt::Shard,
     stream: rt::Stream,
     network: Network,
     service: Rc<dyn Service>,
-) {
+) -> Option<Box<Moving>> {
     add(&network.stats.connections_accepted, 1);
-    add(&network.stats.connections_open, 1);
-    let open = Open(network.clone());
-    let (peer, local) = (stream.peer_addr(), stream.local_addr());
-    let context = Rc::new(ConnectionContext::new(
-        network.connection_id(),
-        peer,
-        local,
-        listener.name.clone(),
-    ));
-    let Some(stream) = listener.greet(&shard, stream, &network, &context).await else { return };
-    let login =
-        listener.sasl.clone().map(|sasl| Box::new(Login::new(&shard, &network, &context, sasl)));
-    let mut frames = FrameReader::new(&shard, &stream, &network);
-    let connection = Connection {
-        shard,
-        stream,
-        network,
-        service,
-        context,
-        pipeline: RefCell::default(),
-        progress: Cell::new(false),
-    };
-    let ended = match login {
+    let _open = Open::new(&network);
+    let context = listener.context(&stream, &network);
+    let stream = listener.greet(&shard, stream, &network, &context).await?;
+    let connection = Connection::new(shard, stream, network, service, context);
+    let mut frames = connection.frames();
+    let ended = match connection.login(&listener) {
         Some(login) => Box::pin(connection.run_with_login(frames, login)).await,
         None => match connection.sniff(&mut frames).await {
             Ok(Speaks::Http) if listener.tls.is_none() => {
-                return connection.serve_http(frames).await
+                connection.serve_http(frames).await;
+                return None;
             }
             Ok(Speaks::Kafka | Speaks::Http) => connection.run(frames, None).await,
             Ok(Speaks::Tls) => connection.refuse_tls(),
             Err(ended) => ended,
         },
     };
-    connection.report(&ended);
-    connection.stream.close().await;
-    drop(open);
+    connection.end(ended).await
+}
+
+/// As [`serve_on_listener`], for a connection that the same listener has served on another shard.
+pub async fn serve_moved(
+    listener: Rc<Listener>,
+    shard: rt::Shard,
+    moving: Box<Moving>,
+    network: Network,
+    service: Rc<dyn Service>,
+) -> Option<Box<Moving>> {
+    add(&network.stats.connections_moved, 1);
+    let _open = Open::new(&network);
+    let Moving { departure: Departure { unread, session, .. }, transport, client } = *moving;
+    let stream = Transport::adopt(&shard, transport);
+    let context = listener.context(stream.socket(), &network).with_client(client);
+    let connection = Connection::new(shard, stream, network, service, context);
+    let mut login = connection.login(&listener);
+    if let Some(login) = &mut login {
+        login.resume(session.expect("a client moves only while it is logged in"));
+    }
+    let ended = connection.run(connection.frames().with_buffer(unread), login).await;
+    connection.end(ended).await
 }
 
 /// Counts a connection as open while it lives, however it ends.
 struct Open(Network);
+
+impl Open {
+    fn new(network: &Network) -> Open {
+        add(&network.stats.connections_open, 1);
+        Open(network.clone())
+    }
+}
 
 impl Drop for Open {
     fn drop(&mut self) {
@@ -111,6 +125,8 @@ struct Connection {
     pipeline: RefCell<Pipeline>,
     /// Set by the writing half when the reading half may be able to start more requests.
     progress: Cell<bool>,
+    /// Set when reading ends with [`Ended::Moves`].
+    departure: Cell<Option<Departure>>,
 }
 
 impl Idleness for Connection {
@@ -160,6 +176,26 @@ fn refusal(
 }
 
 impl Connection {
+    fn new(
+        shard: rt::Shard,
+        stream: Transport,
+        network: Network,
+        service: Rc<dyn Service>,
+        context: ConnectionContext,
+    ) -> Connection {
+        let (context, (pipeline, progress, departure)) = (Rc::new(context), Default::default());
+        Connection { shard, stream, network, service, context, pipeline, progress, departure }
+    }
+
+    fn frames(&self) -> FrameReader {
+        FrameReader::new(&self.shard, &self.stream, &self.network)
+    }
+
+    fn login(&self, listener: &Listener) -> Option<Box<Login>> {
+        let sasl = listener.sasl.clone()?;
+        Some(Box::new(Login::new(&self.shard, &self.network, &self.context, sasl)))
+    }
+
     async fn sniff(&self, frames: &mut FrameReader) -> Result<Speaks, Ended> {
         let first = frames.first_bytes(self).await?;
         Ok(match &first {
@@ -178,7 +214,7 @@ impl Connection {
     }
 
     async fn serve_http(&self, mut frames: FrameReader) {
-        let first = frames.take_buffer();
+        let first = frames.take_buffer().freeze();
         http::serve(
             &self.shard,
             self.stream.socket(),
@@ -266,7 +302,7 @@ impl Connection {
                 bytes_in_turn = 0;
                 self.shard.yield_now().await;
             }
-            let (frame, charge) = match frames.next(self).await {
+            let (frame, charge) = match self.next_frame(&mut frames, login.as_deref()).await {
                 Ok(next) => next,
                 Err(ended) => {
                     let gone = matches!(ended, Ended::Eof | Ended::CutFrame | Ended::Io(_));
@@ -295,6 +331,29 @@ impl Connection {
                 }
             };
         }
+    }
+
+    /// The next frame, unless the connection moves to another shard before it.
+    async fn next_frame(
+        &self,
+        frames: &mut FrameReader,
+        login: Option<&Login>,
+    ) -> Result<(Bytes, Charge), Ended> {
+        let destination = self.context.affinity.borrow().destination();
+        if let Some(to) = destination {
+            // A client that waits for each answer has no request in flight when its next one arrives.
+            frames.first_bytes(self).await?;
+            let session = login.and_then(Login::session);
+            if self.is_idle() && session.is_some() == login.is_some() {
+                if self.service.allows_move(to) {
+                    let unread = frames.take_buffer();
+                    self.departure.set(Some(Departure { to, unread, session }));
+                    return Err(Ended::Moves);
+                }
+                self.context.affinity.borrow_mut().refused();
+            }
+        }
+        frames.next(self).await
     }
 
     async fn answer_bare_token(&self, login: &mut Login, token: &[u8]) -> Result<(), Ended> {
@@ -340,9 +399,12 @@ impl Connection {
         if let Some(until) = self.context.muted_until.take() {
             Box::pin(self.stay_muted(until)).await?;
         }
-        if api.key == ApiKey::Fetch && self.pipeline.borrow().hung_up {
-            // It would end at once, but its reads on other shards would continue.
-            return Ok(());
+        if api.key == ApiKey::Fetch {
+            self.context.affinity.borrow_mut().fetched();
+            if self.pipeline.borrow().hung_up {
+                // It would end at once, but its reads on other shards would continue.
+                return Ok(());
+            }
         }
         let started = self.shard.now();
         let of_login = match login {
@@ -600,10 +662,24 @@ impl Connection {
 
     // ---- Ending ----
 
+    /// Closes the connection, or returns it if it moves.
+    async fn end(self, ended: Ended) -> Option<Box<Moving>> {
+        self.report(&ended);
+        let (Ended::Moves, Some(departure)) = (ended, self.departure.take()) else {
+            self.stream.close().await;
+            return None;
+        };
+        let (client, peer) = (self.context.client(), self.context.peer);
+        let detached = self.stream.detach().inspect_err(|error| {
+            tracing::warn!(%peer, "connection closed, because it cannot move to another shard: {error}");
+        });
+        Some(Box::new(Moving { departure, transport: detached.ok()?, client }))
+    }
+
     fn report(&self, ended: &Ended) {
         let stats = &self.network.stats;
         match ended {
-            Ended::Eof | Ended::CutFrame | Ended::Io(_) | Ended::Stopped(_) => {}
+            Ended::Eof | Ended::CutFrame | Ended::Io(_) | Ended::Stopped(_) | Ended::Moves => {}
             Ended::Idle => add(&stats.connections_idle_closed, 1),
             Ended::BadLength(_) | Ended::Header(_) | Ended::BadBody => {
                 add(&stats.connections_refused, 1)

@@ -39,6 +39,8 @@ pub(crate) enum Ended {
     Stalled,
     #[error("closed by the broker: {0}")]
     Stopped(&'static str),
+    #[error("it moves to another shard")]
+    Moves,
 }
 
 /// Bytes of a length field.
@@ -114,8 +116,13 @@ impl FrameReader {
     }
 
     /// The bytes that were read and do not belong to a frame yet.
-    pub(crate) fn take_buffer(&mut self) -> Bytes {
-        std::mem::take(&mut self.buffer).freeze()
+    pub(crate) fn take_buffer(&mut self) -> BytesMut {
+        std::mem::take(&mut self.buffer)
+    }
+
+    /// Begins with the bytes that another reader of the connection has left.
+    pub(crate) fn with_buffer(self, buffer: BytesMut) -> FrameReader {
+        FrameReader { buffer, ..self }
     }
 
     /// The next frame, without its length field, and its charge. Header errors are returned at

@@ -21,6 +21,7 @@ mod http_stream;
 pub mod limits;
 pub mod listener;
 mod login;
+mod moving;
 mod pipeline;
 pub mod reader;
 pub mod record_scan;
@@ -34,11 +35,12 @@ pub mod service;
 pub mod stats;
 pub mod wire;
 
-pub use connection::{serve_connection, serve_on_listener};
+pub use connection::{serve_connection, serve_moved, serve_on_listener};
 pub use error::ErrorCode;
 pub use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 pub use kafka_protocol::protocol::StrBytes;
 pub use limits::{Limits, Network};
+pub use moving::Moving;
 pub use security::tls;
 pub use service::{
     Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request, Service, Software,

@@ -41,6 +41,12 @@ impl Listener {
         Listener { name: PLAINTEXT.into(), tls: None, principal_rules, sasl: None }
     }
 
+    /// The context of a new connection.
+    pub(crate) fn context(&self, stream: &rt::Stream, network: &Network) -> ConnectionContext {
+        let (peer, local) = (stream.peer_addr(), stream.local_addr());
+        ConnectionContext::new(network.connection_id(), peer, local, self.name.clone())
+    }
+
     /// Performs the TLS handshake, if there is one, and sets the principal of a certificate. A
     /// failure is logged here.
     pub(crate) async fn greet(

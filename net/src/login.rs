@@ -51,7 +51,8 @@ enum Step {
     Failed,
 }
 
-struct Session {
+#[derive(Clone)]
+pub(crate) struct Session {
     user: String,
     mechanism: Mechanism,
     began: rt::Instant,
@@ -77,6 +78,17 @@ impl Login {
             claimed: String::new(),
             session: None,
         }
+    }
+
+    /// What a connection that moves takes with it. `None` unless the client is logged in.
+    pub(crate) fn session(&self) -> Option<Session> {
+        self.session.clone().filter(|_| self.is_authenticated())
+    }
+
+    /// Continues a session that has begun on another shard.
+    pub(crate) fn resume(&mut self, session: Session) {
+        self.claimed = shortened(&session.user);
+        (self.step, self.session) = (Step::Requests, Some(session));
     }
 
     pub(crate) fn is_authenticated(&self) -> bool {

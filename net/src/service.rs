@@ -4,7 +4,7 @@
 //! which returns an [`Answer`]. All of this stays on the shard of the connection: the service sends
 //! copies to other shards if they need data.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -13,6 +13,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
+use rt::ShardId;
+
+use crate::moving::Affinity;
 
 /// A future on one shard.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -65,6 +68,11 @@ pub trait Service {
 
     /// Answers one HTTP request that arrived on the Kafka port or on the admin listener.
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer>;
+
+    /// Whether the connection may move to this shard now; see [`crate::Moving`].
+    fn allows_move(&self, _to: ShardId) -> bool {
+        false
+    }
 }
 
 /// The client of a connection.
@@ -86,7 +94,17 @@ pub struct ConnectionContext {
     /// When the SASL session expires, if it does. No request waits for records beyond this time.
     pub session_end: Cell<Option<rt::Instant>>,
     /// None until the client has authenticated.
-    principal: std::cell::OnceCell<String>,
+    principal: OnceCell<String>,
+    pub(crate) affinity: RefCell<Affinity>,
+}
+
+/// The part of a [`ConnectionContext`] that moves with its connection.
+pub(crate) struct Client {
+    software: Option<Software>,
+    muted_until: Option<rt::Instant>,
+    has_delegation_token: bool,
+    session_end: Option<rt::Instant>,
+    principal: OnceCell<String>,
 }
 
 impl ConnectionContext {
@@ -102,6 +120,47 @@ impl ConnectionContext {
             has_delegation_token,
             session_end: Cell::new(None),
             principal,
+            affinity: RefCell::default(),
+        }
+    }
+
+    /// Notes a Produce request. `other` is set if all its partitions are on this one other shard.
+    pub fn note_produce(&self, other: Option<ShardId>, size_bytes: u32) {
+        self.affinity.borrow_mut().produced(other, size_bytes);
+    }
+
+    pub(crate) fn client(&self) -> Client {
+        // All fields are named, so that a new one cannot be forgotten.
+        let ConnectionContext {
+            id: _,
+            peer: _,
+            local: _,
+            listener: _,
+            affinity: _,
+            software,
+            muted_until,
+            has_delegation_token,
+            session_end,
+            principal,
+        } = self;
+        Client {
+            software: software.borrow().clone(),
+            muted_until: muted_until.get(),
+            has_delegation_token: has_delegation_token.get(),
+            session_end: session_end.get(),
+            principal: principal.clone(),
+        }
+    }
+
+    pub(crate) fn with_client(self, client: Client) -> ConnectionContext {
+        let Client { software, muted_until, has_delegation_token, session_end, principal } = client;
+        ConnectionContext {
+            software: software.into(),
+            muted_until: muted_until.into(),
+            has_delegation_token: has_delegation_token.into(),
+            session_end: session_end.into(),
+            principal,
+            ..self
         }
     }
 

@@ -16,6 +16,8 @@ use crate::registry::APIS;
 pub struct Stats {
     pub connections_accepted: Cell<u64>,
     pub connections_open: Cell<u64>,
+    /// Taken over from other shards.
+    pub connections_moved: Cell<u64>,
     /// Closed because the client sent an invalid frame, header or body.
     pub connections_refused: Cell<u64>,
     pub connections_idle_closed: Cell<u64>,
@@ -57,6 +59,7 @@ impl Stats {
         Stats {
             connections_accepted: Cell::new(0),
             connections_open: Cell::new(0),
+            connections_moved: Cell::new(0),
             connections_refused: Cell::new(0),
             connections_idle_closed: Cell::new(0),
             connections_stalled_closed: Cell::new(0),
@@ -99,6 +102,7 @@ impl Stats {
         Snapshot {
             connections_accepted: self.connections_accepted.get(),
             connections_open: self.connections_open.get(),
+            connections_moved: self.connections_moved.get(),
             connections_refused: self.connections_refused.get(),
             connections_idle_closed: self.connections_idle_closed.get(),
             connections_stalled_closed: self.connections_stalled_closed.get(),
@@ -121,6 +125,7 @@ impl Stats {
 pub struct Snapshot {
     pub connections_accepted: u64,
     pub connections_open: u64,
+    pub connections_moved: u64,
     pub connections_refused: u64,
     pub connections_idle_closed: u64,
     pub connections_stalled_closed: u64,

@@ -51,6 +51,14 @@ impl<A: Send + 'static, T: Send + 'static> Scatter<A, T> {
         self.asks[place].1.push(Ask { slot, group, what });
     }
 
+    /// The shard of all requests, if they have the same one.
+    pub fn only_shard(&self) -> Option<ShardId> {
+        match self.asks[..] {
+            [(shard, _)] => Some(shard),
+            _ => None,
+        }
+    }
+
     /// Sends the requests to all shards. They have been sent, in order, when this returns; the
     /// future returns the answers of all slots in request order.
     pub fn send<F, Fut>(self, broker: &Broker, run: F) -> impl Future<Output = Vec<T>>

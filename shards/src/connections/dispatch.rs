@@ -6,6 +6,7 @@
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
 
 use crate::api;
+use crate::connections::limits::ConnectionCounts;
 use crate::shard::Broker;
 
 pub struct Service {
@@ -25,5 +26,9 @@ impl net::Service for Service {
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         Box::pin(crate::connections::http::handle(self.broker.clone(), request))
+    }
+
+    fn allows_move(&self, to: rt::ShardId) -> bool {
+        ConnectionCounts::of(&self.broker).allows_move(self.broker.shard().id(), to)
     }
 }

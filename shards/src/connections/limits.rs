@@ -72,6 +72,13 @@ impl ConnectionCounts {
         Ok(Admitted { connections: self.clone(), shard, address })
     }
 
+    /// Whether a connection may move between these shards. A few may follow their partitions; many
+    /// connections of one partition would leave all the work to its shard.
+    pub fn allows_move(&self, from: ShardId, to: ShardId) -> bool {
+        let counts = self.counts();
+        counts.shards[usize::from(to.0)] <= 2 * counts.shards[usize::from(from.0)]
+    }
+
     /// How long the next connection has to wait for `max.connection.creation.rate`; if zero, the
     /// connection is counted.
     pub fn creation_delay(&self, now: Instant, rate_max: u32) -> Duration {
@@ -93,6 +100,16 @@ pub struct Admitted {
     /// The shard that must serve it.
     pub shard: ShardId,
     address: IpAddr,
+}
+
+impl Admitted {
+    /// Counts the connection on another shard from now on.
+    pub fn move_to(&mut self, to: ShardId) {
+        let mut counts = self.connections.counts();
+        counts.shards[usize::from(self.shard.0)] -= 1;
+        counts.shards[usize::from(to.0)] += 1;
+        self.shard = to;
+    }
 }
 
 impl Drop for Admitted {
@@ -190,6 +207,21 @@ mod tests {
             })
             .collect();
         assert_eq!(shards, [1, 0, 2, 1, 0, 2]);
+    }
+
+    #[test]
+    fn only_some_connections_move_to_the_same_shard() {
+        let (connections, limits) = (ConnectionCounts::new(2), limits(100, 100));
+        let admit = |_| connections.admit(HERE, address(1), &limits).expect("room");
+        let mut all: Vec<_> = (0..24).map(admit).collect();
+        for admitted in all.iter_mut().filter(|admitted| admitted.shard == HERE) {
+            if connections.allows_move(HERE, ShardId(1)) {
+                admitted.move_to(ShardId(1));
+            }
+        }
+        assert_eq!(connections.counts().shards, [7, 17]);
+        drop(all);
+        assert_eq!(connections.counts().shards, [0, 0]);
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! Every shard listens on the Kafka port (SO_REUSEPORT). The kernel spreads connections by a hash,
 //! which for a handful of long-lived clients is far from even; so the shard that accepts a
 //! connection hands the socket over to the one with the fewest. [`ConnectionCounts`] decides
-//! whether a connection is allowed.
+//! whether a connection is allowed. Later a connection may move again, to the shard of its
+//! partitions ([`net::Moving`]).
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -124,15 +125,7 @@ async fn accept(broker: Broker, listener: Listener, options: Arc<ListenerOptions
                 continue;
             }
         };
-        if admitted.shard == here {
-            serve(&broker, &options, accepted, admitted);
-        } else {
-            let (to, options) = (admitted.shard, options.clone());
-            let served =
-                move |broker: Broker| async move { serve(&broker, &options, accepted, admitted) };
-            let taken = broker.call(to, served);
-            broker.shard().spawn(taken).detach();
-        }
+        serve_on_its_shard(&broker, options.clone(), Arrival::Accepted(accepted), admitted);
     }
 }
 
@@ -160,26 +153,54 @@ impl RefusalLog {
     }
 }
 
-/// Serves one connection on this shard until it ends.
-fn serve(
+/// A connection that no shard serves at the moment.
+enum Arrival {
+    Accepted(AcceptedStream),
+    Moved(Box<net::Moving>),
+}
+
+/// Passes a connection to the shard on which it is counted.
+fn serve_on_its_shard(
     broker: &Broker,
-    listener: &ListenerOptions,
-    accepted: AcceptedStream,
+    listener: Arc<ListenerOptions>,
+    arrival: Arrival,
     admitted: Admitted,
 ) {
-    let stream = broker.shard().adopt(accepted);
-    let service = Rc::new(Service::new(broker.clone()));
-    let connection = net::serve_on_listener(
-        users::demands(broker, listener),
-        broker.shard().clone(),
-        stream,
-        broker.network().clone(),
-        service,
-    );
-    let stopping = broker.clone();
+    if admitted.shard == broker.shard().id() {
+        return serve(broker, listener, arrival, admitted);
+    }
+    let taken = broker.call(admitted.shard, move |broker| {
+        serve(&broker, listener, arrival, admitted);
+        std::future::ready(())
+    });
+    broker.shard().spawn(taken).detach();
+}
+
+/// Serves one connection on this shard until it ends or moves.
+fn serve(
+    broker: &Broker,
+    listener: Arc<ListenerOptions>,
+    arrival: Arrival,
+    mut admitted: Admitted,
+) {
+    let (demands, service) =
+        (users::demands(broker, &listener), Rc::new(Service::new(broker.clone())));
+    let (shard, network) = (broker.shard().clone(), broker.network().clone());
+    let connection: net::LocalFuture<_> = match arrival {
+        Arrival::Accepted(accepted) => {
+            let stream = shard.adopt(accepted);
+            Box::pin(net::serve_on_listener(demands, shard, stream, network, service))
+        }
+        Arrival::Moved(moving) => {
+            Box::pin(net::serve_moved(demands, shard, moving, network, service))
+        }
+    };
+    let here = broker.clone();
     let served = async move {
-        rt::either(connection, stopping.stopped()).await;
-        drop(admitted);
+        if let rt::Either::Left(Some(moving)) = rt::either(connection, here.stopped()).await {
+            admitted.move_to(moving.destination());
+            serve_on_its_shard(&here, listener, Arrival::Moved(moving), admitted);
+        }
     };
     broker.shard().spawn(served).detach();
 }

@@ -111,6 +111,8 @@ fn connections(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     counter("chronik_network_sent_bytes_total", help, counts.bytes_out);
     let help = "Connections accepted.";
     counter("chronik_connections_accepted_total", help, counts.connections_accepted);
+    let help = "Connections that have moved to this shard, because it has their partitions.";
+    counter("chronik_connections_moved_total", help, counts.connections_moved);
     let help = "Connections closed because of what the client sent.";
     counter("chronik_connections_refused_total", help, counts.connections_refused);
     let help = "Connections closed after connections_max_idle_ms.";

@@ -8,7 +8,7 @@ use security::Reloadable;
 
 use super::*;
 
-fn authority() -> Authority {
+pub fn authority() -> Authority {
     Authority::generate(std::time::UNIX_EPOCH.elapsed().unwrap()).unwrap()
 }
 
@@ -16,11 +16,11 @@ fn keystore(authority: &Authority, role: Role<'_>) -> Keystore {
     Keystore::parse(authority.issue(role, 1).unwrap().as_bytes()).unwrap()
 }
 
-fn trusted(authority: &Authority) -> Authorities {
+pub fn trusted(authority: &Authority) -> Authorities {
     Authorities::parse(authority.certificate_pem().unwrap().as_bytes()).unwrap()
 }
 
-fn acceptor(ours: &Authority, clients: fn(Authorities) -> ClientAuth) -> Reloadable<Acceptor> {
+pub fn acceptor(ours: &Authority, clients: fn(Authorities) -> ClientAuth) -> Reloadable<Acceptor> {
     Reloadable::new(Acceptor::new(keystore(ours, Role::Node), &clients(trusted(ours))).unwrap())
 }
 

@@ -5,16 +5,20 @@ mod filters;
 mod http;
 mod logins;
 mod matrix;
+mod moving;
 mod quotas;
 mod tokens;
 mod users;
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use net::client::{Client, ClientError};
+use rt::sim::{World, WorldOptions};
 use security::sasl::{Credential, Hash, Mechanism};
 use security::Secret;
 use shards::config::{ListenerOptions, Options, SecurityOptions};
@@ -38,10 +42,42 @@ fn run<F: std::future::Future<Output = ()> + 'static>(
     adjust: impl FnOnce(&mut SecurityOptions) + 'static,
     test: impl FnOnce(Node) -> F + 'static,
 ) {
-    rt::sim::run(1, move |shard| async move { Box::pin(test(start(shard, adjust).await)).await });
+    run_on_shards(1, adjust, test);
 }
 
-async fn start(shard: rt::Shard, adjust: impl FnOnce(&mut SecurityOptions)) -> Node {
+/// The test runs on shard 0.
+fn run_on_shards<F: std::future::Future<Output = ()> + 'static>(
+    shards: u16,
+    adjust: impl FnOnce(&mut SecurityOptions),
+    test: impl FnOnce(Node) -> F + 'static,
+) {
+    let (options, test) = (Arc::new(options(adjust)), Cell::new(Some(test)));
+    let (world, is_over) = (World::new(1, WorldOptions::default()), Rc::new(Cell::new(false)));
+    let seen = is_over.clone();
+    world.add_node("node", shards, move |shard| {
+        let test = (shard.id().0 == 0).then(|| test.take()).flatten();
+        let (options, is_over) = (options.clone(), is_over.clone());
+        async move {
+            let node = start(shard, &options).await;
+            let Some(test) = test else { return std::future::pending().await };
+            Box::pin(test(node)).await;
+            is_over.set(true);
+        }
+    });
+    assert!(world.run_until(|_| seen.get(), 86_400 * SECOND), "the test hangs");
+}
+
+async fn start(shard: rt::Shard, options: &Arc<Options>) -> Node {
+    let broker = chronik_bootstrap::start(&shard, options, |_| {}).await.unwrap();
+    let node = Node { shard, broker };
+    let credential = Credential::of_password(Hash::Sha512, &Secret::new("alice"), [1; 16]);
+    if node.shard.id().0 == 0 {
+        node.change(vec![Change::SetCredential("alice".into(), credential)]).await;
+    }
+    node
+}
+
+fn options(adjust: impl FnOnce(&mut SecurityOptions)) -> Options {
     let mut options = Options::new(NodeId(1), "/data".into());
     (options.wal_budget_bytes, options.disk_reserve_bytes) = (64 << 20, 0);
     options.admin_port = Some(ADMIN_PORT);
@@ -62,11 +98,7 @@ async fn start(shard: rt::Shard, adjust: impl FnOnce(&mut SecurityOptions)) -> N
         ..SecurityOptions::default()
     };
     adjust(&mut options.security);
-    let broker = chronik_bootstrap::start(&shard, &Arc::new(options), |_| {}).await.unwrap();
-    let node = Node { shard, broker };
-    let credential = Credential::of_password(Hash::Sha512, &Secret::new("alice"), [1; 16]);
-    node.change(vec![Change::SetCredential("alice".into(), credential)]).await;
-    node
+    options
 }
 
 impl Node {

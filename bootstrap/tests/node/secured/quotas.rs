@@ -103,7 +103,7 @@ fn partitions_count_if_their_request_times_out_but_not_if_it_is_refused() {
     world.add_node("node", 1, move |shard| {
         let flag = flag.clone();
         async move {
-            mutate_in_a_hurry(start(shard, |_| {}).await).await;
+            mutate_in_a_hurry(start(shard, &Arc::new(options(|_| {}))).await).await;
             flag.set(true);
         }
     });

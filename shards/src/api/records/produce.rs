@@ -160,6 +160,8 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
             names.push((topic.name.clone(), topic.topic_id, indexes));
         }
     }
+    let other = scatter.only_shard().filter(|shard| *shard != broker.shard().id());
+    request.context.note_produce(other, request.size_bytes);
     let answers = scatter.send(&broker, append);
     let is_unanswered = body.acks == 0;
     Box::pin(async move {
