@@ -154,6 +154,26 @@ impl Shard {
         limited(future, || self.sleep_until(deadline)).await
     }
 
+    /// Runs `future` behind all other tasks as long as `can_wait` is true: it is polled when the shard
+    /// has nothing else to do, and a busy shard polls one such future in each time slice. The
+    /// simulator, in which work takes no time, polls it as usual.
+    pub fn in_background<'a, F: Future>(
+        &'a self,
+        can_wait: impl Fn() -> bool + 'a,
+        mut future: Pin<&'a mut F>,
+    ) -> impl Future<Output = F::Output> + 'a {
+        let mut ticket = None;
+        std::future::poll_fn(move |context| {
+            match &self.0.backend {
+                Backend::Uring(host) if can_wait() => {
+                    std::task::ready!(host.background.poll_turn(&mut ticket, context.waker()));
+                }
+                _ => {}
+            }
+            future.as_mut().poll(context)
+        })
+    }
+
     /// Lets all other runnable tasks of the shard run first. Call it in long loops.
     pub async fn yield_now(&self) {
         let mut yielded = false;

@@ -363,3 +363,30 @@ fn a_port_is_closed_while_a_connection_arrives() {
     };
     on_uring(1, main).expect("a shard");
 }
+
+#[test]
+fn futures_in_the_background_take_turns_behind_other_tasks_and_never_starve() {
+    use std::cell::RefCell;
+    use std::rc::Rc;
+    chronik_rt::uring::run_one(|shard| async move {
+        let order = Rc::new(RefCell::new(Vec::new()));
+        let start = |number| {
+            let (here, order) = (shard.clone(), order.clone());
+            shard.spawn(async move {
+                let work = std::pin::pin!(async { order.borrow_mut().push(number) });
+                here.in_background(|| true, work).await;
+            })
+        };
+        let _tasks: Vec<_> = (0..100).map(start).collect();
+        // This task keeps the shard busy. It runs between any two of them, unless the thread is preempted.
+        let mut seen = 0;
+        while seen < 100 {
+            shard.yield_now().await;
+            let now = order.borrow().len();
+            assert!(now <= seen + 20, "{} futures have run in a row", now - seen);
+            seen = now;
+        }
+        assert!(order.borrow().is_sorted());
+        start(100).await;
+    });
+}

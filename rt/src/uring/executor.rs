@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
+use super::background::Background;
 use super::bell::{self, Bell};
 use super::ring::Ring;
 use super::{clock, Host, LaunchError, Node};
@@ -108,7 +109,9 @@ where
     // The launcher waits for all reports, so the receiver exists.
     let _ = spec.started.send((spec.id, Ok(())));
     drop(spec.started);
+    let Backend::Uring(host) = &core.backend else { unreachable!("it was made above") };
     let turns = Loop {
+        background: Rc::clone(&host.background),
         core: Rc::clone(&core),
         node: Arc::clone(&spec.node),
         ring: Rc::clone(&ring),
@@ -164,6 +167,7 @@ fn fail(node: &Node, shard: u16, panic: &(dyn std::any::Any + Send)) {
 
 /// The loop of a shard's thread.
 struct Loop {
+    background: Rc<Background>,
     core: Rc<Core>,
     node: Arc<Node>,
     ring: Rc<Ring>,
@@ -193,6 +197,15 @@ impl Loop {
                 }
                 self.ring.turn();
                 self.fire_timers();
+                self.background.give_turn();
+            } else if !self.background.is_empty() {
+                self.ring.turn();
+                self.fire_timers();
+                if queue.is_idle() || self.is_slice_over(start) {
+                    self.background.give_turn();
+                } else {
+                    continue;
+                }
             } else if !self.rest() {
                 continue;
             }

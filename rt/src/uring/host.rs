@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::background::Background;
 use super::ring::Ring;
 use super::{clock, services, Node};
 use crate::error::BlockingError;
@@ -17,12 +18,13 @@ use crate::Instant;
 pub(crate) struct Host {
     pub(super) node: Arc<Node>,
     ring: Rc<Ring>,
+    pub(crate) background: Rc<Background>,
     turns: Cell<u64>,
 }
 
 impl Host {
     pub(super) fn new(node: Arc<Node>, ring: Rc<Ring>) -> Host {
-        Host { node, ring, turns: Cell::new(0) }
+        Host { node, ring, background: Rc::default(), turns: Cell::new(0) }
     }
 
     pub(super) fn ring(&self) -> &Rc<Ring> {

@@ -5,6 +5,7 @@
 //! enough. A panic in any task stops all shards of the process, and [`Running::join`] reports it.
 //! The broker's panic hook aborts the process before that.
 
+mod background;
 mod bell;
 mod clock;
 mod cpus;
