@@ -225,7 +225,8 @@ impl Connection {
         .await;
     }
 
-    /// Closes the connection if the client has not logged in within the time limit.
+    /// Serves the client behind all others until it has logged in. Closes the connection if it does
+    /// not do that in time.
     async fn run_with_login(&self, mut frames: FrameReader, login: Box<Login>) -> Ended {
         frames.expected = Expected::Login;
         let running = async {
@@ -235,8 +236,9 @@ impl Connection {
                 Err(ended) => ended,
             }
         };
-        let mut running = pin!(running);
-        match self.shard.timeout(self.network.limits.login, running.as_mut()).await {
+        let running = pin!(running);
+        let mut running = self.shard.in_background(|| !self.context.is_authenticated(), running);
+        match self.shard.timeout(self.network.limits.login, &mut running).await {
             Ok(ended) => ended,
             Err(rt::Elapsed) if self.context.is_authenticated() => running.await,
             Err(rt::Elapsed) => Ended::Stopped("the client has not logged in in time"),

@@ -57,7 +57,9 @@ impl Listener {
         context: &ConnectionContext,
     ) -> Option<Transport> {
         let Some(tls) = &self.tls else { return Some(stream.into()) };
-        let handshake = Box::pin(self.handshake(stream, tls.current(), context));
+        let mut handshake = Box::pin(self.handshake(stream, tls.current(), context));
+        // Many handshakes at once must not delay the clients that are connected already.
+        let handshake = shard.in_background(|| true, handshake.as_mut());
         let reason = match shard.timeout(network.limits.login, handshake).await {
             Ok(Ok(transport)) => return Some(transport),
             // Load balancers connect and close to check the port.

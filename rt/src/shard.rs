@@ -159,9 +159,9 @@ impl Shard {
     /// simulator, in which work takes no time, polls it as usual.
     pub fn in_background<'a, F: Future>(
         &'a self,
-        can_wait: impl Fn() -> bool + 'a,
+        can_wait: impl Fn() -> bool + Unpin + 'a,
         mut future: Pin<&'a mut F>,
-    ) -> impl Future<Output = F::Output> + 'a {
+    ) -> impl Future<Output = F::Output> + Unpin + 'a {
         let mut ticket = None;
         std::future::poll_fn(move |context| {
             match &self.0.backend {
