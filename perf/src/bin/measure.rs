@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::UNIX_EPOCH;
 
-use chronik_perf::runs::congestion::Congestion;
+use chronik_perf::runs::kernel_setting::KernelSetting;
 use chronik_perf::runs::lab::{Tools, Turn};
 use chronik_perf::runs::machine::{commit, Machine};
 use chronik_perf::runs::record::{self, Record};
@@ -113,8 +113,8 @@ fn tools(matches: &ArgMatches) -> Result<Tools, PerfError> {
     Ok(Tools::beside(&program, server, lib, work))
 }
 
-fn steady() -> Result<Congestion, PerfError> {
-    Congestion::steady().map_err(PerfError::io("TCP congestion control"))
+fn steady() -> Result<KernelSetting, PerfError> {
+    KernelSetting::steady_congestion().map_err(PerfError::io("TCP congestion control"))
 }
 
 fn run(matches: &ArgMatches) -> Result<(), PerfError> {

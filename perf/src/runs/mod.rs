@@ -6,10 +6,10 @@
 //! can be made from rounds that were run hours apart.
 
 pub mod cluster;
-pub mod congestion;
 pub mod counters;
 pub mod disk_floor;
 pub mod kafka;
+pub mod kernel_setting;
 pub mod lab;
 pub mod machine;
 pub mod metrics;

@@ -160,18 +160,23 @@ pub fn compaction(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 /// The median of five short loads, and of more for as long as `more` says so.
-pub(super) fn produce_p99_us(
+fn produce_p99_us(
     turn: &mut Turn<'_>,
     broker: &str,
     more: &dyn Fn() -> Result<bool, PerfError>,
 ) -> Result<f64, PerfError> {
-    let (duration, mut all) = (turn.scaled_seconds(4.0), Vec::new());
+    let mut all = Vec::new();
     while all.len() < 5 || more()? {
-        let flags =
-            ["--topic", "load", "--rate", "2000", "--warm-up", "0.1", "--duration", &duration];
-        all.push(produced(&turn.loadgen(broker, &flags)?, "latency/p99_us")?);
+        all.push(one_p99_us(turn, broker)?);
     }
     Ok(Spread::of(all).expect("there are samples").median)
+}
+
+/// The p99 of 2,000 records a second in one short load.
+pub(super) fn one_p99_us(turn: &mut Turn<'_>, broker: &str) -> Result<f64, PerfError> {
+    let duration = turn.scaled_seconds(4.0);
+    let flags = ["--topic", "load", "--rate", "2000", "--warm-up", "0.1", "--duration", &duration];
+    produced(&turn.loadgen(broker, &flags)?, "latency/p99_us")
 }
 
 fn start_compaction(broker: &str, topic: &'static str) -> Result<Instant, PerfError> {

@@ -306,11 +306,20 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "P21",
         title: "TLS and SCRAM",
-        how: "P3 without and with SASL_SSL; 2,000 records/s alone and beside 500 logins a second",
-        target: ">= 70% of plaintext; p99 less than doubled",
+        how: "P3 without and with SASL_SSL",
+        target: ">= 70% of plaintext",
         subjects: OURS,
-        figures: secured::FIGURES,
+        figures: secured::TLS_FIGURES,
         run: secured::tls,
+    },
+    Row {
+        name: "P21b",
+        title: "a storm of logins",
+        how: "2,000 records/s alone and beside 500 logins a second with TLS and SCRAM, nine times in turns",
+        target: "p99 less than doubled",
+        subjects: OURS,
+        figures: secured::LOGIN_FIGURES,
+        run: secured::logins,
     },
     Row {
         name: "P22",

@@ -14,20 +14,25 @@ use security::sasl::{Hash, Mechanism};
 use security::tls::{Transport, Trust};
 use security::Secret;
 
-use super::exactly_once::produce_p99_us;
+use super::exactly_once::one_p99_us;
 use super::peak::{measure_on, Load, BIG};
 use super::{figure, Figure};
 use crate::error::PerfError;
+use crate::runs::kernel_setting::KernelSetting;
 use crate::runs::lab::{run, Turn};
 use crate::runs::record::Figures;
+use crate::runs::record::Spread;
 use crate::runs::seat::Seat;
 use crate::runs::subject::{Brokers, Running};
 
-pub const FIGURES: &[Figure] = &[
+pub const TLS_FIGURES: &[Figure] = &[
     figure("plain_mb_s", "plain MB/s", 0),
     figure("tls_mb_s", "with TLS", 0),
     figure("plain_cpu_s_per_gb", "plain CPU-s/GB", 2),
     figure("tls_cpu_s_per_gb", "with TLS", 2),
+];
+
+pub const LOGIN_FIGURES: &[Figure] = &[
     figure("quiet_p99_us", "2k/s p99 us", 0),
     figure("storm_p99_us", "beside logins", 0),
     figure("logins_s", "logins/s", 0),
@@ -36,6 +41,8 @@ pub const FIGURES: &[Figure] = &[
 const PASSWORD: &str = "only-for-this-measurement";
 const LOGIN_EVERY: Duration = Duration::from_millis(2);
 const LOGINS_AT_ONCE: u32 = 16;
+/// The loads take turns this often, because the disk of a shared host has slow seconds.
+const TURNS: usize = 9;
 
 pub fn tls(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let (broker, secured, authority) = start(turn)?;
@@ -53,20 +60,7 @@ pub fn tls(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
         more.join("\n")
     );
     fs::write(&login, text).map_err(PerfError::io("the client's properties"))?;
-    let (mut figures, plain) = (Figures::new(), broker.address());
-    figures.insert("quiet_p99_us".to_owned(), produce_p99_us(turn, &plain, &|| Ok(false))?);
-    let pem = fs::read(&authority).map_err(PerfError::io(authority))?;
-    let is_over = Arc::new(AtomicBool::new(false));
-    let seen = is_over.clone();
-    let logins =
-        thread::spawn(move || rt::uring::run_one(move |shard| storm(shard, secured, pem, seen)));
-    let beside = produce_p99_us(turn, &plain, &|| Ok(false));
-    is_over.store(true, Ordering::Relaxed);
-    let rate = logins
-        .join()
-        .expect("it does not panic")
-        .map_err(|error| broker.fault(&format!("a login failed: {error}")))?;
-    figures.extend([("storm_p99_us".to_owned(), beside?), ("logins_s".to_owned(), rate)]);
+    let mut figures = Figures::new();
     for (topic, config_file) in [("plain", None), ("tls", Some("certs/login.properties"))] {
         let measured = measure_on(turn, &Load { topic, config_file, ..BIG }, &broker)?;
         figures.extend(
@@ -74,6 +68,30 @@ pub fn tls(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
         );
     }
     Ok(figures)
+}
+
+pub fn logins(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let (broker, secured, authority) = start(turn)?;
+    let pem = fs::read(&authority).map_err(PerfError::io(authority))?;
+    // A kernel without the setting has no such groups.
+    let _setting = KernelSetting::one_scheduler_group();
+    let (mut quiet, mut beside, mut rates) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..TURNS {
+        quiet.push(one_p99_us(turn, &broker.address())?);
+        let is_over = Arc::new(AtomicBool::new(false));
+        let (pem, seen) = (pem.clone(), is_over.clone());
+        let logins = thread::spawn(move || {
+            rt::uring::run_one(move |shard| storm(shard, secured, pem, seen))
+        });
+        let measured = one_p99_us(turn, &broker.address());
+        is_over.store(true, Ordering::Relaxed);
+        let rate = logins.join().expect("it does not panic");
+        rates.push(rate.map_err(|error| broker.fault(&format!("a login failed: {error}")))?);
+        beside.push(measured?);
+    }
+    let median = |samples| Spread::of(samples).expect("there are samples").median;
+    let figures = [("quiet_p99_us", quiet), ("storm_p99_us", beside), ("logins_s", rates)];
+    Ok(figures.into_iter().map(|(name, samples)| (name.to_owned(), median(samples))).collect())
 }
 
 /// A broker with two listeners, the address of the one with TLS and SASL, and the file of its authority.
