@@ -113,7 +113,7 @@ async fn prepare(core: &Rc<Core>, sequence: FileSequence) -> Result<(), DiskErro
         }
     };
     sync_names(core).await?;
-    core.state_mut().files.insert(sequence, file);
+    core.state_mut().add_file(file);
     core.change.notify_all();
     core.writer_bell.notify_one();
     Ok(())

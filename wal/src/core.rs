@@ -16,7 +16,7 @@ use crate::files::LogFile;
 use crate::format::{record_bytes, RecordKind};
 use crate::gather::{Gather, Pushed};
 use crate::histograms::WalHistograms;
-use crate::index::LiveIndex;
+use crate::index::{LiveIndex, Replica};
 use crate::options::WalOptions;
 use crate::record::{Damage, Parts, RecordClass};
 use crate::recover::fence_parts;
@@ -110,6 +110,8 @@ pub(crate) struct State {
     pub gather: Gather,
     /// Log files by sequence, prepared ones included; the first is the oldest.
     pub files: BTreeMap<FileSequence, LogFile>,
+    /// The size of all of `files`, which every append needs.
+    pub files_bytes: u64,
     pub spares: VecDeque<String>,
     /// The new places of relocated records, so that earlier locations remain valid. An entry is
     /// removed when the file of the new place is recycled and the record was not relocated again.
@@ -352,8 +354,8 @@ impl State {
         if class == RecordClass::Data && !self.has_data_room(body_length, options) {
             return Err(WalError::Exhausted);
         }
-        if !parts.relocated {
-            self.check_order(parts);
+        if let Some(replica) = replica.filter(|_| !parts.relocated) {
+            State::check_order(replica, parts);
         }
         Ok(())
     }
@@ -379,8 +381,19 @@ impl State {
         !self.gather.empty_switches_file() || next_is_ready()
     }
 
+    pub fn add_file(&mut self, file: LogFile) {
+        self.files_bytes += file.header.file_bytes;
+        let replaced = self.files.insert(file.header.sequence, file);
+        assert!(replaced.is_none(), "a file is prepared once");
+    }
+
+    pub fn remove_file(&mut self, sequence: FileSequence) {
+        self.files_bytes -= self.files.remove(&sequence).map_or(0, |file| file.header.file_bytes);
+        self.forget_moves_into(sequence);
+    }
+
     /// A file is removed: old places in it now refer to the new places of its records.
-    pub fn forget_moves_into(&mut self, file: FileSequence) {
+    fn forget_moves_into(&mut self, file: FileSequence) {
         let moved = &mut self.moved;
         let stale: Vec<(Location, Option<Location>)> = moved
             .iter()
@@ -397,9 +410,8 @@ impl State {
 
     /// Checks the order of an owner's records. A caller that skips an entry or goes back does not
     /// know what is in the log, so it must not write to it.
-    fn check_order(&self, parts: &Parts<'_>) {
+    fn check_order(replica: &Replica<()>, parts: &Parts<'_>) {
         let (owner, index, term) = (parts.owner, parts.index, parts.term);
-        let Some(replica) = self.index.replica(owner) else { return };
         match parts.kind {
             RecordKind::Append | RecordKind::Pointer => {}
             RecordKind::Checkpoint => {
@@ -431,15 +443,15 @@ impl State {
     /// The size of the log files up to the one of the current frame, existing or planned.
     pub fn used_bytes(&self, options: &WalOptions) -> u64 {
         let planned = self.gather.file();
-        let made: u64 = self.files.range(..=planned).map(|(_, file)| file.header.file_bytes).sum();
         let newest = self.files.last_key_value().map_or(planned, |(sequence, _)| *sequence);
+        let ahead = self.files.iter().rev().take_while(|(sequence, _)| **sequence > planned);
+        let made = self.files_bytes - ahead.map(|(_, file)| file.header.file_bytes).sum::<u64>();
         made + planned.0.saturating_sub(newest.0) * options.file_bytes
     }
 
     /// Bytes of all files that exist.
     pub fn total_bytes(&self, options: &WalOptions) -> u64 {
-        let files: u64 = self.files.values().map(|file| file.header.file_bytes).sum();
-        files + self.spares.len() as u64 * options.file_bytes
+        self.files_bytes + self.spares.len() as u64 * options.file_bytes
     }
 
     pub fn limit_bytes(&self, options: &WalOptions) -> u64 {

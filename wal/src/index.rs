@@ -242,8 +242,13 @@ impl<P> LiveIndex<P> {
         P: Default,
     {
         let owner = header.owner;
-        self.meet(header);
-        let replica = self.replicas.entry(owner).or_default();
+        let replica = match self.replicas.get_mut(&owner) {
+            Some(replica) => replica,
+            None => {
+                self.meet(header);
+                self.replicas.entry(owner).or_default()
+            }
+        };
         if replica.tombstone.is_none() {
             replica.apply(&mut self.files, header, location, body, payload);
         } else if header.kind == RecordKind::Tombstone {

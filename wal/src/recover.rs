@@ -369,6 +369,7 @@ fn build(
     let state = State {
         index,
         gather,
+        files_bytes: log_files.values().map(|file| file.header.file_bytes).sum(),
         files: log_files,
         spares: found.spares.into_iter().map(|(name, _)| name).collect(),
         moved: BTreeMap::new(),

@@ -331,8 +331,7 @@ async fn retire(core: &Rc<Core>, sequence: FileSequence) -> Result<(), WalError>
     file.readers.close().await;
     let (name, fate) = {
         let mut state = core.state_mut();
-        state.files.remove(&sequence);
-        state.forget_moves_into(sequence);
+        state.remove_file(sequence);
         state.stats.recycled_files += 1;
         state.allowance_bytes = state.allowance_bytes.min(allowance(&state, &core.options));
         (file.name.clone(), fate(&state, &core.options, &file))
