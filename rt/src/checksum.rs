@@ -105,9 +105,10 @@ mod x86 {
             state = _mm_crc32_u64(0, moved) ^ third;
         }
         let (words, rest) = rest.as_chunks();
-        for word in words {
-            state = _mm_crc32_u64(state, u64::from_le_bytes(*word));
-        }
+        let (lines, words) = words.as_chunks::<8>();
+        let step = |state, word: &[u8; 8]| _mm_crc32_u64(state, u64::from_le_bytes(*word));
+        state = lines.iter().fold(state, |state, line| line.iter().fold(state, step));
+        state = words.iter().fold(state, step);
         !rest.iter().fold(state as u32, |state, byte| _mm_crc32_u8(state, *byte))
     }
 

@@ -443,6 +443,8 @@ impl Driver {
         while self.touched.front().is_some_and(|(touched, _)| *touched <= frame) {
             let Some((touched, keys)) = self.touched.pop_front() else { break };
             assert_eq!(touched, frame, "frame {touched} was not reported as durable");
+            // Each machine will be told what is durable, and most of them what is committed.
+            self.effects.calls.reserve(2 * keys.len());
             for key in keys {
                 // The group may have been removed and its key reused. The frame means nothing to
                 // the new group.

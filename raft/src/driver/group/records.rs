@@ -242,7 +242,12 @@ impl Group {
             self.records.last_touched = written;
             match turn.touched.back_mut() {
                 Some((frame, groups)) if *frame == written => groups.push(self.key),
-                _ => turn.touched.push_back((written, vec![self.key])),
+                _ => {
+                    // Most frames have records of a few groups.
+                    let mut groups = Vec::with_capacity(8);
+                    groups.push(self.key);
+                    turn.touched.push_back((written, groups));
+                }
             }
         }
     }
