@@ -24,7 +24,7 @@ compile_error!("chronik-server runs on Linux only: it needs io_uring (kernel 5.1
 static ALLOCATOR: rt::Allocator = rt::Allocator;
 
 fn main() -> ExitCode {
-    rt::use_small_pages();
+    rt::restrict_huge_pages();
     rt::keep_freed_memory();
     abort_on_panic();
     match cli::run(std::env::args_os()) {

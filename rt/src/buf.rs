@@ -11,12 +11,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::huge_pages::Block;
+
 /// Alignment of memory, positions and lengths in direct I/O.
 pub const BLOCK_BYTES: usize = 4096;
 
 /// A buffer of fixed capacity, aligned to 4096 bytes.
 pub struct Buf {
-    memory: Arc<Aligned>,
+    memory: Arc<Memory>,
     /// No other buffer has a byte of `start..start + capacity`, which lies within `memory`.
     start: usize,
     capacity: usize,
@@ -28,8 +30,20 @@ pub struct Buf {
 impl Buf {
     /// Allocates an empty buffer. The capacity is rounded up to whole blocks, at least one.
     pub(crate) fn allocate(capacity: usize) -> Buf {
+        Buf::with(capacity, |bytes| Memory::Heap(Aligned::new(bytes)))
+    }
+
+    /// The same, but in a huge page if it fills most of one or of its half.
+    pub(crate) fn allocate_bulk(capacity: usize) -> Buf {
+        Buf::with(capacity, |bytes| match Block::new(bytes) {
+            Some(block) => Memory::Huge(block),
+            None => Memory::Heap(Aligned::new(bytes)),
+        })
+    }
+
+    fn with(capacity: usize, allocate: impl FnOnce(usize) -> Memory) -> Buf {
         let capacity = capacity.max(1).next_multiple_of(BLOCK_BYTES);
-        Buf { memory: Arc::new(Aligned::new(capacity)), start: 0, capacity, len: 0, initialised: 0 }
+        Buf { memory: Arc::new(allocate(capacity)), start: 0, capacity, len: 0, initialised: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -102,8 +116,9 @@ impl Buf {
     }
 
     fn data(&self) -> *mut u8 {
+        let (Memory::Heap(Aligned { data, .. }) | Memory::Huge(Block { data, .. })) = &*self.memory;
         // SAFETY: `start` is at most the size of the allocation.
-        unsafe { self.memory.data.as_ptr().add(self.start) }
+        unsafe { data.as_ptr().add(self.start) }
     }
 
     /// Where the kernel writes the bytes that it reads: between the length and the capacity.
@@ -154,6 +169,11 @@ impl AsRef<[u8]> for Frozen {
     }
 }
 
+enum Memory {
+    Heap(Aligned),
+    Huge(Block),
+}
+
 /// Heap memory aligned to 4096 bytes. It is not initialised.
 struct Aligned {
     data: NonNull<u8>,
@@ -176,9 +196,9 @@ impl Aligned {
 }
 
 // SAFETY: plain memory, which any thread may free.
-unsafe impl Send for Aligned {}
+unsafe impl Send for Memory {}
 // SAFETY: each byte belongs to one `Buf`, and is written only through a unique reference to it.
-unsafe impl Sync for Aligned {}
+unsafe impl Sync for Memory {}
 
 impl Drop for Aligned {
     fn drop(&mut self) {

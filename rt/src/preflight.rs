@@ -1,7 +1,7 @@
 //! Checks whether the machine allows shards to start, and tells the operator what to change.
 //!
 //! Runs on a plain thread before any shard exists. The checks change nothing. [`raise_open_files`]
-//! raises this process's limit to the maximum; [`use_small_pages`] and [`keep_freed_memory`] change
+//! raises this process's limit to the maximum; [`restrict_huge_pages`] and [`keep_freed_memory`] change
 //! how it gets its memory.
 
 use std::io;
@@ -71,15 +71,6 @@ pub fn raise_open_files() -> io::Result<u64> {
 /// The soft limit of open files.
 pub(crate) fn open_files_limit() -> io::Result<u64> {
     limit(libc::RLIMIT_NOFILE).map(|limit| limit.soft)
-}
-
-/// Disables transparent huge pages for this process, whatever the machine's setting is. With them,
-/// the first byte written in a region of the allocator would make 2 MiB of it resident. Call this
-/// before threads start. If the kernel refuses, the process only needs more memory.
-pub fn use_small_pages() {
-    let (on, unused) = (1 as libc::c_ulong, 0 as libc::c_ulong);
-    // SAFETY: takes plain numbers and touches no memory of ours.
-    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, on, unused, unused, unused) };
 }
 
 /// `mi_option_purge_delay` of mimalloc 3, in milliseconds. The bindings have no name for it.

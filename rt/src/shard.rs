@@ -214,6 +214,15 @@ impl Shard {
         Buf::allocate(capacity)
     }
 
+    /// The same, for the buffers through which a stream of records is written. Those of about one or
+    /// two MiB are in huge pages, so they should be filled.
+    pub fn bulk_buffer(&self, capacity: usize) -> Buf {
+        match &self.0.backend {
+            Backend::Uring(_) => Buf::allocate_bulk(capacity),
+            Backend::Sim(_) => Buf::allocate(capacity),
+        }
+    }
+
     /// Opens an existing directory.
     pub async fn open_dir(&self, path: impl AsRef<Path>) -> io::Result<Dir> {
         Dir::open(self, path.as_ref()).await

@@ -18,18 +18,24 @@ const SHORT_BYTES: usize = 12 << 10;
 pub(crate) struct FrameBuffers {
     allocation_bytes: usize,
     unused: Option<Buf>,
+    was_used: bool,
 }
 
 impl FrameBuffers {
     pub fn new(allocation_bytes: usize) -> FrameBuffers {
-        FrameBuffers { allocation_bytes, unused: None }
+        FrameBuffers { allocation_bytes, unused: None, was_used: false }
     }
 
     /// An empty buffer with at least this capacity.
     pub fn take(&mut self, shard: &Shard, bytes: usize) -> Buf {
         let least = bytes.max(self.allocation_bytes / PARTS);
-        let unused = self.unused.take().filter(|unused| unused.capacity() >= least);
-        unused.unwrap_or_else(|| shard.buffer(self.allocation_bytes.max(bytes)))
+        let is_first = !std::mem::replace(&mut self.was_used, true);
+        match self.unused.take() {
+            Some(unused) if unused.capacity() >= least => unused,
+            // An idle shard writes only short frames, and needs no huge page for them.
+            None if is_first => shard.buffer(least),
+            _ => shard.bulk_buffer(self.allocation_bytes.max(bytes)),
+        }
     }
 
     /// The frame in `buf` is complete: leaves it only the blocks that it needs.

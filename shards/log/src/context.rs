@@ -180,7 +180,7 @@ impl LogContext {
                 buf.set_len(0);
                 buf
             }
-            None => self.shard.buffer(length),
+            None => self.shard.bulk_buffer(length),
         }
     }
 
