@@ -23,7 +23,7 @@ const COMMON: &[&str] = &[
     "log_filter",
 ];
 
-/// Adds `--config` and a flag for every option of the registry that is no secret.
+/// Adds `--config` and a flag for every option in the registry, except for secrets.
 pub fn with_options(command: Command) -> Command {
     let file = Arg::new("config")
         .long("config")

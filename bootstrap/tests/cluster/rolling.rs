@@ -86,7 +86,7 @@ fn nodes_restart_in_turn_while_replicas_move() {
             let rounds = (node - 1) * MOVES / NODES + 1..=node * MOVES / NODES;
             let moved = cluster.begin_client(move |client| move_all(client, rounds.clone()));
             let asked = node % NODES + 1;
-            // Moves are under way when the node is told to stop, and when it starts again.
+            // The node stops and starts again while partitions are moving.
             cluster.client(move |client| async move { client.moves_under_way(asked).await });
             cluster.stop(node);
             cluster.client(move |client| async move { client.moves_under_way(asked).await });

@@ -227,8 +227,8 @@ fn certificates(pem: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
     })
 }
 
-/// rustls would choose P-384 for every client that knows it, whatever the client prefers. Such a key
-/// exchange holds the shard up for a millisecond, and every client of TLS 1.3 has P-256 (RFC 8446, 9.1).
+/// Leaves out the key exchange with P-384, which takes a millisecond. rustls would prefer it to the
+/// client's own choice. Every client of TLS 1.3 supports P-256 (RFC 8446, 9.1).
 fn server_provider() -> Arc<CryptoProvider> {
     let mut provider = CryptoProvider::clone(&provider());
     provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);

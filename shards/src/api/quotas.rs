@@ -285,7 +285,7 @@ fn settle<'a>(
     asked: &mut BTreeMap<String, f64>,
 ) -> Option<&'a mut i32> {
     let mut note = |code: i16, name: &str| {
-        // A change goes on after its request has timed out.
+        // A timeout does not cancel the change, so the client is charged for it.
         if code == 0 || code == ErrorCode::RequestTimedOut.code() {
             asked.remove(name);
         }

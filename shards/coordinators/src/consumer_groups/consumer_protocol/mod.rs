@@ -7,7 +7,7 @@
 //! target as soon as no other member holds it. Part of the coordinator; pure.
 //!
 //! Departures from Kafka: a regular expression is resolved within the heartbeat, and the result is not
-//! stored. A member of a group that was deleted is told to join again. The size of all subscriptions
+//! stored. If its group was deleted, a member must join again. The size of all subscriptions
 //! of a group is limited, and a member that exceeds it is refused with GROUP_MAX_SIZE_REACHED. So is the
 //! number of its regular expressions, with INVALID_REQUEST.
 

@@ -1,5 +1,5 @@
 //! When a coordinator sends markers: in simulated time, against a log in memory and a partition
-//! that answers as it is told.
+//! whose answers the test chooses.
 
 use super::*;
 use crate::consumer_groups::runtime::tests::MemoryLog;

@@ -60,7 +60,8 @@ fn a_transaction_whose_first_batch_is_truncated_has_never_begun() {
     assert_eq!((states.first_open_offset(), aborted(&states)), (Some(10), vec![]));
 }
 
-/// The log goes on between the pieces, so transactions that one shows as open end in a later one.
+/// A snapshot is written in pieces while the log grows. A transaction may begin in one piece and end in
+/// a later one.
 #[test]
 fn pieces_keep_open_and_aborted_transactions() {
     let mut states = states();
