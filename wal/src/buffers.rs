@@ -12,6 +12,8 @@ use rt::{Buf, Shard};
 
 /// No frame is begun in the last part of an allocation, because it would soon be full.
 const PARTS: usize = 16;
+/// Nor in less room than this, if allocations are small.
+const ROOM_MIN_BYTES: usize = 16 << 10;
 /// Frames up to this length are copied.
 const SHORT_BYTES: usize = 12 << 10;
 
@@ -28,13 +30,13 @@ impl FrameBuffers {
 
     /// An empty buffer with at least this capacity.
     pub fn take(&mut self, shard: &Shard, bytes: usize) -> Buf {
-        let least = bytes.max(self.allocation_bytes / PARTS);
+        let least = bytes.max(self.allocation_bytes / PARTS).max(ROOM_MIN_BYTES);
         let is_first = !std::mem::replace(&mut self.was_used, true);
         match self.unused.take() {
             Some(unused) if unused.capacity() >= least => unused,
             // An idle shard writes only short frames, and needs no huge page for them.
             None if is_first => shard.buffer(least),
-            _ => shard.bulk_buffer(self.allocation_bytes.max(bytes)),
+            _ => shard.bulk_buffer(self.allocation_bytes.max(least)),
         }
     }
 

@@ -50,7 +50,9 @@ fn mutation_accept_stale_block() {
 
 #[test]
 fn mutation_ignore_checksum() {
-    is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &["INVENTED", "LOST"]);
+    // A torn descriptor fails an assertion before a client can see its record.
+    let signs = ["INVENTED", "LOST", "the payload has the length in its descriptor"];
+    is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &signs);
 }
 
 #[test]
