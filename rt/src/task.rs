@@ -83,18 +83,20 @@ pub(crate) struct Remote {
     /// Set if the inbox or a ring to this shard may contain something. It is set after a push and
     /// cleared before a check, so no push is overlooked.
     mail: AtomicBool,
-    /// Set if the shard's thread sleeps or is about to sleep. The thread that clears it must wake
-    /// the shard.
+    /// Set if the shard's thread sleeps or is about to sleep. A thread that clears it must wake
+    /// the shard at once.
     pub(crate) sleeping: AtomicBool,
     /// Set when the shard has ended. Tasks that arrive later are leaked, because they may only be
     /// dropped on the shard's thread.
     closed: AtomicBool,
-    wake: Box<dyn Fn() + Send + Sync>,
+    wake: Wake,
 }
 
+/// Wakes a shard's thread. It gets [`Remote::sleeping`].
+pub(crate) type Wake = Box<dyn Fn(&AtomicBool) + Send + Sync>;
+
 impl Remote {
-    /// `wake` wakes the shard's thread.
-    pub(crate) fn new(wake: Box<dyn Fn() + Send + Sync>) -> Arc<Remote> {
+    pub(crate) fn new(wake: Wake) -> Arc<Remote> {
         Arc::new(Remote {
             inbox: Mutex::new(Vec::new()),
             mail: AtomicBool::new(false),
@@ -132,11 +134,8 @@ impl Remote {
         // `is_awaited`, or the shard sees `mail`.
         fence(Ordering::SeqCst);
         let is_awaited = is_awaited.is_none_or(|it| it.load(Ordering::Relaxed));
-        if is_awaited
-            && self.sleeping.load(Ordering::Relaxed)
-            && self.sleeping.swap(false, Ordering::AcqRel)
-        {
-            (self.wake)();
+        if is_awaited && self.sleeping.load(Ordering::Relaxed) {
+            (self.wake)(&self.sleeping);
         }
     }
 
@@ -383,7 +382,7 @@ mod tests {
     use super::*;
 
     fn queue() -> Queue {
-        Queue::new(Remote::new(Box::new(|| {})))
+        Queue::new(Remote::new(Box::new(|_| {})))
     }
 
     fn run(queue: &Queue) {
@@ -453,7 +452,7 @@ mod tests {
     fn a_wake_from_another_thread_goes_through_the_inbox() {
         let woken = Arc::new(AtomicBool::new(false));
         let copy = Arc::clone(&woken);
-        let queue = Queue::new(Remote::new(Box::new(move || copy.store(true, Ordering::SeqCst))));
+        let queue = Queue::new(Remote::new(Box::new(move |_| copy.store(true, Ordering::SeqCst))));
         let kept: Rc<RefCell<Option<Waker>>> = Rc::default();
         let done = Rc::new(Cell::new(false));
         let (slot, flag) = (Rc::clone(&kept), Rc::clone(&done));

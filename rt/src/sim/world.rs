@@ -244,7 +244,7 @@ impl Inner {
         };
         let common = Arc::new(Mutex::new(BTreeMap::new()));
         for (id, seed) in seeds.into_iter().enumerate() {
-            let remote = Remote::new(Box::new(|| {}));
+            let remote = Remote::new(Box::new(|_| {}));
             let core = Rc::new(Core {
                 id: ShardId(id as u16),
                 count,

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 use super::ring::Ring;
@@ -42,9 +43,12 @@ impl Bell {
         Ok(Bell { event: unsafe { OwnedFd::from_raw_fd(fd) }, ring_fd })
     }
 
-    pub(super) fn wake(self: &Arc<Bell>) {
+    /// A message leaves `sleeping` set: its sender may be busy for a while before it submits it, and
+    /// other threads must not rely on it.
+    pub(super) fn wake(self: &Arc<Bell>, sleeping: &AtomicBool) {
         let send = |ring: &Rc<Ring>| ring.send_wake(self);
-        if OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) != Ok(true) {
+        let is_sent = OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) == Ok(true);
+        if !is_sent && sleeping.swap(false, Ordering::AcqRel) {
             self.write_event();
         }
     }

@@ -114,6 +114,8 @@ pub(crate) struct Ring {
     is_recent: bool,
     /// The shards that this ring has ever woken.
     woken: RefCell<Vec<Arc<Bell>>>,
+    /// The places of those whose wake-up is not submitted yet.
+    waking: RefCell<Vec<usize>>,
     /// When the oldest wake-up that is not submitted yet was sent, in ticks.
     waking_since: Cell<Option<u64>>,
     /// Kept to reuse its memory.
@@ -135,6 +137,7 @@ impl Ring {
             busy: Cell::new(0),
             is_recent,
             woken: RefCell::default(),
+            waking: RefCell::default(),
             waking_since: Cell::new(None),
             completions: RefCell::default(),
         });
@@ -237,6 +240,10 @@ impl Ring {
             woken.push(Arc::clone(bell));
             woken.len() - 1
         });
+        if self.waking.borrow().contains(&place) {
+            return true;
+        }
+        self.waking.borrow_mut().push(place);
         let message = opcode::MsgRingData::new(types::Fd(bell.ring_fd), 0, UNTRACKED, None).build();
         self.push(message.flags(squeue::Flags::SKIP_SUCCESS).user_data(FAILED_WAKE | place as u64));
         self.waking_since.update(|since| since.or_else(|| Some(clock::ticks())));
@@ -339,6 +346,7 @@ impl Ring {
             queue.len()
         };
         drop(backlog);
+        self.waking.borrow_mut().clear();
         self.waking_since.set(None);
         let entered = match wait {
             // SAFETY: no argument is passed; the ring's memory is mapped.
