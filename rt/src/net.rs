@@ -166,8 +166,7 @@ impl Stream {
         let sole = "a stream with other clones cannot leave its shard";
         let detached = match self.inner {
             StreamInner::Uring(stream) => {
-                assert_eq!(Rc::strong_count(&stream), 1, "{sole}");
-                stream.detach().map(AcceptedInner::Uring)
+                Rc::into_inner(stream).expect(sole).detach().map(AcceptedInner::Uring)
             }
             StreamInner::Sim(stream) => {
                 assert_eq!(Rc::strong_count(&stream), 1, "{sole}");

@@ -163,10 +163,13 @@ impl Stream {
         self.socket.as_raw_fd()
     }
 
-    /// Duplicates the descriptor, because the ring may still use the old one for a moment.
-    pub(crate) fn detach(&self) -> io::Result<Accepted> {
-        let fd = self.socket.try_clone()?;
-        Ok(Accepted { fd, peer: self.peer, local: self.local, unread: self.unread.take() })
+    /// Duplicates the descriptor if a poll in the ring still has it.
+    pub(crate) fn detach(self) -> io::Result<Accepted> {
+        let (socket, unread) = (Rc::clone(&self.socket), self.unread.take());
+        let Stream { peer, local, .. } = self;
+        drop(self);
+        let fd = Rc::try_unwrap(socket).or_else(|polled| polled.try_clone())?;
+        Ok(Accepted { fd, peer, local, unread })
     }
 
     pub(crate) async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
