@@ -154,6 +154,9 @@ const LOGIN_FAILED: &str = "the login has failed";
 /// If a request waits longer than this, the connection notices when its client goes away.
 const HANGUP_WATCH_AFTER: Duration = Duration::from_millis(100);
 
+/// After this time, an answer that is still being written gets its own memory.
+const SHARE_MAX: Duration = Duration::from_secs(1);
+
 /// The correlation id and the answer for a request that is not served, if it gets an answer.
 fn refusal(
     error: HeaderError,
@@ -638,6 +641,11 @@ impl Connection {
     async fn write(&self, parts: &mut Vec<Bytes>) -> std::io::Result<()> {
         let limits = &self.network.limits;
         let look = limits.stall_when_short.min(limits.write_stall);
+        let writing = self.stream.write_all(parts);
+        if let Ok(written) = self.shard.timeout(SHARE_MAX.min(look), writing).await {
+            return written;
+        }
+        unshare(&self.shard, parts).await;
         let (mut left, mut stalled) = (usize::MAX, Duration::ZERO);
         loop {
             if let Ok(written) = self.shard.timeout(look, self.stream.write_all(parts)).await {
@@ -698,6 +706,20 @@ fn poll_once<T>(
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> impl Future<Output = Poll<T>> {
     poll_fn(move |context| Poll::Ready(poll(context)))
+}
+
+/// Replaces the parts by copies. A batch from the cache is a slice of a far larger buffer, which a
+/// client that does not read would keep in memory, beyond every budget.
+async fn unshare(shard: &rt::Shard, parts: &mut [Bytes]) {
+    let mut bytes_in_turn = 0;
+    for part in parts {
+        *part = Bytes::copy_from_slice(part);
+        bytes_in_turn += part.len();
+        if bytes_in_turn >= TURN_MAX_BYTES {
+            bytes_in_turn = 0;
+            shard.yield_now().await;
+        }
+    }
 }
 
 /// Appends length field, header and body as slices, without a copy of the body.

@@ -27,6 +27,8 @@ pub struct Recorder {
     pub events: RefCell<Vec<String>>,
     pub software: RefCell<Option<chronik_net::Software>>,
     pub running: Cell<usize>,
+    /// If set, the body of the next answer to a Fetch.
+    pub fetched: Cell<Option<Bytes>>,
 }
 
 struct Running(Rc<Recorder>, String);
@@ -62,7 +64,10 @@ impl Service for RecorderService {
                 }
                 RequestKind::Fetch(fetch) => {
                     wait(fetch.max_wait_ms).await;
-                    Answer::Message(ResponseKind::Fetch(FetchResponse::default()))
+                    match recorder.fetched.take() {
+                        Some(body) => Answer::Encoded(vec![body]),
+                        None => Answer::Message(ResponseKind::Fetch(FetchResponse::default())),
+                    }
                 }
                 RequestKind::ApiVersions(_) => {
                     recorder.software.replace(request.context.software.borrow().clone());
@@ -163,6 +168,7 @@ where
         events: RefCell::default(),
         software: RefCell::default(),
         running: Cell::new(0),
+        fetched: Cell::new(None),
     });
     let service: Rc<dyn Service> = Rc::new(RecorderService(Rc::clone(&recorder)));
     let server = Server {
