@@ -155,7 +155,7 @@ impl Shard {
     }
 
     /// Runs `future` behind all other tasks as long as `can_wait` is true: it is polled when the shard
-    /// has nothing else to do, and a busy shard polls one such future in each time slice. The
+    /// has nothing else to do, and a busy shard polls a few such futures each millisecond. The
     /// simulator, in which work takes no time, polls it as usual.
     pub fn in_background<'a, F: Future>(
         &'a self,

@@ -378,12 +378,12 @@ fn futures_in_the_background_take_turns_behind_other_tasks_and_never_starve() {
             })
         };
         let _tasks: Vec<_> = (0..100).map(start).collect();
-        // This task keeps the shard busy. It runs between any two of them, unless the thread is preempted.
+        // This task keeps the shard busy. It runs again after a few of them.
         let mut seen = 0;
         while seen < 100 {
             shard.yield_now().await;
             let now = order.borrow().len();
-            assert!(now <= seen + 20, "{} futures have run in a row", now - seen);
+            assert!(now <= seen + 50, "{} futures have run in a row", now - seen);
             seen = now;
         }
         assert!(order.borrow().is_sorted());

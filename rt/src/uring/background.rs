@@ -1,17 +1,33 @@
 //! The queue of futures that run behind all other tasks of a shard ([`crate::Shard::in_background`]).
 //!
-//! Each poll of such a future needs a turn. The executor gives one when no task can run, and one at
-//! the end of each time slice, so that a busy shard does not starve them. Turns go in order of arrival.
+//! Each poll of such a future needs a turn, and turns go in order of arrival. A shard gives one when
+//! no task can run. A shard that is always busy gives a few each millisecond, so none starves.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use crate::Instant;
+
+/// After turns have taken this long, the shard sleeps this long. Other threads on its CPU run meanwhile,
+/// above all the kernel's worker that completes its writes.
+const PAUSE: Duration = Duration::from_micros(50);
+/// How often a busy shard gives turns.
+const BUSY_EVERY: Duration = Duration::from_millis(1);
+/// It gives one for this many futures that wait, up to a limit. With a single turn, thousands of
+/// strangers that send single bytes would make every login time out.
+const WAITING_PER_TURN: usize = 16;
+const BUSY_TURNS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Background {
     waiting: RefCell<VecDeque<Waker>>,
     /// The number of turns that were given. It is the ticket of the first one in `waiting`.
     given: Cell<u64>,
+    last_turn: Cell<Instant>,
+    /// The first turn since the last pause.
+    working_since: Cell<Option<Instant>>,
 }
 
 impl Background {
@@ -32,13 +48,67 @@ impl Background {
         Poll::Pending
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.waiting.borrow().is_empty()
+    /// No task can run. Gives a turn or demands a pause; returns how long the shard may sleep then.
+    pub(super) fn while_idle(&self, now: Instant) -> Option<Duration> {
+        let since = self.working_since.take().unwrap_or(now);
+        if self.waiting.borrow().is_empty() {
+            return None;
+        }
+        if now > since + PAUSE {
+            return Some(PAUSE);
+        }
+        self.working_since.set(Some(since));
+        self.give_turn(now);
+        Some(Duration::ZERO)
     }
 
-    pub(super) fn give_turn(&self) {
+    /// A time slice has ended.
+    pub(super) fn while_busy(&self, now: impl Fn() -> Instant) {
+        let turns = self.waiting.borrow().len().div_ceil(WAITING_PER_TURN).min(BUSY_TURNS_MAX);
+        if turns > 0 && now() > self.last_turn.get() + BUSY_EVERY {
+            (0..turns).for_each(|_| self.give_turn(now()));
+        }
+    }
+
+    fn give_turn(&self, now: Instant) {
         let Some(first) = self.waiting.borrow_mut().pop_front() else { return };
         self.given.set(self.given.get() + 1);
+        self.last_turn.set(now);
         first.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_waiting(count: usize) -> Background {
+        let background = Background::default();
+        for _ in 0..count {
+            assert!(background.poll_turn(&mut None, Waker::noop()).is_pending());
+        }
+        background
+    }
+
+    fn at(micros: u64) -> Instant {
+        Instant::ZERO + Duration::from_micros(micros)
+    }
+
+    #[test]
+    fn a_long_turn_is_followed_by_one_pause() {
+        let background = with_waiting(3);
+        let sleeps = [0, 10, 300, 301, 302].map(|micros| background.while_idle(at(micros)));
+        let turn = Some(Duration::ZERO);
+        assert_eq!(sleeps, [turn, turn, Some(PAUSE), turn, None]);
+    }
+
+    #[test]
+    fn a_busy_shard_gives_more_turns_to_a_longer_queue() {
+        for (waiting, turns) in [(2, 1), (40, 3), (10_000, 16)] {
+            let background = with_waiting(waiting);
+            background.while_busy(|| at(5_000));
+            background.while_busy(|| at(5_300));
+            assert_eq!(background.given.get(), turns);
+        }
     }
 }

@@ -197,15 +197,7 @@ impl Loop {
                 }
                 self.ring.turn();
                 self.fire_timers();
-                self.background.give_turn();
-            } else if !self.background.is_empty() {
-                self.ring.turn();
-                self.fire_timers();
-                if queue.is_idle() || self.is_slice_over(start) {
-                    self.background.give_turn();
-                } else {
-                    continue;
-                }
+                self.background.while_busy(clock::now);
             } else if !self.rest() {
                 continue;
             }
@@ -227,7 +219,9 @@ impl Loop {
             return false;
         }
         let next = self.core.timers.borrow().next_deadline().unwrap_or(Instant::FAR);
-        let wait = next.saturating_since(clock::now()).min(FAR);
+        let now = clock::now();
+        let pause = self.background.while_idle(now);
+        let wait = next.saturating_since(now).min(pause.unwrap_or(FAR));
         let remote = self.core.queue.remote();
         if wait.is_zero() || self.ring.has_completions() {
             self.ring.turn();
