@@ -138,13 +138,25 @@ impl ScramClient {
     /// Returns the proof, and the answer that the broker must give to it. None if the broker's
     /// message is malformed.
     pub fn prove(&self, token: &[u8], password: &Secret) -> Option<(String, String)> {
+        self.prove_salted(token, |salt, iterations| {
+            self.hash.salted_password(password, salt, iterations)
+        })
+    }
+
+    /// The same for a client that keeps the salted password between logins (RFC 5802, section 5.1).
+    /// `salted` gets the salt and the number of iterations.
+    pub fn prove_salted(
+        &self,
+        token: &[u8],
+        salted: impl FnOnce(&[u8], u32) -> Vec<u8>,
+    ) -> Option<(String, String)> {
         let (hash, text) = (self.hash, std::str::from_utf8(token).ok()?);
         let mut fields = text.split(',');
         let mut field = |name| fields.next()?.strip_prefix(name);
         let nonce = field("r=").filter(|nonce| nonce.starts_with(&self.nonce))?;
         let salt = BASE64.decode(field("s=")?.as_bytes()).ok()?;
         let iterations = field("i=")?.parse().ok().filter(|count| ITERATIONS.contains(count))?;
-        let salted = hash.salted_password(password, &salt, iterations);
+        let salted = salted(&salt, iterations);
         let keys = Credential::of_salted(hash, &salted, &salt, iterations);
         let signed = format!("c=biws,r={nonce}");
         let transcript = format!("{},{text},{signed}", self.bare);

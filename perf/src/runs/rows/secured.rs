@@ -1,16 +1,19 @@
 //! P21: what TLS costs, and how much a storm of logins disturbs a producer.
 
+use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
+use std::pin::pin;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use net::client::{Client, ClientError};
-use security::sasl::{Hash, Mechanism};
+use security::sasl::{Hash, Mechanism, ScramClient};
 use security::tls::{Transport, Trust};
 use security::Secret;
 
@@ -127,25 +130,50 @@ async fn storm(
     pem: Vec<u8>,
     is_over: Arc<AtomicBool>,
 ) -> Result<f64, ClientError> {
-    // These clients would run on other machines, so their own work must not delay the broker.
+    // These clients would run on other machines, so their own work must not delay the broker. The lowest
+    // priority is not enough: a thread that computes for a millisecond at a time still doubles the p99.
+    // So they salt the password once, and pause between their steps.
     let own = fs::read_link("/proc/thread-self")?;
     let thread = own.file_name().unwrap_or_default();
     run(Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread))
         .map_err(|error| std::io::Error::other(error.to_string()))?;
-    let (begin, count) = (shard.now(), std::cell::Cell::new(0));
+    let (begin, count) = (shard.now(), Cell::new(0));
+    let salted = OnceCell::new();
     let client = async |_| {
         while !is_over.load(Ordering::Relaxed) {
             shard.sleep_until(begin + LOGIN_EVERY * count.replace(count.get() + 1)).await;
-            // A new one each time, so that no session is resumed.
-            let trust = Trust::of_file(&pem)?;
-            let transport =
-                Transport::connect(shard.connect(address).await?, "localhost", &trust).await?;
-            Client::over(transport, "storm")
-                .log_in(&shard, Mechanism::Scram(Hash::Sha256), "admin", &Secret::new(PASSWORD))
-                .await?;
+            shard.in_background(|| true, pin!(log_in(&shard, address, &pem, &salted))).await?;
         }
         Ok::<_, ClientError>(())
     };
     rt::join_all((0..LOGINS_AT_ONCE).map(&client)).await.into_iter().collect::<Result<(), _>>()?;
     Ok(f64::from(count.get()) / shard.now().saturating_since(begin).as_secs_f64())
+}
+
+/// A whole TLS handshake, and SCRAM with a new nonce.
+async fn log_in(
+    shard: &rt::Shard,
+    address: SocketAddr,
+    pem: &[u8],
+    salted: &OnceCell<Vec<u8>>,
+) -> Result<(), ClientError> {
+    // A new one each time, so that no session is resumed.
+    let trust = Trust::of_file(pem)?;
+    let transport = Transport::connect(shard.connect(address).await?, "localhost", &trust).await?;
+    let mut client = Client::over(transport, "storm");
+    let mechanism = Mechanism::Scram(Hash::Sha256).name();
+    client.call(&SaslHandshakeRequest::default().with_mechanism(mechanism.into()), 1).await?;
+    let mut exchange = async |token: String| {
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
+        client.call(&request, 2).await.map(|answer| answer.auth_bytes)
+    };
+    let salt = |salt: &[u8], iterations| {
+        let password = Secret::new(PASSWORD);
+        salted.get_or_init(|| Hash::Sha256.salted_password(&password, salt, iterations)).clone()
+    };
+    let refused = || ClientError::Login("the broker has not accepted the password".into());
+    let (scram, first) = ScramClient::begin(Hash::Sha256, "admin", &shard.random().to_string());
+    let (proof, expected) =
+        scram.prove_salted(&exchange(first).await?, salt).ok_or_else(refused)?;
+    (exchange(proof).await? == expected).then_some(()).ok_or_else(refused)
 }
