@@ -315,7 +315,7 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "P21b",
         title: "a storm of logins",
-        how: "2,000 records/s alone and beside 500 logins a second with TLS and SCRAM, nine times in turns",
+        how: "2,000 records/s alone and beside 500 logins a second with TLS and SCRAM, evenly and in bursts of 50; medians of nine turns",
         target: "p99 less than doubled",
         subjects: OURS,
         figures: secured::LOGIN_FIGURES,

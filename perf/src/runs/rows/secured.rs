@@ -1,6 +1,7 @@
 //! P21: what TLS costs, and how much a storm of logins disturbs a producer.
 
 use std::cell::{Cell, OnceCell};
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
@@ -38,12 +39,14 @@ pub const TLS_FIGURES: &[Figure] = &[
 pub const LOGIN_FIGURES: &[Figure] = &[
     figure("quiet_p99_us", "2k/s p99 us", 0),
     figure("storm_p99_us", "beside logins", 0),
+    figure("bursts_p99_us", "beside bursts", 0),
     figure("logins_s", "logins/s", 0),
 ];
 
 const PASSWORD: &str = "only-for-this-measurement";
 const LOGIN_EVERY: Duration = Duration::from_millis(2);
-const LOGINS_AT_ONCE: u32 = 16;
+/// The most logins in progress, and the size of a burst.
+const LOGINS_AT_ONCE: u32 = 50;
 /// The loads take turns this often, because the disk of a shared host has slow seconds.
 const TURNS: usize = 9;
 
@@ -78,23 +81,27 @@ pub fn logins(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let pem = fs::read(&authority).map_err(PerfError::io(authority))?;
     // A kernel without the setting has no such groups.
     let _setting = KernelSetting::one_scheduler_group();
-    let (mut quiet, mut beside, mut rates) = (Vec::new(), Vec::new(), Vec::new());
+    let mut samples = BTreeMap::<_, Vec<f64>>::new();
+    let mut note = |name: &str, value| samples.entry(name.to_owned()).or_default().push(value);
     for _ in 0..TURNS {
-        quiet.push(one_p99_us(turn, &broker.address())?);
-        let is_over = Arc::new(AtomicBool::new(false));
-        let (pem, seen) = (pem.clone(), is_over.clone());
-        let logins = thread::spawn(move || {
-            rt::uring::run_one(move |shard| storm(shard, secured, pem, seen))
-        });
-        let measured = one_p99_us(turn, &broker.address());
-        is_over.store(true, Ordering::Relaxed);
-        let rate = logins.join().expect("it does not panic");
-        rates.push(rate.map_err(|error| broker.fault(&format!("a login failed: {error}")))?);
-        beside.push(measured?);
+        note("quiet_p99_us", one_p99_us(turn, &broker.address())?);
+        for (name, together) in [("storm_p99_us", 1), ("bursts_p99_us", LOGINS_AT_ONCE)] {
+            let is_over = Arc::new(AtomicBool::new(false));
+            let (pem, seen) = (pem.clone(), is_over.clone());
+            let clients = move |shard| storm(shard, secured, pem, together, seen);
+            let logins = thread::spawn(move || rt::uring::run_one(clients));
+            let measured = one_p99_us(turn, &broker.address());
+            is_over.store(true, Ordering::Relaxed);
+            let rate = logins.join().expect("it does not panic");
+            note(
+                "logins_s",
+                rate.map_err(|error| broker.fault(&format!("a login failed: {error}")))?,
+            );
+            note(name, measured?);
+        }
     }
     let median = |samples| Spread::of(samples).expect("there are samples").median;
-    let figures = [("quiet_p99_us", quiet), ("storm_p99_us", beside), ("logins_s", rates)];
-    Ok(figures.into_iter().map(|(name, samples)| (name.to_owned(), median(samples))).collect())
+    Ok(samples.into_iter().map(|(name, samples)| (name, median(samples))).collect())
 }
 
 /// A broker with two listeners, the address of the one with TLS and SASL, and the file of its authority.
@@ -123,11 +130,13 @@ fn start(turn: &Turn<'_>) -> Result<(Running, SocketAddr, String), PerfError> {
     Ok((broker, ([127, 0, 0, 1], other.port()).into(), format!("{certs}/ca.pem")))
 }
 
-/// Connects, logs in and disconnects at a fixed rate. Returns the logins per second.
+/// Connects, logs in and disconnects at a fixed rate, `together` clients at the same moment.
+/// Returns the logins per second.
 async fn storm(
     shard: rt::Shard,
     address: SocketAddr,
     pem: Vec<u8>,
+    together: u32,
     is_over: Arc<AtomicBool>,
 ) -> Result<f64, ClientError> {
     // These clients would run on other machines, so their own work must not delay the broker. The lowest
@@ -141,7 +150,8 @@ async fn storm(
     let salted = OnceCell::new();
     let client = async |_| {
         while !is_over.load(Ordering::Relaxed) {
-            shard.sleep_until(begin + LOGIN_EVERY * count.replace(count.get() + 1)).await;
+            let number = count.replace(count.get() + 1);
+            shard.sleep_until(begin + LOGIN_EVERY * (number - number % together)).await;
             shard.in_background(|| true, pin!(log_in(&shard, address, &pem, &salted))).await?;
         }
         Ok::<_, ClientError>(())
