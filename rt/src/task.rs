@@ -228,6 +228,10 @@ impl Queue {
         }
     }
 
+    pub(crate) fn runnable_tasks(&self) -> usize {
+        self.runnable.borrow().len()
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         self.runnable.borrow().is_empty() && !self.remote.has_mail()
     }

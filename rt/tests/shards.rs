@@ -383,7 +383,7 @@ fn futures_in_the_background_take_turns_behind_other_tasks_and_never_starve() {
         while seen < 100 {
             shard.yield_now().await;
             let now = order.borrow().len();
-            assert!(now <= seen + 50, "{} futures have run in a row", now - seen);
+            assert!(now <= seen + 7, "{} futures have run in a row", now - seen);
             seen = now;
         }
         assert!(order.borrow().is_sorted());

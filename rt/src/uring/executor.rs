@@ -188,6 +188,7 @@ impl Loop {
                 return;
             }
             if queue.run_one() {
+                self.background.polled(clock::now);
                 polls = polls.wrapping_add(1);
                 if polls.is_multiple_of(POLLS_PER_TIMER_CHECK) {
                     self.fire_timers();
@@ -197,7 +198,7 @@ impl Loop {
                 }
                 self.ring.turn();
                 self.fire_timers();
-                self.background.while_busy(clock::now);
+                self.background.while_busy(queue, clock::now);
             } else if !self.rest() {
                 continue;
             }
@@ -218,12 +219,17 @@ impl Loop {
         if !self.core.queue.is_idle() {
             return false;
         }
+        if self.ring.has_completions() {
+            self.ring.turn();
+            self.background.while_busy(&self.core.queue, clock::now);
+            return true;
+        }
         let next = self.core.timers.borrow().next_deadline().unwrap_or(Instant::FAR);
         let now = clock::now();
-        let pause = self.background.while_idle(now);
+        let pause = self.background.while_idle(&self.core.queue, now);
         let wait = next.saturating_since(now).min(pause.unwrap_or(FAR));
         let remote = self.core.queue.remote();
-        if wait.is_zero() || self.ring.has_completions() {
+        if wait.is_zero() {
             self.ring.turn();
         } else if remote.prepare_sleep() {
             self.ring.sleep(wait);
