@@ -155,7 +155,7 @@ const LOGIN_FAILED: &str = "the login has failed";
 const HANGUP_WATCH_AFTER: Duration = Duration::from_millis(100);
 
 /// After this time, an answer that is still being written gets its own memory.
-const SHARE_MAX: Duration = Duration::from_secs(1);
+const UNSHARE_AFTER: Duration = Duration::from_secs(1);
 
 /// The correlation id and the answer for a request that is not served, if it gets an answer.
 fn refusal(
@@ -509,7 +509,7 @@ impl Connection {
                 None => Poll::Pending,
             })
         };
-        // Most waits are short, and watching the connection needs a descriptor and system calls.
+        // Most waits are short, and watching the connection needs a poll in the ring.
         if let Ok(result) = self.shard.timeout(HANGUP_WATCH_AFTER, turn()).await {
             return result;
         }
@@ -642,11 +642,11 @@ impl Connection {
         let limits = &self.network.limits;
         let look = limits.stall_when_short.min(limits.write_stall);
         let writing = self.stream.write_all(parts);
-        if let Ok(written) = self.shard.timeout(SHARE_MAX.min(look), writing).await {
+        if let Ok(written) = self.shard.timeout(UNSHARE_AFTER.min(look), writing).await {
             return written;
         }
         unshare(&self.shard, parts).await;
-        let (mut left, mut stalled) = (usize::MAX, Duration::ZERO);
+        let (mut left, mut stalled) = (parts.iter().map(Bytes::len).sum::<usize>(), Duration::ZERO);
         loop {
             if let Ok(written) = self.shard.timeout(look, self.stream.write_all(parts)).await {
                 return written;
@@ -708,11 +708,11 @@ fn poll_once<T>(
     poll_fn(move |context| Poll::Ready(poll(context)))
 }
 
-/// Replaces the parts by copies. A batch from the cache is a slice of a far larger buffer, which a
+/// Replaces short parts by copies. A batch from the cache is a slice of a far larger buffer, which a
 /// client that does not read would keep in memory, beyond every budget.
 async fn unshare(shard: &rt::Shard, parts: &mut [Bytes]) {
     let mut bytes_in_turn = 0;
-    for part in parts {
+    for part in parts.iter_mut().filter(|part| part.len() <= TURN_MAX_BYTES) {
         *part = Bytes::copy_from_slice(part);
         bytes_in_turn += part.len();
         if bytes_in_turn >= TURN_MAX_BYTES {

@@ -533,13 +533,14 @@ fn connections_work_on_io_uring() {
 fn a_client_that_does_not_read_keeps_no_shared_buffer_in_memory() {
     serve(Limits::default(), |server| async move {
         let cache = bytes::Bytes::from_iter((0..=250).cycle().take(8 << 20));
-        server.recorder.fetched.set(Some(cache.slice(1..)));
+        let batches = cache.chunks(16 << 10).map(|batch| cache.slice_ref(batch));
+        server.recorder.fetched.set(Some(batches.collect()));
         let mut client = server.client().await;
         client.send(&fetch(0), 4).await.expect("sends");
         server.sleep_ms(500).await;
         assert!(!cache.is_unique(), "the answer waits for its client");
         server.sleep_ms(1000).await;
         assert!(cache.is_unique());
-        assert!(client.receive_frame().await.expect("an answer").ends_with(&cache[1..]));
+        assert!(client.receive_frame().await.expect("an answer").ends_with(&cache));
     });
 }

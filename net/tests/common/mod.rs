@@ -28,7 +28,7 @@ pub struct Recorder {
     pub software: RefCell<Option<chronik_net::Software>>,
     pub running: Cell<usize>,
     /// If set, the body of the next answer to a Fetch.
-    pub fetched: Cell<Option<Bytes>>,
+    pub fetched: Cell<Option<Vec<Bytes>>>,
 }
 
 struct Running(Rc<Recorder>, String);
@@ -65,7 +65,7 @@ impl Service for RecorderService {
                 RequestKind::Fetch(fetch) => {
                     wait(fetch.max_wait_ms).await;
                     match recorder.fetched.take() {
-                        Some(body) => Answer::Encoded(vec![body]),
+                        Some(body) => Answer::Encoded(body),
                         None => Answer::Message(ResponseKind::Fetch(FetchResponse::default())),
                     }
                 }
