@@ -5,7 +5,8 @@
 //! other shard moves there, at a moment when no request is in flight. The client does not notice.
 //!
 //! Long requests stay, because two shards then share the copying and checking of their bytes. A
-//! connection that has fetched stays too, because its fetch session belongs to this shard.
+//! connection that has fetched stays too, because its fetch session belongs to this shard. The
+//! broker refuses a move to a shard that has far more connections ([`crate::Service::allows_move`]).
 
 use bytes::BytesMut;
 use rt::ShardId;

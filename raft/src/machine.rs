@@ -25,7 +25,8 @@ pub struct Leadership {
 /// Where the bytes of a committed entry are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Payload {
-    /// In memory, as a slice of the durable frame. The slice keeps the whole frame in memory.
+    /// In memory, as a slice of the durable frame. The slice keeps the memory that several frames
+    /// share.
     Bytes(Bytes),
     /// In the log, or staged. Read the entry's body by its location, and take the payload with
     /// [`crate::payload_of`], or its edges with [`crate::edges_of`] if there is a pointer. `prefix`

@@ -3,7 +3,8 @@
 //! A [`Mesh`] is created once per node, and every shard joins it once. Sending never blocks a
 //! thread: `try_send` fails if the ring is full, `send` waits for room. A task that receives must
 //! never await a send, because two full rings would wait for each other. A message wakes a sleeping
-//! shard. A busy shard checks its rings after every poll, so a message to it costs only a push.
+//! shard, unless it is not awaited ([`Sender::try_send_waking_if`]).
+//! A busy shard checks its rings after every poll, so a message to it costs only a push.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

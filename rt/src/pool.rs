@@ -2,6 +2,7 @@
 //!
 //! A thread starts when there is work and no idle thread, up to a limit, and ends after ten idle
 //! seconds. Every closure runs under `catch_unwind`, so a panic becomes an error for the caller.
+//! The broker aborts before that, in its panic hook.
 
 use std::collections::VecDeque;
 use std::panic::{catch_unwind, AssertUnwindSafe};

@@ -92,7 +92,8 @@ pub(crate) struct Remote {
     wake: Wake,
 }
 
-/// Wakes a shard's thread. It gets [`Remote::sleeping`].
+/// Wakes a shard's thread. It may clear its argument, [`Remote::sleeping`], only if it wakes the
+/// thread at once.
 pub(crate) type Wake = Box<dyn Fn(&AtomicBool) + Send + Sync>;
 
 impl Remote {

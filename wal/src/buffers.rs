@@ -3,16 +3,17 @@
 //! Callers cache slices of durable frames, so a frame must not keep much more memory than its
 //! length. But its length is not known when it is begun. So consecutive frames share an allocation:
 //! each one gives back the blocks that it has not used, and the next one begins there. Short frames
-//! are copied instead. Most of them are not cached, and would only fill the allocation.
+//! are copied instead. Most of them are not cached, and would only fill the allocation. An
+//! allocation is freed with the last slice of any of its frames.
 //!
 //! Allocations have one size, so that the allocator can use each of them again. With sizes that
 //! followed the load, the broker needed twice the memory. One per shard.
 
 use rt::{Buf, Shard};
 
-/// No frame is begun in the last part of an allocation, because it would soon be full.
-const PARTS: usize = 16;
-/// Nor in less room than this, if allocations are small.
+/// A frame is begun only where this fraction of an allocation is left, because it would soon be full.
+const ROOM_MIN_DIVISOR: usize = 16;
+/// A frame is begun only where this many bytes are left. This matters if allocations are small.
 const ROOM_MIN_BYTES: usize = 16 << 10;
 /// Frames up to this length are copied.
 const SHORT_BYTES: usize = 12 << 10;
@@ -30,7 +31,7 @@ impl FrameBuffers {
 
     /// An empty buffer with at least this capacity.
     pub fn take(&mut self, shard: &Shard, bytes: usize) -> Buf {
-        let least = bytes.max(self.allocation_bytes / PARTS).max(ROOM_MIN_BYTES);
+        let least = bytes.max(self.allocation_bytes / ROOM_MIN_DIVISOR).max(ROOM_MIN_BYTES);
         let is_first = !std::mem::replace(&mut self.was_used, true);
         match self.unused.take() {
             Some(unused) if unused.capacity() >= least => unused,

@@ -1,8 +1,8 @@
 //! Collects records into frames, and plans the place of each frame.
 //!
 //! The place of a record is known when it is appended, so each frame gets its place when it is
-//! begun: one after the other in a file, then in the next file. Body bytes are copied here and
-//! nowhere else. The buffer of a frame never grows (`buffers`): a full frame is closed, and the next
+//! begun: one after the other in a file, then in the next file. Body bytes are copied here;
+//! only short frames are copied again. The buffer of a frame never grows (`buffers`): a full frame is closed, and the next
 //! one is begun. Each frame reserves room for the inventory of the previous one (`inventory`).
 //! Without I/O; one per shard.
 

@@ -28,8 +28,8 @@ use crate::{ArchiveRef, Payload, StagedBytes};
 pub(crate) enum SlotPayload {
     /// Not durable yet: the proposer's slices.
     Gathered(Vec<Bytes>),
-    /// A slice of the durable frame, which keeps the whole frame in memory. A membership change has
-    /// a copy instead, because it is never released.
+    /// A slice of the durable frame, which keeps the memory that several frames share. A membership
+    /// change has a copy instead, because it is never released.
     Durable(Bytes),
     /// Only in the write-ahead log. `prefix` is the beginning that recovery has kept in memory.
     Logged { prefix: Bytes },

@@ -43,8 +43,8 @@ impl Bell {
         Ok(Bell { event: unsafe { OwnedFd::from_raw_fd(fd) }, ring_fd })
     }
 
-    /// A message leaves `sleeping` set: its sender may be busy for a while before it submits it, and
-    /// other threads must not rely on it.
+    /// Clears `sleeping` only if it writes to the eventfd. A message may be submitted late, so other
+    /// threads must still send their own wake-up.
     pub(super) fn wake(self: &Arc<Bell>, sleeping: &AtomicBool) {
         let send = |ring: &Rc<Ring>| ring.send_wake(self);
         let is_sent = OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) == Ok(true);

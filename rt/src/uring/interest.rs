@@ -54,8 +54,8 @@ impl Interest {
         Rc::new(Interest::bare(ring, Rc::clone(fd) as FileHold, libc::POLLOUT))
     }
 
-    /// A system call has shown that the socket is not ready: wait for a change. Changes are
-    /// reported between tasks, so any change after that system call is reported after this call.
+    /// A system call has shown that the socket is not ready: wait for a change. No completion
+    /// may be handled between that system call and this call, or a change would be lost.
     pub(super) fn exhausted(&self) {
         self.ready.set(self.hung_up.get());
     }

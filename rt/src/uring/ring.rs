@@ -46,7 +46,7 @@ pub(super) const RECEIVE_MAX_BYTES: usize = 256 << 10;
 const CANCEL_LOOK: Duration = Duration::from_millis(1);
 /// Marks the removal of the poll that has the rest of the number.
 const REMOVAL: u64 = 1 << 63;
-/// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::woken`].
+/// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::bells`].
 const FAILED_WAKE: u64 = 1 << 62;
 /// The number of completions that no operation waits for.
 const UNTRACKED: u64 = 1 << 61;
@@ -112,10 +112,10 @@ pub(crate) struct Ring {
     busy: Cell<u64>,
     /// Linux 6.1 or newer. Older kernels only report readiness, and are woken by their eventfd.
     is_recent: bool,
-    /// The shards that this ring has ever woken.
-    woken: RefCell<Vec<Arc<Bell>>>,
-    /// The places of those whose wake-up is not submitted yet.
-    waking: RefCell<Vec<usize>>,
+    /// The bells of all shards that this ring has woken so far.
+    bells: RefCell<Vec<Arc<Bell>>>,
+    /// Indexes into `bells`.
+    unsubmitted_wakes: RefCell<Vec<usize>>,
     /// When the oldest wake-up that is not submitted yet was sent, in ticks.
     waking_since: Cell<Option<u64>>,
     /// Kept to reuse its memory.
@@ -136,8 +136,8 @@ impl Ring {
             backlog: RefCell::default(),
             busy: Cell::new(0),
             is_recent,
-            woken: RefCell::default(),
-            waking: RefCell::default(),
+            bells: RefCell::default(),
+            unsubmitted_wakes: RefCell::default(),
             waking_since: Cell::new(None),
             completions: RefCell::default(),
         });
@@ -235,15 +235,15 @@ impl Ring {
         if !self.is_recent {
             return false;
         }
-        let mut woken = self.woken.borrow_mut();
-        let place = woken.iter().position(|known| Arc::ptr_eq(known, bell)).unwrap_or_else(|| {
-            woken.push(Arc::clone(bell));
-            woken.len() - 1
+        let mut bells = self.bells.borrow_mut();
+        let place = bells.iter().position(|known| Arc::ptr_eq(known, bell)).unwrap_or_else(|| {
+            bells.push(Arc::clone(bell));
+            bells.len() - 1
         });
-        if self.waking.borrow().contains(&place) {
+        if self.unsubmitted_wakes.borrow().contains(&place) {
             return true;
         }
-        self.waking.borrow_mut().push(place);
+        self.unsubmitted_wakes.borrow_mut().push(place);
         let message = opcode::MsgRingData::new(types::Fd(bell.ring_fd), 0, UNTRACKED, None).build();
         self.push(message.flags(squeue::Flags::SKIP_SUCCESS).user_data(FAILED_WAKE | place as u64));
         self.waking_since.update(|since| since.or_else(|| Some(clock::ticks())));
@@ -289,14 +289,14 @@ impl Ring {
         }
     }
 
-    /// See the field.
+    /// When the oldest wake-up that is not submitted yet was sent, in ticks.
     pub(super) fn waking_since(&self) -> Option<u64> {
         self.waking_since.get()
     }
 
     /// For a shard that ends: its last wake-ups may not be submitted, and it would not see them fail.
     pub(super) fn repeat_wakes(&self) {
-        self.woken.borrow().iter().for_each(|bell| bell.write_event());
+        self.bells.borrow().iter().for_each(|bell| bell.write_event());
     }
 
     /// Whether there are completions now.
@@ -346,7 +346,7 @@ impl Ring {
             queue.len()
         };
         drop(backlog);
-        self.waking.borrow_mut().clear();
+        self.unsubmitted_wakes.borrow_mut().clear();
         self.waking_since.set(None);
         let entered = match wait {
             // SAFETY: no argument is passed; the ring's memory is mapped.
@@ -388,7 +388,7 @@ impl Ring {
                 0 => self.complete(key, result, cqueue::more(flags)),
                 // The kernel was about to report an event, so the poll goes on.
                 REMOVAL if result == -libc::EALREADY => self.disarm_again(number),
-                FAILED_WAKE => self.woken.borrow()[number as usize].write_event(),
+                FAILED_WAKE => self.bells.borrow()[number as usize].write_event(),
                 _ => {}
             }
         }

@@ -66,7 +66,8 @@ impl Group {
 
     /// Releases the payloads that every follower has that is being sent new entries. One that does not
     /// answer, or lacks older entries, would otherwise keep them in memory for as long as it is away:
-    /// each is a slice of a frame, and keeps the whole frame. It is sent them from the log later.
+    /// each is a slice of a frame, and keeps the memory that several frames share. It is sent
+    /// them from the log later.
     fn release_payloads(&mut self, sends: bool) {
         let checkpoint = self.log().checkpoint();
         let follows = |other: &Progress| {
