@@ -534,7 +534,9 @@ fn a_client_that_does_not_read_keeps_no_shared_buffer_in_memory() {
     serve(Limits::default(), |server| async move {
         let cache = bytes::Bytes::from_iter((0..=250).cycle().take(8 << 20));
         let batches = cache.chunks(16 << 10).map(|batch| cache.slice_ref(batch));
-        server.recorder.fetched.set(Some(batches.collect()));
+        // The simulated socket keeps slices of what it has taken, so other bytes must fill it.
+        let filler = bytes::Bytes::from(vec![0; 8 << 20]);
+        server.recorder.fetched.set(Some(std::iter::once(filler).chain(batches).collect()));
         let mut client = server.client().await;
         client.send(&fetch(0), 4).await.expect("sends");
         server.sleep_ms(500).await;
