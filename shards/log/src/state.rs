@@ -258,6 +258,10 @@ impl LogState {
         let epoch = i32::try_from(batch.term.0).expect("terms fit in Kafka's epochs");
         self.epochs.assign(epoch, batch.base_offset);
         self.next_offset = batch.next_offset();
+        // A restart commits batches again that the log start of the checkpoint has already passed.
+        if batch.base_offset < self.log_start {
+            self.epochs.move_start(self.log_start.min(self.next_offset));
+        }
         self.unwritten_bytes += u64::from(batch.length);
         self.last_commit_ms = now_ms;
         self.tail.push_back(batch);

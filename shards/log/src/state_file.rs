@@ -253,9 +253,22 @@ pub(super) async fn restore(
     identity: &PartitionIdentity,
     checkpoint: &LogCheckpoint,
 ) -> Result<(EpochList, Vec<Bytes>), OpenError> {
-    let Some(file) = &checkpoint.state_file else {
-        return Ok((checkpoint.epochs.clone(), vec![checkpoint.producers.clone()]));
+    let (mut epochs, producers) = match &checkpoint.state_file {
+        Some(file) => read(context, identity, checkpoint, file).await?,
+        None => (checkpoint.epochs.clone(), vec![checkpoint.producers.clone()]),
     };
+    // The log start may have moved since the epochs were collected.
+    epochs.move_start(checkpoint.log_start.min(checkpoint.next_offset));
+    Ok((epochs, producers))
+}
+
+/// Returns the epochs and producers of the state file, followed by those of its checkpoint.
+async fn read(
+    context: &LogContext,
+    identity: &PartitionIdentity,
+    checkpoint: &LogCheckpoint,
+    file: &StateFile,
+) -> Result<(EpochList, Vec<Bytes>), OpenError> {
     let name = state_name(file.number);
     let damaged = |what: String| OpenError::StateFile { name: name.clone(), what };
     let dir = context.files.dir(identity).await;
@@ -286,8 +299,7 @@ pub(super) async fn restore(
     let StateChunks { epochs, mut producers } = chunks;
     producers.push(checkpoint.producers.clone());
     let newer = checkpoint.epochs.entries().iter().copied();
-    let mut epochs = EpochList::from_history(epochs.into_iter().chain(newer))
+    let epochs = EpochList::from_history(epochs.into_iter().chain(newer))
         .ok_or_else(|| damaged("its epochs do not rise".to_owned()))?;
-    epochs.move_start(checkpoint.log_start.min(checkpoint.next_offset));
     Ok((epochs, producers))
 }

@@ -263,3 +263,30 @@ fn a_state_file_that_is_not_what_was_written_is_refused() {
         assert!(world.disk(node).overwrite(own, 0, &chunks.encode(&identity(0))));
     });
 }
+
+/// A round collects the epochs before it waits for the disk, and reads the log start afterwards. The log
+/// start may also lie among batches that are only in the WAL, and are committed again after a restart.
+#[test]
+fn the_epochs_begin_at_the_log_start_after_a_restart() {
+    for (log_start, epoch, is_flushed) in [(3, 7, true), (6, 8, false)] {
+        lives(2, move |bench, life| async move {
+            let (partition, start) = (bench.open(0, small_segments()).await, Offset(log_start));
+            if life == 1 {
+                return assert_eq!(partition.log.epochs()[0], EpochStart { epoch, start });
+            }
+            for _ in 0..2 {
+                partition.election();
+                partition.batch(2, 5_000, 1);
+            }
+            round(&bench, &partition, 0).await;
+            partition.election();
+            partition.batch(2, 10, 1);
+
+            let checkpoint = LogCheckpoint { log_start: start, ..last_checkpoint(&bench, 0) };
+            assert_eq!(start <= checkpoint.next_offset, is_flushed);
+            let mut stored = bench.durable.checkpoints.borrow_mut();
+            let stored = stored.get_mut(&identity(0).owner).expect("a checkpoint");
+            stored.bytes = checkpoint.encode(&identity(0)).into();
+        });
+    }
+}
