@@ -9,6 +9,7 @@ use bytes::Bytes;
 use net::batch::Batches;
 use net::compress::Codec;
 use net::record_scan::{recompress, scan, Target};
+use net::record_summary::{summary, Summary};
 use net::records::DecompressedRecords;
 use net::{header, schema, RequestKind};
 use shards::coordinators::consumer_groups::records::Record;
@@ -76,10 +77,17 @@ pub fn batch(bytes: &[u8]) {
     for batch in Batches::new(Bytes::copy_from_slice(bytes)).flatten() {
         let _ = (batch.check_crc(), batch.check_fields());
         let mut seen = 0;
-        let scanned = scan(&batch, UNFOLDED_BYTES, |_| {
+        let mut all = Summary { earliest_ms: i64::MAX, latest_ms: i64::MIN, all_have_keys: true };
+        let scanned = scan(&batch, UNFOLDED_BYTES, |record| {
             seen += 1;
+            all.earliest_ms = all.earliest_ms.min(record.timestamp);
+            all.latest_ms = all.latest_ms.max(record.timestamp);
+            all.all_have_keys &= record.has_key;
             std::ops::ControlFlow::Continue(())
         });
+        if let Some(summary) = summary(&batch) {
+            assert_eq!(scanned.map(|()| all), Ok(summary));
+        }
         if let Ok(decompressed) = DecompressedRecords::new(&batch, UNFOLDED_BYTES) {
             let read = decompressed.iter().map_while(Result::ok);
             let sound = read.take_while(|record| record.check_headers().is_ok()).count();
