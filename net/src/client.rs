@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{
     encode_request_header_into_buffer, Decodable, HeaderVersion, Request, StrBytes,
 };
-use security::sasl::{Mechanism, ScramClient};
+use security::sasl::{Hash, Mechanism, ScramClient};
 use security::tls::Transport;
 use security::Secret;
 
@@ -104,6 +104,45 @@ impl Client {
         user: &str,
         password: &Secret,
     ) -> Result<i64, ClientError> {
+        match mechanism {
+            Mechanism::Scram(hash) => {
+                let salted = |salt: &[u8], count| hash.salted_password(password, salt, count);
+                self.log_in_salted(shard, hash, user, salted).await
+            }
+            Mechanism::OauthBearer => {
+                self.choose(mechanism).await?;
+                let (error, lifetime_ms) = self
+                    .send_token(format!("n,,\x01auth=Bearer {}\x01\x01", password.reveal()))
+                    .await?;
+                let refused = || ClientError::Login("the broker refuses the token".into());
+                error.is_empty().then_some(lifetime_ms).ok_or_else(refused)
+            }
+            Mechanism::Plain => {
+                self.choose(mechanism).await?;
+                Ok(self.send_token(format!("\0{user}\0{}", password.reveal())).await?.1)
+            }
+        }
+    }
+
+    /// The same with SCRAM, for a client that keeps its salted password; see
+    /// [`ScramClient::prove_salted`].
+    pub async fn log_in_salted(
+        &mut self,
+        shard: &rt::Shard,
+        hash: Hash,
+        user: &str,
+        salted: impl FnOnce(&[u8], u32) -> Vec<u8>,
+    ) -> Result<i64, ClientError> {
+        self.choose(Mechanism::Scram(hash)).await?;
+        let impostor = || ClientError::Login("the broker has not proved who it is".into());
+        let (scram, first) = ScramClient::begin(hash, user, &crate::login::nonce(shard));
+        let (salt, _) = self.send_token(first).await?;
+        let (proof, expected) = scram.prove_salted(&salt, salted).ok_or_else(impostor)?;
+        let (signature, lifetime_ms) = self.send_token(proof).await?;
+        (signature == expected).then_some(lifetime_ms).ok_or_else(impostor)
+    }
+
+    async fn choose(&mut self, mechanism: Mechanism) -> Result<(), ClientError> {
         let handshake = SaslHandshakeRequest::default().with_mechanism(mechanism.name().into());
         let answer = self.call(&handshake, 1).await?;
         if answer.error_code != 0 {
@@ -112,25 +151,7 @@ impl Client {
                 "the listener refuses {name}; it offers {offered:?}"
             )));
         }
-        let hash = match mechanism {
-            Mechanism::Scram(hash) => hash,
-            Mechanism::OauthBearer => {
-                let (error, lifetime_ms) = self
-                    .send_token(format!("n,,\x01auth=Bearer {}\x01\x01", password.reveal()))
-                    .await?;
-                let refused = || ClientError::Login("the broker refuses the token".into());
-                return error.is_empty().then_some(lifetime_ms).ok_or_else(refused);
-            }
-            Mechanism::Plain => {
-                return Ok(self.send_token(format!("\0{user}\0{}", password.reveal())).await?.1)
-            }
-        };
-        let impostor = || ClientError::Login("the broker has not proved who it is".into());
-        let (scram, first) = ScramClient::begin(hash, user, &crate::login::nonce(shard));
-        let (salt, _) = self.send_token(first).await?;
-        let (proof, expected) = scram.prove(&salt, password).ok_or_else(impostor)?;
-        let (signature, lifetime_ms) = self.send_token(proof).await?;
-        (signature == expected).then_some(lifetime_ms).ok_or_else(impostor)
+        Ok(())
     }
 
     /// Returns the broker's token and the lifetime of the session.

@@ -12,9 +12,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use net::client::{Client, ClientError};
-use security::sasl::{Hash, Mechanism, ScramClient};
+use security::sasl::Hash;
 use security::tls::{Transport, Trust};
 use security::Secret;
 
@@ -24,8 +23,7 @@ use super::{figure, Figure};
 use crate::error::PerfError;
 use crate::runs::kernel_setting::KernelSetting;
 use crate::runs::lab::{run, Turn};
-use crate::runs::record::Figures;
-use crate::runs::record::Spread;
+use crate::runs::record::{Figures, Spread};
 use crate::runs::seat::Seat;
 use crate::runs::subject::{Brokers, Running};
 
@@ -140,7 +138,7 @@ async fn storm(
     is_over: Arc<AtomicBool>,
 ) -> Result<f64, ClientError> {
     // These clients would run on other machines, so their own work must not delay the broker. The lowest
-    // priority is not enough: a thread that computes for a millisecond at a time still doubles the p99.
+    // priority is not enough: a thread that computes for a millisecond at a time still raises the p99.
     // So they salt the password once, and pause between their steps.
     let own = fs::read_link("/proc/thread-self")?;
     let thread = own.file_name().unwrap_or_default();
@@ -170,20 +168,12 @@ async fn log_in(
     // A new one each time, so that no session is resumed.
     let trust = Trust::of_file(pem)?;
     let transport = Transport::connect(shard.connect(address).await?, "localhost", &trust).await?;
-    let mut client = Client::over(transport, "storm");
-    let mechanism = Mechanism::Scram(Hash::Sha256).name();
-    client.call(&SaslHandshakeRequest::default().with_mechanism(mechanism.into()), 1).await?;
-    let mut exchange = async |token: String| {
-        let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
-        client.call(&request, 2).await.map(|answer| answer.auth_bytes)
-    };
     let salt = |salt: &[u8], iterations| {
         let password = Secret::new(PASSWORD);
         salted.get_or_init(|| Hash::Sha256.salted_password(&password, salt, iterations)).clone()
     };
-    let refused = || ClientError::Login("the broker has not accepted the password".into());
-    let (scram, first) = ScramClient::begin(Hash::Sha256, "admin", &shard.random().to_string());
-    let (proof, expected) =
-        scram.prove_salted(&exchange(first).await?, salt).ok_or_else(refused)?;
-    (exchange(proof).await? == expected).then_some(()).ok_or_else(refused)
+    Client::over(transport, "storm")
+        .log_in_salted(shard, Hash::Sha256, "admin", salt)
+        .await
+        .map(drop)
 }
