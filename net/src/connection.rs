@@ -125,8 +125,6 @@ struct Connection {
     pipeline: RefCell<Pipeline>,
     /// Set by the writing half when the reading half may be able to start more requests.
     progress: Cell<bool>,
-    /// Set when reading ends with [`Ended::Moves`].
-    departure: Cell<Option<Departure>>,
 }
 
 impl Idleness for Connection {
@@ -186,8 +184,8 @@ impl Connection {
         service: Rc<dyn Service>,
         context: ConnectionContext,
     ) -> Connection {
-        let (context, (pipeline, progress, departure)) = (Rc::new(context), Default::default());
-        Connection { shard, stream, network, service, context, pipeline, progress, departure }
+        let (context, (pipeline, progress)) = (Rc::new(context), Default::default());
+        Connection { shard, stream, network, service, context, pipeline, progress }
     }
 
     fn frames(&self) -> FrameReader {
@@ -348,12 +346,10 @@ impl Connection {
         if let Some(to) = destination {
             // A client that waits for each answer has no request in flight when its next one arrives.
             frames.first_bytes(self).await?;
-            let session = login.and_then(Login::session);
-            if self.is_idle() && session.is_some() == login.is_some() {
+            if self.is_idle() && login.is_none_or(Login::is_authenticated) {
                 if self.service.allows_move(to) {
-                    let unread = frames.take_buffer();
-                    self.departure.set(Some(Departure { to, unread, session }));
-                    return Err(Ended::Moves);
+                    let (unread, session) = (frames.take_buffer(), login.and_then(Login::session));
+                    return Err(Ended::Moves(Box::new(Departure { to, unread, session })));
                 }
                 self.context.affinity.borrow_mut().refused();
             }
@@ -675,7 +671,7 @@ impl Connection {
     /// Closes the connection, or returns it if it moves.
     async fn end(self, ended: Ended) -> Option<Box<Moving>> {
         self.report(&ended);
-        let (Ended::Moves, Some(departure)) = (ended, self.departure.take()) else {
+        let Ended::Moves(departure) = ended else {
             self.stream.close().await;
             return None;
         };
@@ -683,13 +679,13 @@ impl Connection {
         let detached = self.stream.detach().inspect_err(|error| {
             tracing::warn!(%peer, "connection closed, because it cannot move to another shard: {error}");
         });
-        Some(Box::new(Moving { departure, transport: detached.ok()?, client }))
+        Some(Box::new(Moving { departure: *departure, transport: detached.ok()?, client }))
     }
 
     fn report(&self, ended: &Ended) {
         let stats = &self.network.stats;
         match ended {
-            Ended::Eof | Ended::CutFrame | Ended::Io(_) | Ended::Stopped(_) | Ended::Moves => {}
+            Ended::Eof | Ended::CutFrame | Ended::Io(_) | Ended::Stopped(_) | Ended::Moves(_) => {}
             Ended::Idle => add(&stats.connections_idle_closed, 1),
             Ended::BadLength(_) | Ended::Header(_) | Ended::BadBody => {
                 add(&stats.connections_refused, 1)

@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::header::{self, HeaderError};
 use crate::limits::{Charge, Network};
+use crate::moving::Departure;
 use crate::stats::add;
 use crate::tls::Transport;
 
@@ -40,7 +41,7 @@ pub(crate) enum Ended {
     #[error("closed by the broker: {0}")]
     Stopped(&'static str),
     #[error("it moves to another shard")]
-    Moves,
+    Moves(Box<Departure>),
 }
 
 /// Bytes of a length field.

@@ -51,7 +51,7 @@ enum Step {
     Failed,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Session {
     user: String,
     mechanism: Mechanism,
@@ -80,9 +80,9 @@ impl Login {
         }
     }
 
-    /// What a connection that moves takes with it. `None` unless the client is logged in.
+    /// What a connection that moves takes with it.
     pub(crate) fn session(&self) -> Option<Session> {
-        self.session.clone().filter(|_| self.is_authenticated())
+        self.session.clone()
     }
 
     /// Continues a session that has begun on another shard.

@@ -1,7 +1,7 @@
 //! Moves a connection to the shard that does its work.
 //!
-//! A Produce for another shard wakes that shard, and its reply wakes this one. For a short request
-//! that costs about as much as the rest. So a connection whose short Produce requests all go to one
+//! A Produce for another shard wakes that shard, and its reply wakes this one. A short request
+//! gains little from two shards. So a connection whose short Produce requests all go to one
 //! other shard moves there, at a moment when no request is in flight. The client does not notice.
 //!
 //! Long requests stay, because two shards then share the copying and checking of their bytes. A
@@ -54,6 +54,7 @@ impl Affinity {
 }
 
 /// What the reading half of a connection leaves behind for the next shard.
+#[derive(Debug)]
 pub(crate) struct Departure {
     pub to: ShardId,
     /// The beginning of the next request.
