@@ -455,6 +455,9 @@ impl<P> Replica<P> {
 
     fn drop_damaged(&mut self, files: &mut Files, owner: Owner) {
         self.lost = None;
+        if self.entries.values().all(|entry| !entry.damaged) {
+            return;
+        }
         for entry in self.entries.values().filter(|entry| entry.damaged) {
             files.release(owner, Some(entry.location));
         }
