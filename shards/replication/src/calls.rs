@@ -167,8 +167,7 @@ impl Network {
             Ok(link) => link?,
             Err(rt::Elapsed) => return Err(CallError::Timeout { node, patience, unsent: true }),
         };
-        let left = deadline.saturating_since(net.shard.now());
-        let Ok(_slot) = net.shard.timeout(left, link.calls.slots.acquire(1)).await else {
+        let Ok(_slot) = net.shard.timeout_at(deadline, link.calls.slots.acquire(1)).await else {
             return Err(CallError::Timeout { node, patience, unsent: true });
         };
         let id = net.next_call();
