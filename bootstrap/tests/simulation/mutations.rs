@@ -50,9 +50,7 @@ fn mutation_accept_stale_block() {
 
 #[test]
 fn mutation_ignore_checksum() {
-    // A torn descriptor fails an assertion before a client can see its record.
-    let signs = ["INVENTED", "LOST", "the payload has the length in its descriptor"];
-    is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &signs);
+    is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &["INVENTED", "LOST"]);
 }
 
 #[test]
