@@ -1,7 +1,7 @@
 //! Checks the records of a usual batch in one short loop.
 //!
 //! Nearly all uncompressed batches have consecutive offsets, no headers, and numbers of at most two
-//! bytes. This file accepts only those, with a third of the instructions of the full parser. It
+//! bytes. This file accepts only those, with fewer instructions than the full parser. It
 //! reports no errors: `record_scan.rs` judges every batch that it does not accept. Pure; on any shard.
 
 use crate::batch::{Batch, TimestampType, HEADER_BYTES};

@@ -1,8 +1,8 @@
 //! Checks whether the machine allows shards to start, and tells the operator what to change.
 //!
 //! Runs on a plain thread before any shard exists. The checks change nothing. [`raise_open_files`]
-//! raises this process's limit to the maximum; [`restrict_huge_pages`] and [`keep_freed_memory`] change
-//! how it gets its memory.
+//! raises this process's limit to the maximum; [`keep_freed_memory`] changes how
+//! it gets its memory.
 
 use std::io;
 

@@ -23,7 +23,7 @@ const COMMON: &[&str] = &[
     "log_filter",
 ];
 
-/// Adds `--config` and a flag for every option in the registry, except for secrets.
+/// Adds `--config` and one flag for each option. Secret options get no flag.
 pub fn with_options(command: Command) -> Command {
     let file = Arg::new("config")
         .long("config")
