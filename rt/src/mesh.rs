@@ -406,8 +406,7 @@ mod tests {
 
     /// A shard that the test runs step by step.
     fn seat(mesh: &Mesh<u32>, id: u16) -> (Queue, Rc<Inner<u32>>) {
-        let queue =
-            Queue::new(Remote::new(Box::new(|sleeping| sleeping.store(false, Ordering::Relaxed))));
+        let queue = Queue::new(Remote::new(Box::new(|remote| remote.awake())));
         let inner = Rc::new(mesh.take_seat(ShardId(id), queue.remote()));
         queue.add_hook(Rc::clone(&inner) as Rc<dyn MailHook>);
         queue.take_mail();

@@ -92,9 +92,8 @@ pub(crate) struct Remote {
     wake: Wake,
 }
 
-/// Wakes a shard's thread. It may clear its argument, [`Remote::sleeping`], only if it wakes the
-/// thread at once.
-pub(crate) type Wake = Box<dyn Fn(&AtomicBool) + Send + Sync>;
+/// Wakes a shard's thread. It may clear [`Remote::sleeping`] only if it wakes the thread at once.
+pub(crate) type Wake = Box<dyn Fn(&Arc<Remote>) + Send + Sync>;
 
 impl Remote {
     pub(crate) fn new(wake: Wake) -> Arc<Remote> {
@@ -112,7 +111,7 @@ impl Remote {
         self.inbox.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    fn push(&self, runnable: Runnable) {
+    fn push(self: &Arc<Remote>, runnable: Runnable) {
         if self.closed.load(Ordering::Acquire) {
             // SAFETY of the design: the future may hold !Send values and its shard is gone.
             std::mem::forget(runnable);
@@ -123,21 +122,27 @@ impl Remote {
     }
 
     /// Tells the shard that something was pushed to it, and wakes its thread if it sleeps.
-    pub(crate) fn signal(&self) {
+    pub(crate) fn signal(self: &Arc<Remote>) {
         self.signal_if(None);
     }
 
     /// The same, but the thread sleeps on if `is_awaited` is false. Only the shard sets that, and it
     /// checks its mail afterwards.
-    pub(crate) fn signal_if(&self, is_awaited: Option<&AtomicBool>) {
+    pub(crate) fn signal_if(self: &Arc<Remote>, is_awaited: Option<&AtomicBool>) {
         self.mail.store(true, Ordering::Release);
         // Pairs with the fence in `prepare_sleep`: either this thread sees `sleeping` and
         // `is_awaited`, or the shard sees `mail`.
         fence(Ordering::SeqCst);
         let is_awaited = is_awaited.is_none_or(|it| it.load(Ordering::Relaxed));
         if is_awaited && self.sleeping.load(Ordering::Relaxed) {
-            (self.wake)(&self.sleeping);
+            (self.wake)(self);
         }
+    }
+
+    /// Whether a wake-up that [`Remote::signal`] has asked this thread for is still needed. A shard
+    /// that has woken up since then checks its mail before it sleeps again.
+    pub(crate) fn sleeps_on_mail(&self) -> bool {
+        self.sleeping.load(Ordering::Relaxed) && self.has_mail()
     }
 
     pub(crate) fn has_mail(&self) -> bool {
@@ -480,5 +485,18 @@ mod tests {
         assert!(!done.get());
         run(&queue);
         assert!(done.get());
+    }
+
+    #[test]
+    fn a_wake_up_is_needed_until_the_shard_has_woken_up() {
+        let queue = queue();
+        let remote = queue.remote();
+        assert!(remote.prepare_sleep());
+        remote.signal();
+        assert!(remote.sleeps_on_mail());
+        remote.awake();
+        assert!(!remote.sleeps_on_mail() && !remote.prepare_sleep());
+        queue.take_mail();
+        assert!(remote.prepare_sleep() && !remote.sleeps_on_mail());
     }
 }

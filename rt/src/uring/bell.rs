@@ -2,16 +2,18 @@
 //!
 //! A plain thread writes to the shard's eventfd. Another shard sends a message from ring to ring
 //! (`IORING_OP_MSG_RING`) instead, which is submitted together with its other operations and needs no
-//! system call of its own. The executor submits it before it sleeps or ends, and otherwise soon.
+//! system call of its own. The executor submits it before it sleeps or ends, and otherwise soon. The message is left
+//! out if the other shard has found its mail by then.
 
 use std::cell::RefCell;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use super::ring::Ring;
+use crate::task::Remote;
 
 thread_local! {
     /// The ring of the shard that runs on this thread, while it submits messages.
@@ -45,10 +47,10 @@ impl Bell {
 
     /// Clears `sleeping` only if it writes to the eventfd. A message may be submitted late, so other
     /// threads must still send their own wake-up.
-    pub(super) fn wake(self: &Arc<Bell>, sleeping: &AtomicBool) {
-        let send = |ring: &Rc<Ring>| ring.send_wake(self);
+    pub(super) fn wake(self: &Arc<Bell>, remote: &Arc<Remote>) {
+        let send = |ring: &Rc<Ring>| ring.send_wake(self, remote);
         let is_sent = OWN_RING.try_with(|own| own.borrow().as_ref().is_some_and(send)) == Ok(true);
-        if !is_sent && sleeping.swap(false, Ordering::AcqRel) {
+        if !is_sent && remote.sleeping.swap(false, Ordering::AcqRel) {
             self.write_event();
         }
     }

@@ -141,7 +141,7 @@ where
 
 /// Creates the shard's state, and registers it so that the node's other threads can reach it.
 fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
-    let remote = Remote::new(Box::new(move |sleeping| bell.wake(sleeping)));
+    let remote = Remote::new(Box::new(move |remote| bell.wake(remote)));
     let mut seed = [0; 8];
     // The seed is used only for jitter, so the clock suffices if the system has no randomness.
     if getrandom::fill(&mut seed).is_err() {

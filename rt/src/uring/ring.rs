@@ -29,6 +29,7 @@ use super::clock;
 use super::interest::Interest;
 use crate::buf::BLOCK_BYTES;
 use crate::local::oneshot::{oneshot, Receiver, Sender};
+use crate::task::Remote;
 use crate::Buf;
 
 /// The maximum number of entries that one call submits. Further entries wait.
@@ -106,14 +107,14 @@ impl Ops {
 pub(crate) struct Ring {
     uring: RefCell<Option<IoUring>>,
     ops: RefCell<Ops>,
-    /// Entries for which the submission queue had no room.
-    backlog: RefCell<VecDeque<squeue::Entry>>,
+    /// Entries that are not in the submission queue yet.
+    queued: RefCell<VecDeque<squeue::Entry>>,
     /// The number of operations on files that are not complete.
     busy: Cell<u64>,
     /// Linux 6.1 or newer. Older kernels only report readiness, and are woken by their eventfd.
     is_recent: bool,
-    /// The bells of all shards that this ring has woken so far.
-    bells: RefCell<Vec<Arc<Bell>>>,
+    /// All shards that this ring has woken so far.
+    bells: RefCell<Vec<(Arc<Bell>, Arc<Remote>)>>,
     /// Indexes into `bells`.
     unsubmitted_wakes: RefCell<Vec<usize>>,
     /// When the oldest wake-up that is not submitted yet was sent, in ticks.
@@ -133,7 +134,7 @@ impl Ring {
         let ring = Rc::new(Ring {
             uring: RefCell::new(Some(uring)),
             ops: RefCell::default(),
-            backlog: RefCell::default(),
+            queued: RefCell::default(),
             busy: Cell::new(0),
             is_recent,
             bells: RefCell::default(),
@@ -231,21 +232,19 @@ impl Ring {
     }
 
     /// Wakes another shard when new operations are submitted. False if this kernel cannot.
-    pub(super) fn send_wake(&self, bell: &Arc<Bell>) -> bool {
+    pub(super) fn send_wake(&self, bell: &Arc<Bell>, remote: &Arc<Remote>) -> bool {
         if !self.is_recent {
             return false;
         }
         let mut bells = self.bells.borrow_mut();
-        let place = bells.iter().position(|known| Arc::ptr_eq(known, bell)).unwrap_or_else(|| {
-            bells.push(Arc::clone(bell));
-            bells.len() - 1
-        });
-        if self.unsubmitted_wakes.borrow().contains(&place) {
-            return true;
+        let place =
+            bells.iter().position(|(known, _)| Arc::ptr_eq(known, bell)).unwrap_or_else(|| {
+                bells.push((Arc::clone(bell), Arc::clone(remote)));
+                bells.len() - 1
+            });
+        if !self.unsubmitted_wakes.borrow().contains(&place) {
+            self.unsubmitted_wakes.borrow_mut().push(place);
         }
-        self.unsubmitted_wakes.borrow_mut().push(place);
-        let message = opcode::MsgRingData::new(types::Fd(bell.ring_fd), 0, UNTRACKED, None).build();
-        self.push(message.flags(squeue::Flags::SKIP_SUCCESS).user_data(FAILED_WAKE | place as u64));
         self.waking_since.update(|since| since.or_else(|| Some(clock::ticks())));
         true
     }
@@ -265,28 +264,14 @@ impl Ring {
     }
 
     fn push(&self, entry: squeue::Entry) {
-        let mut backlog = self.backlog.borrow_mut();
-        let mut uring = self.uring.borrow_mut();
-        let Some(uring) = uring.as_mut() else { return };
-        // SAFETY: paths, buffers and descriptors of an entry are kept by `ops` until its completion.
-        if !backlog.is_empty() || unsafe { uring.submission().push(&entry) }.is_err() {
-            backlog.push_back(entry);
-        }
+        self.queued.borrow_mut().push_back(entry);
     }
 
     // The executor's side.
 
     /// Submits new operations and handles completions, without waiting.
     pub(super) fn turn(&self) {
-        loop {
-            if let Err(error) = self.enter(Wait::No) {
-                fail(&error);
-            }
-            self.process();
-            if self.backlog.borrow().is_empty() {
-                return;
-            }
-        }
+        self.exchange(Wait::No);
     }
 
     /// When the oldest wake-up that is not submitted yet was sent, in ticks.
@@ -296,7 +281,7 @@ impl Ring {
 
     /// For a shard that ends: its last wake-ups may not be submitted, and it would not see them fail.
     pub(super) fn repeat_wakes(&self) {
-        self.bells.borrow().iter().for_each(|bell| bell.write_event());
+        self.bells.borrow().iter().for_each(|(bell, _)| bell.write_event());
     }
 
     /// Whether there are completions now.
@@ -308,13 +293,7 @@ impl Ring {
 
     /// Submits new operations and sleeps until one completes, but no longer than `wait`.
     pub(super) fn sleep(&self, wait: Duration) {
-        if !self.backlog.borrow().is_empty() {
-            return self.turn();
-        }
-        if let Err(error) = self.enter(Wait::Until(wait)) {
-            fail(&error);
-        }
-        self.process();
+        self.exchange(Wait::Until(wait));
     }
 
     /// Closes the ring. No operation on a file may be in flight. Sockets that were kept open for
@@ -330,24 +309,47 @@ impl Ring {
         }
     }
 
+    /// Submits all that is queued, and handles completions.
+    fn exchange(&self, mut wait: Wait) {
+        self.waking_since.set(None);
+        self.queue_wakes();
+        while self.fill_submission_queue() {
+            self.enter(Wait::No).unwrap_or_else(|error| fail(&error));
+            self.process();
+            // These completions may have woken tasks.
+            wait = Wait::No;
+        }
+        self.enter(wait).unwrap_or_else(|error| fail(&error));
+        self.process();
+    }
+
+    /// They go first, because the kernel takes some 20 us to submit a write.
+    fn queue_wakes(&self) {
+        for place in self.unsubmitted_wakes.borrow_mut().drain(..) {
+            let (bell, remote) = &self.bells.borrow()[place];
+            if remote.sleeps_on_mail() {
+                let message = opcode::MsgRingData::new(types::Fd(bell.ring_fd), 0, UNTRACKED, None);
+                let message = message.build().flags(squeue::Flags::SKIP_SUCCESS);
+                self.queued.borrow_mut().push_front(message.user_data(FAILED_WAKE | place as u64));
+            }
+        }
+    }
+
+    /// Returns whether entries are left for which it had no room.
+    fn fill_submission_queue(&self) -> bool {
+        let (mut uring, mut queued) = (self.uring.borrow_mut(), self.queued.borrow_mut());
+        let Some(mut queue) = uring.as_mut().map(IoUring::submission) else { return false };
+        // SAFETY: paths, buffers and descriptors of an entry are kept by `ops` until its completion.
+        while queued.front().is_some_and(|entry| unsafe { queue.push(entry) }.is_ok()) {
+            queued.pop_front();
+        }
+        !queued.is_empty()
+    }
+
     fn enter(&self, wait: Wait) -> io::Result<()> {
         let mut uring = self.uring.borrow_mut();
         let Some(uring) = uring.as_mut() else { return Ok(()) };
-        let mut backlog = self.backlog.borrow_mut();
-        let fresh = {
-            let mut queue = uring.submission();
-            while let Some(entry) = backlog.pop_front() {
-                // SAFETY: as in `push`.
-                if unsafe { queue.push(&entry) }.is_err() {
-                    backlog.push_front(entry);
-                    break;
-                }
-            }
-            queue.len()
-        };
-        drop(backlog);
-        self.unsubmitted_wakes.borrow_mut().clear();
-        self.waking_since.set(None);
+        let fresh = uring.submission().len();
         let entered = match wait {
             // SAFETY: no argument is passed; the ring's memory is mapped.
             Wait::No => unsafe {
@@ -388,7 +390,7 @@ impl Ring {
                 0 => self.complete(key, result, cqueue::more(flags)),
                 // The kernel was about to report an event, so the poll goes on.
                 REMOVAL if result == -libc::EALREADY => self.disarm_again(number),
-                FAILED_WAKE => self.bells.borrow()[number as usize].write_event(),
+                FAILED_WAKE => self.bells.borrow()[number as usize].0.write_event(),
                 _ => {}
             }
         }
