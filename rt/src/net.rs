@@ -156,8 +156,27 @@ impl Stream {
         }
     }
 
-    /// Detaches the connection from this shard, so that another one can adopt it. Unread bytes stay
-    /// in the connection.
+    /// From now on, [`Stream::write_all`] may return before the kernel has the bytes of a short write.
+    /// They are sent with the shard's next system call, in order, and an error is reported by a later
+    /// write. If the socket is full when the stream is shut down or dropped, they are lost;
+    /// [`Stream::flush`] prevents that. The simulator does not defer writes.
+    pub fn defer_short_writes(&self) {
+        match &self.inner {
+            StreamInner::Uring(stream) => stream.defer_short_writes(),
+            StreamInner::Sim(_) => {}
+        }
+    }
+
+    /// Waits until the kernel has the bytes of all deferred writes. Fails as a write does.
+    pub async fn flush(&self) -> io::Result<()> {
+        match &self.inner {
+            StreamInner::Uring(stream) => stream.flush().await,
+            StreamInner::Sim(_) => Ok(()),
+        }
+    }
+
+    /// Detaches the connection from this shard, so that another one can adopt it. Unread and unsent
+    /// bytes stay in the connection.
     ///
     /// # Panics
     /// If the stream has other clones.

@@ -63,6 +63,10 @@ conform!(
     refused_connections,
     a_detached_stream_is_adopted_again,
     a_dropped_read_loses_nothing,
+    deferred_writes_keep_their_order,
+    deferred_writes_are_sent_before_the_end,
+    deferred_writes_outlast_a_full_socket,
+    a_deferred_write_fails_later,
     datagrams_arrive_whole_with_their_sender,
     addresses_resolve_to_themselves,
     mesh_to_itself,
@@ -531,6 +535,88 @@ async fn a_dropped_read_loses_nothing(shard: Shard, _: PathBuf) {
         let rest = shard.timeout(PATIENCE, read_exactly(&server, 4)).await.expect("all arrives");
         assert_eq!([first, rest].concat(), b"hello!");
     }
+}
+
+/// The bytes of a test's stream from this position on.
+fn numbered(position: usize, len: usize) -> Vec<Bytes> {
+    vec![(position..position + len).map(|at| (at % 251) as u8).collect()]
+}
+
+async fn expect_numbered(shard: &Shard, stream: &Stream, len: usize) {
+    let read = shard.timeout(PATIENCE, read_exactly(stream, len)).await.expect("all arrives");
+    assert!(read == numbered(0, len)[0], "the bytes differ");
+}
+
+async fn deferred_writes_keep_their_order(shard: Shard, _: PathBuf) {
+    let (client, server) = pair(&shard).await;
+    server.defer_short_writes();
+    let mut written = 0;
+    for len in [1, 0, 3000, 3000, 10, 5000, 4096, 1, 7] {
+        server.write_all(&mut numbered(written, len)).await.expect("write");
+        written += len;
+    }
+    expect_numbered(&shard, &client, written).await;
+}
+
+async fn deferred_writes_are_sent_before_the_end(shard: Shard, _: PathBuf) {
+    let ends: [fn(Stream) -> Option<Stream>; 3] = [
+        |_| None,
+        |stream| Some(stream).inspect(Stream::shutdown),
+        |stream| stream.detach().map(|_| None).expect("detach"),
+    ];
+    for end in ends {
+        let (client, server) = pair(&shard).await;
+        server.defer_short_writes();
+        server.write_all(&mut numbered(0, 10)).await.expect("write");
+        let _kept = end(server);
+        expect_numbered(&shard, &client, 10).await;
+        assert_eq!(client.read_into(&mut BytesMut::new()).await.expect("end"), 0);
+    }
+}
+
+/// Makes short writes until one has to wait. Returns the number of bytes that were accepted.
+async fn fill_with_deferred_writes(shard: &Shard, stream: &Stream) -> usize {
+    stream.defer_short_writes();
+    let mut written = 0;
+    loop {
+        let mut parts = numbered(written, 4000);
+        let outcome = shard.timeout(Duration::from_millis(20), stream.write_all(&mut parts)).await;
+        written += 4000 - parts.iter().map(Bytes::len).sum::<usize>();
+        let Ok(outcome) = outcome else { return written };
+        outcome.expect("write");
+        shard.sleep(Duration::from_micros(100)).await;
+    }
+}
+
+async fn deferred_writes_outlast_a_full_socket(shard: Shard, _: PathBuf) {
+    for then in ["wait", "move", "flush and close"] {
+        let (client, server) = pair(&shard).await;
+        let written = fill_with_deferred_writes(&shard, &server).await;
+        let inner = shard.clone();
+        let _writer = shard.spawn(async move {
+            let _kept = match then {
+                "wait" => server,
+                "move" => inner.adopt(server.detach().expect("detach")),
+                _ => return server.flush().await.expect("flush"),
+            };
+            std::future::pending().await
+        });
+        shard.sleep(Duration::from_millis(5)).await;
+        expect_numbered(&shard, &client, written).await;
+    }
+}
+
+async fn a_deferred_write_fails_later(shard: Shard, _: PathBuf) {
+    let (client, server) = pair(&shard).await;
+    server.defer_short_writes();
+    drop(client);
+    for _ in 0..100 {
+        if server.write_all(&mut numbered(0, 1)).await.is_err() {
+            return;
+        }
+        shard.sleep(Duration::from_millis(5)).await;
+    }
+    panic!("no write has noticed that the peer is gone");
 }
 
 async fn datagrams_arrive_whole_with_their_sender(shard: Shard, _: PathBuf) {

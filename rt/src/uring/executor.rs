@@ -29,8 +29,8 @@ use crate::{Instant, Shard, ShardId};
 
 /// How long tasks run before completions are checked.
 const SLICE: Duration = Duration::from_micros(300);
-/// How long they run after one of them has sent a wake-up to another shard.
-const WAKE_DELAY: Duration = Duration::from_micros(50);
+/// How long they run after one of them has woken another shard or deferred a write to a socket.
+const URGENT_DELAY: Duration = Duration::from_micros(50);
 /// Longer than any process runs, and far from overflow.
 const FAR: Duration = Duration::from_secs(3600 * 24 * 365);
 /// How often a shard that ends checks whether its last operations are complete.
@@ -116,7 +116,7 @@ where
         node: Arc::clone(&spec.node),
         ring: Rc::clone(&ring),
         slice_ticks: clock::ticks_in(SLICE),
-        wake_ticks: clock::ticks_in(WAKE_DELAY),
+        urgent_ticks: clock::ticks_in(URGENT_DELAY),
     };
     bell::send_through(Some(Rc::clone(&ring)));
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| turns.run())) {
@@ -172,7 +172,7 @@ struct Loop {
     node: Arc<Node>,
     ring: Rc<Ring>,
     slice_ticks: u64,
-    wake_ticks: u64,
+    urgent_ticks: u64,
 }
 
 impl Loop {
@@ -210,7 +210,7 @@ impl Loop {
     fn is_slice_over(&self, start: u64) -> bool {
         let now = clock::ticks();
         now.wrapping_sub(start) > self.slice_ticks
-            || self.ring.waking_since().is_some_and(|at| now.wrapping_sub(at) > self.wake_ticks)
+            || self.ring.urgent_since().is_some_and(|at| now.wrapping_sub(at) > self.urgent_ticks)
     }
 
     /// No task can run: sleeps until there is work. False if there is work before the ring was used.

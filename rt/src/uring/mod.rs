@@ -10,6 +10,7 @@ mod bell;
 mod clock;
 mod cpus;
 pub(crate) mod datagrams;
+mod deferred;
 mod executor;
 pub(crate) mod fs;
 mod host;

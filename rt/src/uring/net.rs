@@ -3,8 +3,9 @@
 //! Plain system calls that never block transfer the bytes, and the shard's ring reports when a
 //! socket is ready for them again. Writes are vectored. A read that has to wait is made in the ring
 //! instead (Linux 6.1), so the system call that ends the shard's sleep brings the bytes too.
+//! Short writes may be left to the ring as well ([`super::deferred`]).
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
@@ -16,6 +17,7 @@ use std::task::{ready, Context, Poll};
 use bytes::{Buf as _, Bytes, BytesMut};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
+use super::deferred::Deferred;
 use super::interest::Interest;
 use super::ring::{Received, Ring, RECEIVE_MAX_BYTES};
 use crate::local::oneshot::Receiver;
@@ -67,7 +69,7 @@ impl Listener {
         let (socket, peer) = poll_fn(|context| self.incoming.attempt(context, call)).await?;
         socket.set_tcp_nodelay(true)?;
         let (peer, local) = peer_and_local(peer.as_socket(), &SockRef::from(&socket))?;
-        Ok(Accepted { fd: OwnedFd::from(socket), peer, local, unread: None })
+        Ok(Accepted { fd: OwnedFd::from(socket), peer, local, unread: None, unsent: Vec::new() })
     }
 
     pub(crate) fn local_addr(&self) -> SocketAddr {
@@ -99,6 +101,8 @@ pub(crate) struct Accepted {
     peer: SocketAddr,
     local: SocketAddr,
     unread: Unread,
+    /// Deferred bytes for which the socket had no room.
+    unsent: Vec<u8>,
 }
 
 /// What a read in the ring had got when its future was dropped. The next read returns it.
@@ -116,6 +120,8 @@ pub(crate) struct Stream {
     socket: Rc<OwnedFd>,
     readable: Rc<Interest>,
     writable: Rc<Interest>,
+    deferred: Rc<Deferred>,
+    defers: Cell<bool>,
     peer: SocketAddr,
     local: SocketAddr,
 }
@@ -145,9 +151,10 @@ impl Stream {
     }
 
     pub(crate) fn adopt(shard: &Shard, accepted: Accepted) -> Stream {
-        let Accepted { fd, peer, local, unread } = accepted;
+        let Accepted { fd, peer, local, unread, unsent } = accepted;
         let stream = Stream::new(shard, fd, peer, local);
         stream.unread.replace(unread);
+        stream.deferred.resume(unsent);
         stream
     }
 
@@ -155,8 +162,9 @@ impl Stream {
         let socket = Rc::new(fd);
         let readable = Interest::readable(ring(shard), &socket);
         let writable = Interest::writable(ring(shard), &socket);
-        let ring = Rc::clone(ring(shard));
-        Stream { ring, unread: RefCell::new(None), socket, readable, writable, peer, local }
+        let (ring, deferred) = (Rc::clone(ring(shard)), Deferred::new(shard, &writable));
+        let (unread, defers) = Default::default();
+        Stream { ring, unread, socket, readable, writable, deferred, defers, peer, local }
     }
 
     fn fd(&self) -> RawFd {
@@ -166,10 +174,11 @@ impl Stream {
     /// Duplicates the descriptor if a poll in the ring still has it.
     pub(crate) fn detach(self) -> io::Result<Accepted> {
         let (socket, unread) = (Rc::clone(&self.socket), self.unread.take());
+        let unsent = self.deferred.finish();
         let Stream { peer, local, .. } = self;
         drop(self);
         let fd = Rc::try_unwrap(socket).or_else(|polled| polled.try_clone())?;
-        Ok(Accepted { fd, peer, local, unread })
+        Ok(Accepted { fd, peer, local, unread, unsent })
     }
 
     pub(crate) async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
@@ -183,7 +192,7 @@ impl Stream {
         loop {
             let read = if self.readable.is_ready() {
                 self.read_now(buffer)
-            } else if self.ring.receives() {
+            } else if self.ring.transfers() {
                 self.read_in_ring(buffer).await
             } else {
                 poll_fn(|context| self.readable.poll_ready(context)).await?;
@@ -225,7 +234,20 @@ impl Stream {
         count
     }
 
+    pub(crate) fn defer_short_writes(&self) {
+        self.defers.set(self.ring.transfers());
+    }
+
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        poll_fn(|context| self.deferred.poll_flush(context)).await
+    }
+
     pub(crate) async fn write_all(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
+        if self.defers.get() && self.deferred.accept(parts) {
+            parts.clear();
+            return Ok(());
+        }
+        self.flush().await?;
         let mut first = 0;
         let result = poll_fn(|context| self.poll_write(parts, &mut first, context)).await;
         parts.retain(|part| !part.is_empty());
@@ -255,6 +277,8 @@ impl Stream {
     }
 
     pub(crate) fn shutdown(&self) {
+        self.defers.set(false);
+        self.deferred.finish();
         // This fails only if the peer has already closed the connection.
         let _ = SockRef::from(&*self.socket).shutdown(std::net::Shutdown::Both);
     }
@@ -274,6 +298,7 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
+        self.deferred.finish();
         self.readable.discard();
         self.writable.discard();
     }
@@ -319,10 +344,10 @@ fn receive(fd: RawFd, target: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
 }
 
 /// One vectored send that does not block.
-fn send(fd: RawFd, parts: &[Bytes]) -> io::Result<usize> {
+pub(super) fn send(fd: RawFd, parts: &[impl AsRef<[u8]>]) -> io::Result<usize> {
     let mut iov = [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; IOV_MAX];
     let (mut count, mut room) = (0, SEND_BYTES_MAX);
-    for part in parts.iter().filter(|part| !part.is_empty()).take(IOV_MAX) {
+    for part in parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()).take(IOV_MAX) {
         let iov_len = part.len().min(room);
         // sendmsg only reads through the pointer.
         iov[count] = libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len };

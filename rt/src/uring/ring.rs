@@ -1,7 +1,8 @@
 //! The shard's own io_uring, which every produce and fetch uses.
 //!
 //! Owns one ring per shard and all operations in it: opening, reading, writing and syncing files,
-//! the readiness of sockets, and reads that wait for them. Each time that glommio's thread sleeps and wakes, its loop makes
+//! the readiness of sockets, reads that wait for them, and short writes to them. Each time that
+//! glommio's thread sleeps and wakes, its loop makes
 //! about five system calls and a memory barrier across all cores. That took a third of the broker's
 //! time with 16 KiB batches (perf/runs/2026-11-21-profile.md). Here, one system call submits new
 //! operations, sleeps until a completion or the next timer, and returns the completions.
@@ -26,6 +27,7 @@ use io_uring::{cqueue, opcode, squeue, types, IoUring};
 
 use super::bell::Bell;
 use super::clock;
+use super::deferred::Deferred;
 use super::interest::Interest;
 use crate::buf::BLOCK_BYTES;
 use crate::local::oneshot::{oneshot, Receiver, Sender};
@@ -45,6 +47,9 @@ const POLL_FIRST: u16 = 1;
 pub(super) const RECEIVE_MAX_BYTES: usize = 256 << 10;
 /// How often a task that has cancelled a read checks for its end, if nothing else completes.
 const CANCEL_LOOK: Duration = Duration::from_millis(1);
+/// The longest sleep that begins with sends. Their completions do not end it, so the shard may
+/// learn only after this time that a socket was full.
+const SEND_LOOK: Duration = Duration::from_millis(20);
 /// Marks the removal of the poll that has the rest of the number.
 const REMOVAL: u64 = 1 << 63;
 /// Marks a wake-up that has failed. The rest of the number is a place in [`Ring::bells`].
@@ -65,6 +70,7 @@ enum Op {
     Read { file: FileHold, buf: Buf, position: u64, most: usize, sender: ReadSender },
     Sync { file: FileHold, sender: Sender<io::Result<()>> },
     Receive { socket: FileHold, buffer: BytesMut, sender: Sender<Received> },
+    Send(Rc<Deferred>),
     Poll(Rc<Interest>),
 }
 
@@ -117,8 +123,11 @@ pub(crate) struct Ring {
     bells: RefCell<Vec<(Arc<Bell>, Arc<Remote>)>>,
     /// Indexes into `bells`.
     unsubmitted_wakes: RefCell<Vec<usize>>,
-    /// When the oldest wake-up that is not submitted yet was sent, in ticks.
-    waking_since: Cell<Option<u64>>,
+    unsubmitted_sends: RefCell<Vec<Rc<Deferred>>>,
+    /// The number of sends that are not complete. It is zero whenever a task runs.
+    sending: Cell<usize>,
+    /// When the oldest wake-up or send that is not submitted yet was asked for, in ticks.
+    urgent_since: Cell<Option<u64>>,
     /// Kept to reuse its memory.
     completions: RefCell<Vec<Completion>>,
 }
@@ -139,7 +148,9 @@ impl Ring {
             is_recent,
             bells: RefCell::default(),
             unsubmitted_wakes: RefCell::default(),
-            waking_since: Cell::new(None),
+            unsubmitted_sends: RefCell::default(),
+            sending: Cell::new(0),
+            urgent_since: Cell::new(None),
             completions: RefCell::default(),
         });
         // The event is never read. Each signal is a change, and a poll reports every change.
@@ -199,8 +210,8 @@ impl Ring {
         receiver
     }
 
-    /// Whether [`Ring::receive`] may be used.
-    pub(super) fn receives(&self) -> bool {
+    /// Whether [`Ring::receive`] and [`Ring::send_soon`] may be used.
+    pub(super) fn transfers(&self) -> bool {
         self.is_recent
     }
 
@@ -245,8 +256,18 @@ impl Ring {
         if !self.unsubmitted_wakes.borrow().contains(&place) {
             self.unsubmitted_wakes.borrow_mut().push(place);
         }
-        self.waking_since.update(|since| since.or_else(|| Some(clock::ticks())));
+        self.hurry();
         true
+    }
+
+    /// Sends the bytes that `deferred` has when new operations are submitted.
+    pub(super) fn send_soon(&self, deferred: Rc<Deferred>) {
+        self.unsubmitted_sends.borrow_mut().push(deferred);
+        self.hurry();
+    }
+
+    fn hurry(&self) {
+        self.urgent_since.update(|since| since.or_else(|| Some(clock::ticks())));
     }
 
     fn begin(&self, op: Op) {
@@ -254,13 +275,18 @@ impl Ring {
         self.submit(op);
     }
 
-    fn submit(&self, mut op: Op) -> u64 {
+    fn submit(&self, op: Op) -> u64 {
+        let (key, entry) = self.register(op);
+        self.push(entry);
+        key
+    }
+
+    fn register(&self, mut op: Op) -> (u64, squeue::Entry) {
         // The entry's pointers stay valid when the operation moves, because paths and buffers are
         // on the heap.
         let entry = entry_of(&mut op);
         let key = self.ops.borrow_mut().insert(op);
-        self.push(entry.user_data(key));
-        key
+        (key, entry.user_data(key))
     }
 
     fn push(&self, entry: squeue::Entry) {
@@ -274,9 +300,9 @@ impl Ring {
         self.exchange(Wait::No);
     }
 
-    /// When the oldest wake-up that is not submitted yet was sent, in ticks.
-    pub(super) fn waking_since(&self) -> Option<u64> {
-        self.waking_since.get()
+    /// When the oldest wake-up or send that is not submitted yet was asked for, in ticks.
+    pub(super) fn urgent_since(&self) -> Option<u64> {
+        self.urgent_since.get()
     }
 
     /// For a shard that ends: its last wake-ups may not be submitted, and it would not see them fail.
@@ -300,6 +326,7 @@ impl Ring {
     /// their polls are closed.
     pub(super) fn close(&self) {
         drop(self.uring.borrow_mut().take());
+        drop(self.unsubmitted_sends.take());
         let ops = std::mem::take(&mut *self.ops.borrow_mut());
         for op in ops.slots.into_iter().flatten() {
             // Its future was leaked instead of dropped, so the kernel may still write to the buffer.
@@ -311,19 +338,27 @@ impl Ring {
 
     /// Submits all that is queued, and handles completions.
     fn exchange(&self, mut wait: Wait) {
-        self.waking_since.set(None);
+        self.urgent_since.set(None);
+        // These go before the other entries, because the kernel takes some 20 us to submit a write.
         self.queue_wakes();
+        self.queue_sends();
         while self.fill_submission_queue() {
-            self.enter(Wait::No).unwrap_or_else(|error| fail(&error));
-            self.process();
+            self.enter_and_process(Wait::No);
             // These completions may have woken tasks.
             wait = Wait::No;
         }
+        self.enter_and_process(wait);
+        // Sends do not wait for their sockets, but the kernel may have been short of memory.
+        while self.sending.get() > 0 {
+            self.enter_and_process(Wait::No);
+        }
+    }
+
+    fn enter_and_process(&self, wait: Wait) {
         self.enter(wait).unwrap_or_else(|error| fail(&error));
         self.process();
     }
 
-    /// They go first, because the kernel takes some 20 us to submit a write.
     fn queue_wakes(&self) {
         for place in self.unsubmitted_wakes.borrow_mut().drain(..) {
             let (bell, remote) = &self.bells.borrow()[place];
@@ -331,6 +366,16 @@ impl Ring {
                 let message = opcode::MsgRingData::new(types::Fd(bell.ring_fd), 0, UNTRACKED, None);
                 let message = message.build().flags(squeue::Flags::SKIP_SUCCESS);
                 self.queued.borrow_mut().push_front(message.user_data(FAILED_WAKE | place as u64));
+            }
+        }
+    }
+
+    fn queue_sends(&self) {
+        for deferred in self.unsubmitted_sends.borrow_mut().drain(..).rev() {
+            if deferred.leave_queue() {
+                self.sending.update(|count| count + 1);
+                let (_, entry) = self.register(Op::Send(deferred));
+                self.queued.borrow_mut().push_front(entry);
             }
         }
     }
@@ -356,9 +401,11 @@ impl Ring {
                 uring.submitter().enter::<libc::sigset_t>(fresh as u32, 0, ENTER_GETEVENTS, None)
             },
             Wait::Until(wait) => {
+                let sends = self.sending.get();
+                let wait = if sends > 0 { wait.min(SEND_LOOK) } else { wait };
                 let timeout = types::Timespec::from(wait);
                 let arguments = types::SubmitArgs::new().timespec(&timeout);
-                uring.submitter().submit_with_args(1, &arguments)
+                uring.submitter().submit_with_args(sends + 1, &arguments)
             }
         };
         match entered {
@@ -407,15 +454,21 @@ impl Ring {
             return self.reported(key, &interest, result, more);
         }
         let op = self.ops.borrow_mut().take(key);
-        if let Some(Op::Receive { mut buffer, sender, .. }) = op {
-            let count = outcome(result);
-            // SAFETY: the kernel has written this many bytes of the spare capacity.
-            unsafe { buffer.set_len(buffer.len() + count.as_ref().unwrap_or(&0)) };
-            return drop(sender.send((buffer, count)));
-        }
-        match op.and_then(|op| finish(op, result)) {
-            Some(unfinished) => drop(self.submit(unfinished)),
-            None => self.busy.set(self.busy.get() - 1),
+        match op {
+            Some(Op::Receive { mut buffer, sender, .. }) => {
+                let count = outcome(result);
+                // SAFETY: the kernel has written this many bytes of the spare capacity.
+                unsafe { buffer.set_len(buffer.len() + count.as_ref().unwrap_or(&0)) };
+                drop(sender.send((buffer, count)));
+            }
+            Some(Op::Send(deferred)) => {
+                self.sending.update(|count| count - 1);
+                deferred.sent(outcome(result).unwrap_or(0));
+            }
+            op => match op.and_then(|op| finish(op, result)) {
+                Some(unfinished) => drop(self.submit(unfinished)),
+                None => self.busy.set(self.busy.get() - 1),
+            },
         }
     }
 
@@ -517,6 +570,12 @@ fn entry_of(op: &mut Op) -> squeue::Entry {
                 .ioprio(POLL_FIRST)
                 .build()
         }
+        Op::Send(deferred) => {
+            let bytes = deferred.bytes();
+            opcode::Send::new(types::Fd(deferred.fd()), bytes.as_ptr(), bytes.len() as u32)
+                .flags(libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
+                .build()
+        }
         Op::Poll(interest) => poll_entry(interest),
     }
 }
@@ -566,7 +625,7 @@ fn finish(op: Op, result: i32) -> Option<Op> {
             drop(sender.send(Ok(buf)));
         }
         (Op::Sync { sender, .. }, outcome) => drop(sender.send(outcome.map(drop))),
-        (Op::Receive { .. } | Op::Poll(_), _) => {}
+        (Op::Receive { .. } | Op::Send(_) | Op::Poll(_), _) => {}
     }
     None
 }
