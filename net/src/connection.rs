@@ -396,6 +396,9 @@ impl Connection {
             schema::newer::decode_request(api, version, &mut body).map_err(|_| Ended::BadBody)?;
         self.note_software(&body, version);
         let is_produce = api.key == ApiKey::Produce;
+        if is_produce {
+            self.stream.socket().defer_short_writes();
+        }
         self.turn(is_produce, size_bytes).await?;
         if let Some(until) = self.context.muted_until.take() {
             Box::pin(self.stay_muted(until)).await?;
@@ -546,7 +549,7 @@ impl Connection {
             }
             self.progress.set(true);
             if self.pipeline.borrow().stopped.is_some() {
-                self.stream.close().await;
+                self.close().await;
                 return;
             }
         }
@@ -672,7 +675,7 @@ impl Connection {
     async fn end(self, ended: Ended) -> Option<Box<Moving>> {
         self.report(&ended);
         let Ended::Moves(departure) = ended else {
-            self.stream.close().await;
+            self.close().await;
             return None;
         };
         let (client, peer) = (self.context.client(), self.context.peer);
@@ -680,6 +683,12 @@ impl Connection {
             tracing::warn!(%peer, "connection closed, because it cannot move to another shard: {error}");
         });
         Some(Box::new(Moving { departure: *departure, transport: detached.ok()?, client }))
+    }
+
+    /// A client whose socket is full gets some time to make room for its last answers.
+    async fn close(&self) {
+        let _ = self.shard.timeout(self.network.limits.linger, self.stream.socket().flush()).await;
+        self.stream.close().await;
     }
 
     fn report(&self, ended: &Ended) {

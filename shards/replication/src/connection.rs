@@ -94,6 +94,7 @@ impl Connection<'_> {
         let (ping_every, silence) = self.pace();
         let mut next_ping = if self.is_ours { self.shard.now() } else { Instant::FAR };
         let mut batch = Batch::default();
+        self.wire.defer_short_writes();
         loop {
             let now = self.shard.now();
             if now >= next_ping {

@@ -60,6 +60,11 @@ impl Wire {
         }
     }
 
+    /// For a connection that may lose its last messages; see [`Stream::defer_short_writes`].
+    pub(crate) fn defer_short_writes(&self) {
+        self.0.socket().defer_short_writes();
+    }
+
     /// Writes all parts. Fails if the peer accepts nothing for the duration `patience`.
     pub(crate) async fn write_all(
         &self,
