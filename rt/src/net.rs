@@ -147,8 +147,9 @@ impl Stream {
         }
     }
 
-    /// Writes all parts, in order, with vectored writes. On success the list is empty. If the
-    /// future is dropped or fails, it contains what the kernel has not accepted.
+    /// Writes all parts, in order. On success the list is empty, and the kernel has the bytes unless
+    /// the write was deferred. If the future is dropped or fails, the list has what was neither sent
+    /// nor deferred.
     pub async fn write_all(&self, parts: &mut Vec<Bytes>) -> io::Result<()> {
         match &self.inner {
             StreamInner::Uring(stream) => stream.write_all(parts).await,
@@ -157,9 +158,9 @@ impl Stream {
     }
 
     /// From now on, [`Stream::write_all`] may return before the kernel has the bytes of a short write.
-    /// They are sent with the shard's next system call, in order, and an error is reported by a later
-    /// write. If the socket is full when the stream is shut down or dropped, they are lost;
-    /// [`Stream::flush`] prevents that. The simulator does not defer writes.
+    /// They are sent, in order, when the shard next submits to its ring; a later write reports an
+    /// error. If the socket is full when the stream is shut down or dropped, they are lost;
+    /// [`Stream::flush`] prevents that. The simulator and Linux before 6.1 do not defer writes.
     pub fn defer_short_writes(&self) {
         match &self.inner {
             StreamInner::Uring(stream) => stream.defer_short_writes(),
@@ -175,8 +176,8 @@ impl Stream {
         }
     }
 
-    /// Detaches the connection from this shard, so that another one can adopt it. Unread and unsent
-    /// bytes stay in the connection.
+    /// Detaches the connection from this shard, so that another one can adopt it. Unread and deferred
+    /// bytes stay in the connection. The adopted stream defers writes only if it is told to again.
     ///
     /// # Panics
     /// If the stream has other clones.
@@ -197,7 +198,7 @@ impl Stream {
     }
 
     /// Shuts down both directions: reads on this side end, and the peer reads the end of the
-    /// stream.
+    /// stream. Deferred bytes for which the socket has no room are lost.
     pub fn shutdown(&self) {
         match &self.inner {
             StreamInner::Uring(stream) => stream.shutdown(),

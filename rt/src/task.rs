@@ -139,8 +139,8 @@ impl Remote {
         }
     }
 
-    /// Whether a wake-up that [`Remote::signal`] has asked this thread for is still needed. A shard
-    /// that has woken up since then checks its mail before it sleeps again.
+    /// Whether the shard sleeps although it has mail. Otherwise it needs no wake-up for an earlier
+    /// [`Remote::signal`] of this thread, because it checks its mail before it sleeps.
     pub(crate) fn sleeps_on_mail(&self) -> bool {
         self.sleeping.load(Ordering::Relaxed) && self.has_mail()
     }

@@ -45,7 +45,7 @@ impl Bell {
         Ok(Bell { event: unsafe { OwnedFd::from_raw_fd(fd) }, ring_fd })
     }
 
-    /// Clears `sleeping` only if it writes to the eventfd. A message may be submitted late, so other
+    /// Clears `remote.sleeping` only if it writes to the eventfd. A message may be submitted late, so other
     /// threads must still send their own wake-up.
     pub(super) fn wake(self: &Arc<Bell>, remote: &Arc<Remote>) {
         let send = |ring: &Rc<Ring>| ring.send_wake(self, remote);

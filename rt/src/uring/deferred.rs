@@ -1,4 +1,4 @@
-//! Short writes to a socket that wait for the shard's next system call.
+//! Deferred writes: a few bytes for a socket, which wait until the shard next submits to its ring.
 //!
 //! A stream copies them to here, and its caller goes on as if the socket had taken them. The ring
 //! sends them together with its other operations, and has the result before any task runs again. So
@@ -27,7 +27,7 @@ pub(super) struct Deferred {
     shard: Shard,
     writable: Rc<Interest>,
     bytes: RefCell<Vec<u8>>,
-    /// Sends what the ring has left.
+    /// Sends what the ring could not send.
     rest: Cell<Option<Task<()>>>,
     /// Whether the ring is going to send `bytes`.
     is_queued: Cell<bool>,
@@ -44,7 +44,7 @@ impl Deferred {
     pub(super) fn accept(self: &Rc<Self>, parts: &[Bytes]) -> bool {
         let mut bytes = self.bytes.borrow_mut();
         let length = bytes.len() + parts.iter().map(Bytes::len).sum::<usize>();
-        // Bytes that the ring has left show that the socket is full or has failed.
+        // Bytes that the ring could not send show that the socket is full or has failed.
         let is_stuck = !bytes.is_empty() && !self.is_queued.get();
         if length > DEFERRED_MAX_BYTES || is_stuck || !self.writable.is_ready() {
             return false;
@@ -66,7 +66,7 @@ impl Deferred {
         Poll::Ready(Ok(()))
     }
 
-    /// The stream ends here. Sends what the socket takes at once, and returns the rest.
+    /// For shutdown, drop and detach: sends what the socket takes at once, and returns the rest.
     pub(super) fn finish(&self) -> Vec<u8> {
         drop(self.rest.take());
         let mut bytes = self.bytes.take();
@@ -95,7 +95,7 @@ impl Deferred {
         !self.bytes.borrow().is_empty()
     }
 
-    /// They stay in place until a task runs again.
+    /// The bytes to send. They must not change until the send is complete.
     pub(super) fn bytes(&self) -> Ref<'_, Vec<u8>> {
         self.bytes.borrow()
     }
@@ -109,5 +109,42 @@ impl Deferred {
             let rest = poll_fn(move |context| this.poll_flush(context).map(drop));
             self.rest.set(Some(self.shard.spawn(rest)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::net::TcpListener;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_short_write_waits_for_the_ring_and_a_long_one_does_not() {
+        crate::uring::run_one(|shard| async move {
+            let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+            let address = listener.local_addr().expect("address");
+            let stream = shard.connect(address).await.expect("connect");
+            let (mut peer, _) = listener.accept().expect("accept");
+            // These reads block the shard, so its ring sends nothing meanwhile.
+            let mut arrives = |len, patience| {
+                peer.set_read_timeout(Some(patience)).expect("timeout");
+                peer.read_exact(&mut vec![0; len]).is_ok()
+            };
+            let (brief, patient) = (Duration::from_millis(20), Duration::from_secs(30));
+            stream.defer_short_writes();
+            stream
+                .write_all(&mut vec![vec![1; DEFERRED_MAX_BYTES + 1].into()])
+                .await
+                .expect("write");
+            assert!(arrives(DEFERRED_MAX_BYTES + 1, patient));
+            if ring(&shard).can_receive_and_send() {
+                stream.write_all(&mut vec![vec![2].into()]).await.expect("write");
+                assert!(!arrives(1, brief));
+                ring(&shard).turn();
+                assert!(arrives(1, patient));
+            }
+        });
     }
 }

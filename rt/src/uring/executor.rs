@@ -4,9 +4,10 @@
 //! The thread sleeps in the shard's own ring ([`super::ring`]): one system call submits new
 //! operations, and waits for completions, other threads or the next timer.
 //!
-//! A time slice limits how long tasks run before completions are checked. Before the thread sleeps,
-//! it announces that and checks once more for mail from other threads. It also checks for mail
-//! after every poll.
+//! A time slice limits how long tasks run before completions are checked. It ends early if a
+//! wake-up or a deferred write has waited for [`URGENT_DELAY`]. Before the thread sleeps, it
+//! announces that and checks once more for mail from other threads. It also checks for mail after
+//! every poll.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;

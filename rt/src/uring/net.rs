@@ -3,7 +3,7 @@
 //! Plain system calls that never block transfer the bytes, and the shard's ring reports when a
 //! socket is ready for them again. Writes are vectored. A read that has to wait is made in the ring
 //! instead (Linux 6.1), so the system call that ends the shard's sleep brings the bytes too.
-//! Short writes may be left to the ring as well ([`super::deferred`]).
+//! The ring also sends deferred writes ([`super::deferred`]).
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -69,7 +69,7 @@ impl Listener {
         let (socket, peer) = poll_fn(|context| self.incoming.attempt(context, call)).await?;
         socket.set_tcp_nodelay(true)?;
         let (peer, local) = peer_and_local(peer.as_socket(), &SockRef::from(&socket))?;
-        Ok(Accepted { fd: OwnedFd::from(socket), peer, local, unread: None, unsent: Vec::new() })
+        Ok(Accepted { fd: OwnedFd::from(socket), peer, local, unread: None, deferred: Vec::new() })
     }
 
     pub(crate) fn local_addr(&self) -> SocketAddr {
@@ -102,7 +102,7 @@ pub(crate) struct Accepted {
     local: SocketAddr,
     unread: Unread,
     /// Deferred bytes for which the socket had no room.
-    unsent: Vec<u8>,
+    deferred: Vec<u8>,
 }
 
 /// What a read in the ring had got when its future was dropped. The next read returns it.
@@ -151,10 +151,10 @@ impl Stream {
     }
 
     pub(crate) fn adopt(shard: &Shard, accepted: Accepted) -> Stream {
-        let Accepted { fd, peer, local, unread, unsent } = accepted;
+        let Accepted { fd, peer, local, unread, deferred } = accepted;
         let stream = Stream::new(shard, fd, peer, local);
         stream.unread.replace(unread);
-        stream.deferred.resume(unsent);
+        stream.deferred.resume(deferred);
         stream
     }
 
@@ -174,11 +174,11 @@ impl Stream {
     /// Duplicates the descriptor if a poll in the ring still has it.
     pub(crate) fn detach(self) -> io::Result<Accepted> {
         let (socket, unread) = (Rc::clone(&self.socket), self.unread.take());
-        let unsent = self.deferred.finish();
+        let deferred = self.deferred.finish();
         let Stream { peer, local, .. } = self;
         drop(self);
         let fd = Rc::try_unwrap(socket).or_else(|polled| polled.try_clone())?;
-        Ok(Accepted { fd, peer, local, unread, unsent })
+        Ok(Accepted { fd, peer, local, unread, deferred })
     }
 
     pub(crate) async fn read_into(&self, buffer: &mut BytesMut) -> io::Result<usize> {
@@ -192,7 +192,7 @@ impl Stream {
         loop {
             let read = if self.readable.is_ready() {
                 self.read_now(buffer)
-            } else if self.ring.transfers() {
+            } else if self.ring.can_receive_and_send() {
                 self.read_in_ring(buffer).await
             } else {
                 poll_fn(|context| self.readable.poll_ready(context)).await?;
@@ -235,7 +235,7 @@ impl Stream {
     }
 
     pub(crate) fn defer_short_writes(&self) {
-        self.defers.set(self.ring.transfers());
+        self.defers.set(self.ring.can_receive_and_send());
     }
 
     pub(crate) async fn flush(&self) -> io::Result<()> {

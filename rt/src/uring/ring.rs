@@ -1,14 +1,15 @@
 //! The shard's own io_uring, which every produce and fetch uses.
 //!
 //! Owns one ring per shard and all operations in it: opening, reading, writing and syncing files,
-//! the readiness of sockets, reads that wait for them, and short writes to them. Each time that
-//! glommio's thread sleeps and wakes, its loop makes
-//! about five system calls and a memory barrier across all cores. That took a third of the broker's
-//! time with 16 KiB batches (perf/runs/2026-11-21-profile.md). Here, one system call submits new
-//! operations, sleeps until a completion or the next timer, and returns the completions.
+//! the readiness of sockets, reads that wait for them, and deferred writes to them. Each time that
+//! glommio's thread sleeps and wakes, its loop makes about five system calls and a memory barrier
+//! across all cores. That took a third of the broker's time with 16 KiB batches
+//! (perf/runs/2026-11-21-profile.md). Here, one system call submits new operations, sleeps until a
+//! completion or the next timer, and returns the completions.
 //!
 //! An operation owns its buffer and its file from submission to completion, even if its caller no
-//! longer waits.
+//! longer waits. Only a send borrows its bytes, from a [`Deferred`]. They stay in place, because no
+//! task runs until all sends are complete.
 //!
 //! Used only on its shard's thread. The executor checks for completions; a task does so only to
 //! cancel a read from a socket.
@@ -211,7 +212,7 @@ impl Ring {
     }
 
     /// Whether [`Ring::receive`] and [`Ring::send_soon`] may be used.
-    pub(super) fn transfers(&self) -> bool {
+    pub(super) fn can_receive_and_send(&self) -> bool {
         self.is_recent
     }
 
@@ -242,7 +243,8 @@ impl Ring {
         None
     }
 
-    /// Wakes another shard when new operations are submitted. False if this kernel cannot.
+    /// Wakes another shard when new operations are submitted, if it still sleeps and has mail then.
+    /// False if this kernel cannot.
     pub(super) fn send_wake(&self, bell: &Arc<Bell>, remote: &Arc<Remote>) -> bool {
         if !self.is_recent {
             return false;
@@ -317,7 +319,8 @@ impl Ring {
         !uring.completion().is_empty() || uring.submission().taskrun()
     }
 
-    /// Submits new operations and sleeps until one completes, but no longer than `wait`.
+    /// Submits new operations and sleeps until one completes, but no longer than `wait`. Sends do
+    /// not end the sleep, but limit it to [`SEND_LOOK`].
     pub(super) fn sleep(&self, wait: Duration) {
         self.exchange(Wait::Until(wait));
     }
@@ -339,7 +342,7 @@ impl Ring {
     /// Submits all that is queued, and handles completions.
     fn exchange(&self, mut wait: Wait) {
         self.urgent_since.set(None);
-        // These go before the other entries, because the kernel takes some 20 us to submit a write.
+        // These go first, because the kernel takes about 20 us to submit a write to a file.
         self.queue_wakes();
         self.queue_sends();
         while self.fill_submission_queue() {
@@ -348,7 +351,7 @@ impl Ring {
             wait = Wait::No;
         }
         self.enter_and_process(wait);
-        // Sends do not wait for their sockets, but the kernel may have been short of memory.
+        // A send completes at once, unless the kernel was short of memory and did not take its entry.
         while self.sending.get() > 0 {
             self.enter_and_process(Wait::No);
         }
