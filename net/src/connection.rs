@@ -549,10 +549,12 @@ impl Connection {
             }
             self.progress.set(true);
             if self.pipeline.borrow().stopped.is_some() {
-                self.close().await;
+                self.stream.close().await;
                 return;
             }
         }
+        // No request holds memory any more, and `run` limits this wait.
+        let _ = self.stream.socket().flush().await;
     }
 
     async fn next_entry(&self) -> Option<Entry> {
@@ -675,7 +677,7 @@ impl Connection {
     async fn end(self, ended: Ended) -> Option<Box<Moving>> {
         self.report(&ended);
         let Ended::Moves(departure) = ended else {
-            self.close().await;
+            self.stream.close().await;
             return None;
         };
         let (client, peer) = (self.context.client(), self.context.peer);
@@ -683,12 +685,6 @@ impl Connection {
             tracing::warn!(%peer, "connection closed, because it cannot move to another shard: {error}");
         });
         Some(Box::new(Moving { departure: *departure, transport: detached.ok()?, client }))
-    }
-
-    /// A client whose socket is full gets some time to make room for its last answers.
-    async fn close(&self) {
-        let _ = self.shard.timeout(self.network.limits.linger, self.stream.socket().flush()).await;
-        self.stream.close().await;
     }
 
     fn report(&self, ended: &Ended) {
