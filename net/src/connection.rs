@@ -396,9 +396,6 @@ impl Connection {
             schema::newer::decode_request(api, version, &mut body).map_err(|_| Ended::BadBody)?;
         self.note_software(&body, version);
         let is_produce = api.key == ApiKey::Produce;
-        if is_produce {
-            self.stream.socket().defer_short_writes();
-        }
         self.turn(is_produce, size_bytes).await?;
         if let Some(until) = self.context.muted_until.take() {
             Box::pin(self.stay_muted(until)).await?;
@@ -530,6 +527,9 @@ impl Connection {
         let mut parts = Vec::new();
         let mut written = Vec::new();
         while let Some(mut entry) = self.next_entry().await {
+            if entry.api.key == ApiKey::Produce {
+                self.stream.socket().defer_short_writes();
+            }
             let answer = self.answer_of(&mut entry).await;
             let mut bytes = self.encode(&entry, answer, &mut scratch, &mut parts);
             written.push(entry);
