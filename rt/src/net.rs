@@ -177,7 +177,8 @@ impl Stream {
     }
 
     /// Detaches the connection from this shard, so that another one can adopt it. Unread and deferred
-    /// bytes stay in the connection. The adopted stream defers writes only if it is told to again.
+    /// bytes stay in the connection. To defer writes on the new shard, call
+    /// [`Stream::defer_short_writes`] again.
     ///
     /// # Panics
     /// If the stream has other clones.

@@ -1,6 +1,6 @@
 //! Deferred writes: a few bytes for a socket, which wait until the shard next submits to its ring.
 //!
-//! A stream copies them to here, and its caller goes on as if the socket had taken them. The ring
+//! `write_all` copies the bytes into a buffer and returns before the socket has them. The ring
 //! sends them together with its other operations, and has the result before any task runs again. So
 //! an answer needs no system call of its own.
 //! If the socket is full, a task sends the rest. Later writes of the stream wait for these bytes.
@@ -77,7 +77,7 @@ impl Deferred {
         bytes
     }
 
-    /// Goes on with the bytes that [`Deferred::finish`] has returned on another shard.
+    /// After a move, sends the bytes that [`Deferred::finish`] could not send on the old shard.
     pub(super) fn resume(self: &Rc<Self>, bytes: Vec<u8>) {
         self.bytes.replace(bytes);
         self.sent(0);
