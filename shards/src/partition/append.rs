@@ -9,6 +9,7 @@
 use bytes::Bytes;
 use net::batch::{Batch, BatchHeader};
 use net::builder::Marker;
+use net::ErrorCode;
 use raft::driver::ProposeError;
 use raft::{Descriptor, EntryKind, Proposal};
 use thiserror::Error;
@@ -66,6 +67,28 @@ pub enum AppendError {
     /// The log has failed, and the broker is about to stop.
     #[error("the log has failed: {0}")]
     Failed(String),
+}
+
+impl AppendError {
+    /// The code for the client.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            AppendError::NotLeader => ErrorCode::NotLeaderOrFollower,
+            AppendError::Deleted => ErrorCode::UnknownTopicOrPartition,
+            AppendError::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber,
+            AppendError::FencedProducer => ErrorCode::InvalidProducerEpoch,
+            // Nothing was appended. Retriable for every client, and clients do not refresh their
+            // metadata because of it.
+            AppendError::Full(_) | AppendError::NoMajority | AppendError::TooManyProducers => {
+                ErrorCode::NotEnoughReplicas
+            }
+            AppendError::NotInTransaction | AppendError::TransactionIsOpen => {
+                ErrorCode::InvalidTxnState
+            }
+            AppendError::TooLarge => ErrorCode::MessageTooLarge,
+            AppendError::NoSpace | AppendError::Failed(_) => ErrorCode::KafkaStorageError,
+        }
+    }
 }
 
 /// What is full.

@@ -73,7 +73,7 @@ pub fn append(
             let admitted = admit(&broker, &partition, &key.3, producer).await;
             let waiting = broker.inner.admissions.borrow_mut().remove(&key).unwrap_or_default();
             for (batch, sender) in waiting {
-                if sender.is_closed() || admitted.as_ref().is_err_and(AdmissionError::is_temporary)
+                if sender.is_closed() || admitted.as_ref().is_err_and(AdmissionError::is_undecided)
                 {
                     partition.borrow_mut().expect_sequence(producer, batch.header.base_sequence);
                 }
@@ -168,7 +168,7 @@ pub(super) async fn answer(
 
 impl AdmissionError {
     /// Whether the coordinator could not decide, so that the client will try again.
-    pub fn is_temporary(&self) -> bool {
+    pub fn is_undecided(&self) -> bool {
         use TransactionError::*;
         matches!(
             self,

@@ -93,7 +93,7 @@ async fn delete_one(
         }
         match partition.propose_control(Control::LogStart(target)) {
             Ok(index) => partition.wait_for_commit(index),
-            Err(error) => return (super::produce::code_of(&error), -1),
+            Err(error) => return (error.code(), -1),
         }
     };
     let limit = Duration::from_millis(timeout_ms);

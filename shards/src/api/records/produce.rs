@@ -358,7 +358,7 @@ fn not_admitted(partition: &PartitionRef, error: AdmissionError, version: i16) -
         (AdmissionError::Partition(error), _) => return refused_by(partition, error),
         (_, code @ ErrorCode::ConcurrentTransactions) if version >= ADDS_PARTITIONS_SINCE => code,
         // Every producer retries this code.
-        _ if error.is_temporary() => ErrorCode::NotEnoughReplicas,
+        _ if error.is_undecided() => ErrorCode::NotEnoughReplicas,
         (_, code) => code,
     };
     PartitionAnswer::failed(code, Some(error.to_string()))
@@ -366,10 +366,7 @@ fn not_admitted(partition: &PartitionRef, error: AdmissionError, version: i16) -
 
 fn refused_by(partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
     let log_start = partition.borrow().log_start();
-    PartitionAnswer {
-        log_start,
-        ..PartitionAnswer::failed(code_of(error), Some(error.to_string()))
-    }
+    PartitionAnswer { log_start, ..PartitionAnswer::failed(error.code(), Some(error.to_string())) }
 }
 
 /// Counts an append, and returns what the request must wait for.
@@ -477,26 +474,6 @@ async fn has_enough_copies(
             return false;
         }
         broker.shard().sleep(COPIES_INTERVAL).await;
-    }
-}
-
-/// The code of an append that the partition refused.
-pub fn code_of(error: &AppendError) -> ErrorCode {
-    match error {
-        AppendError::NotLeader => ErrorCode::NotLeaderOrFollower,
-        AppendError::Deleted => ErrorCode::UnknownTopicOrPartition,
-        AppendError::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber,
-        AppendError::FencedProducer => ErrorCode::InvalidProducerEpoch,
-        // Nothing was appended. Retriable for every client, and clients do not refresh their
-        // metadata because of it.
-        AppendError::Full(_) | AppendError::NoMajority | AppendError::TooManyProducers => {
-            ErrorCode::NotEnoughReplicas
-        }
-        AppendError::NotInTransaction | AppendError::TransactionIsOpen => {
-            ErrorCode::InvalidTxnState
-        }
-        AppendError::TooLarge => ErrorCode::MessageTooLarge,
-        AppendError::NoSpace | AppendError::Failed(_) => ErrorCode::KafkaStorageError,
     }
 }
 

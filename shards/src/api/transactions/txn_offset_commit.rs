@@ -83,7 +83,7 @@ async fn commit(
         admit(&broker, &partition, &claim, producer).await.map_err(
             |error| match admission_code(&error, version >= ABORTABLE_SINCE) {
                 code @ ErrorCode::ConcurrentTransactions if claim.adds => code.code(),
-                _ if error.is_temporary() => code(GroupError::CoordinatorLoadInProgress, version),
+                _ if error.is_undecided() => code(GroupError::CoordinatorLoadInProgress, version),
                 code => code.code(),
             },
         )?;
