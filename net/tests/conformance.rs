@@ -40,7 +40,10 @@ fn note(key: ApiKey) -> &'static str {
             "Versions 0 to 2 are advertised but not served, as in Kafka: librdkafka compresses only \
              if they are advertised. Records inside a compressed batch are read only if the topic \
              is compacted, if it has another codec, or if the header's timestamps are out of \
-             bounds; Kafka always reads them. A malformed batch does not add its partition to a transaction."
+             bounds; Kafka always reads them. A malformed batch does not add its partition to a \
+             transaction. If a batch of an idempotent producer has failed with a retriable error \
+             and is not stored, its next batch gets error 19 once; Kafka answers 45, or appends \
+             it if the producer is new to the partition."
         }
         K::Fetch => "Only complete batches are returned. A consumer that names its rack is sent to a follower there without any `replica.selector.class`.",
         K::Metadata => "A new topic exists when the answer is sent. A topic without name and id gets error 42, not -1.",

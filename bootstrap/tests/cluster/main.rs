@@ -25,6 +25,7 @@ mod operators;
 mod orders;
 mod outdated;
 mod recreated;
+mod retries;
 mod rolling;
 mod secured;
 mod successions;

@@ -339,7 +339,8 @@ impl Producer {
         self.call(&[request], 3, code, &Cell::new(0)).await.map(drop)
     }
 
-    fn produce_request(&mut self, topic: &'static str, records: &[Record]) -> ProduceRequest {
+    /// The producer's next batch for partition 0.
+    pub fn produce_request(&mut self, topic: &'static str, records: &[Record]) -> ProduceRequest {
         let sequence = self.written.iter().filter(|written| **written == topic).count();
         let mut batch =
             BatchBuilder::new().producer(self.id.0, self.epoch, sequence as i32).transactional();

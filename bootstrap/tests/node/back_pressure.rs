@@ -160,6 +160,40 @@ fn who_waits_in_vain_is_told_in_time_and_taken_later() {
     assert!(refused.borrow().iter().all(|error| *error == 19), "{:?}", refused.borrow());
 }
 
+/// The producer's next batch was already on its way, and arrives when there is room again.
+#[test]
+fn a_batch_does_not_overtake_one_that_has_waited_in_vain() {
+    let (world, node, address, _) = world(7);
+    let (sent, is_refused, done) = (Rc::new(Cell::new(0)), Rc::default(), Rc::default());
+    let flags: (_, Rc<Cell<bool>>, Rc<Cell<bool>>) =
+        (sent.clone(), Rc::clone(&is_refused), Rc::clone(&done));
+    world.add_node("producer", 1, move |shard: Shard| {
+        let (sent, is_refused, done) = flags.clone();
+        async move {
+            let mut client = connect(&shard, address).await;
+            let mut produce = async |sequence| {
+                talk::produce(&mut client, batch(9, sequence, 32_000)).await.error_code
+            };
+            while produce(sent.get()).await == 0 {
+                sent.set(sent.get() + 1);
+            }
+            is_refused.set(true);
+            shard.sleep(Duration::from_secs(10)).await;
+            let failed = sent.get();
+            for (sequence, code) in [(failed + 1, 19), (failed, 0), (failed + 1, 0)] {
+                assert_eq!(produce(sequence).await, code, "{sequence}, after {failed} failed");
+            }
+            done.set(true);
+        }
+    });
+    assert!(world.run_until(|_| sent.get() > 0, LIMIT), "produce hangs");
+    let space = world.disk(node).space();
+    world.disk(node).set_capacity(space.total_bytes - space.available_bytes);
+    assert!(world.run_until(|_| is_refused.get(), LIMIT), "nobody is refused");
+    world.disk(node).set_capacity(DISK_BYTES);
+    assert!(world.run_until(|_| done.get(), LIMIT), "produce hangs");
+}
+
 /// A log whose files are of another size with every start.
 fn world_of_files(partitions: &str) -> (World, NodeId, SocketAddr, Rc<Cell<u64>>) {
     let world = World::new(11, WorldOptions::default());

@@ -44,6 +44,9 @@ pub enum AppendError {
     /// The sequence neither follows the producer's last one nor repeats a remembered one.
     #[error("out of order sequence number")]
     OutOfOrderSequence,
+    /// The batch would overtake the retry of the producer's previous batch.
+    #[error("the producer's previous batch has failed, and must be sent again before this one")]
+    AheadOfRetry,
     /// The producer has been replaced by one with a higher epoch.
     #[error("producer epoch is older than the latest")]
     FencedProducer,
@@ -79,9 +82,10 @@ impl AppendError {
             AppendError::FencedProducer => ErrorCode::InvalidProducerEpoch,
             // Nothing was appended. Retriable for every client, and clients do not refresh their
             // metadata because of it.
-            AppendError::Full(_) | AppendError::NoMajority | AppendError::TooManyProducers => {
-                ErrorCode::NotEnoughReplicas
-            }
+            AppendError::Full(_)
+            | AppendError::NoMajority
+            | AppendError::TooManyProducers
+            | AppendError::AheadOfRetry => ErrorCode::NotEnoughReplicas,
             AppendError::NotInTransaction | AppendError::TransactionIsOpen => {
                 ErrorCode::InvalidTxnState
             }
@@ -114,6 +118,12 @@ impl Partition {
             true => Err(AppendError::NoSpace),
             false => self.append(batch),
         }
+    }
+
+    /// Whether the log may lack batches that the producer has sent before this one.
+    pub fn may_lack_earlier(&self, batch: &Batch) -> bool {
+        let info = producer_of(&batch.header, &batch.bytes);
+        info.is_some_and(|info| self.producers.may_lack_earlier(&info))
     }
 
     fn lacks_space(&self) -> bool {

@@ -5,6 +5,9 @@
 //! while a group is full, only those of its partition. The queue is limited in bytes. Each caller
 //! limits its own waiting time: if it drops its place, nothing was appended. As long as no append
 //! waits, the only cost is a check of the empty queue.
+//!
+//! Every batch of a client passes through here. So the backlog also keeps a batch from overtaking
+//! the retry of the one before it; [`failed_batches`](super::failed_batches) says why.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
@@ -19,6 +22,7 @@ use rt::local::oneshot;
 use rt::Notify;
 use wal::{GroupId, Wal};
 
+use crate::partition::failed_batches::{Boundary, FailedBatches};
 use crate::partition::{AppendError, Appended, Full, PartitionRef};
 
 /// The memory of a waiting append without its batch.
@@ -42,6 +46,7 @@ struct Shared {
     queue: RefCell<Queue>,
     /// Notified when the queue must be checked: appends were added or dropped.
     bell: Notify,
+    failed: RefCell<FailedBatches<GroupId>>,
 }
 
 #[derive(Default)]
@@ -75,7 +80,8 @@ impl Waiting {
 impl Backlog {
     pub fn new(max_bytes: u64) -> Backlog {
         let queue = RefCell::new(Queue { max_bytes, ..Queue::default() });
-        Backlog { shared: Rc::new(Shared { queue, bell: Notify::new() }) }
+        let shared = Shared { queue, bell: Notify::new(), failed: RefCell::default() };
+        Backlog { shared: Rc::new(shared) }
     }
 
     /// Appends a batch, or queues it after those that must come before it.
@@ -84,22 +90,48 @@ impl Backlog {
         // Adding an append to the queue changes nothing for the earlier ones.
         let joins = self.shared.queue.borrow().must_wait(group);
         if !joins {
-            match partition.borrow_mut().append_of_client(batch) {
+            match self.try_append(partition, batch) {
                 Ok(appended) => return Ok(Begun::Appended(appended)),
                 Err(AppendError::Full(full)) => self.shared.queue.borrow_mut().note(full),
-                Err(error) => return Err(error),
+                Err(error) => return Err(self.noted(group, batch, error)),
             }
         }
         let (answer, receiver) = rt::oneshot();
         let partition = partition.clone();
         let waiting = Waiting { group, partition, batch: batch.clone(), answer };
         if !self.shared.queue.borrow_mut().push(waiting) {
-            return Err(AppendError::Full(Full::Backlog));
+            return Err(self.noted(group, batch, AppendError::Full(Full::Backlog)));
         }
         if !joins {
             self.shared.bell.notify_one();
         }
         Ok(Begun::Waits(Place { receiver, backlog: Some(self.clone()) }))
+    }
+
+    /// Appends a batch now, unless it would overtake the retry of the batch before it.
+    fn try_append(&self, partition: &PartitionRef, batch: &Batch) -> Result<Appended, AppendError> {
+        let mut partition = partition.borrow_mut();
+        let group = partition.identity().owner.group;
+        let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
+        // A follower gives its usual answer, so that the client looks for the leader.
+        if follows_failure && partition.is_leader() && partition.may_lack_earlier(batch) {
+            return Err(AppendError::AheadOfRetry);
+        }
+        partition.append_of_client(batch)
+    }
+
+    /// The batch that ends at `end` has failed with a retriable error. Callers must report their
+    /// own refusals before they append the next batch; the backlog notes those that it makes.
+    pub fn note_failure(&self, group: GroupId, end: Option<Boundary>) {
+        self.shared.failed.borrow_mut().note(group, end);
+    }
+
+    /// Returns the error of a batch, and notes the failure if it is retriable.
+    fn noted(&self, group: GroupId, batch: &Batch, error: AppendError) -> AppendError {
+        if error.code().is_retriable() {
+            self.note_failure(group, Boundary::after(&batch.header));
+        }
+        error
     }
 
     /// How many appends wait.
@@ -141,13 +173,14 @@ impl Backlog {
             std::mem::replace(&mut *queue, rest).waiting
         };
         // There is no await below, so no other append can come between.
-        for waiting in waiting.into_iter().filter(|waiting| !waiting.answer.is_closed()) {
+        for waiting in waiting {
+            if waiting.answer.is_closed() {
+                self.note_failure(waiting.group, Boundary::after(&waiting.batch.header));
+                continue;
+            }
             let outcome = match self.shared.queue.borrow().must_wait(waiting.group) {
                 true => waiting.partition.borrow().check_open().map(|_| None),
-                false => {
-                    let mut partition = waiting.partition.borrow_mut();
-                    partition.append_of_client(&waiting.batch).map(Some)
-                }
+                false => self.try_append(&waiting.partition, &waiting.batch).map(Some),
             };
             match outcome {
                 Ok(Some(appended)) => drop(waiting.answer.send(Ok(appended))),
@@ -157,7 +190,10 @@ impl Backlog {
                     queue.note(full);
                     queue.keep(waiting);
                 }
-                Err(error) => drop(waiting.answer.send(Err(error))),
+                Err(error) => {
+                    let error = self.noted(waiting.group, &waiting.batch, error);
+                    drop(waiting.answer.send(Err(error)));
+                }
             }
         }
     }

@@ -18,6 +18,7 @@ pub mod backlog;
 pub mod control;
 pub mod elections;
 mod expiry;
+pub mod failed_batches;
 pub mod log_archive;
 pub mod log_staging;
 mod machine;

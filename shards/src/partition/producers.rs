@@ -307,6 +307,13 @@ impl ProducerStates {
         Verdict::Reject(Reject::OutOfOrderSequence)
     }
 
+    /// Whether earlier batches of the producer may be missing: the partition does not know the
+    /// producer, or the batch is out of order.
+    pub fn may_lack_earlier(&self, info: &BatchInfo) -> bool {
+        !self.producers.contains_key(&info.producer_id)
+            || self.check(info) == Verdict::Reject(Reject::OutOfOrderSequence)
+    }
+
     /// The log has a batch of an idempotent producer at `index`. Indexes must ascend; one that was
     /// reported before, or is part of a snapshot, is ignored. `max_timestamp` is the stored
     /// batch's.
@@ -535,7 +542,7 @@ impl Producer {
 }
 
 /// Sequences count from 0 to 2147483647 and then start again at 0.
-fn sequence_after(sequence: i32, steps: i32) -> i32 {
+pub(super) fn sequence_after(sequence: i32, steps: i32) -> i32 {
     // Both are non-negative in a valid batch; the mask keeps the result so for any input.
     (sequence as u32).wrapping_add(steps as u32) as i32 & i32::MAX
 }

@@ -17,8 +17,8 @@ use wal::{Index, Term};
 use super::producers::{BatchInfo, Kind};
 use super::{AppendError, Partition, Wait};
 
-/// For how many producers without state a leader remembers the first sequence.
-const EXPECTED_MAX: usize = 1024;
+/// For how many producers without state a leader remembers that they must begin with sequence 0.
+const FROM_ZERO_MAX: usize = 1024;
 
 /// The end of the log before the coordinator was asked.
 #[derive(Clone, Copy, Debug)]
@@ -32,8 +32,8 @@ pub struct Ticket {
 pub(super) struct Admissions {
     /// The epoch in which a producer may open a transaction.
     admitted: BTreeMap<i64, i16>,
-    /// An epoch, and the highest sequence that may come first in it.
-    expected: BTreeMap<i64, (i16, i32)>,
+    /// The epoch in which the first batch of a producer must have sequence 0.
+    from_zero: BTreeMap<i64, i16>,
     /// The coordinator epoch and serial number of the last marker.
     decided: BTreeMap<i64, (i32, u64)>,
 }
@@ -92,28 +92,23 @@ impl Partition {
         }
     }
 
-    /// The first batch of a producer that is new here must not have a higher sequence. The client
-    /// sends a refused batch again, and its later ones must not overtake it.
-    pub fn expect_sequence(&mut self, producer: Producer, sequence: i32) {
-        let expected = &mut self.admissions.expected;
-        if expected.len() >= EXPECTED_MAX {
-            expected.pop_first();
+    /// The first batch of a producer that is new here must have sequence 0.
+    pub fn expect_sequence_zero(&mut self, producer: Producer) {
+        let from_zero = &mut self.admissions.from_zero;
+        if from_zero.len() >= FROM_ZERO_MAX {
+            from_zero.pop_first();
         }
-        let lowest = expected
-            .get(&producer.id)
-            .filter(|(epoch, _)| *epoch == producer.epoch)
-            .map_or(sequence, |it| it.1);
-        expected.insert(producer.id, (producer.epoch, lowest.min(sequence)));
+        from_zero.insert(producer.id, producer.epoch);
     }
 
     /// Checks a new batch against its producer's transaction.
     pub(super) fn check_transaction(&self, info: &BatchInfo) -> Result<(), AppendError> {
         let (id, epoch) = (info.producer_id, info.epoch);
-        let skips = |expected: &(i16, i32)| expected.0 == epoch && expected.1 < info.first_sequence;
+        let from_zero = || self.admissions.from_zero.get(&id) == Some(&epoch);
         match (info.kind, self.producers.status(id)) {
             (Kind::Marker(..), _) => Ok(()),
             (_, None) if self.producers.is_full() => Err(AppendError::TooManyProducers),
-            (_, None) if self.admissions.expected.get(&id).is_some_and(skips) => {
+            (_, None) if info.first_sequence > 0 && from_zero() => {
                 Err(AppendError::OutOfOrderSequence)
             }
             (Kind::Plain, Some(status)) if status.open_since.is_some() => {
@@ -148,9 +143,9 @@ impl Partition {
             BatchBuilder::marker(marker, producer.id, producer.epoch, coordinator_epoch, now_ms);
         self.append_of_client(&batch.expect("a marker has one short record"))
             .map_err(|_| MarkerError::Unavailable)?;
-        let Admissions { admitted, expected, decided } = &mut self.admissions;
+        let Admissions { admitted, from_zero, decided } = &mut self.admissions;
         admitted.remove(&producer.id);
-        expected.remove(&producer.id);
+        from_zero.remove(&producer.id);
         decided.extend((serial > 0).then_some((producer.id, (coordinator_epoch, serial))));
         if decided.len() > 2 * self.producers.len() {
             decided.retain(|id, _| self.producers.status(*id).is_some());

@@ -23,6 +23,7 @@ use wal::{FieldError, Fields, GroupId};
 use super::leader_calls::{ask, home_of, ADMIT};
 use super::Broker;
 use crate::partition::backlog::Begun;
+use crate::partition::failed_batches::Boundary;
 use crate::partition::{AppendError, PartitionRef};
 
 /// The transaction to which a request says that it belongs.
@@ -73,9 +74,9 @@ pub fn append(
             let admitted = admit(&broker, &partition, &key.3, producer).await;
             let waiting = broker.inner.admissions.borrow_mut().remove(&key).unwrap_or_default();
             for (batch, sender) in waiting {
-                if sender.is_closed() || admitted.as_ref().is_err_and(AdmissionError::is_undecided)
+                if sender.is_closed() || admitted.as_ref().is_err_and(AdmissionError::is_retriable)
                 {
-                    partition.borrow_mut().expect_sequence(producer, batch.header.base_sequence);
+                    broker.backlog().note_failure(key.0, Boundary::after(&batch.header));
                 }
                 if !sender.is_closed() {
                     drop(
@@ -102,7 +103,7 @@ fn append_admitted(
     let BatchHeader { producer_id: id, producer_epoch: epoch, .. } = batch.header;
     if claim.adds && partition.borrow().producers().status(id).is_none() {
         // With an epoch for each transaction, the first batch has sequence 0.
-        partition.borrow_mut().expect_sequence(Producer { id, epoch }, 0);
+        partition.borrow_mut().expect_sequence_zero(Producer { id, epoch });
     }
     Ok(broker.backlog().append(partition, batch)?)
 }
@@ -167,6 +168,14 @@ pub(super) async fn answer(
 }
 
 impl AdmissionError {
+    /// Whether the producer will send the same batch again.
+    fn is_retriable(&self) -> bool {
+        match self {
+            AdmissionError::Partition(error) => error.code().is_retriable(),
+            AdmissionError::Coordinator(_) => self.is_undecided(),
+        }
+    }
+
     /// Whether the coordinator could not decide, so that the client will try again.
     pub fn is_undecided(&self) -> bool {
         use TransactionError::*;

@@ -27,6 +27,7 @@ use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
 use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, TopicConfig};
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
+use crate::partition::failed_batches::FailedBatches;
 use crate::partition::PartitionRef;
 use crate::shard::admission::Queues;
 use crate::shard::controller::Controller;
@@ -75,6 +76,7 @@ pub(super) struct Inner {
     transactions: Transactions,
     pub(super) admissions: Queues,
     backlog: Backlog,
+    early_failures: RefCell<FailedBatches<u64>>,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
     /// Set while the disk has too little space left for more records.
@@ -108,6 +110,7 @@ impl Broker {
             admissions: Queues::default(),
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
+            early_failures: RefCell::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
             disk_full: Cell::new(false),
@@ -355,6 +358,12 @@ impl Broker {
     /// Appends that wait for room in the log.
     pub fn backlog(&self) -> &Backlog {
         &self.inner.backlog
+    }
+
+    /// The batches of this shard's connections that have failed before they reached the backlog of
+    /// their partition. The topic may be unknown, so a hash of the partition's name is the key.
+    pub fn early_failures(&self) -> &RefCell<FailedBatches<u64>> {
+        &self.inner.early_failures
     }
 
     /// The limits, counters and memory that the connections of this shard share.

@@ -11,8 +11,11 @@
 //! Departures: records inside compressed batches are not checked unless the topic compacts or
 //! recompresses, or the batch's times are out of bounds. Null records are answered with
 //! INVALID_RECORD (Kafka never answers). A transactional batch that is malformed does not
-//! add its partition to the transaction (KIP-890, version 12).
+//! add its partition to the transaction (KIP-890, version 12). A batch that would overtake the
+//! retry of its producer's previous batch gets NOT_ENOUGH_REPLICAS once
+//! (`partition/failed_batches.rs`).
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -33,6 +36,7 @@ use crate::api::scatter::{Ask, Scatter};
 use crate::api::transactions::admission_code;
 use crate::config::{Acknowledge, TopicConfig};
 use crate::partition::backlog::{Begun, Place};
+use crate::partition::failed_batches::Boundary;
 use crate::partition::validation::{self, Refused, Stored};
 use crate::partition::{AppendError, Appended, Full, Outcome, PartitionRef, Wait};
 use crate::shard::admission::{self, AdmissionError, Admitted, Claim};
@@ -95,6 +99,9 @@ enum PartitionRequest {
     Refuse(Refused),
 }
 
+/// The group of a partition and the request for its shard, or the answer if no shard is asked.
+type Checked = Result<(GroupId, PartitionRequest), Refused>;
+
 /// A batch for the shard that owns its partition.
 #[derive(Clone)]
 struct Append {
@@ -104,6 +111,8 @@ struct Append {
     terms: Terms,
     /// Set if the batch is transactional.
     claim: Option<Claim>,
+    /// The producer's previous batch has failed on the shard of the connection.
+    follows_failure: bool,
 }
 
 /// What the producer waits for, for how long, and which error codes it knows.
@@ -134,7 +143,7 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
         caller.iter().try_for_each(|it| it.check_transaction(&body)).and(terms(&body, version));
     let throttle_time_ms =
         quotas::charge(&broker, &request, Rate::Produce, request.size_bytes as usize);
-    let mut scatter = Scatter::default();
+    let (mut scatter, mut has_failure) = (Scatter::default(), false);
     let mut names = Vec::with_capacity(body.topic_data.len());
     {
         let (image, now_ms) = (broker.image(), broker.shard().wall_ms());
@@ -144,13 +153,14 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
             let known = allowed.and(topic_of(&image, topic, version));
             let config = known.as_ref().ok().and_then(|known| broker.topic_config(known.id));
             for partition in &topic.partition_data {
-                let checked = match (terms, &known) {
+                let mut checked = match (terms, &known) {
                     (Err(error), _) => Err(Refused::code(error)),
                     (_, Err(error)) => Err(Refused::code(*error)),
                     (Ok(terms), Ok(known)) => {
                         check(&broker, known, config.as_deref(), partition, now_ms, terms, &claim)
                     }
                 };
+                has_failure |= track_failures(&broker, topic, partition, &mut checked);
                 match checked {
                     Ok((group, what)) => scatter.ask(&broker, group, what),
                     Err(refused) => scatter.answer(answer_of(refused, -1)),
@@ -160,7 +170,8 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
             names.push((topic.name.clone(), topic.topic_id, indexes));
         }
     }
-    let other = scatter.only_shard().filter(|shard| *shard != broker.shard().id());
+    // The connection must not move away from the shard that remembers its failure.
+    let other = scatter.only_shard().filter(|shard| *shard != broker.shard().id() && !has_failure);
     request.context.note_produce(other, request.size_bytes);
     let answers = scatter.send(&broker, append);
     let is_unanswered = body.acks == 0;
@@ -204,9 +215,12 @@ fn terms(body: &ProduceRequest, version: i16) -> Result<Terms, ErrorCode> {
     Ok(Terms { acks, timeout_ms: u32::try_from(body.timeout_ms).unwrap_or(0), version })
 }
 
+fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
+    data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok())
+}
+
 fn transactional_producer(data: &PartitionProduceData) -> Option<(i64, i16)> {
-    let header = data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
-    header
+    header_of(data)
         .filter(BatchHeader::is_transactional)
         .map(|header| (header.producer_id, header.producer_epoch))
 }
@@ -238,7 +252,7 @@ fn check(
     now_ms: i64,
     terms: Terms,
     claim: &Option<Claim>,
-) -> Result<(GroupId, PartitionRequest), Refused> {
+) -> Checked {
     let Some((located, config)) = topic.partition(data.index).zip(config) else {
         return Err(Refused::code(ErrorCode::UnknownTopicOrPartition));
     };
@@ -250,12 +264,39 @@ fn check(
     let what = match validation::batch(data.records.as_ref(), config, name, now_ms, terms.version) {
         Ok(Stored { batch, log_append_time_ms }) => {
             let claim = claim.clone().filter(|_| batch.header.is_transactional());
-            PartitionRequest::Append(Append { batch, log_append_time_ms, terms, claim })
+            let append = Append { batch, log_append_time_ms, terms, claim, follows_failure: false };
+            PartitionRequest::Append(append)
         }
         Err(refused) if refused.hides_log_start => return Err(refused),
         Err(refused) => PartitionRequest::Refuse(refused),
     };
     Ok((located.group, what))
+}
+
+/// Notes a batch that [`check`] has refused with a retriable error, and returns true then. An
+/// append is marked if it follows such a batch.
+fn track_failures(
+    broker: &Broker,
+    topic: &TopicProduceData,
+    data: &PartitionProduceData,
+    checked: &mut Checked,
+) -> bool {
+    let name = (&topic.name, topic.topic_id, data.index);
+    let key = || BuildHasherDefault::<DefaultHasher>::default().hash_one(name);
+    let mut failures = broker.early_failures().borrow_mut();
+    match checked {
+        Ok((_, PartitionRequest::Append(append))) => {
+            append.follows_failure =
+                !failures.is_empty() && failures.take_previous(key(), &append.batch.header);
+            false
+        }
+        Ok((_, PartitionRequest::Refuse(refused))) | Err(refused) => {
+            let header = header_of(data).filter(|_| refused.error.is_retriable());
+            let end = header.and_then(|header| Boundary::after(&header));
+            failures.note(key(), end);
+            end.is_some()
+        }
+    }
 }
 
 fn answer_of(refused: Refused, log_start: i64) -> PartitionAnswer {
@@ -299,6 +340,8 @@ struct Facts {
     is_transactional: bool,
     bytes: u32,
     records: u32,
+    /// Where the producer's next batch begins.
+    end: Option<Boundary>,
 }
 
 enum Stage {
@@ -310,27 +353,27 @@ enum Stage {
 }
 
 fn start(broker: &Broker, ask: &Ask<PartitionRequest>) -> Result<Started, PartitionAnswer> {
-    let Some(partition) = broker.partition(ask.group) else {
-        return Err(PartitionAnswer::failed(broker.absent(ask.group), None));
-    };
-    let Append { batch, log_append_time_ms, terms, claim } = match &ask.what {
+    let Append { batch, log_append_time_ms, terms, claim, follows_failure } = match &ask.what {
         PartitionRequest::Append(append) => append,
         PartitionRequest::Refuse(refused) => {
-            return Err(answer_of(refused.clone(), partition.borrow().log_start()))
+            let log_start = partition_of(broker, ask.group)?.borrow().log_start();
+            return Err(answer_of(refused.clone(), log_start));
         }
     };
-    if terms.acks == Acks::All && !partition.borrow().has_min_in_sync() {
-        let message = "fewer replicas are in sync than min.insync.replicas asks for";
-        let refused =
-            PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message.to_owned()));
-        return Err(PartitionAnswer { log_start: partition.borrow().log_start(), ..refused });
+    if *follows_failure {
+        // This shard has not seen the previous batch, which ends where this one begins.
+        broker.backlog().note_failure(ask.group, Boundary::before(&batch.header));
     }
+    let end = Boundary::after(&batch.header);
+    let partition = partition_for_append(broker, ask.group, terms.acks)
+        .inspect_err(|_| broker.backlog().note_failure(ask.group, end))?;
     let what = Facts {
         terms: *terms,
         log_append_time_ms: *log_append_time_ms,
         is_transactional: claim.is_some(),
         bytes: batch.bytes.len() as u32,
         records: batch.header.record_count as u32,
+        end,
     };
     let stage = match claim {
         Some(claim) => Stage::Admitting(admission::append(broker, &partition, claim, batch)),
@@ -340,6 +383,26 @@ fn start(broker: &Broker, ask: &Ask<PartitionRequest>) -> Result<Started, Partit
         },
     };
     Ok(Started { partition, stage, what })
+}
+
+fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {
+    broker.partition(group).ok_or_else(|| PartitionAnswer::failed(broker.absent(group), None))
+}
+
+/// The partition, if it is here and has enough replicas for `acks`. All errors are retriable.
+fn partition_for_append(
+    broker: &Broker,
+    group: GroupId,
+    acks: Acks,
+) -> Result<PartitionRef, PartitionAnswer> {
+    let partition = partition_of(broker, group)?;
+    if acks == Acks::All && !partition.borrow().has_min_in_sync() {
+        let message = "fewer replicas are in sync than min.insync.replicas asks for";
+        let refused =
+            PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message.to_owned()));
+        return Err(PartitionAnswer { log_start: partition.borrow().log_start(), ..refused });
+    }
+    Ok(partition)
 }
 
 fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Facts, begun: Begun) -> Stage {
@@ -443,6 +506,8 @@ async fn finish(broker: &Broker, started: Started, at: rt::Instant) -> Partition
         Ok(Outcome::Deleted) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::RequestTimedOut,
     };
+    // The batch was appended, but a new leader may remove it. Then its retry must come first.
+    broker.backlog().note_failure(partition.borrow().identity().owner.group, what.end);
     PartitionAnswer::failed(error, None)
 }
 
