@@ -20,6 +20,7 @@ mod power;
 mod process;
 mod recreated;
 mod repair;
+mod retries;
 mod settings;
 mod support;
 mod tools;

@@ -21,13 +21,13 @@ use crate::clients::producer;
 use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{Broker, PATIENCE};
 
-const TOPIC: &str = "again";
+pub const TOPIC: &str = "again";
 
 fn name() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
 }
 
-fn create(broker: &Broker) {
+pub fn create(broker: &Broker) {
     let topic = CreatableTopic::default().with_name(name());
     let topic = topic.with_num_partitions(1).with_replication_factor(1);
     let request =
@@ -37,7 +37,7 @@ fn create(broker: &Broker) {
     assert_eq!(answer.topics[0].error_code, 0);
 }
 
-fn delete(broker: &Broker) {
+pub fn delete(broker: &Broker) {
     let request =
         DeleteTopicsRequest::default().with_topic_names(vec![name()]).with_timeout_ms(TIMEOUT_MS);
     let answer: DeleteTopicsResponse =

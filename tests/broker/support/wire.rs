@@ -31,7 +31,8 @@ impl Wire {
         Wire::of(socket.into())
     }
 
-    fn of(stream: TcpStream) -> Wire {
+    /// For a connection that is open already.
+    pub fn of(stream: TcpStream) -> Wire {
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_write_timeout(Some(PATIENCE)).unwrap();
         stream.set_nodelay(true).unwrap();
