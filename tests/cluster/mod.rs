@@ -44,6 +44,17 @@ fn assert_equal_replicas(cluster: &Cluster, topic: &str, ends: &BTreeMap<i32, i6
     }
 }
 
+/// librdkafka raises its epoch when it is told that a sequence is out of order. Every batch that it
+/// then sends again looks new to the broker. If records are doubled, this tells whether that is why.
+fn tell_raised_epochs(cluster: &Cluster, topic: &str, ends: &BTreeMap<i32, i64>) {
+    for (partition, end) in ends {
+        let records = replicas::read(cluster.port(1), topic, *partition, *end);
+        if let Some(offset) = replicas::first_with_raised_epoch(&records) {
+            tell(&format!("a producer has a raised epoch from {partition}/{offset} on"));
+        }
+    }
+}
+
 #[test]
 fn three_processes_are_one_cluster_and_place_topics_as_kafka_does() {
     let mut cluster = Cluster::start();
@@ -128,6 +139,7 @@ fn judge(cluster: &Cluster, load: Load) {
     cluster.wait_until_in_sync(TOPIC);
     tell("all replicas are in sync; the load ends");
     let outcome = load.finish();
+    tell_raised_epochs(cluster, TOPIC, &outcome.ends);
     outcome.assert_sound();
     assert_equal_replicas(cluster, TOPIC, &outcome.ends);
     tell("the replicas are equal");

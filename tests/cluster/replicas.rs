@@ -10,8 +10,9 @@ use crate::hostile::name;
 use crate::support::wire::Wire;
 use crate::support::PATIENCE;
 
-/// Of a record batch: where its last offset delta is, and where its records begin.
+/// Where fields are in a record batch.
 const LAST_OFFSET_DELTA: usize = 23;
+const PRODUCER_EPOCH: usize = 51;
 
 /// All batches of a partition up to the offset `end`, as the node with this port has them.
 pub fn read(port: u16, topic: &str, partition: i32, end: i64) -> Vec<u8> {
@@ -44,15 +45,29 @@ fn fetch(wire: &mut Wire, topic: &str, partition: i32, offset: i64) -> Bytes {
     answer.responses[0].partitions[0].records.clone().unwrap_or_default()
 }
 
+/// The offset of the first batch whose producer has raised its epoch, if there is one.
+pub fn first_with_raised_epoch(records: &[u8]) -> Option<i64> {
+    let epoch_of = |batch| i16::from_be_bytes(field(batch, PRODUCER_EPOCH));
+    batches(records).find(|batch| epoch_of(batch) > 0).map(base_offset)
+}
+
 /// The offset after the last of some batches; none if there are none.
-fn end_of(mut records: &[u8]) -> Option<i64> {
-    let mut end = None;
-    while !records.is_empty() {
-        let base = i64::from_be_bytes(records[..8].try_into().unwrap());
-        let length = i32::from_be_bytes(records[8..12].try_into().unwrap()) as usize;
-        let delta = &records[LAST_OFFSET_DELTA..LAST_OFFSET_DELTA + 4];
-        end = Some(base + i64::from(i32::from_be_bytes(delta.try_into().unwrap())) + 1);
-        records = &records[12 + length..];
-    }
-    end
+fn end_of(records: &[u8]) -> Option<i64> {
+    let last = batches(records).last()?;
+    Some(base_offset(last) + i64::from(i32::from_be_bytes(field(last, LAST_OFFSET_DELTA))) + 1)
+}
+
+fn batches(mut records: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let length = (!records.is_empty()).then(|| i32::from_be_bytes(field(records, 8)))?;
+        records.split_off(..12 + length as usize)
+    })
+}
+
+fn base_offset(batch: &[u8]) -> i64 {
+    i64::from_be_bytes(field(batch, 0))
+}
+
+fn field<const BYTES: usize>(batch: &[u8], at: usize) -> [u8; BYTES] {
+    batch[at..at + BYTES].try_into().unwrap()
 }
