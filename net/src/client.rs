@@ -125,7 +125,7 @@ impl Client {
     }
 
     /// The same with SCRAM, for a client that keeps its salted password; see
-    /// [`ScramClient::prove_salted`].
+    /// [`ScramClient::prove`].
     pub async fn log_in_salted(
         &mut self,
         shard: &rt::Shard,
@@ -137,7 +137,7 @@ impl Client {
         let impostor = || ClientError::Login("the broker has not proved who it is".into());
         let (scram, first) = ScramClient::begin(hash, user, &crate::login::nonce(shard));
         let (salt, _) = self.send_token(first).await?;
-        let (proof, expected) = scram.prove_salted(&salt, salted).ok_or_else(impostor)?;
+        let (proof, expected) = scram.prove(&salt, salted).ok_or_else(impostor)?;
         let (signature, lifetime_ms) = self.send_token(proof).await?;
         (signature == expected).then_some(lifetime_ms).ok_or_else(impostor)
     }

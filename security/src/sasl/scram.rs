@@ -5,7 +5,6 @@
 use data_encoding::BASE64;
 
 use super::{Account, Credential, Hash, Mechanism, Refused, Users, FIRST_MAX_BYTES, ITERATIONS};
-use crate::Secret;
 
 /// The client's nonce is kept four times.
 const NONCE_MAX_BYTES: usize = 256;
@@ -136,16 +135,9 @@ impl ScramClient {
     }
 
     /// Returns the proof, and the answer that the broker must give to it. None if the broker's
-    /// message is malformed.
-    pub fn prove(&self, token: &[u8], password: &Secret) -> Option<(String, String)> {
-        self.prove_salted(token, |salt, iterations| {
-            self.hash.salted_password(password, salt, iterations)
-        })
-    }
-
-    /// The same for a client that keeps the salted password between logins (RFC 5802, section 5.1).
-    /// `salted` gets the salt and the number of iterations.
-    pub fn prove_salted(
+    /// message is malformed. `salted` gets the salt and the number of iterations, and returns the
+    /// salted password: a client may keep that between logins (RFC 5802, section 5.1).
+    pub fn prove(
         &self,
         token: &[u8],
         salted: impl FnOnce(&[u8], u32) -> Vec<u8>,

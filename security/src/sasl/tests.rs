@@ -36,7 +36,8 @@ fn begin(first: &str, users: &Only) -> Result<(ScramServer, String), Refused> {
 fn prove(user: &str, password: &str, users: &Only) -> (ScramServer, String) {
     let (client, first) = ScramClient::begin(HASH, user, CLIENT_NONCE);
     let (server, salt) = begin(&first, users).unwrap();
-    (server, client.prove(salt.as_bytes(), &Secret::new(password)).unwrap().0)
+    let salted = |salt: &[u8], count| HASH.salted_password(&Secret::new(password), salt, count);
+    (server, client.prove(salt.as_bytes(), salted).unwrap().0)
 }
 
 #[test]
