@@ -27,6 +27,8 @@ pub const LIMIT: Duration = Duration::from_secs(60);
 const STAGED_MIN_BYTES: u32 = 5_000;
 /// What a stop in order may take for its segments.
 const STOP_LIMIT: Duration = Duration::from_secs(2);
+/// The slowest disk takes five seconds for each operation, and a stop may wait for more than ten.
+const SLOWEST_STOP: Duration = Duration::from_secs(300);
 
 /// What brokers said that did not start.
 type Refusals = Rc<RefCell<Vec<(i32, String)>>>;
@@ -34,10 +36,17 @@ type Refusals = Rc<RefCell<Vec<(i32, String)>>>;
 type Starts = Rc<RefCell<BTreeMap<i32, u32>>>;
 /// Every cluster id that a broker served.
 type Ids = Rc<RefCell<BTreeSet<String>>>;
-/// Brokers that are to stop in order.
-type Stops = Rc<RefCell<BTreeSet<i32>>>;
+type Stops = Rc<RefCell<StopOrders>>;
 /// A broker that goes on alone at its next start.
 type Survivor = Rc<Cell<Option<i32>>>;
+
+#[derive(Default)]
+struct StopOrders {
+    /// Brokers that are to stop in order.
+    given: BTreeSet<i32>,
+    /// Brokers that take no such order yet, because their first shard is starting.
+    starting: BTreeSet<i32>,
+}
 
 pub struct Cluster {
     pub world: World,
@@ -219,12 +228,17 @@ impl Cluster {
         self.world.crash(self.nodes[node - 1], kind);
     }
 
-    /// Has a broker stop as by SIGTERM, and waits until it has.
+    /// Has a broker stop as by SIGTERM and SIGCONT, and waits until it has. As in the binary, one
+    /// that is still starting ends where it is.
     pub fn stop(&self, node: usize) {
-        self.stops.borrow_mut().insert(node as i32);
+        if self.stops.borrow().starting.contains(&(node as i32)) {
+            return self.crash(node, CrashKind::Kill);
+        }
+        self.stops.borrow_mut().given.insert(node as i32);
         let id = self.nodes[node - 1];
-        let stopped = self.world.run_until(|world| !world.is_running(id), LIMIT);
-        self.stops.borrow_mut().remove(&(node as i32));
+        self.world.resume(id);
+        let stopped = self.world.run_until(|world| !world.is_running(id), SLOWEST_STOP);
+        self.stops.borrow_mut().given.remove(&(node as i32));
         assert!(stopped, "node {node} does not stop when it is told to");
     }
 
@@ -339,13 +353,17 @@ async fn broker(
     options: Options,
     (refusals, serving, ids, stops): (Refusals, Starts, Ids, Stops),
 ) {
+    if shard.id() == ShardId(0) {
+        stops.borrow_mut().starting.insert(node as i32);
+    }
     match bootstrap::start(&shard, &Arc::new(options), |_| {}).await {
         Ok(broker) => {
             if shard.id() == ShardId(0) {
+                stops.borrow_mut().starting.remove(&(node as i32));
                 ids.borrow_mut().insert(broker.image().cluster_id());
                 *serving.borrow_mut().entry(node as i32).or_default() += 1;
             }
-            while !stops.borrow().contains(&(node as i32)) {
+            while !stops.borrow().given.contains(&(node as i32)) {
                 let pause = shard.sleep(Duration::from_millis(100));
                 if shard.id() != ShardId(0) {
                     pause.await;
