@@ -49,7 +49,7 @@ fn assert_equal_replicas(cluster: &Cluster, topic: &str, ends: &BTreeMap<i32, i6
 fn tell_raised_epochs(cluster: &Cluster, topic: &str, ends: &BTreeMap<i32, i64>) {
     for (partition, end) in ends {
         let records = replicas::read(cluster.port(1), topic, *partition, *end);
-        if let Some(offset) = replicas::first_with_raised_epoch(&records) {
+        if let Some(offset) = replicas::first_with_raised_epoch(records) {
             tell(&format!("a producer has a raised epoch from {partition}/{offset} on"));
         }
     }
