@@ -44,8 +44,8 @@ fn assert_equal_replicas(cluster: &Cluster, topic: &str, ends: &BTreeMap<i32, i6
     }
 }
 
-/// librdkafka raises its epoch when it is told that a sequence is out of order. Every batch that it
-/// then sends again looks new to the broker. If records are doubled, this tells whether that is why.
+/// Reports producers that have raised their epoch, which is one cause of doubled records.
+/// librdkafka raises it after OUT_OF_ORDER_SEQUENCE_NUMBER. The broker then cannot detect retries.
 fn tell_raised_epochs(cluster: &Cluster, topic: &str, ends: &BTreeMap<i32, i64>) {
     for (partition, end) in ends {
         let records = replicas::read(cluster.port(1), topic, *partition, *end);

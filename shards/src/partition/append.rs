@@ -80,8 +80,8 @@ impl AppendError {
             AppendError::Deleted => ErrorCode::UnknownTopicOrPartition,
             AppendError::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber,
             AppendError::FencedProducer => ErrorCode::InvalidProducerEpoch,
-            // Nothing was appended. Retriable for every client, and clients do not refresh their
-            // metadata because of it.
+            // Nothing was appended. All clients retry after this code, and they do not refresh
+            // their metadata first.
             AppendError::Full(_)
             | AppendError::NoMajority
             | AppendError::TooManyProducers
