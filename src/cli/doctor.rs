@@ -11,6 +11,7 @@ use rt::preflight::{Finding, Severity};
 use wal::probe::Probe;
 use wal::Flush;
 
+use super::check::{Check, Verdict};
 use super::connect::on_shard;
 use super::health;
 use super::machine;
@@ -52,48 +53,6 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let message = format!("{checks} failed: the broker cannot start here, or accepts no records");
     Err(Failure::new(Exit::Machine, message))
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Ok,
-    Warn,
-    Fail,
-}
-
-impl Verdict {
-    fn name(self) -> &'static str {
-        match self {
-            Verdict::Ok => "ok",
-            Verdict::Warn => "warn",
-            Verdict::Fail => "FAIL",
-        }
-    }
-}
-
-/// One line of the table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Check {
-    pub what: &'static str,
-    pub verdict: Verdict,
-    pub found: String,
-    /// What to change; empty if there is nothing to change.
-    pub change: String,
-}
-
-impl Check {
-    pub fn ok(what: &'static str, found: impl Into<String>) -> Check {
-        Check { what, verdict: Verdict::Ok, found: found.into(), change: String::new() }
-    }
-
-    pub fn bad(
-        what: &'static str,
-        verdict: Verdict,
-        found: impl Into<String>,
-        change: impl Into<String>,
-    ) -> Check {
-        Check { what, verdict, found: found.into(), change: change.into() }
-    }
 }
 
 /// The table, followed by the changes that are needed.

@@ -13,8 +13,8 @@ use rt::Shard;
 use shards::metadata::NodeId;
 use shards::repair::{OfflinePartition, RepairError, Site};
 
+use super::check::{Check, Verdict};
 use super::connect::on_shard;
-use super::doctor::{Check, Verdict};
 use super::http;
 use super::inspect::NODE_FILE;
 use crate::config::Config;

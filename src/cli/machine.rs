@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use super::doctor::{Check, Verdict};
+use super::check::{Check, Verdict};
 
 const KERNEL_MIN: (u32, u32) = (5, 15);
 const NO_OVERCOMMIT: &str = "2";

@@ -4,6 +4,7 @@
 //! a `command()` that describes it and a function that runs it.
 
 mod certs;
+mod check;
 mod cluster;
 mod config;
 mod confirm;

@@ -17,7 +17,7 @@ use wal::{HardState, Index, Owner, RecordRef, RecoveredReplica, ReplicaId, Term,
 
 use super::partition::is_data;
 use super::{unreadable, RepairError};
-use crate::shard::placement::FIRST_INDEX;
+use crate::shard::storage::FIRST_INDEX;
 use crate::shard::{controller, offline, storage};
 
 /// What is left of damaged metadata.

@@ -21,8 +21,8 @@ use uuid::Uuid;
 use wal::{Term, Wal};
 
 use crate::partition::{self, confirm_leader, epoch_of, Identity, Outcome, PartitionRef, Wait};
+use crate::shard::decided::serve_decided;
 use crate::shard::markers::Markers;
-use crate::shard::node_requests::serve_decided;
 use crate::shard::nodes::Nodes;
 use crate::shard::Broker;
 

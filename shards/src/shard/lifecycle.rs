@@ -14,22 +14,24 @@ use metadata::{FIRST_TERM, META_GROUP};
 use raft::driver::{DriverOptions, OpenError, Opened};
 use raft::{Groups, GroupsOptions};
 use rt::{Dir, Mesh, Shard};
-use thiserror::Error;
 use wal::{Damage, Owner, RecoveredReplica, Wal};
 
 use crate::config::{Options, ReplicationOptions};
 use crate::shard::broker::Parts;
-use crate::shard::controller::{Controller, ControllerError, MetaArchive};
+use crate::shard::controller::{Controller, MetaArchive};
+use crate::shard::decided::catch_up;
 use crate::shard::hand_over::hand_over;
-use crate::shard::node_requests::{catch_up, tell_leaders, NodeRequests};
-use crate::shard::nodes::{replacement, Membership, Nodes};
+use crate::shard::node_requests::{tell_leaders, NodeRequests};
+use crate::shard::nodes::{Membership, Nodes};
 use crate::shard::partition_table::PartitionTable;
-use crate::shard::placement::FIRST_INDEX;
 use crate::shard::router::{Message, Router};
 use crate::shard::storage::Storage;
+use crate::shard::storage::FIRST_INDEX;
 use crate::shard::{
     draining, growth, leaderships, members, pulse, reach, reassignments, Broker, META_SHARD,
 };
+
+pub use crate::shard::start_error::StartError;
 
 /// The capacity of a ring between two shards, in messages.
 const RING_MESSAGES: usize = 4096;
@@ -49,37 +51,6 @@ pub struct Start {
     pub founded: bool,
     /// None for a node that stands alone.
     pub membership: Option<Membership>,
-}
-
-/// Why a shard did not start.
-#[derive(Debug, Error)]
-pub enum StartError {
-    #[error(transparent)]
-    Metadata(#[from] ControllerError),
-    #[error(
-        "the metadata log is missing from the data folder of a node that belongs to a cluster; run \
-         `chronik-server repair`, or restore the folder from a backup"
-    )]
-    MetadataMissing,
-    #[error("the metadata log is damaged: {damage}; {remedy}")]
-    MetadataDamaged { damage: String, remedy: String },
-    #[error("{0}")]
-    Log(String),
-}
-
-impl StartError {
-    pub(super) fn metadata_damaged(damage: &dyn std::fmt::Display, nodes: &Nodes) -> StartError {
-        let remedy = match nodes.network() {
-            Some(_) => format!(
-                "if the other nodes serve, {}. If none of them does, start one with `--force-bootstrap`",
-                replacement(nodes.own())
-            ),
-            None => {
-                "run `chronik-server repair`, or restore the data folder from a backup".to_owned()
-            }
-        };
-        StartError::MetadataDamaged { damage: damage.to_string(), remedy }
-    }
 }
 
 /// Starts this shard's log, groups and partitions; on shard 0 also the metadata.

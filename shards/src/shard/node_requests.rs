@@ -26,29 +26,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use metadata::{Command, NodeId, SubmitError, META_GROUP};
-use raft::driver::{ProposeError, ReadError};
-use replication::{CallError, Handlers, LocalFuture, PeerChange, PeerEvent, Place};
-use wal::{FieldError, Fields, GroupId, Index, ReplicaId, Term};
+use metadata::{NodeId, META_GROUP};
+use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
+use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 
-use super::controller::{self, Placed};
+use super::controller;
+use super::decided::DECIDED;
 use super::nodes::RemoteLeader;
+use super::pulse::HANGS;
+use super::submission::{encode_placed, propose_here, PROPOSE};
 use super::{
     compaction, leader_calls, leader_moves, leaderships, producer_calls, reach, Broker, META_SHARD,
 };
 
 const LEADERS: u16 = 1;
 const HEALTH: u16 = 2;
-pub(super) const HANGS: u16 = 3;
 const OFFLINE: u16 = 4;
-const PROPOSE: u16 = 1;
-const DECIDED: u16 = 2;
-
-/// Between two attempts to learn how far the log is decided, and the time for one.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(1);
-/// How often a node that cannot serve says why.
-const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How often a node looks whether it leads anything else than it has told.
 const TELL_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,15 +55,6 @@ const _: () = assert!(LEADERS_MAX * (20 + 4 * raft::REPLICAS_MAX) < replication:
 /// Offline replicas in a notice. A node with more of them has to be replaced anyway.
 const OFFLINE_MAX: usize = 8_000;
 const _: () = assert!(8 * OFFLINE_MAX + 4 < replication::NOTICE_MAX_BYTES);
-
-/// Why the leader of `__meta` did not take a command.
-#[derive(Debug)]
-pub(super) enum Unplaced {
-    /// Nothing was appended: try again, perhaps elsewhere.
-    NotLeader,
-    /// What became of it is not known, or it can never be taken.
-    Failed(SubmitError),
-}
 
 /// The broker as its peers see it; one per shard.
 pub(super) struct NodeRequests {
@@ -193,134 +177,6 @@ impl Handlers for NodeRequests {
     }
 }
 
-/// Finds out how far the metadata was decided when this node started, if it follows: until it has applied
-/// that much, its metadata may be old. On shard 0 only.
-pub(super) async fn catch_up(broker: Broker) {
-    let controller = broker.controller();
-    let mut report_at = broker.shard().now() + REPORT_INTERVAL;
-    while !controller.is_current() {
-        if let Some(index) = ask_decided(&broker).await {
-            return controller.decided_up_to(index);
-        }
-        if broker.shard().now() >= report_at {
-            report_at = broker.shard().now() + REPORT_INTERVAL;
-            tracing::warn!(
-                "this node waits for a leader of the metadata: a majority of the cluster's nodes must run"
-            );
-        }
-        broker.shard().sleep(CATCH_UP_PAUSE).await;
-    }
-}
-
-/// Resolves when this shard serves all metadata that were decided on any node before this call.
-pub(super) async fn serve_decided(broker: &Broker) {
-    if broker.nodes().network().is_none() {
-        return;
-    }
-    let version = broker.call(META_SHARD, |broker| async move {
-        let index = loop {
-            match ask_decided(&broker).await {
-                Some(index) => break index,
-                None => broker.shard().sleep(CATCH_UP_PAUSE).await,
-            }
-        };
-        while !broker.controller().has_applied(index) {
-            broker.shard().sleep(CATCH_UP_PAUSE).await;
-        }
-        broker.controller().image().version()
-    });
-    let version = version.await;
-    while broker.image().version() < version {
-        broker.shard().sleep(CATCH_UP_PAUSE).await;
-    }
-}
-
-async fn ask_decided(broker: &Broker) -> Option<Index> {
-    let leader = match broker.groups().read_index(META_GROUP).await {
-        Ok(index) => return Some(index),
-        Err(ReadError::NotLeader { leader }) => leader?,
-        Err(_) => return None,
-    };
-    let node = broker.node_of(META_GROUP, leader)?;
-    let place = Place::Shard(META_SHARD);
-    let network = broker.nodes().network()?;
-    let answer = network.call(node, place, DECIDED, Bytes::new(), CATCH_UP_PATIENCE).await.ok()?;
-    Fields::new(&answer).u64().ok().map(Index)
-}
-
-/// Proposes a command of another node, and waits until this node serves the outcome.
-async fn propose_here(broker: &Broker, command: Bytes) -> Result<Placed, Unplaced> {
-    let controller = broker.controller();
-    if let Ok((_, Command::UnregisterBroker { node })) = Command::decode(&command) {
-        // The node that was asked may have lost only its own connection to that one.
-        if broker.nodes().is_alive(node) {
-            let reason = format!("broker {node} is alive; stop it before you unregister it");
-            return Err(Unplaced::Failed(SubmitError::Unavailable(reason)));
-        }
-    }
-    let placed = controller.propose(&command).map_err(|error| match error {
-        ProposeError::TooLarge => Unplaced::Failed(SubmitError::TooLarge),
-        ProposeError::NotLeader { .. } => Unplaced::NotLeader,
-        error => Unplaced::Failed(SubmitError::Unavailable(error.to_string())),
-    })?;
-    match controller.outcome(placed).await {
-        // A refusal is an outcome too.
-        Ok(_) | Err(SubmitError::Refused(_)) => Ok(placed),
-        Err(error) => Err(Unplaced::Failed(error)),
-    }
-}
-
-/// Has another node propose a command, for as long as `patience` lasts.
-pub(super) async fn propose_at(
-    broker: &Broker,
-    node: NodeId,
-    command: Bytes,
-    patience: Duration,
-) -> Result<Placed, Unplaced> {
-    let Some(network) = broker.nodes().network() else { return Err(Unplaced::NotLeader) };
-    let place = Place::Shard(META_SHARD);
-    match network.call(node, place, PROPOSE, command, patience).await {
-        Ok(answer) => decode_placed(&answer).unwrap_or_else(|error| {
-            let error = format!("node {node} gave a malformed answer: {error}");
-            Err(Unplaced::Failed(SubmitError::Unavailable(error)))
-        }),
-        Err(CallError::Long(..)) => Err(Unplaced::Failed(SubmitError::TooLarge)),
-        Err(error) if error.is_unsent() => Err(Unplaced::NotLeader),
-        Err(CallError::Timeout { .. }) => Err(Unplaced::Failed(SubmitError::TimedOut)),
-        Err(error) => Err(Unplaced::Failed(SubmitError::Unavailable(error.to_string()))),
-    }
-}
-
-fn encode_placed(placed: Result<Placed, Unplaced>) -> Bytes {
-    let mut out = BytesMut::new();
-    match placed {
-        Ok(Placed { index, term }) => {
-            out.put_u8(0);
-            out.put_u64_le(index.0);
-            out.put_u64_le(term.0);
-        }
-        Err(Unplaced::NotLeader) => out.put_u8(1),
-        Err(Unplaced::Failed(SubmitError::TooLarge)) => out.put_u8(2),
-        Err(Unplaced::Failed(error)) => {
-            let text = error.to_string();
-            out.put_u8(3);
-            out.put_u32_le(text.len() as u32);
-            out.put_slice(text.as_bytes());
-        }
-    }
-    out.freeze()
-}
-
-fn decode_placed(bytes: &[u8]) -> Result<Result<Placed, Unplaced>, FieldError> {
-    let mut fields = Fields::new(bytes);
-    Ok(match fields.u8()? {
-        0 => Ok(Placed { index: Index(fields.u64()?), term: Term(fields.u64()?) }),
-        1 => Err(Unplaced::NotLeader),
-        2 => Err(Unplaced::Failed(SubmitError::TooLarge)),
-        _ => Err(Unplaced::Failed(SubmitError::Unavailable(fields.string()?))),
-    })
-}
-
 /// A group that a node leads, its term, and the nodes with in-sync replicas.
 type Led = (GroupId, Term, Vec<NodeId>);
 
@@ -438,20 +294,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leaders_and_places_are_read_back() {
+    fn leaders_are_read_back() {
         let led = vec![
             (GroupId(1), Term(9), vec![NodeId(0), NodeId(7)]),
             (GroupId(u64::MAX), Term(7), vec![]),
         ];
         assert_eq!(decode_leaders(&encode_leaders(&led)), Ok(led.clone()));
         assert!(decode_leaders(&encode_leaders(&led)[..20]).is_err());
-        let placed = Placed { index: Index(3), term: Term(8) };
-        assert!(
-            matches!(decode_placed(&encode_placed(Ok(placed))), Ok(Ok(read)) if read == placed)
-        );
-        let failed = Unplaced::Failed(SubmitError::Unavailable("full".to_owned()));
-        let read = decode_placed(&encode_placed(Err(failed)));
-        let Ok(Err(Unplaced::Failed(SubmitError::Unavailable(text)))) = read else { panic!() };
-        assert!(text.contains("full"));
     }
 }

@@ -25,8 +25,8 @@ use wal::{
 
 use super::controller::End;
 use super::leaderships::campaign_ticks;
-use super::lifecycle::StartError;
 use super::partition_table::PartitionTable;
+use super::start_error::StartError;
 use crate::config::{groups_config, segment_config, BrokerConfig, BrokerView, TopicConfig};
 use crate::partition::log_staging::staged_entries;
 use crate::partition::producers::ProducerStates;
@@ -34,9 +34,7 @@ use crate::partition::{Identity, Partition, PartitionRef};
 use crate::shard::producer_calls::OtherReplicas;
 use crate::shard::{nodes, Broker, META_SHARD};
 
-/// The index with which every replica of a new group starts. It is not 0, so that an empty replica
-/// cannot be mistaken for one of the group.
-pub const FIRST_INDEX: Index = Index(5);
+pub use crate::shard::storage::FIRST_INDEX;
 
 const MISSING: &str = "its replica is missing from the write-ahead log";
 

@@ -11,8 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use rt::{Instant, ShardId};
 
-use super::node_requests::HANGS;
 use super::Broker;
+
+/// The kind of the notice. `node_requests.rs` lists all of them.
+pub(super) const HANGS: u16 = 3;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// A shard hangs if it has not run for this time.

@@ -29,6 +29,10 @@ use crate::partition::log_archive::changes;
 use crate::partition::producers::PIECE_MIN_BYTES;
 use crate::partition::PartitionRef;
 
+/// The index with which every replica of a new group starts. It is not 0, so that an empty replica
+/// cannot be mistaken for one of the group.
+pub const FIRST_INDEX: Index = Index(5);
+
 /// The folder of the segments within the data folder.
 pub const FOLDER: &str = "topics";
 /// How often the free space in the write-ahead log is checked.
