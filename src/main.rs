@@ -10,9 +10,6 @@ mod config;
 mod failure;
 mod folder;
 mod logging;
-mod port;
-mod run;
-mod screen;
 mod secrets;
 
 use std::process::ExitCode;

@@ -45,6 +45,21 @@ const EDGES: &[(&str, &[&str])] = &[
     ("perf", &["net", "rt", "security"]),
     ("tests/differential", &[]),
     (
+        "tests/simulated",
+        &[
+            "rt",
+            "security",
+            "wal",
+            "raft",
+            "net",
+            "replication",
+            "shards",
+            "founding",
+            "gossip",
+            "bootstrap",
+        ],
+    ),
+    (
         ".",
         &["rt", "security", "wal", "raft", "net", "replication", "shards", "founding", "bootstrap"],
     ),
@@ -260,8 +275,18 @@ fn dependencies_go_one_way() {
 }
 
 /// The folders of `shards/src`, lowest first. Each imports from those before it and from itself.
-const ROOMS: &[&str] =
-    &["config", "partition", "fetch", "shard", "repair", "metrics", "api", "connections", "lib.rs"];
+const ROOMS: &[&str] = &[
+    "config",
+    "partition",
+    "fetch",
+    "shard",
+    "repair",
+    "metrics",
+    "api",
+    "http",
+    "connections",
+    "lib.rs",
+];
 
 #[test]
 fn the_folders_of_the_broker_import_downwards() {

@@ -7,36 +7,29 @@
 
 pub mod api_versions;
 pub mod batch;
-pub mod builder;
 pub mod client;
-pub mod compress;
 pub mod connection;
-pub mod decompress;
 pub mod error;
 mod frames;
 pub mod header;
 pub mod http;
-pub mod http_client;
-mod http_stream;
 pub mod limits;
 pub mod listener;
 mod login;
 mod moving;
 mod pipeline;
 pub mod reader;
-pub mod record_scan;
-pub mod record_summary;
-pub mod records;
 pub mod refused;
 pub mod registry;
-pub mod rewrite;
 pub mod schema;
 pub mod service;
 pub mod stats;
 pub mod wire;
 
+pub use batch::{builder, compress, decompress, record_scan, record_summary, records, rewrite};
 pub use connection::{serve_connection, serve_moved, serve_on_listener};
 pub use error::ErrorCode;
+pub use http::http_client;
 pub use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 pub use kafka_protocol::protocol::StrBytes;
 pub use limits::{Limits, Network};

@@ -17,6 +17,7 @@ mod datagrams;
 mod error;
 mod fs;
 mod huge_pages;
+mod linux;
 pub mod local;
 mod mesh;
 mod mutation;

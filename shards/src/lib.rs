@@ -6,11 +6,16 @@ pub mod api;
 pub mod config;
 pub mod connections;
 pub mod fetch;
+pub mod http;
 pub mod metrics;
 pub mod partition;
 pub mod repair;
 pub mod shard;
 
+pub use shard::controller::offline;
 pub use shard::controller::End;
-pub use shard::{lifecycle, nodes, offline, orders, removal, storage, Broker, META_SHARD};
+pub use shard::membership::removal;
+pub use shard::nodes::orders;
+pub use shard::replicas::storage;
+pub use shard::{lifecycle, nodes, Broker, META_SHARD};
 pub use {coordinators, log, metadata};

@@ -19,7 +19,7 @@ use net::records::{DecompressedRecords, Record};
 use net::ErrorCode;
 use rt::thread_channel::{channel, ThreadReceiver};
 
-use super::connect::{
+use super::client::connect::{
     checked, in_session, leaders, topic_name, with_bootstrap, Session, EARLIEST, LATEST,
 };
 use crate::failure::{Exit, Failure};

@@ -22,10 +22,10 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::connect::{
+use super::client::connect::{
     checked, in_session, no_answer, text, topic_name, with_bootstrap, Session, EARLIEST, LATEST,
 };
-use super::coordinator::{coordinator, Coordinated};
+use super::client::coordinator::{coordinator, Coordinated};
 use super::output::{or_dash, print, Table};
 use crate::failure::{Exit, Failure};
 

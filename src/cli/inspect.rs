@@ -20,7 +20,7 @@ use wal::layout::{hyphens, Layout};
 use wal::repair::StoppedLog;
 use wal::{GroupId, ReplicaId};
 
-use super::connect::on_shard;
+use super::client::connect::on_shard;
 use super::options;
 use super::output::{list, print, Table};
 use crate::failure::{Exit, Failure};

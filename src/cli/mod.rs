@@ -4,23 +4,14 @@
 //! a `command()` that describes it and a function that runs it.
 
 mod certs;
-mod check;
+mod client;
 mod cluster;
 mod config;
 mod confirm;
-mod connect;
 mod consume;
-mod coordinator;
-mod credentials;
 mod doctor;
-pub mod force;
 mod group;
-mod health;
-mod http;
 mod inspect;
-mod leaders;
-mod machine;
-mod members;
 mod options;
 mod output;
 mod produce;
@@ -35,8 +26,6 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::Command;
 
 use crate::failure::{Exit, Failure, EXIT_CODES};
-
-pub use machine::file_system_warning;
 
 /// Parses `arguments` (the program's name first) and runs the command.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {

@@ -19,7 +19,7 @@ use net::compress::Codec;
 use net::ErrorCode;
 use rt::Shard;
 
-use super::connect::{
+use super::client::connect::{
     broken, checked, in_session, no_answer, refused, topic_name, with_bootstrap, Session,
     REQUEST_TIMEOUT_MS,
 };

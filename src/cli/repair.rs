@@ -18,8 +18,8 @@ use shards::nodes::replacement;
 use shards::repair::{DamagedPartition, Loss, MendedMetadata, Progress, Remedy, RepairError, Site};
 use wal::WalOptions;
 
+use super::client::connect::on_shard;
 use super::confirm;
-use super::connect::on_shard;
 use super::options;
 use super::output::print;
 use crate::failure::{Exit, Failure};

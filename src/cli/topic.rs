@@ -22,11 +22,11 @@ use kafka_protocol::messages::{
 use net::ErrorCode;
 use shards::config::topic;
 
-use super::confirm;
-use super::connect::{
+use super::client::connect::{
     checked, in_session, no_answer, text, topic_name, with_bootstrap, Session, EARLIEST, LATEST,
     REQUEST_TIMEOUT_MS,
 };
+use super::confirm;
 use super::output::{list, or_dash, print, Table};
 use crate::config::nearest_of;
 use crate::failure::{Exit, Failure};
@@ -502,7 +502,7 @@ mod tests {
     fn the_bootstrap_broker_is_named_before_or_after_the_verb() {
         for asked in [["list", "-b", "h:1"], ["--bootstrap", "h:1", "list"]] {
             let matches = matches(&asked);
-            assert_eq!(super::super::connect::bootstrap(&matches), "h:1");
+            assert_eq!(crate::cli::client::connect::bootstrap(&matches), "h:1");
         }
     }
 }

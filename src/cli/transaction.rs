@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
 };
 use net::ErrorCode;
 
-use super::connect::{checked, in_session, no_answer, text, with_bootstrap, Session};
-use super::coordinator::{coordinator, with_retries, Coordinated};
+use super::client::connect::{checked, in_session, no_answer, text, with_bootstrap, Session};
+use super::client::coordinator::{coordinator, with_retries, Coordinated};
 use super::output::{list, or_dash, print, Table};
 use crate::failure::{Exit, Failure};
 

@@ -6,7 +6,6 @@
 mod bombs;
 mod cli;
 mod clients;
-#[path = "../cluster/mod.rs"]
 mod cluster;
 mod disks;
 mod hostile;

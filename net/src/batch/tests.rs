@@ -10,12 +10,12 @@ use kafka_protocol::records as theirs;
 use proptest::prelude::*;
 
 use super::*;
-use crate::builder::{BatchBuilder, Marker};
-use crate::compress::CompressError;
-use crate::decompress::decompressed_max_bytes;
-use crate::record_scan::{recompress, scan, Seen, Target};
-use crate::record_summary::{summary, Summary};
-use crate::records::{DecompressedRecords, Record, RecordError};
+use crate::batch::builder::{BatchBuilder, Marker};
+use crate::batch::compress::CompressError;
+use crate::batch::decompress::decompressed_max_bytes;
+use crate::batch::record_scan::{recompress, scan, Seen, Target};
+use crate::batch::record_summary::{summary, Summary};
+use crate::batch::records::{DecompressedRecords, Record, RecordError};
 
 const LIMIT: usize = 1 << 20;
 
@@ -251,7 +251,7 @@ fn edited(edit: impl FnOnce(&mut BatchHeader)) -> Batch {
     let batch = from_client().build().expect("builds");
     let mut header = batch.header;
     edit(&mut header);
-    crate::records::seal(header, &batch.body())
+    crate::batch::records::seal(header, &batch.body())
 }
 
 /// kafka.md section 5, check 3, each case with its code.
@@ -343,7 +343,7 @@ fn false_lengths_and_counts_inside_a_batch_are_errors() {
         header.record_count = count;
         header.last_offset_delta = count - 1;
         header.batch_length = (HEADER_BYTES - LENGTH_PREFIX_BYTES + record.len()) as i32;
-        let batch = crate::records::seal(header, record);
+        let batch = crate::batch::records::seal(header, record);
         let decompressed = DecompressedRecords::new(&batch, LIMIT).expect("not compressed");
         let result: Result<Vec<_>, _> = decompressed.iter().map(|r| r.map(|r| r.offset)).collect();
         result
@@ -371,7 +371,7 @@ fn headers_end_where_their_record_ends() {
         let record = [&[(6 + headers.len() as u8) * 2 - 2, 0, 0, 0, 1, 1][..], headers].concat();
         let mut header = plain().header;
         header.batch_length = (HEADER_BYTES - LENGTH_PREFIX_BYTES + record.len()) as i32;
-        let batch = crate::records::seal(header, &record);
+        let batch = crate::batch::records::seal(header, &record);
         let decompressed = DecompressedRecords::new(&batch, LIMIT).expect("not compressed");
         let record = decompressed.iter().next().expect("one").expect("a record");
         record.check_headers()
@@ -444,7 +444,7 @@ fn a_time_before_minus_one_is_stored_as_none_under_a_new_checksum() {
     let sealed = |max_timestamp| {
         let mut header = plain().header;
         header.max_timestamp = max_timestamp;
-        crate::records::seal(header, &plain().body()).header
+        crate::batch::records::seal(header, &plain().body()).header
     };
     let mut stored = sealed(-2);
     stored.set_create_time(-2);

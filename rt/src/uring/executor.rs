@@ -18,10 +18,11 @@ use std::time::Duration;
 
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 
-use super::background::Background;
 use super::bell::{self, Bell};
 use super::ring::Ring;
-use super::{clock, Host, LaunchError, Node};
+use super::{Host, LaunchError, Node};
+use crate::linux::background::Background;
+use crate::linux::clock;
 use crate::pool::panic_text;
 use crate::shard::{Backend, Common, Core};
 use crate::task::{Queue, Remote};

@@ -8,10 +8,11 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::background::Background;
 use super::ring::Ring;
-use super::{clock, services, Node};
+use super::Node;
 use crate::error::BlockingError;
+use crate::linux::background::Background;
+use crate::linux::{clock, services};
 use crate::services::Services;
 use crate::Instant;
 

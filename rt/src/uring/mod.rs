@@ -5,30 +5,26 @@
 //! enough. A panic in any task stops all shards of the process, and [`Running::join`] reports it.
 //! The broker's panic hook aborts the process before that.
 
-mod background;
 mod bell;
-mod clock;
-mod cpus;
 pub(crate) mod datagrams;
 mod deferred;
 mod executor;
 pub(crate) mod fs;
 mod host;
 mod interest;
-mod last_writes;
 pub(crate) mod net;
 mod ring;
-mod services;
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{mpsc, Arc, Mutex};
 use std::thread::JoinHandle;
 
+pub use crate::linux::last_writes::wait_for_writes_below;
 pub use fs::create_dir;
 pub(crate) use host::Host;
-pub use last_writes::wait_for_writes_below;
 
+use crate::linux::{clock, cpus};
 use crate::pool::Pool;
 use crate::task::Remote;
 use crate::Shard;

@@ -27,10 +27,10 @@ use bytes::BytesMut;
 use io_uring::{cqueue, opcode, squeue, types, IoUring};
 
 use super::bell::Bell;
-use super::clock;
 use super::deferred::Deferred;
 use super::interest::Interest;
 use crate::buf::BLOCK_BYTES;
+use crate::linux::clock;
 use crate::local::oneshot::{oneshot, Receiver, Sender};
 use crate::task::Remote;
 use crate::Buf;

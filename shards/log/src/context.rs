@@ -13,9 +13,9 @@ use rt::{Buf, Dir, Instant, Mapped, Notify, Semaphore, Shard};
 use super::files::Files;
 use super::partition::PartitionInner;
 use super::read_throttle::ReadThrottle;
-use super::round_pace::RoundPace;
-use super::staged_batches::STAGED_IN_FLIGHT_BYTES;
 use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
+use crate::flush::round_pace::RoundPace;
+use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
 
 /// The memory of a cached batch without its bytes.
 const CACHED_BATCH_OVERHEAD_BYTES: u64 = 160;

@@ -7,14 +7,14 @@ use net::batch::HEADER_BYTES;
 use rt::{Dir, FileOptions};
 use wal::Index;
 
-use super::batch::{BatchFault, BatchHead};
 use super::codec::FormatError;
 use super::files::{file_name, parse_name, FileKind};
-use super::index::{IndexBlock, INDEX_BLOCK_BYTES};
-use super::map::SegmentMap;
-use super::segment_identity::{find_last, ForeignSegment};
 use super::state_file::{parse_state_name, StateChunks};
 use super::types::{Offset, PartitionIdentity, Position};
+use crate::read::segment_identity::{find_last, ForeignSegment};
+use crate::segment::batch::{BatchFault, BatchHead};
+use crate::segment::index::{IndexBlock, INDEX_BLOCK_BYTES};
+use crate::segment::map::SegmentMap;
 
 const READ_BYTES: usize = 1 << 20;
 

@@ -8,31 +8,20 @@
 //! over `rt` (`read`, `index_rebuild`, `lookup`, `segment_flush`; `repair` for a stopped broker). Everything belongs to one shard.
 //! Nothing here uses Kafka's protocol, or Raft beyond index and term.
 
-mod batch;
-mod batch_positions;
 mod checkpoint;
 mod codec;
 mod compaction;
 mod context;
-mod entries;
 mod epochs;
 mod files;
-mod flush_plan;
-mod index;
-mod index_rebuild;
+mod flush;
 mod inspect;
-mod lookup;
-mod map;
 mod partition;
 mod read;
 mod read_throttle;
 pub mod repair;
 mod retention;
-mod roll;
-mod round_pace;
-mod segment_flush;
-mod segment_identity;
-mod staged_batches;
+mod segment;
 mod state;
 mod state_file;
 mod successor;
@@ -42,8 +31,6 @@ mod types;
 #[cfg(test)]
 mod tests;
 
-pub use batch::{BatchFault, BatchHead};
-pub use batch_positions::Upcoming;
 pub use checkpoint::{
     ActiveCheckpoint, LogCheckpoint, StateFile, CHECKPOINT_MAX_BYTES, PRODUCERS_INLINE_BYTES,
 };
@@ -52,22 +39,26 @@ pub use compaction::{
     AbortedTransaction, Compacted, CompactionConfig, CompactionLimits, Transactions,
 };
 pub use context::{LogContext, LogStats};
-pub use entries::{EntriesError, EntryContent, StoredEntry};
 pub use epochs::{EpochList, EpochStart};
-pub use index::{encode_block, find_stored, IndexBlock, IndexEntry, Seek, INDEX_BLOCK_BYTES};
+pub use flush::segment_flush::{
+    CheckpointSink, FlushError, FlushedCheckpoint, Flusher, ProducerChanges, RoundReport,
+};
+pub use flush::staged_batches::{StagedBatch, StagedEntry, STAGED_HEAD_BYTES};
 pub use inspect::{
     inspect_list, inspect_segment, inspect_state_files, BatchReport, SegmentReport, StateReport,
 };
-pub use lookup::TimeHit;
-pub use map::{BareEntry, ClosedFacts, SegmentMap};
 pub use partition::{OpenError, OpenedLog, PartitionLog};
+pub use read::entries::{EntriesError, EntryContent, StoredEntry};
+pub use read::lookup::TimeHit;
+pub use read::segment_identity::ForeignSegment;
 pub use read::{Damage, ReadAnswer, ReadError, ReadRequest};
 pub use retention::{new_log_start, RetentionConfig, SegmentView};
-pub use segment_flush::{
-    CheckpointSink, FlushError, FlushedCheckpoint, Flusher, ProducerChanges, RoundReport,
+pub use segment::batch::{BatchFault, BatchHead};
+pub use segment::batch_positions::Upcoming;
+pub use segment::index::{
+    encode_block, find_stored, IndexBlock, IndexEntry, Seek, INDEX_BLOCK_BYTES,
 };
-pub use segment_identity::ForeignSegment;
-pub use staged_batches::{StagedBatch, StagedEntry, STAGED_HEAD_BYTES};
+pub use segment::map::{BareEntry, ClosedFacts, SegmentMap};
 pub use state_file::StateChunks;
 pub use successor::{Beginning, CopyLimits, OldBatches};
 pub use types::{

@@ -19,13 +19,13 @@ use super::compaction::{self, READERS_MAX};
 use super::context::LogContext;
 use super::epochs::EpochStart;
 use super::files::{file_name, parse_name, FileKind};
-use super::map::SegmentMap;
-use super::segment_identity::check_active;
-use super::staged_batches::StagedEntry;
 use super::state::{ClosedSegment, LogState};
 use super::state_file::{self, parse_state_name};
 use super::syncs::Syncs;
 use super::types::{LogEntry, Offset, PartitionIdentity, Payload, SegmentConfig};
+use crate::flush::staged_batches::StagedEntry;
+use crate::read::segment_identity::check_active;
+use crate::segment::map::SegmentMap;
 
 /// Why a partition's log cannot be opened.
 #[derive(Debug, Error)]

@@ -21,15 +21,15 @@ use net::batch::HEADER_BYTES;
 use rt::{Dir, DirEntry, File, Shard};
 use wal::{Index, Location, Owner, Term};
 
-use crate::batch::BatchHead;
 use crate::checkpoint::LogCheckpoint;
 use crate::context::LogContext;
 use crate::epochs::{EpochList, EpochStart};
 use crate::files::{file_name, parse_name, FileKind};
-use crate::map::SegmentMap;
+use crate::flush::segment_flush::ProducerChanges;
+use crate::flush::staged_batches::read_blocks;
 use crate::partition::{OpenError, PartitionLog, Strays};
-use crate::segment_flush::ProducerChanges;
-use crate::staged_batches::read_blocks;
+use crate::segment::batch::BatchHead;
+use crate::segment::map::SegmentMap;
 use crate::state::LogState;
 use crate::state_file;
 use crate::types::{

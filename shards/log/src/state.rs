@@ -9,19 +9,19 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use wal::{Index, Location, Term};
 
-use super::batch_positions::{BatchPositions, Cursor, Pin, Upcoming};
 use super::checkpoint::{ActiveCheckpoint, LogCheckpoint, StateFile, BLOCK};
 use super::compaction::Compacted;
 use super::epochs::EpochList;
-use super::index::{IndexCursor, IndexEntry};
-use super::map::{BareEntry, ClosedFacts};
-use super::roll::SegmentFill;
-use super::staged_batches::{Room, StagedEntry};
 use super::state_file::Kept;
 use super::types::{
     CommittedBatch, LastBatch, LogEntry, Offset, Payload, PlanInput, Position, StagedAt,
     BARE_BODY_MAX_BYTES,
 };
+use crate::flush::staged_batches::{Room, StagedEntry};
+use crate::segment::batch_positions::{BatchPositions, Cursor, Pin, Upcoming};
+use crate::segment::index::{IndexCursor, IndexEntry};
+use crate::segment::map::{BareEntry, ClosedFacts};
+use crate::segment::roll::SegmentFill;
 
 /// A closed segment. Its facts are read from its `.map` when first needed.
 #[derive(Debug, Clone)]

@@ -25,9 +25,9 @@ use super::codec::{preamble, FormatError};
 use super::context::LogContext;
 use super::epochs::{EpochList, EpochStart};
 use super::partition::{OpenError, PartitionInner};
-use super::segment_flush::ProducerChanges;
 use super::state::Flushed;
 use super::types::PartitionIdentity;
+use crate::flush::segment_flush::ProducerChanges;
 
 /// "CKST", little endian.
 const CHUNK_MAGIC: u32 = u32::from_le_bytes(*b"CKST");

@@ -17,11 +17,11 @@ use super::compaction::{swap, Compacted, Pace, SegmentWriter, Space};
 use super::epochs::{EpochList, EpochStart};
 use super::partition::{PartitionInner, PartitionLog, Strays};
 use super::read::{ReadError, ReadRequest};
-use super::segment_flush::ProducerChanges;
 use super::state::{Flushed, LogState};
 use super::state_file;
 use super::syncs::is_full;
 use super::types::{Local, Offset, PartitionIdentity};
+use crate::flush::segment_flush::ProducerChanges;
 
 /// How much of the batches before the entries is read at once, and the most that is sent at once.
 const READ_BYTES: u64 = 512 << 10;

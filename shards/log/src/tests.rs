@@ -9,8 +9,8 @@ use bytes::Bytes;
 use rt::Shard;
 use wal::{FileSequence, GroupId, Index, Location, Owner, ReplicaId, Term};
 
-use super::batch::testing::batch;
 use super::*;
+use crate::segment::batch::testing::batch;
 
 mod behaviour;
 mod compaction;

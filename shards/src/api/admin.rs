@@ -10,7 +10,7 @@ use net::ConnectionContext;
 use uuid::Uuid;
 
 use crate::config::Settings;
-use crate::shard::leader_moves::{LeaderMove, MoveError};
+use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
 /// The broker, as these handlers use it.
 pub trait Admin {

@@ -15,7 +15,7 @@ use crate::api::groups::Groups;
 use crate::api::{Admin, Host, Leadership, Quorum, Voter};
 use crate::config::Settings;
 use crate::partition::epoch_of;
-use crate::shard::leader_moves::{LeaderMove, MoveError};
+use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 use crate::shard::{Broker, META_SHARD};
 
 /// How long the creation of partitions waits for their leaders. It takes this long only if most of a

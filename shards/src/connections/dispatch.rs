@@ -25,7 +25,7 @@ impl net::Service for Service {
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        Box::pin(crate::connections::http::handle(self.broker.clone(), request))
+        Box::pin(crate::http::handle(self.broker.clone(), request))
     }
 
     fn allows_move(&self, to: rt::ShardId) -> bool {

@@ -15,10 +15,10 @@ use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
 use rt::{ListenOptions, Listener, Notify, Shard, Task};
 use serde_json::json;
 
-use super::http;
-use super::orders::{self, Order};
 use crate::config::{Options, SecurityOptions};
-use crate::shard::orders::Orders;
+use crate::http;
+use crate::http::orders::{self, Order};
+use crate::shard::nodes::orders::Orders;
 
 /// One more closes the oldest.
 const CONNECTIONS_MAX: usize = 64;

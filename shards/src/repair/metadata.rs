@@ -17,8 +17,10 @@ use wal::{HardState, Index, Owner, RecordRef, RecoveredReplica, ReplicaId, Term,
 
 use super::partition::is_data;
 use super::{unreadable, RepairError};
-use crate::shard::storage::FIRST_INDEX;
-use crate::shard::{controller, offline, storage};
+use crate::shard::controller;
+use crate::shard::controller::offline;
+use crate::shard::replicas::storage;
+use crate::shard::replicas::storage::FIRST_INDEX;
 
 /// What is left of damaged metadata.
 pub struct MendedMetadata {

@@ -23,8 +23,8 @@ use wal::layout::{Layout, LayoutError};
 use wal::repair::{StoppedLog, SurvivingReplica};
 use wal::{shard_of, Owner, Wal, WalError, WalOptions};
 
-use crate::shard::offline::{self, Metadata, OfflineError};
-use crate::shard::storage;
+use crate::shard::controller::offline::{self, Metadata, OfflineError};
+use crate::shard::replicas::storage;
 
 pub use self::metadata::MendedMetadata;
 pub use alone::Survey;

@@ -29,7 +29,7 @@ use crate::partition::control::Control;
 use crate::partition::log_archive::changes;
 use crate::partition::log_staging::staged_at;
 use crate::partition::producers::{Expiry, ProducerStates};
-use crate::shard::storage::FIRST_INDEX;
+use crate::shard::replicas::storage::FIRST_INDEX;
 
 /// So much is written to the log before its durability is awaited.
 const STEP_BYTES: usize = 4 << 20;

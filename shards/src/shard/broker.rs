@@ -29,14 +29,14 @@ use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
 use crate::partition::PartitionRef;
-use crate::shard::admission::Queues;
+use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
-use crate::shard::coordinator_log::ImageCatalog;
+use crate::shard::coordination::admission::Queues;
+use crate::shard::coordination::coordinator_log::ImageCatalog;
 use crate::shard::nodes::Nodes;
-use crate::shard::partition_table::PartitionTable;
+use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::router::{CallFuture, Router};
 use crate::shard::stats::Stats;
-use crate::shard::submission;
 
 /// The shard of `__meta`.
 pub const META_SHARD: ShardId = ShardId(0);

@@ -18,18 +18,18 @@ use wal::{Damage, Owner, RecoveredReplica, Wal};
 
 use crate::config::{Options, ReplicationOptions};
 use crate::shard::broker::Parts;
+use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{Controller, MetaArchive};
-use crate::shard::decided::catch_up;
-use crate::shard::hand_over::hand_over;
+use crate::shard::leaders::hand_over::hand_over;
+use crate::shard::leaders::{leaderships, pulse, reach};
+use crate::shard::membership::{draining, growth, members, reassignments};
 use crate::shard::node_requests::{tell_leaders, NodeRequests};
 use crate::shard::nodes::{Membership, Nodes};
-use crate::shard::partition_table::PartitionTable;
+use crate::shard::replicas::partition_table::PartitionTable;
+use crate::shard::replicas::storage::Storage;
+use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::router::{Message, Router};
-use crate::shard::storage::Storage;
-use crate::shard::storage::FIRST_INDEX;
-use crate::shard::{
-    draining, growth, leaderships, members, pulse, reach, reassignments, Broker, META_SHARD,
-};
+use crate::shard::{Broker, META_SHARD};
 
 pub use crate::shard::start_error::StartError;
 
@@ -113,7 +113,7 @@ pub async fn start(start: Start) -> Result<Broker, StartError> {
         shard.spawn(reassignments::follow(broker.clone())).detach();
         shard.spawn(pulse::watch(broker.clone())).detach();
     }
-    crate::shard::upkeep::start(&broker);
+    crate::shard::replicas::upkeep::start(&broker);
     Ok(broker)
 }
 

@@ -4,39 +4,23 @@
 //! Handlers use the shard through [`Broker`]. `controller` executes changes of the metadata on
 //! shard 0, and `placement` opens and closes partitions accordingly.
 
-pub mod admission;
-mod batch_limits;
 pub mod broker;
-mod clocks;
-mod compaction;
 pub mod controller;
-pub(crate) mod coordinator_log;
-mod decided;
-pub mod draining;
-mod growth;
-mod hand_over;
-pub mod leader_calls;
-pub mod leader_moves;
-mod leaderships;
+pub(crate) mod coordination;
+pub(crate) mod leaders;
 pub mod lifecycle;
-pub mod markers;
-mod members;
+pub(crate) mod membership;
 mod node_requests;
 pub mod nodes;
-pub mod offline;
-pub mod orders;
-pub mod partition_table;
-pub mod placement;
-mod producer_calls;
-mod pulse;
-mod reach;
-mod reassignments;
-pub mod removal;
+pub(crate) mod replicas;
 pub mod router;
 mod start_error;
 pub mod stats;
-pub mod storage;
-mod submission;
-pub(crate) mod upkeep;
 
 pub use broker::{Broker, META_SHARD};
+pub use controller::offline;
+pub use coordination::{admission, leader_calls, markers};
+pub use leaders::leader_moves;
+pub use membership::{draining, removal};
+pub use nodes::orders;
+pub use replicas::{partition_table, placement, storage};

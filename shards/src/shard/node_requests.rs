@@ -31,13 +31,14 @@ use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 
 use super::controller;
-use super::decided::DECIDED;
+use super::controller::decided::DECIDED;
+use super::controller::submission::{encode_placed, propose_here, PROPOSE};
+use super::coordination::leader_calls;
+use super::leaders::pulse::HANGS;
+use super::leaders::{leader_moves, leaderships, reach};
 use super::nodes::RemoteLeader;
-use super::pulse::HANGS;
-use super::submission::{encode_placed, propose_here, PROPOSE};
-use super::{
-    compaction, leader_calls, leader_moves, leaderships, producer_calls, reach, Broker, META_SHARD,
-};
+use super::replicas::{compaction, producer_calls};
+use super::{Broker, META_SHARD};
 
 const LEADERS: u16 = 1;
 const HEALTH: u16 = 2;

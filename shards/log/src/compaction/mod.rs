@@ -23,9 +23,9 @@ use net::batch::Batch;
 use net::rewrite::is_filler;
 use wal::Index;
 
-use crate::map::ClosedFacts;
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::read::{BatchStart, ReadError, SegmentWalk};
+use crate::segment::map::ClosedFacts;
 use crate::state::SegmentPart;
 use crate::types::Offset;
 use filter::{Filter, Horizons};

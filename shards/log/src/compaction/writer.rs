@@ -15,10 +15,10 @@ use super::pace::step_bytes;
 use super::swap::{discard, temporary_name};
 use crate::checkpoint::BLOCK;
 use crate::files::FileKind;
-use crate::index::{encode_index, IndexCursor, IndexEntry};
-use crate::map::{ClosedFacts, SegmentMap};
 use crate::partition::PartitionInner;
 use crate::read::ReadError;
+use crate::segment::index::{encode_index, IndexCursor, IndexEntry};
+use crate::segment::map::{ClosedFacts, SegmentMap};
 use crate::state::ClosedSegment;
 use crate::types::{LastBatch, Offset, Position};
 

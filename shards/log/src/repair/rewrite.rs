@@ -17,7 +17,7 @@ use super::term_of;
 use crate::context::LogContext;
 use crate::epochs::EpochList;
 use crate::files::{file_name, FileKind};
-use crate::map::{ClosedFacts, SegmentMap};
+use crate::segment::map::{ClosedFacts, SegmentMap};
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position};
 
 /// How much is written at once.
@@ -245,7 +245,7 @@ impl Contents {
     }
 
     fn add_placeholder(&mut self, batch: &[u8]) {
-        let crc = crate::batch::BatchHead::parse(batch).expect("it is a batch").crc;
+        let crc = crate::segment::batch::BatchHead::parse(batch).expect("it is a batch").crc;
         self.first_crc.get_or_insert(crc);
         self.last = Some(LastBatch { position: Position(self.length), crc });
         self.batches += 1;

@@ -12,10 +12,10 @@ use net::batch::{checksum, HEADER_BYTES};
 use rt::File;
 
 use super::placeholder::{is_placeholder, PLACEHOLDER_BYTES};
-use crate::batch::BatchHead;
 use crate::checkpoint::BLOCK;
 use crate::context::LogContext;
 use crate::epochs::{EpochList, EpochStart};
+use crate::segment::batch::BatchHead;
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position};
 
 /// How much is read at once.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::roll::draw_jitter;
+use crate::segment::roll::draw_jitter;
 
 async fn bench(shard: Shard, options: LogOptions) -> Bench {
     Bench::start(shard, Rc::default(), options).await

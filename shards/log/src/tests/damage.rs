@@ -5,7 +5,7 @@ use std::time::Duration;
 use rt::sim::{NodeId, World, WorldOptions};
 
 use super::*;
-use crate::index::{encode_block, IndexEntry};
+use crate::segment::index::{encode_block, IndexEntry};
 
 /// A world whose node filled several segments; then the disk is tampered with, and after a
 /// restart `check` looks at the partition.

@@ -1,7 +1,7 @@
 //! The bytes of FORMAT.md, written out: what must never change by accident.
 
 use super::*;
-use crate::index::{encode_block, IndexEntry};
+use crate::segment::index::{encode_block, IndexEntry};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

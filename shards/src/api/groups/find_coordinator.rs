@@ -13,7 +13,7 @@ use net::{ConnectionContext, ErrorCode};
 use super::Groups;
 use crate::api::names::{broker_id, text};
 use crate::api::topics::create_topics;
-use crate::shard::leader_calls::home_of;
+use crate::shard::coordination::leader_calls::home_of;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

@@ -19,7 +19,7 @@ use wal::GroupId;
 use crate::api::scatter::{Ask, Scatter};
 use crate::fetch::epoch_error;
 use crate::partition::{confirm_leader, CONFIRMED_AT_ONCE};
-use crate::shard::storage::Search;
+use crate::shard::replicas::storage::Search;
 use crate::shard::Broker;
 
 const LATEST: i64 = -1;

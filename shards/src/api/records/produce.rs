@@ -39,7 +39,7 @@ use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
 use crate::partition::validation::{self, Refused, Stored};
 use crate::partition::{AppendError, Appended, Full, Outcome, PartitionRef, Wait};
-use crate::shard::admission::{self, AdmissionError, Admitted, Claim};
+use crate::shard::coordination::admission::{self, AdmissionError, Admitted, Claim};
 use crate::shard::Broker;
 
 /// From this version on topics are named by id.

@@ -117,7 +117,10 @@ impl Node {
     fn new(shard: Shard) -> Node {
         let cluster = Rc::new(Cluster::of(1));
         let served = cluster.clone();
-        let topics = crate::shard::coordinator_log::ImageCatalog(Box::new(move || served.image()));
+        let topics =
+            crate::shard::coordination::coordinator_log::ImageCatalog(Box::new(move || {
+                served.image()
+            }));
         let coordinators = Coordinators::new(&shard, GroupsConfig::default(), Rc::new(topics));
         Node { cluster, shard, coordinators }
     }

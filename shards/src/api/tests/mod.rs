@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use super::{Admin, Host, Leadership, Quorum, Voter};
 use crate::config::Settings;
-use crate::shard::leader_moves::{LeaderMove, MoveError};
+use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
 /// What the log of the brokers takes.
 const BATCH_MAX_BYTES: u64 = 4_000_000;

@@ -18,7 +18,7 @@ use net::ErrorCode;
 
 use crate::api::admin::{Admin, Leadership};
 use crate::api::names::{text, topic_name};
-use crate::shard::leader_moves::{LeaderMove, MoveError};
+use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;

@@ -17,8 +17,8 @@ use coordinators::transactions::{Producer, TopicPartition, TransactionError, TRA
 use net::ErrorCode;
 
 use crate::partition::AppendError;
-use crate::shard::admission::AdmissionError;
-use crate::shard::leader_calls::home_of;
+use crate::shard::coordination::admission::AdmissionError;
+use crate::shard::coordination::leader_calls::home_of;
 use crate::shard::Broker;
 
 /// Runs `call` on the shard of a transactional id, with the number of its partition and the id.

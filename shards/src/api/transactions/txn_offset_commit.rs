@@ -15,7 +15,7 @@ use super::admission_code;
 use crate::api::groups::offset_commit::{Offsets, Outcomes};
 use crate::api::groups::{self, home_of_members, owned, owned_option};
 use crate::api::names::topic_in;
-use crate::shard::admission::{admit, Claim};
+use crate::shard::coordination::admission::{admit, Claim};
 use crate::shard::Broker;
 
 const ABORTABLE_SINCE: i16 = 4;

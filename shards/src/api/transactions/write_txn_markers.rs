@@ -1,6 +1,6 @@
 //! WriteTxnMarkers (key 27), versions 1 and 2. KIP-98, KIP-664, KIP-1228 (the transaction version, 2).
 //!
-//! Operators abort hanging transactions with it. Our coordinators do not use it (`shard/markers.rs`).
+//! Operators abort hanging transactions with it. Our coordinators do not use it (`shard/coordination/markers.rs`).
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use net::schema::newer::FIRST_FIELD;
 use net::ErrorCode;
 use wal::GroupId;
 
-use crate::shard::{markers, Broker};
+use crate::shard::coordination::markers;
+use crate::shard::Broker;
 
 /// How long the commit of a marker may take. The request has no time limit.
 const PATIENCE: Duration = Duration::from_secs(30);

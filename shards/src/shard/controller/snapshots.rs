@@ -20,7 +20,7 @@ use rt::Dir;
 use wal::{Fields, Index};
 
 use super::{Controller, ControllerError, Inner};
-use crate::shard::storage::FIRST_INDEX;
+use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::{Broker, META_SHARD};
 
 /// Where the snapshot files are, below the data folder.

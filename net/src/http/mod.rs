@@ -1,0 +1,201 @@
+//! HTTP on the Kafka port or the admin port: metrics, health, admin.
+//!
+//! Owns the limits: the body size, and the time for each complete request. The [`Service`] gets complete
+//! requests. Runs in the task of its connection.
+
+pub mod http_client;
+mod http_stream;
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::header;
+use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
+use hyper::service::service_fn;
+
+use crate::http::http_stream::HttpStream;
+use crate::limits::Network;
+use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Service};
+use crate::stats::add;
+
+/// Largest request head.
+const HEAD_MAX_BYTES: usize = 16 * 1024;
+/// How long a refused client has to read the answer and close the connection.
+const REFUSAL_LINGER: Duration = Duration::from_millis(500);
+
+/// Serves HTTP/1.1 until the client closes the connection or is idle for too long, then shuts the
+/// stream down. `first` contains the bytes that were already read from it; it is empty on the admin
+/// port.
+pub async fn serve(
+    shard: &rt::Shard,
+    stream: &rt::Stream,
+    first: Bytes,
+    network: &Network,
+    service: Rc<dyn Service>,
+) {
+    let activity = Rc::new(Activity::default());
+    let io = HttpStream::new(stream.clone().into(), first);
+    let writing = io.writing();
+    let peer = stream.peer_addr();
+    let answering = service_fn(|request| {
+        let (service, network) = (Rc::clone(&service), network.clone());
+        let activity = Rc::clone(&activity);
+        async move {
+            let answer = answer(request, peer, service, &network, &activity).await;
+            Ok::<_, Infallible>(into_response(answer))
+        }
+    });
+    let connection = hyper::server::conn::http1::Builder::new()
+        .max_buf_size(HEAD_MAX_BYTES)
+        .serve_connection(io, answering);
+    let in_time = rt::either(connection, watch(shard, network, &activity)).await;
+    match &in_time {
+        rt::Either::Left(Err(error)) => tracing::debug!(%peer, "HTTP connection ended: {error}"),
+        rt::Either::Left(Ok(())) => {}
+        rt::Either::Right(()) => tracing::debug!(%peer, "HTTP connection idle for too long"),
+    }
+    if activity.refused.get() || matches!(in_time, rt::Either::Left(Err(_))) {
+        let writing = writing.borrow_mut().take();
+        let _ = shard.timeout(REFUSAL_LINGER, deliver_refusal(stream, writing)).await;
+    }
+    stream.shutdown();
+}
+
+/// Completes a write in progress, then reads until the client closes the connection. If the
+/// connection were closed with unread bytes, it would be reset, and the client might not get the
+/// reason.
+async fn deliver_refusal(stream: &rt::Stream, writing: Option<LocalFuture<io::Result<()>>>) {
+    if let Some(writing) = writing {
+        let _ = writing.await;
+    }
+    let mut ignored = BytesMut::new();
+    while stream.read_into(&mut ignored).await.is_ok_and(|bytes| bytes > 0) {
+        ignored.clear();
+    }
+}
+
+/// What [`watch`] needs to know of a connection.
+#[derive(Default)]
+struct Activity {
+    completed: Cell<u64>,
+    running: Cell<u64>,
+    /// Whether a request was refused before all of it was read.
+    refused: Cell<bool>,
+}
+
+/// Ends when no request was completed within the idle time and none is in progress.
+async fn watch(shard: &rt::Shard, network: &Network, activity: &Activity) {
+    loop {
+        let before = activity.completed.get();
+        shard.sleep(network.limits.http_idle).await;
+        if activity.completed.get() == before && activity.running.get() == 0 {
+            return;
+        }
+    }
+}
+
+async fn answer(
+    request: hyper::Request<Incoming>,
+    peer: std::net::SocketAddr,
+    service: Rc<dyn Service>,
+    network: &Network,
+    activity: &Activity,
+) -> HttpAnswer {
+    add(&network.stats.http_requests, 1);
+    let (head, body) = request.into_parts();
+    let body = match read_body(body, network.limits.http_body_max_bytes).await {
+        Ok(body) => body,
+        Err(error) if error.is::<http_body_util::LengthLimitError>() => {
+            activity.refused.set(true);
+            return HttpAnswer::text(413, "the body is too large\n");
+        }
+        Err(_) => return HttpAnswer::text(400, "the body could not be read\n"),
+    };
+    let request = HttpRequest {
+        method: head.method.as_str().to_owned(),
+        path: head.uri.path().to_owned(),
+        query: head.uri.query().unwrap_or_default().to_owned(),
+        body,
+        peer,
+        host: host(&head),
+        has_origin: head.headers.contains_key(header::ORIGIN),
+        token: token(&head),
+    };
+    activity.running.set(activity.running.get() + 1);
+    let answer = service.http(request).await;
+    activity.running.set(activity.running.get() - 1);
+    activity.completed.set(activity.completed.get() + 1);
+    answer
+}
+
+/// Copies each piece, since one byte of a chunked body would keep a whole buffer in memory.
+async fn read_body(
+    body: Incoming,
+    max_bytes: usize,
+) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+    let (mut body, mut all) = (Limited::new(body, max_bytes), BytesMut::new());
+    while let Some(frame) = body.frame().await {
+        all.extend_from_slice(&frame?.into_data().unwrap_or_default());
+    }
+    Ok(all.freeze())
+}
+
+fn token(head: &Parts) -> Option<security::Secret> {
+    let (scheme, token) =
+        head.headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| security::Secret::new(token.trim()))
+}
+
+/// The host in the request's target, otherwise the one in the `Host` header.
+fn host(head: &Parts) -> Option<String> {
+    let in_header = || head.headers.get(header::HOST).map(|host| host.to_str().unwrap_or_default());
+    let named = head.uri.authority().map(Authority::as_str).or_else(in_header)?;
+    let host = named.parse::<Authority>().ok();
+    let host = host.as_ref().map_or("", Authority::host);
+    Some(host.trim_matches(['[', ']']).to_owned())
+}
+
+fn into_response(answer: HttpAnswer) -> hyper::Response<Full<Bytes>> {
+    let HttpAnswer { status, content_type, body } = answer;
+    let mut response = hyper::Response::new(Full::new(body));
+    *response.status_mut() =
+        hyper::StatusCode::from_u16(status).unwrap_or(hyper::StatusCode::INTERNAL_SERVER_ERROR);
+    let content_type = hyper::header::HeaderValue::from_static(content_type);
+    response.headers_mut().insert(hyper::header::CONTENT_TYPE, content_type);
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_comes_from_the_target_or_the_header() {
+        let host = |uri: &str, header: Option<&str>| {
+            let mut request = hyper::Request::builder().uri(uri);
+            if let Some(header) = header {
+                request = request.header("Host", header);
+            }
+            host(&request.body(()).expect("a request").into_parts().0)
+        };
+        assert_eq!(host("/metrics", None), None);
+        for (header, expected) in [
+            ("kafka.example.com:9092", "kafka.example.com"),
+            ("10.0.0.1", "10.0.0.1"),
+            ("[::1]:9092", "::1"),
+            ("", ""),
+            ("not a host", ""),
+        ] {
+            assert_eq!(host("/metrics", Some(header)).as_deref(), Some(expected), "{header}");
+        }
+        let both = host("http://evil.example/metrics", Some("localhost"));
+        assert_eq!(both.as_deref(), Some("evil.example"));
+    }
+}

@@ -1,0 +1,469 @@
+//! Staging: writes long batches directly to their position in a segment, so that they are written
+//! only once.
+//!
+//! A batch that will be appended gets the position that follows from the order of the log. Its
+//! whole blocks are written there at once, after all flushed data. Its *edges*, the parts that
+//! share a block with its neighbours, are stored in the WAL with the pointer, and a flush round
+//! writes them to the segment together with the neighbours. The WAL writes the pointer when the
+//! blocks are durable. Only the pointer refers to this position until a checkpoint includes the
+//! batch.
+//!
+//! Staging writes only into *room*: an existing file with a durable name and allocated space. So
+//! the disk cannot be full, and a batch without room is written to the WAL like all others, while
+//! room is allocated for the next one. Belongs to one shard.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+use rt::{Buf, File};
+use wal::{DiskError, Index, Location, PayloadDurable};
+
+use super::segment_flush::{remove_strays, FULL_DISK_PAUSE};
+use crate::checkpoint::BLOCK;
+use crate::context::LogContext;
+use crate::partition::{OpenError, PartitionInner, PartitionLog, Strays};
+use crate::segment::batch;
+use crate::segment::batch_positions::{Pin, Upcoming};
+use crate::syncs::is_full;
+use crate::types::{Offset, PartitionIdentity, PlanInput, Position, StagedAt};
+
+/// The pointer of a batch contains at least this many of its first bytes, so that its header is
+/// there.
+pub const STAGED_HEAD_BYTES: usize = 136;
+/// The smallest batch for which a [`Layout`] exists.
+const STAGED_LEAST_BYTES: u32 = BLOCK as u32 + STAGED_HEAD_BYTES as u32;
+/// The maximum size of staged batches that a shard writes at once, unless a single one is larger.
+/// The next frame of the log waits for all earlier writes, and a few MB are enough to keep the disk
+/// busy (`perf/runs/2026-11-22-stall.md`).
+pub(crate) const STAGED_IN_FLIGHT_BYTES: u64 = 2 << 20;
+/// Room is allocated in steps of this many batches or half of the segment's size, whichever is
+/// more, within these limits.
+const ROOM_BATCHES: u64 = 16;
+const ROOM_MIN_BYTES: u64 = 4 << 20;
+const ROOM_MAX_BYTES: u64 = 64 << 20;
+/// Room is allocated only if the disk keeps this much free space, which rounds, log files and
+/// checkpoints need. Also, a failed `fallocate` on ext4 keeps the space that it got, up to the last
+/// block.
+const LEFT_ON_DISK_BYTES: u64 = 64 << 20;
+
+/// How a staged batch is aligned to the blocks of its segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Layout {
+    start: u64,
+    end: u64,
+}
+
+impl Layout {
+    pub fn new(position: Position, length: u32) -> Layout {
+        Layout { start: position.0, end: position.0 + u64::from(length) }
+    }
+
+    /// The blocks that contain only this batch.
+    pub fn blocks(&self) -> Range<u64> {
+        let first = self.start.next_multiple_of(BLOCK);
+        first..(self.end / BLOCK * BLOCK).max(first)
+    }
+
+    /// The first part of its edges.
+    fn head(&self) -> Range<usize> {
+        let shared = self.blocks().start - self.start;
+        0..shared.max(STAGED_HEAD_BYTES as u64).min(self.end - self.start) as usize
+    }
+
+    /// The part of the batch after its last whole block.
+    fn tail(&self) -> Range<usize> {
+        (self.blocks().end - self.start) as usize..(self.end - self.start) as usize
+    }
+
+    fn edges_bytes(&self) -> usize {
+        self.head().len() + self.tail().len()
+    }
+
+    /// Returns a part of the batch from its edges; `None` if the edges do not match the batch.
+    pub fn edge(&self, edges: &Bytes, part: &Range<usize>) -> Option<Bytes> {
+        let (head, tail) = (self.head(), self.tail());
+        let within = match part.end <= head.end {
+            true => part.clone(),
+            false => part.start + head.end - tail.start..part.end + head.end - tail.start,
+        };
+        (edges.len() == self.edges_bytes()).then(|| edges.slice(within))
+    }
+}
+
+/// The room for staging.
+pub(crate) struct Room {
+    pub segment: Offset,
+    /// End of the allocated space.
+    upto: u64,
+    file: Rc<StagingFile>,
+}
+
+/// A segment file, and the sync that several staged batches share.
+struct StagingFile {
+    file: File,
+    written: Cell<u64>,
+    synced: Cell<u64>,
+}
+
+/// A batch that is being written to its position.
+pub struct StagedBatch {
+    /// The place.
+    pub at: StagedAt,
+    /// CRC-32C of the whole batch.
+    pub crc: u32,
+    /// The edges for the pointer record.
+    pub edges: Bytes,
+    /// The batch in memory, after it was written.
+    pub bytes: Rc<RefCell<Option<Bytes>>>,
+    /// Resolves when its blocks are durable.
+    pub durable: PayloadDurable,
+}
+
+/// A staged batch that recovery found in the WAL.
+#[derive(Debug, Clone, Copy)]
+pub struct StagedEntry {
+    /// Raft index.
+    pub index: Index,
+    /// Offset of the first record.
+    pub base_offset: Offset,
+    /// Length in bytes.
+    pub length: u32,
+    /// Its place.
+    pub at: StagedAt,
+    /// Of its pointer in the WAL.
+    pub location: Location,
+}
+
+impl PartitionLog {
+    /// The shortest batch that is staged. Every staged batch contains a block boundary.
+    pub fn staged_min_bytes(&self) -> u32 {
+        self.inner.context.options.staged_min_bytes.max(STAGED_LEAST_BYTES)
+    }
+
+    /// Whether `stage` would accept this batch now. If not, room is allocated for the next one.
+    /// `before` contains the appended batches that are not committed yet.
+    pub fn would_stage(&self, next: &Upcoming, before: &dyn Fn(Index) -> Option<Upcoming>) -> bool {
+        let inner = &self.inner;
+        let at = inner.with_input(|state, input| {
+            let cursor = state.place_before(next.index, before, input)?;
+            Some(state.positions.peek(&cursor, next, input))
+        });
+        at.is_some_and(|at| inner.room_for(at, next.length).is_some())
+    }
+
+    /// Stages the next batch: its blocks are being written when this returns. The caller must
+    /// append a batch that was accepted, and report it if its entry is truncated.
+    pub fn stage(
+        &self,
+        next: &Upcoming,
+        before: &dyn Fn(Index) -> Option<Upcoming>,
+        payload: &[Bytes],
+    ) -> Option<StagedBatch> {
+        let inner = &self.inner;
+        let at = inner.with_input(|state, input| {
+            let mut cursor = state.place_before(next.index, before, input)?;
+            let at = state.positions.step(&mut cursor, next, input);
+            state.positions.cursor = Some(cursor);
+            Some(at)
+        })?;
+        let file = inner.room_for(at, next.length)?;
+        let Upcoming { index, base_offset, length, .. } = *next;
+        inner.state.borrow().assert_unwritten(at);
+        inner.state.borrow_mut().positions.pin(Pin { index, base_offset, at });
+        inner.context.count(|stats| stats.staged_bytes += u64::from(length));
+        Some(inner.submit(file, at, length, payload))
+    }
+
+    /// Uncommitted entries from `from` on are truncated.
+    pub fn unstage(&self, from: Index) {
+        let begun = self.inner.state.borrow_mut().unplace(from);
+        if let Strays::These(strays) = &mut *self.inner.strays.borrow_mut() {
+            strays.extend(begun);
+        }
+    }
+
+    /// Reads the batch of a staged entry that no checkpoint includes yet.
+    pub async fn read_staged(
+        &self,
+        index: Index,
+        location: Location,
+        length: u32,
+        at: StagedAt,
+    ) -> Result<Bytes, String> {
+        self.inner.read_staged(index, location, length, at).await
+    }
+
+    /// Checks that every recovered pointer leads to its batch.
+    pub async fn verify_staged(&self, staged: &[StagedEntry]) -> Result<(), OpenError> {
+        for entry in staged {
+            let StagedEntry { index, length, at, location, .. } = *entry;
+            let read = self.inner.read_staged(index, location, length, at).await;
+            read.map_err(|what| OpenError::Segment {
+                base_offset: at.segment,
+                what: format!("the batch of entry {index} at {}: {what}", at.position),
+            })?;
+        }
+        Ok(())
+    }
+}
+
+impl PartitionInner {
+    fn with_input<T>(
+        &self,
+        act: impl FnOnce(&mut crate::state::LogState, &PlanInput<'_>) -> T,
+    ) -> T {
+        let shard = &self.context.shard;
+        let config = self.config.borrow();
+        let input = PlanInput { config: &config, now_ms: shard.wall_ms(), random: shard.random() };
+        act(&mut self.state.borrow_mut(), &input)
+    }
+
+    /// The file, if there is room at this position. Allocates more room when little is left.
+    fn room_for(self: &Rc<Self>, at: StagedAt, length: u32) -> Option<Rc<StagingFile>> {
+        let end = Layout::new(at.position, length).blocks().end;
+        let step = (u64::from(length) * ROOM_BATCHES).max(end / 2);
+        let step = step.clamp(ROOM_MIN_BYTES, ROOM_MAX_BYTES);
+        let state = self.state.borrow();
+        let room = state.room.as_ref().filter(|room| room.segment == at.segment);
+        let upto = room.map_or(0, |room| room.upto);
+        let file = room.filter(|_| end <= upto).map(|room| Rc::clone(&room.file));
+        if end + step / 2 > upto && !self.making_room.get() {
+            // Not much more than the segment needs; unused space is freed when it is closed.
+            let most = self.config.borrow().segment_bytes.next_multiple_of(BLOCK);
+            let wanted = (end + step).min(most.max(end));
+            if wanted > upto {
+                self.making_room.set(true);
+                let more = wanted - upto.max(at.position.0.min(wanted));
+                let make = make_room(Rc::clone(self), at.segment, wanted, more);
+                self.context.shard.spawn(make).detach();
+            }
+        }
+        file
+    }
+
+    fn submit(
+        self: &Rc<Self>,
+        file: Rc<StagingFile>,
+        at: StagedAt,
+        length: u32,
+        payload: &[Bytes],
+    ) -> StagedBatch {
+        let layout = Layout::new(at.position, length);
+        let first = at.position.0 / BLOCK * BLOCK;
+        let skip = (at.position.0 - first) as usize;
+        let whole = skip + length as usize;
+        let (partition, payload) = (Rc::clone(self), payload.to_vec());
+        let fill = move || {
+            let mut buf = partition.context.shard.bulk_buffer(whole);
+            buf.resize_zeroed(skip);
+            payload.iter().for_each(|slice| buf.extend_from_slice(slice));
+            assert_eq!(buf.len(), whole, "the payload has the stated length");
+            buf
+        };
+        let buf = fill();
+        let batch = &buf[skip..];
+        let crc = batch::whole_checksum(batch);
+        let edges = [&batch[layout.head()], &batch[layout.tail()]].concat().into();
+        // The first and the last block may contain parts of other batches. A flush round writes
+        // those blocks, with the edges of this batch, but only after this batch is durable.
+        let written_bytes = (layout.blocks().end - first) as usize;
+        let (bytes, kept) = (Rc::new(RefCell::new(None)), skip..whole);
+        let (sender, durable) = rt::oneshot();
+        let (cell, partition) = (Rc::clone(&bytes), Rc::clone(self));
+        let write = async move {
+            let written = partition.write_staged(&file, (first, written_bytes), buf, fill).await;
+            let outcome = written.map(|mut buf| {
+                buf.set_len(whole);
+                *cell.borrow_mut() = Some(buf.freeze().slice(kept));
+            });
+            // If nobody waits, the log has ended.
+            let _ = sender.send(outcome);
+        };
+        self.context.shard.spawn(write).detach();
+        StagedBatch { at, crc, edges, bytes, durable }
+    }
+
+    /// Reads a staged batch: its blocks from the segment, its edges from the WAL.
+    pub async fn read_staged(
+        &self,
+        index: Index,
+        location: Location,
+        length: u32,
+        at: StagedAt,
+    ) -> Result<Bytes, String> {
+        let owner = self.identity.owner;
+        let (crc, edges) = self.context.reader.read_edges(owner, index, location).await?;
+        read_blocks(&self.context, &self.identity, (at, length), crc, &edges).await
+    }
+}
+
+/// Puts a staged batch together: its blocks from the segment, and its edges.
+pub(crate) async fn read_blocks(
+    context: &LogContext,
+    identity: &PartitionIdentity,
+    (at, length): (StagedAt, u32),
+    crc: u32,
+    edges: &Bytes,
+) -> Result<Bytes, String> {
+    let layout = Layout::new(at.position, length);
+    if edges.len() != layout.edges_bytes() {
+        return Err(format!("{} bytes beside its pointer", edges.len()));
+    }
+    let file = context.files.segment(identity, at.segment).await;
+    let file = file.map_err(|error| error.to_string())?;
+    let (head, tail, blocks) = (layout.head(), layout.tail(), layout.blocks());
+    let from = layout.start + head.end as u64;
+    let room = (blocks.end - from) as usize;
+    let middle = context.read_throttle.read(&file, Position(from), room).await;
+    let middle = middle.map_err(|error| error.to_string())?;
+    let mut batch = BytesMut::with_capacity(length as usize);
+    batch.extend_from_slice(&edges[..head.len()]);
+    batch.extend_from_slice(&middle);
+    batch.extend_from_slice(&edges[edges.len() - tail.len()..]);
+    if batch.len() != length as usize || crc32c::crc32c(&batch) != crc {
+        return Err("its checksum is wrong".to_owned());
+    }
+    Ok(batch.freeze())
+}
+
+impl PartitionInner {
+    /// Writes the blocks of a batch and makes them durable. This must succeed, because the group
+    /// has accepted the batch. If the disk is full, it writes the same bytes again later.
+    async fn write_staged(
+        &self,
+        staging: &StagingFile,
+        (position, length): (u64, usize),
+        mut buf: Buf,
+        fill: impl Fn() -> Buf,
+    ) -> Result<Buf, DiskError> {
+        loop {
+            buf.set_len(length);
+            match self.try_staged(staging, position, buf).await {
+                Err(error) if is_full(&error) && !self.context.closing.get() => {
+                    tracing::warn!(%error, "a record batch waits for disk space in its segment");
+                    self.context.shard.sleep(FULL_DISK_PAUSE).await;
+                    buf = fill();
+                }
+                done => return done.map_err(DiskError::from),
+            }
+        }
+    }
+
+    async fn try_staged(&self, staging: &StagingFile, position: u64, buf: Buf) -> io::Result<Buf> {
+        let bytes = (buf.len() as u64).min(STAGED_IN_FLIGHT_BYTES);
+        let _share = self.context.staging.acquire(bytes).await;
+        let since = self.syncs.now();
+        let buf = staging.file.write_at(buf, position).await?;
+        let mine = staging.written.get() + 1;
+        staging.written.set(mine);
+        let turn = self.syncs.turn(since).await?;
+        if staging.synced.get() < mine {
+            let covered = staging.written.get();
+            turn.sync(&staging.file).await?;
+            staging.synced.set(covered);
+        }
+        Ok(buf)
+    }
+}
+
+/// Allocates space for staging in the newest segment, which may not exist yet, up to a position.
+async fn make_room(partition: Rc<PartitionInner>, segment: Offset, upto: u64, more: u64) {
+    match try_room(&partition, segment, upto, more).await {
+        Ok(()) => {}
+        // Without room, batches are written to the WAL.
+        Err(error) if is_refused(&error) => {
+            tracing::debug!(%error, "cannot allocate space for staged batches");
+        }
+        Err(_) if partition.removed.get() => {}
+        // The name may not be durable, so the file must not be used.
+        Err(error) => partition.context.fail(error),
+    }
+    partition.making_room.set(false);
+}
+
+fn is_refused(error: &io::Error) -> bool {
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull, Unsupported};
+    matches!(error.kind(), FileTooLarge | QuotaExceeded | StorageFull | Unsupported)
+}
+
+async fn try_room(
+    partition: &Rc<PartitionInner>,
+    segment: Offset,
+    upto: u64,
+    more: u64,
+) -> io::Result<()> {
+    // Only the newest segment may be extended, since earlier ones may be closed at any time.
+    let _turn = partition.files_turn.acquire(1).await;
+    let newest = |partition: &PartitionInner| {
+        partition.state.borrow().positions.latest() == Some(segment) && !partition.removed.get()
+    };
+    if !newest(partition) {
+        return Ok(());
+    }
+    remove_strays(partition).await?;
+    if partition.context.files.available_bytes().await < more + LEFT_ON_DISK_BYTES {
+        return Ok(());
+    }
+    let known = partition
+        .state
+        .borrow()
+        .room
+        .as_ref()
+        .and_then(|room| (room.segment == segment).then(|| Rc::clone(&room.file)));
+    let file = match known {
+        Some(file) => file,
+        None => Rc::new(StagingFile::open(partition, segment).await?),
+    };
+    file.file.allocate(upto).await?;
+    if newest(partition) {
+        partition.state.borrow_mut().room = Some(Room { segment, upto, file });
+    }
+    Ok(())
+}
+
+impl StagingFile {
+    async fn open(partition: &PartitionInner, segment: Offset) -> io::Result<StagingFile> {
+        let (files, identity) = (&partition.context.files, &partition.identity);
+        let file = files.create_segment(identity, segment).await?;
+        // This applies to an existing file too: a round may have created it and not synced its name
+        // yet.
+        files.dir(identity).await?.sync().await?;
+        Ok(StagingFile { file, written: Cell::new(0), synced: Cell::new(0) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_its_edges_and_its_blocks() {
+        for (position, length) in [
+            (0, 20_000),
+            (1, 20_000),
+            (4095, 8193),
+            (4096, 8192),
+            (100, 12_188),
+            (4095, 4232),
+            (1, 4232),
+        ] {
+            let layout = Layout::new(Position(position), length);
+            let batch: Bytes = (0..length).map(|at| (at / 7 + at) as u8).collect();
+            let (head, tail, blocks) = (layout.head(), layout.tail(), layout.blocks());
+            let edges = Bytes::from([&batch[head.clone()], &batch[tail.clone()]].concat());
+            assert_eq!(edges.len(), layout.edges_bytes());
+            assert!(head.end as u64 >= blocks.start - position && head.end >= 128);
+            assert_eq!(tail.start as u64, blocks.end - position);
+            assert!(blocks.start % 4096 == 0 && blocks.end % 4096 == 0);
+            assert!(blocks.start <= blocks.end);
+            let shared = 0..(blocks.start - position) as usize;
+            for part in [shared, tail] {
+                assert_eq!(layout.edge(&edges, &part), Some(batch.slice(part)));
+            }
+            assert_eq!(layout.edge(&edges.slice(1..), &(0..1)), None);
+        }
+    }
+}

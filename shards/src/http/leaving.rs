@@ -1,0 +1,68 @@
+//! How far a node is with leaving the cluster, and what blocks it, for operators. Any shard.
+
+use metadata::{AddressedPartition, NodeId, Partition};
+
+use crate::api::Admin;
+use crate::shard::membership::draining::{able, partitions_on};
+use crate::shard::Broker;
+
+/// Reasons that are shown.
+const REASONS_MAX: usize = 5;
+
+/// How far a node is with leaving, for operators.
+pub struct Progress {
+    /// Partitions that still have a replica on it.
+    pub partitions: usize,
+    /// What must change before it can leave.
+    pub blocked_by: Vec<String>,
+}
+
+impl Progress {
+    pub fn of(broker: &Broker, node: NodeId) -> Progress {
+        let image = broker.image();
+        let able = able(broker, &image);
+        let mut blocked_by = Vec::new();
+        for partition in partitions_on(&image, node) {
+            let reason = obstacle(broker, &able, partition, node);
+            let Some(reason) = reason.filter(|_| blocked_by.len() < REASONS_MAX) else { continue };
+            if let Some(AddressedPartition { topic, number, .. }) =
+                image.partition_by_group(partition.group)
+            {
+                blocked_by.push(format!("partition {number} of topic {} {reason}", topic.name));
+            }
+        }
+        let partitions = partitions_on(&image, node).count();
+        let staying: Vec<NodeId> = image.staying().map(|other| other.id).collect();
+        let down: Vec<&NodeId> =
+            staying.iter().filter(|other| !broker.nodes().is_alive(**other)).collect();
+        // Its vote on the metadata goes only if those that are left can decide without it.
+        if partitions == 0 && 2 * down.len() >= staying.len() {
+            blocked_by.extend(down.first().map(|down| {
+                format!("node {down}, which cannot be reached, votes on the metadata: start it, or remove it first")
+            }));
+        }
+        Progress { partitions, blocked_by }
+    }
+}
+
+/// Why a partition cannot leave a node now.
+fn obstacle(
+    broker: &Broker,
+    able: &[NodeId],
+    partition: &Partition,
+    node: NodeId,
+) -> Option<String> {
+    let leader = broker.leadership(partition.group).leader;
+    let wanted: Vec<NodeId> = partition.wanted().iter().map(|replica| replica.node).collect();
+    if leader.is_none_or(|leader| !broker.nodes().is_alive(leader)) {
+        return Some("has no leader: start the nodes that have its replicas".to_owned());
+    }
+    if wanted.contains(&node) {
+        let is_free = able.iter().any(|new| !wanted.contains(new));
+        let needs = "has no other node to go to: start one that is down, free space on a full disk, or add \
+                     a node";
+        return (!is_free).then(|| needs.to_owned());
+    }
+    let down = wanted.iter().find(|new| !broker.nodes().is_alive(**new))?;
+    Some(format!("is to be on node {down}, which cannot be reached: start it"))
+}

@@ -1,0 +1,260 @@
+//! HTTP on the Kafka port and the admin port: metrics, health, and what an operator may change.
+//!
+//! Web pages must not use these ports through the browser of somebody in the broker's network. With
+//! DNS rebinding, the page's own host name resolves to the broker's address, and the browser lets
+//! the page read the answers: so the request must name an IP address or a known host name. A browser
+//! also sends a POST to any other host before it checks whether the page may: so a request that
+//! would change something is refused if it has an `Origin` header.
+//!
+//! ACLs do not apply here. Changes need the admin token if there is one, if ACLs are enabled, or if
+//! a listener authenticates its clients.
+//!
+//! `/health/live`: the process answers. `/health/ready`: clients may use this node. Orchestrators send
+//! nobody to a node that is not ready, so one damaged partition or a full disk is no reason: the other
+//! partitions, consumers and deletions would go offline too. Both answers name what is damaged, and
+//! `/health` does so as JSON.
+
+mod cluster_status;
+mod leader_requests;
+mod leaving;
+mod member_requests;
+pub mod orders;
+mod parameters;
+
+use std::net::IpAddr;
+
+use metadata::NodeId;
+use net::{HttpAnswer, HttpRequest};
+
+use crate::config::SecurityOptions;
+use crate::shard::replicas::partition_table::PartitionFault;
+use crate::shard::{Broker, META_SHARD};
+use orders::Order;
+
+const METRICS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+const JSON: &str = "application/json";
+const TOKEN_MISSING: &str =
+    "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
+                             CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
+/// The paths that change something.
+const CHANGES: [&str; 3] = ["/admin/transfer-leader", "/admin/rebalance", "/cluster/remove"];
+/// So many damaged partitions are described; `/metrics` has all of them.
+const FAULTS_SHOWN_MAX: usize = 100;
+
+pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
+    if let Some(refusal) =
+        refusal(&request, &broker.options().http_hosts, &broker.options().security)
+    {
+        return refusal;
+    }
+    match Order::parse(&request) {
+        Some(Ok(order)) => return carry_out(&broker, order).await,
+        Some(Err(mistake)) => return mistake,
+        None => {}
+    }
+    let is_change = CHANGES.contains(&request.path.as_str());
+    match (request.path.as_str(), request.method.as_str()) {
+        ("/admin/transfer-leader", "POST") => leader_requests::transfer(&broker, &request).await,
+        ("/admin/rebalance", "POST") => leader_requests::rebalance(&broker, &request).await,
+        ("/cluster/remove", "POST") => member_requests::remove(&broker, &request).await,
+        _ if is_change => HttpAnswer::text(405, "this is a change: use POST\n"),
+        (_, method) if !["GET", "HEAD"].contains(&method) => {
+            HttpAnswer::text(405, "only GET is supported here\n")
+        }
+        ("/metrics", _) => metrics(&broker).await,
+        ("/health/live", _) => HttpAnswer::text(200, "live\n"),
+        ("/health/ready", _) => ready(&broker).await,
+        ("/health", _) => health(&broker).await,
+        ("/cluster/status", _) => json(200, &cluster_status::status(&broker)),
+        _ => HttpAnswer::text(
+            404,
+            "try /metrics, /health, /health/live, /health/ready or /cluster/status\n",
+        ),
+    }
+}
+
+/// Shard 0 takes the orders.
+async fn carry_out(broker: &Broker, order: Order) -> HttpAnswer {
+    let outcome = broker.call(META_SHARD, move |broker| async move {
+        match broker.nodes().membership().and_then(|membership| membership.orders.clone()) {
+            Some(orders) => order.carry_out(orders).await,
+            None => Err(
+                "this node stands alone: start it with `bootstrap`, `join` or [[peers]], and an \
+                         empty data folder"
+                    .to_owned(),
+            ),
+        }
+    });
+    orders::answer(outcome.await)
+}
+
+pub(super) fn refusal(
+    request: &HttpRequest,
+    names: &[String],
+    security: &SecurityOptions,
+) -> Option<HttpAnswer> {
+    let host = request.host.as_deref().filter(|host| !is_known(host, names));
+    if let Some(host) = host {
+        let text = format!(
+            "this broker does not know the host name `{host}`: use its IP address, or add the name \
+             to http_hosts\n"
+        );
+        return Some(HttpAnswer::text(421, text));
+    }
+    let reads = ["GET", "HEAD"].contains(&request.method.as_str());
+    let (status, text) = match &security.admin_token {
+        _ if reads => return None,
+        _ if request.has_origin => (403, "requests with an Origin header can only read\n"),
+        Some(token) if request.token.as_ref() != Some(token) => (401, TOKEN_MISSING),
+        None if security.is_restricted() => {
+            (403, "changes need an admin token: set admin_token_file\n")
+        }
+        _ => return None,
+    };
+    Some(HttpAnswer::text(status, text))
+}
+
+/// An IP address is safe: a page with that host was loaded from that address.
+fn is_known(host: &str, names: &[String]) -> bool {
+    let host = host.strip_suffix('.').unwrap_or(host);
+    host.parse::<IpAddr>().is_ok() || names.iter().any(|name| name.eq_ignore_ascii_case(host))
+}
+
+async fn metrics(broker: &Broker) -> HttpAnswer {
+    let body = crate::metrics::scrape(broker).await.into();
+    HttpAnswer { status: 200, content_type: METRICS_TEXT, body }
+}
+
+async fn ready(broker: &Broker) -> HttpAnswer {
+    let health = Health::of(broker).await;
+    let first = if health.is_stopping { "the broker is stopping" } else { "ready" };
+    let problems = health.problems();
+    let lines = problems.iter().map(|problem| format!("degraded: {problem}\n"));
+    HttpAnswer::text(health.code(), format!("{first}\n{}", lines.collect::<String>()))
+}
+
+async fn health(broker: &Broker) -> HttpAnswer {
+    let health = Health::of(broker).await;
+    let problems = health.problems();
+    let status = match problems.is_empty() {
+        _ if health.is_stopping => "stopping",
+        true => "ready",
+        false => "degraded",
+    };
+    let fault = |fault: &PartitionFault| {
+        serde_json::json!({
+            "topic": &*fault.topic,
+            "partition": fault.partition,
+            "offline": fault.offline,
+            "reason": fault.reason,
+        })
+    };
+    let body = serde_json::json!({
+        "status": status,
+        "node_id": broker.node_id().0,
+        "cluster_id": broker.image().cluster_id(),
+        "shards": broker.shard().count(),
+        "problems": problems,
+        "damaged_partitions": health.faults.iter().take(FAULTS_SHOWN_MAX).map(fault).collect::<Vec<_>>(),
+    });
+    json(health.code(), &body)
+}
+
+pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {
+    HttpAnswer { status, content_type: JSON, body: format!("{body}\n").into() }
+}
+
+/// What is not as it should be on this node.
+struct Health {
+    is_stopping: bool,
+    is_disk_full: bool,
+    /// Members of the cluster that cannot be reached, and whether the others are a majority.
+    unreachable: (Vec<NodeId>, bool),
+    /// By topic and partition.
+    faults: Vec<PartitionFault>,
+}
+
+impl Health {
+    async fn of(broker: &Broker) -> Health {
+        let of_shard = |broker: Broker| async move {
+            let partitions = broker.partition_table();
+            (partitions.faults(&broker.image()), partitions.storage().context().stats().disk_full)
+        };
+        let (faults, full): (Vec<_>, Vec<_>) = broker.call_all(of_shard).await.into_iter().unzip();
+        let mut faults: Vec<PartitionFault> = faults.into_iter().flatten().collect();
+        faults.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        let is_disk_full = broker.is_disk_full() || full.contains(&true);
+        let unreachable = broker.nodes().unreachable(&broker.image());
+        Health { is_stopping: broker.is_stopping(), is_disk_full, unreachable, faults }
+    }
+
+    fn code(&self) -> u16 {
+        if self.is_stopping {
+            503
+        } else {
+            200
+        }
+    }
+
+    /// What an operator must look after; clients can use the rest.
+    fn problems(&self) -> Vec<String> {
+        let full =
+            "the disk is full, or has less space than disk_reserve_bytes: records are refused";
+        let full = self.is_disk_full.then(|| full.to_owned());
+        let (down, has_majority) = &self.unreachable;
+        let nodes: Vec<String> = down.iter().map(|node| node.to_string()).collect();
+        let lost = (!down.is_empty()).then(|| {
+            let effect = match has_majority {
+                true => "the others do its work",
+                false => {
+                    "the cluster has no majority, so records are refused and topics cannot be changed"
+                }
+            };
+            format!("node {} cannot be reached: {effect}", nodes.join(", node "))
+        });
+        let describe = |fault: &PartitionFault| {
+            let PartitionFault { topic, partition, offline, reason } = fault;
+            let what = if *offline { "is offline" } else { "has records that cannot be read" };
+            format!("partition {partition} of topic {topic} {what}: {reason}")
+        };
+        let shown = self.faults.iter().take(FAULTS_SHOWN_MAX).map(describe);
+        let more = self.faults.len().saturating_sub(FAULTS_SHOWN_MAX);
+        let more = (more > 0).then(|| format!("{more} more partitions are damaged"));
+        full.into_iter().chain(lost).chain(shown).chain(more).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_hosts_are_refused_and_pages_can_only_read() {
+        let names = ["localhost".to_owned(), "kafka.example.com".to_owned()];
+        let status = |method: &str, host: Option<&str>, has_origin| {
+            let request = HttpRequest {
+                method: method.into(),
+                path: "/metrics".into(),
+                query: String::new(),
+                body: Default::default(),
+                peer: ([127, 0, 0, 1], 1).into(),
+                host: host.map(str::to_owned),
+                has_origin,
+                token: None,
+            };
+            refusal(&request, &names, &SecurityOptions::default()).map(|answer| answer.status)
+        };
+        for host in ["127.0.0.1", "::1", "localhost", "LocalHost", "Kafka.example.com."] {
+            assert_eq!(status("GET", Some(host), true), None, "{host}");
+        }
+        // Browsers always send the header.
+        assert_eq!(status("GET", None, false), None);
+        for host in ["", "evil.example", "example.com", "localhost.evil.example", "127.0.0.1.evil"]
+        {
+            assert_eq!(status("GET", Some(host), false), Some(421), "{host}");
+        }
+        assert_eq!(status("POST", Some("localhost"), true), Some(403));
+        assert_eq!(status("POST", Some("evil.example"), false), Some(421));
+        assert_eq!(status("POST", Some("localhost"), false), None);
+    }
+}

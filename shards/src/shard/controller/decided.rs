@@ -1,0 +1,77 @@
+//! How a node learns how far the log of `__meta` is decided, so that it serves no old metadata.
+//!
+//! The leader answers only with the consent of a majority. `node_requests.rs` lists the call's bytes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::META_GROUP;
+use raft::driver::ReadError;
+use replication::Place;
+use wal::{Fields, Index};
+
+use crate::shard::{Broker, META_SHARD};
+
+/// The kind of the call to the leader.
+pub(crate) const DECIDED: u16 = 2;
+
+/// Between two attempts to learn how far the log is decided, and the time for one.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
+const CATCH_UP_PATIENCE: Duration = Duration::from_secs(1);
+/// How often a node that cannot serve says why.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Finds out how far the metadata was decided when this node started, if it follows: until it has applied
+/// that much, its metadata may be old. On shard 0 only.
+pub(crate) async fn catch_up(broker: Broker) {
+    let controller = broker.controller();
+    let mut report_at = broker.shard().now() + REPORT_INTERVAL;
+    while !controller.is_current() {
+        if let Some(index) = ask_decided(&broker).await {
+            return controller.decided_up_to(index);
+        }
+        if broker.shard().now() >= report_at {
+            report_at = broker.shard().now() + REPORT_INTERVAL;
+            tracing::warn!(
+                "this node waits for a leader of the metadata: a majority of the cluster's nodes must run"
+            );
+        }
+        broker.shard().sleep(CATCH_UP_PAUSE).await;
+    }
+}
+
+/// Resolves when this shard serves all metadata that were decided on any node before this call.
+pub(crate) async fn serve_decided(broker: &Broker) {
+    if broker.nodes().network().is_none() {
+        return;
+    }
+    let version = broker.call(META_SHARD, |broker| async move {
+        let index = loop {
+            match ask_decided(&broker).await {
+                Some(index) => break index,
+                None => broker.shard().sleep(CATCH_UP_PAUSE).await,
+            }
+        };
+        while !broker.controller().has_applied(index) {
+            broker.shard().sleep(CATCH_UP_PAUSE).await;
+        }
+        broker.controller().image().version()
+    });
+    let version = version.await;
+    while broker.image().version() < version {
+        broker.shard().sleep(CATCH_UP_PAUSE).await;
+    }
+}
+
+async fn ask_decided(broker: &Broker) -> Option<Index> {
+    let leader = match broker.groups().read_index(META_GROUP).await {
+        Ok(index) => return Some(index),
+        Err(ReadError::NotLeader { leader }) => leader?,
+        Err(_) => return None,
+    };
+    let node = broker.node_of(META_GROUP, leader)?;
+    let place = Place::Shard(META_SHARD);
+    let network = broker.nodes().network()?;
+    let answer = network.call(node, place, DECIDED, Bytes::new(), CATCH_UP_PATIENCE).await.ok()?;
+    Fields::new(&answer).u64().ok().map(Index)
+}

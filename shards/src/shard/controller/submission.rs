@@ -1,0 +1,149 @@
+//! The way of a metadata change: to the leader of `__meta`, wherever that is, and back to the node that
+//! was asked, once that node serves the outcome. On shard 0.
+
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use metadata::{Command, NodeId, Outcome, SubmitError, META_GROUP};
+use raft::driver::ProposeError;
+use replication::{CallError, Place};
+use wal::{FieldError, Fields, Index, Term};
+
+use super::Placed;
+use crate::shard::{Broker, META_SHARD};
+
+/// The kind of the call to the leader. `node_requests.rs` lists its bytes.
+pub(crate) const PROPOSE: u16 = 1;
+
+/// For how long a leader is looked for. It is only this long when a majority of the nodes is gone.
+const LEADER_LIMIT: Duration = Duration::from_secs(10);
+/// Between two attempts.
+const PAUSE: Duration = Duration::from_millis(50);
+/// For how long the leader is given to carry the command out.
+const LEADER_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Why the leader of `__meta` did not take a command.
+#[derive(Debug)]
+pub(crate) enum Unplaced {
+    /// Nothing was appended: try again, perhaps elsewhere.
+    NotLeader,
+    /// What became of it is not known, or it can never be taken.
+    Failed(SubmitError),
+}
+
+pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, SubmitError> {
+    let (controller, shard, nodes) = (broker.controller(), broker.shard(), broker.nodes());
+    let until = shard.now() + LEADER_LIMIT;
+    loop {
+        let leader = match controller.propose(&command) {
+            Ok(placed) => return controller.outcome(placed).await,
+            Err(ProposeError::TooLarge) => return Err(SubmitError::TooLarge),
+            Err(ProposeError::NotLeader { leader }) if nodes.network().is_some() => leader,
+            Err(error) => return Err(SubmitError::Unavailable(error.to_string())),
+        };
+        let node = leader.and_then(|id| broker.node_of(META_GROUP, id));
+        if let Some(node) = node.filter(|node| *node != broker.node_id()) {
+            match propose_at(broker, node, command.clone(), LEADER_PATIENCE).await {
+                Ok(placed) => return controller.outcome(placed).await,
+                Err(Unplaced::Failed(error)) => return Err(error),
+                Err(Unplaced::NotLeader) => {}
+            }
+        }
+        if shard.now() >= until {
+            let reason = "this node cannot reach its leader; a majority of the nodes must run, \
+                          and reach each other";
+            return Err(SubmitError::Unavailable(reason.to_owned()));
+        }
+        shard.sleep(PAUSE).await;
+    }
+}
+
+/// Proposes a command of another node, and waits until this node serves the outcome.
+pub(crate) async fn propose_here(broker: &Broker, command: Bytes) -> Result<Placed, Unplaced> {
+    let controller = broker.controller();
+    if let Ok((_, Command::UnregisterBroker { node })) = Command::decode(&command) {
+        // The node that was asked may have lost only its own connection to that one.
+        if broker.nodes().is_alive(node) {
+            let reason = format!("broker {node} is alive; stop it before you unregister it");
+            return Err(Unplaced::Failed(SubmitError::Unavailable(reason)));
+        }
+    }
+    let placed = controller.propose(&command).map_err(|error| match error {
+        ProposeError::TooLarge => Unplaced::Failed(SubmitError::TooLarge),
+        ProposeError::NotLeader { .. } => Unplaced::NotLeader,
+        error => Unplaced::Failed(SubmitError::Unavailable(error.to_string())),
+    })?;
+    match controller.outcome(placed).await {
+        // A refusal is an outcome too.
+        Ok(_) | Err(SubmitError::Refused(_)) => Ok(placed),
+        Err(error) => Err(Unplaced::Failed(error)),
+    }
+}
+
+/// Has another node propose a command, for as long as `patience` lasts.
+async fn propose_at(
+    broker: &Broker,
+    node: NodeId,
+    command: Bytes,
+    patience: Duration,
+) -> Result<Placed, Unplaced> {
+    let Some(network) = broker.nodes().network() else { return Err(Unplaced::NotLeader) };
+    let place = Place::Shard(META_SHARD);
+    match network.call(node, place, PROPOSE, command, patience).await {
+        Ok(answer) => decode_placed(&answer).unwrap_or_else(|error| {
+            let error = format!("node {node} gave a malformed answer: {error}");
+            Err(Unplaced::Failed(SubmitError::Unavailable(error)))
+        }),
+        Err(CallError::Long(..)) => Err(Unplaced::Failed(SubmitError::TooLarge)),
+        Err(error) if error.is_unsent() => Err(Unplaced::NotLeader),
+        Err(CallError::Timeout { .. }) => Err(Unplaced::Failed(SubmitError::TimedOut)),
+        Err(error) => Err(Unplaced::Failed(SubmitError::Unavailable(error.to_string()))),
+    }
+}
+
+pub(crate) fn encode_placed(placed: Result<Placed, Unplaced>) -> Bytes {
+    let mut out = BytesMut::new();
+    match placed {
+        Ok(Placed { index, term }) => {
+            out.put_u8(0);
+            out.put_u64_le(index.0);
+            out.put_u64_le(term.0);
+        }
+        Err(Unplaced::NotLeader) => out.put_u8(1),
+        Err(Unplaced::Failed(SubmitError::TooLarge)) => out.put_u8(2),
+        Err(Unplaced::Failed(error)) => {
+            let text = error.to_string();
+            out.put_u8(3);
+            out.put_u32_le(text.len() as u32);
+            out.put_slice(text.as_bytes());
+        }
+    }
+    out.freeze()
+}
+
+fn decode_placed(bytes: &[u8]) -> Result<Result<Placed, Unplaced>, FieldError> {
+    let mut fields = Fields::new(bytes);
+    Ok(match fields.u8()? {
+        0 => Ok(Placed { index: Index(fields.u64()?), term: Term(fields.u64()?) }),
+        1 => Err(Unplaced::NotLeader),
+        2 => Err(Unplaced::Failed(SubmitError::TooLarge)),
+        _ => Err(Unplaced::Failed(SubmitError::Unavailable(fields.string()?))),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn places_are_read_back() {
+        let placed = Placed { index: Index(3), term: Term(8) };
+        assert!(
+            matches!(decode_placed(&encode_placed(Ok(placed))), Ok(Ok(read)) if read == placed)
+        );
+        let failed = Unplaced::Failed(SubmitError::Unavailable("full".to_owned()));
+        let read = decode_placed(&encode_placed(Err(failed)));
+        let Ok(Err(Unplaced::Failed(SubmitError::Unavailable(text)))) = read else { panic!() };
+        assert!(text.contains("full"));
+    }
+}

@@ -1,0 +1,187 @@
+//! Asks the coordinator before a producer's first write to a partition in a transaction (KIP-890).
+//!
+//! Later batches of the producer wait behind the first one, so that they keep their order. Runs on
+//! the partition's shard; `partition/transactions.rs` has the rules.
+//!
+//! ```text
+//! question: group that is written to u64, producer id i64, epoch i16, adds u8, transactional id
+//! answer:   0, or the number of a TransactionError
+//! ```
+//! Numbers are little-endian; `leader_calls` adds the coordinator's partition.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coordinators::transactions::runtime::Addition;
+use coordinators::transactions::{Producer, TransactionError, TRANSACTIONS_TOPIC};
+use net::batch::{Batch, BatchHeader};
+use rt::local::oneshot;
+use wal::{FieldError, Fields, GroupId};
+
+use super::leader_calls::{ask, home_of, ADMIT};
+use crate::partition::backlog::Begun;
+use crate::partition::failed_batches::Boundary;
+use crate::partition::{AppendError, PartitionRef};
+use crate::shard::Broker;
+
+/// The transaction to which a request says that it belongs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    pub transactional_id: Arc<str>,
+    /// The request adds the partition to the transaction. Older clients must have done that before.
+    pub adds: bool,
+}
+
+/// Why a transactional write is refused.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum AdmissionError {
+    #[error(transparent)]
+    Partition(#[from] AppendError),
+    #[error(transparent)]
+    Coordinator(#[from] TransactionError),
+}
+
+pub type Admitted = Result<Begun, AdmissionError>;
+
+/// The batches that wait for a coordinator, by group, producer id, epoch and claim. The memory for
+/// requests limits them.
+pub(crate) type Queues =
+    RefCell<BTreeMap<(GroupId, i64, i16, Claim), Vec<(Batch, oneshot::Sender<Admitted>)>>>;
+
+/// Appends a transactional batch as soon as its producer is admitted. Its order among the batches of
+/// that producer is fixed when this returns. Dropping the receiver withdraws it.
+pub fn append(
+    broker: &Broker,
+    partition: &PartitionRef,
+    claim: &Claim,
+    batch: &Batch,
+) -> oneshot::Receiver<Admitted> {
+    let producer = Producer { id: batch.header.producer_id, epoch: batch.header.producer_epoch };
+    let key =
+        (partition.borrow().identity().owner.group, producer.id, producer.epoch, claim.clone());
+    let (sender, receiver) = rt::oneshot();
+    let mut queues = broker.inner.admissions.borrow_mut();
+    if let Some(queue) = queues.get_mut(&key) {
+        queue.push((batch.clone(), sender));
+    } else if matches!(partition.borrow().ticket(producer), Ok(None)) {
+        drop(sender.send(append_admitted(broker, partition, claim, batch)));
+    } else {
+        queues.insert(key.clone(), vec![(batch.clone(), sender)]);
+        let (shard, broker, partition) = (broker.shard(), broker.clone(), partition.clone());
+        let admitting = async move {
+            let admitted = admit(&broker, &partition, &key.3, producer).await;
+            let waiting = broker.inner.admissions.borrow_mut().remove(&key).unwrap_or_default();
+            for (batch, sender) in waiting {
+                if sender.is_closed() || admitted.as_ref().is_err_and(AdmissionError::is_retriable)
+                {
+                    broker.backlog().note_failure(key.0, Boundary::after(&batch.header));
+                }
+                if !sender.is_closed() {
+                    drop(
+                        sender.send(
+                            admitted.clone().and_then(|()| {
+                                append_admitted(&broker, &partition, &key.3, &batch)
+                            }),
+                        ),
+                    );
+                }
+            }
+        };
+        shard.spawn(admitting).detach();
+    }
+    receiver
+}
+
+fn append_admitted(
+    broker: &Broker,
+    partition: &PartitionRef,
+    claim: &Claim,
+    batch: &Batch,
+) -> Admitted {
+    let BatchHeader { producer_id: id, producer_epoch: epoch, .. } = batch.header;
+    if claim.adds && partition.borrow().producers().status(id).is_none() {
+        // With an epoch for each transaction, the first batch has sequence 0.
+        partition.borrow_mut().expect_sequence_zero(Producer { id, epoch });
+    }
+    Ok(broker.backlog().append(partition, batch)?)
+}
+
+/// Succeeds when the producer may write to this partition in its transaction.
+pub async fn admit(
+    broker: &Broker,
+    partition: &PartitionRef,
+    claim: &Claim,
+    producer: Producer,
+) -> Result<(), AdmissionError> {
+    let (id, group) = (&*claim.transactional_id, partition.borrow().identity().owner.group);
+    // The marker of the previous transaction often arrives after the first ticket was taken.
+    loop {
+        let Some(ticket) = partition.borrow().ticket(producer)? else { return Ok(()) };
+        if id.is_empty() {
+            return Err(TransactionError::InvalidId.into());
+        }
+        let (home, _) = home_of(&broker.image(), TRANSACTIONS_TOPIC, id)
+            .ok_or(TransactionError::Unavailable)?;
+        let fields: [&[u8]; 6] = [
+            &group.0.to_le_bytes(),
+            &producer.id.to_le_bytes(),
+            &producer.epoch.to_le_bytes(),
+            &[claim.adds.into()],
+            &(id.len() as u32).to_le_bytes(),
+            id.as_bytes(),
+        ];
+        match ask(broker, home, ADMIT, &fields).await.as_deref() {
+            Some([0]) => partition.borrow_mut().admit(producer, ticket),
+            Some([number]) => return Err(TransactionError::from_number(*number).into()),
+            _ => return Err(TransactionError::Unavailable.into()),
+        }
+    }
+}
+
+/// Runs on the shard of the coordinator, whose partition is `home`.
+pub(crate) async fn answer(
+    broker: &Broker,
+    home: &PartitionRef,
+    mut fields: Fields<'_>,
+) -> Result<Bytes, FieldError> {
+    let (group, producer) =
+        (GroupId(fields.u64()?), Producer { id: fields.i64()?, epoch: fields.i16()? });
+    let (verify_only, id, number) =
+        (!fields.bool()?, fields.string()?, home.borrow().identity().partition);
+    // This shard must know the partition, or it would later take it for deleted and write no marker.
+    let outcome = match broker
+        .image()
+        .partition_by_group(group)
+        .map(|it| (it.topic.name.to_string(), it.number))
+    {
+        Some(named) => {
+            broker
+                .transactions()
+                .add(number, Addition { id, producer, partitions: vec![named], verify_only })
+                .await
+        }
+        None => Err(TransactionError::Unavailable),
+    };
+    Ok(vec![outcome.map_or_else(|error| error as u8, |()| 0)].into())
+}
+
+impl AdmissionError {
+    /// Whether the producer will send the same batch again.
+    fn is_retriable(&self) -> bool {
+        match self {
+            AdmissionError::Partition(error) => error.code().is_retriable(),
+            AdmissionError::Coordinator(_) => self.is_undecided(),
+        }
+    }
+
+    /// Whether the coordinator could not decide, so that the client will try again.
+    pub fn is_undecided(&self) -> bool {
+        use TransactionError::*;
+        matches!(
+            self,
+            AdmissionError::Coordinator(NotCoordinator | Loading | Unavailable | Concurrent)
+        )
+    }
+}

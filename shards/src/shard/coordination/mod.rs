@@ -1,0 +1,7 @@
+//! What the coordinators of groups and transactions need from the shard: their logs, and calls to
+//! the leaders of partitions.
+
+pub mod admission;
+pub(crate) mod coordinator_log;
+pub mod leader_calls;
+pub mod markers;

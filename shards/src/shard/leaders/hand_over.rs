@@ -1,0 +1,82 @@
+//! Gives leaderships to other nodes before this one stops, so that clients wait for no election.
+//!
+//! Each replica in sync may take over; the one whose log is the longest does, which lacks the least.
+//! What nobody takes within the limit stays, and its group elects a leader when this node is gone.
+
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::META_GROUP;
+use wal::{GroupId, ReplicaId};
+
+use crate::shard::{Broker, META_SHARD};
+
+/// For the transfers of all groups together; each needs a few round trips.
+const LIMIT: Duration = Duration::from_millis(1500);
+/// Between two attempts for the groups that this shard still leads, and two looks at the other shards.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Shards of this node that have given away what they can.
+#[derive(Clone, Default)]
+struct Finished(Arc<AtomicU16>);
+
+/// Returns when no shard of this node leads a group that another node could lead, or after the limit.
+/// Until then all shards keep their connections, since heartbeats of one go through another.
+pub(crate) async fn hand_over(broker: &Broker) {
+    if broker.nodes().network().is_none() {
+        return;
+    }
+    let shard = broker.shard();
+    let finished = shard.common(Finished::default);
+    let give_all = async {
+        loop {
+            let heirs = heirs(broker);
+            if heirs.is_empty() {
+                break;
+            }
+            let transfers = heirs.into_iter().map(|(group, heir)| {
+                let groups = broker.groups().clone();
+                async move { groups.transfer_leader(group, heir).await }
+            });
+            // A transfer that failed is tried again, perhaps with another heir.
+            let _ = rt::join_all(transfers.collect::<Vec<_>>()).await;
+            shard.sleep(PAUSE).await;
+        }
+    };
+    let started = shard.now();
+    let _ = shard.timeout(LIMIT, give_all).await;
+    let left = heirs(broker).len();
+    if left > 0 {
+        tracing::warn!("{left} partition(s) found no other leader in time; they elect one now");
+    }
+    finished.0.fetch_add(1, Ordering::SeqCst);
+    let all = async {
+        while finished.0.load(Ordering::SeqCst) < shard.count() {
+            shard.sleep(PAUSE).await;
+        }
+    };
+    let rest = LIMIT.saturating_sub(shard.now().saturating_since(started));
+    let _ = shard.timeout(rest, all).await;
+}
+
+/// The groups of this shard that this node leads, with the replica that should lead them next.
+fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
+    let (groups, image) = (broker.groups(), broker.image());
+    let partitions = broker.partition_table().partitions();
+    let partitions = partitions.iter().map(|partition| partition.borrow().identity().owner.group);
+    let metadata = (broker.shard().id() == META_SHARD).then_some(META_GROUP);
+    let heir = |group: GroupId| {
+        let leads = groups.status(group).is_some_and(|status| status.is_leader);
+        let followers = if leads { groups.followers(group) } else { Vec::new() };
+        let can_lead = |replica: ReplicaId| {
+            let node = broker.nodes().node_of(&image, group, replica);
+            node.is_some_and(|node| broker.nodes().is_alive(node))
+        };
+        let able =
+            followers.iter().filter(|it| it.is_voter && it.is_active && can_lead(it.replica));
+        let heir = able.max_by_key(|it| it.matched)?.replica;
+        Some((group, heir))
+    };
+    metadata.into_iter().chain(partitions).filter_map(heir).collect()
+}

@@ -1,0 +1,174 @@
+//! Moves leaderships because somebody asks for it; any node can be asked.
+//!
+//! The node that was asked tells the leader, which hands over. A partition returns to its first replica by
+//! itself after a while (`leaderships.rs`): a node that is to keep it is told so before it leads.
+//!
+//! ```text
+//! call 3  hand over: group u64, node that is to lead i32, whether it keeps the group u8
+//!                    answer: why it does not, as text; nothing if it leads
+//! call 4  keep:      group u64; the answer is empty
+//! ```
+//! Numbers are little-endian. Both go to the shard that has the group.
+
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use metadata::{Image, NodeId, META_GROUP};
+use raft::driver::TransferError;
+use replication::Place;
+use thiserror::Error;
+use wal::{FieldError, Fields, GroupId, ReplicaId};
+
+use crate::shard::Broker;
+
+pub(crate) const HAND_OVER: u16 = 3;
+pub(crate) const KEEP: u16 = 4;
+
+/// How long a node keeps a group that it was given. Kafka balances leaders at this interval.
+pub const KEPT_FOR: Duration = Duration::from_secs(300);
+/// Groups that move at the same time: each refuses appends for a moment.
+const AT_ONCE: usize = 32;
+/// For one group; a replica that lacks much gives up earlier.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Between two attempts, and two looks at who leads.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A group that is to have another leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderMove {
+    pub group: GroupId,
+    pub to: NodeId,
+    /// Whether it stays there for [`KEPT_FOR`], although another replica is the first one.
+    pub is_kept: bool,
+}
+
+/// Why a group has no other leader.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum MoveError {
+    #[error("no replica leads it now: a majority of its replicas must run")]
+    NoLeader,
+    #[error("node {leader}, which leads it, cannot hand over: {reason}")]
+    Refused { leader: NodeId, reason: String },
+    #[error("node {0} did not take over in time; try again")]
+    TimedOut(NodeId),
+}
+
+impl Broker {
+    /// Has other nodes lead groups, many at a time; the results in the order of `moves`. When a group has
+    /// moved, this node shows it.
+    pub async fn move_leaders(
+        &self,
+        moves: &[LeaderMove],
+        limit: Duration,
+    ) -> Vec<Result<(), MoveError>> {
+        let (shard, mut results) = (self.shard(), Vec::with_capacity(moves.len()));
+        let until = shard.now() + limit;
+        for some in moves.chunks(AT_ONCE) {
+            let left = until.saturating_since(shard.now()).min(PATIENCE);
+            let moving = some.iter().map(|wanted| async move {
+                let moved = shard.timeout(left, move_leader(self, *wanted)).await;
+                moved.unwrap_or(Err(MoveError::TimedOut(wanted.to)))
+            });
+            results.extend(rt::join_all(moving.collect::<Vec<_>>()).await);
+        }
+        results
+    }
+
+    fn leader_of(&self, group: GroupId) -> Option<NodeId> {
+        let own = self.led_in(group).map(|_| self.node_id());
+        own.or_else(|| self.nodes().leader_of(group).map(|leader| leader.node))
+    }
+}
+
+async fn move_leader(broker: &Broker, wanted: LeaderMove) -> Result<(), MoveError> {
+    let LeaderMove { group, to, .. } = wanted;
+    let leader = broker.leader_of(group).ok_or(MoveError::NoLeader)?;
+    let refused = |reason| MoveError::Refused { leader, reason };
+    if leader == broker.node_id() {
+        let owner = broker.shard_of(group);
+        let moved =
+            broker.call(owner, move |broker| async move { hand_over(&broker, wanted).await });
+        moved.await.map_err(refused)?;
+    } else {
+        let network = broker.nodes().network().ok_or(MoveError::NoLeader)?;
+        let place = Place::Group(group);
+        let answer = network.call(leader, place, HAND_OVER, encode(&wanted), PATIENCE).await;
+        let reason = answer.map_err(|error| refused(error.to_string()))?;
+        if !reason.is_empty() {
+            return Err(refused(String::from_utf8_lossy(&reason).into_owned()));
+        }
+    }
+    while broker.leader_of(group) != Some(to) {
+        broker.shard().sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Gives a group of this shard to another node.
+async fn hand_over(broker: &Broker, wanted: LeaderMove) -> Result<(), String> {
+    let LeaderMove { group, to, is_kept } = wanted;
+    let replica = replica_on(&broker.image(), group, to);
+    let replica = replica.ok_or_else(|| format!("node {to} has no replica of it"))?;
+    broker.nodes().keep(group, None);
+    if is_kept {
+        let network = broker.nodes().network().ok_or("this node stands alone")?;
+        let group_id = Bytes::copy_from_slice(&group.0.to_le_bytes());
+        let told = network.call(to, Place::Group(group), KEEP, group_id, PATIENCE).await;
+        told.map_err(|error| error.to_string())?;
+    }
+    loop {
+        match broker.groups().transfer_leader(group, replica).await {
+            Ok(()) => return Ok(()),
+            // The broker moves leaders by itself too.
+            Err(TransferError::UnderWay) => broker.shard().sleep(PAUSE).await,
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+}
+
+fn replica_on(image: &Image, group: GroupId, node: NodeId) -> Option<ReplicaId> {
+    if group == META_GROUP {
+        return image.member(node).map(|member| member.replica);
+    }
+    image.partition_by_group(group)?.partition.replica_on(node).map(|replica| replica.id)
+}
+
+/// Answers the node that was asked.
+pub(crate) async fn answer_hand_over(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let wanted = decode(question).ok()?;
+    let reason = hand_over(broker, wanted).await.err().unwrap_or_default();
+    Some(Bytes::from(reason))
+}
+
+/// This node is about to lead a group, and keeps it for a while.
+pub(crate) fn answer_keep(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let group = GroupId(Fields::new(question).u64().ok()?);
+    broker.nodes().keep(group, Some(broker.shard().now() + KEPT_FOR));
+    Some(Bytes::new())
+}
+
+fn encode(wanted: &LeaderMove) -> Bytes {
+    let mut out = BytesMut::with_capacity(13);
+    out.put_u64_le(wanted.group.0);
+    out.put_i32_le(wanted.to.0);
+    out.put_u8(wanted.is_kept.into());
+    out.freeze()
+}
+
+fn decode(question: &[u8]) -> Result<LeaderMove, FieldError> {
+    let mut fields = Fields::new(question);
+    let (group, to) = (GroupId(fields.u64()?), NodeId(fields.i32()?));
+    Ok(LeaderMove { group, to, is_kept: fields.u8()? != 0 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moves_are_read_back() {
+        let wanted = LeaderMove { group: GroupId(u64::MAX), to: NodeId(7), is_kept: true };
+        assert_eq!(decode(&encode(&wanted)), Ok(wanted));
+        assert!(decode(&encode(&wanted)[..12]).is_err());
+    }
+}

@@ -1,0 +1,408 @@
+//! What is special about leading a partition with several replicas. When it gets another leader, the node
+//! shows that to clients, and the consumer groups in it move. While this node leads it, the replicas
+//! that keep up are *in sync*: they are counted for `min.insync.replicas` and shown to clients.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use metadata::{Image, NodeId, Replica, META_GROUP};
+use raft::driver::Follower;
+use rt::Instant;
+use wal::{GroupId, Index, ReplicaId, Term};
+
+use crate::config::ReplicationOptions;
+use crate::partition::PartitionRef;
+use crate::shard::{Broker, META_SHARD};
+
+/// After this time the other nodes know too that a process has ended, and vote for another leader.
+const NOTICE_TIME: Duration = Duration::from_millis(25);
+/// Between two attempts to reserve the terms of new leaders. Some fail at once, for example while the disk hangs.
+const RESERVATION_PAUSE: Duration = Duration::from_millis(50);
+/// When the log names partitions that have lost their leader.
+const TOLD_AFTER: Duration = Duration::from_secs(1);
+/// Partitions that a line of the log names; the others are counted.
+const NAMED_MAX: usize = 5;
+/// Between the campaigns of two replicas of a group without a leader.
+const CAMPAIGN_GAP_TICKS: usize = 2;
+/// How long the replica that is to lead must have been in sync before it takes over.
+const SETTLED_AFTER: Duration = Duration::from_secs(5);
+/// Partitions that one shard hands over between two looks at them, since each refuses appends meanwhile.
+const MOVES_MAX: usize = 8;
+/// The same for partitions in which nothing happens.
+const IDLE_MOVES_MAX: usize = 128;
+
+/// Follows the elections of this shard's partitions, for as long as it lives.
+pub(crate) async fn follow(broker: Broker) {
+    loop {
+        let changed = broker.partition_table().elections().next().await;
+        let partitions = changed.into_iter().filter_map(|group| broker.partition(group));
+        let (isolated, settled): (Vec<PartitionRef>, Vec<PartitionRef>) =
+            partitions.partition(|partition| partition.borrow().is_isolated());
+        if !isolated.is_empty() {
+            broker.shard().spawn(tell_isolated(broker.clone(), isolated.clone())).detach();
+        }
+        for partition in isolated {
+            broker.cease_coordinator(partition.borrow().identity());
+            judge_isolated(&broker, &partition);
+        }
+        let (won, lost): (Vec<PartitionRef>, Vec<PartitionRef>) =
+            settled.into_iter().partition(|partition| partition.borrow().is_leader());
+        if !lost.is_empty() {
+            let groups: Vec<GroupId> = lost.iter().map(group_of).collect();
+            lost.into_iter()
+                .for_each(|partition| broker.cease_coordinator(partition.borrow().identity()));
+            broker.note_lost(groups).await;
+        }
+        if !won.is_empty() {
+            broker.stats().won_elections(won.len());
+            // A partition may have been lost and won again since the last look at it.
+            won.iter().for_each(|won| broker.cease_coordinator(won.borrow().identity()));
+            broker.shard().spawn(begin_to_lead(broker.clone(), won)).detach();
+        }
+    }
+}
+
+/// Shows new leaders to clients, and loads the consumer groups of their partitions. Their terms are reserved
+/// before, however long that takes: meanwhile this node may win and lose others, and these too.
+async fn begin_to_lead(broker: Broker, won: Vec<PartitionRef>) {
+    let in_terms = won.into_iter().map(|partition| {
+        let term = partition.borrow().term();
+        (partition, term)
+    });
+    let mut won: Vec<(PartitionRef, Term)> = in_terms.collect();
+    reserve_epochs(&broker, won.iter().map(|(_, term)| *term).max()).await;
+    let still_leads = |(partition, term): &(PartitionRef, Term)| {
+        partition.borrow().is_leader() && partition.borrow().term() == *term
+    };
+    // Whoever has lost one of them has noted that already, or will after this.
+    won.retain(still_leads);
+    if won.is_empty() {
+        return;
+    }
+    broker.note_led(won.iter().map(|(won, term)| (group_of(won), *term)).collect()).await;
+    won.retain(still_leads);
+    won.into_iter().for_each(|(partition, _)| broker.lead_coordinator(partition));
+}
+
+async fn reserve_epochs(broker: &Broker, newest: Option<Term>) {
+    let mut is_told = false;
+    while let Err(error) = broker.reserve_epochs_up_to(newest).await {
+        if !std::mem::replace(&mut is_told, true) {
+            tracing::warn!("new leaders are not shown to clients yet: {error}");
+        }
+        broker.shard().sleep(RESERVATION_PAUSE).await;
+    }
+}
+
+/// Says which partitions have no leader since this node lost them. After a transfer they have one at once.
+async fn tell_isolated(broker: Broker, partitions: Vec<PartitionRef>) {
+    broker.shard().sleep(TOLD_AFTER).await;
+    let has_leader = |partition: &PartitionRef| {
+        let status = broker.groups().status(group_of(partition));
+        status.is_none_or(|status| status.leader.is_some())
+    };
+    let name = |partition: &PartitionRef| {
+        let partition = partition.borrow();
+        format!("{}-{}", partition.identity().topic, partition.identity().partition)
+    };
+    let left = partitions.iter().filter(|partition| !has_leader(partition));
+    let names: Vec<String> = left.map(name).collect();
+    if names.is_empty() {
+        return;
+    }
+    let more = names.len().saturating_sub(NAMED_MAX);
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    tracing::warn!(
+        "a majority of the replicas does not answer: this node takes no more records for {}{more}",
+        names[..names.len().min(NAMED_MAX)].join(", ")
+    );
+}
+
+/// Decides what clients are told of a leader that has lost contact with a majority. If so many other nodes
+/// are stopped that there can be no other leader, it refuses appends, and its records can still be read.
+/// Otherwise it stops being shown as the leader, so that clients look for the new one.
+fn judge_isolated(broker: &Broker, partition: &PartitionRef) {
+    let (image, group) = (broker.image(), group_of(partition));
+    // Replicas that are being added do not vote yet.
+    let Some(membership) = broker.groups().membership(group) else { return };
+    let voters = membership.voters.iter().map(|voter| ReplicaId(*voter));
+    let nodes: Vec<NodeId> =
+        voters.filter_map(|voter| broker.nodes().node_of(&image, group, voter)).collect();
+    match broker.nodes().others_may_elect(&nodes) {
+        true => partition.borrow_mut().give_way(),
+        false => partition.borrow_mut().refuse_appends(),
+    }
+}
+
+fn group_of(partition: &PartitionRef) -> GroupId {
+    partition.borrow().identity().owner.group
+}
+
+/// When a replica of a group without a leader campaigns, if so many others are to try before it.
+pub(crate) fn campaign_ticks(before: usize) -> usize {
+    1 + CAMPAIGN_GAP_TICKS * before
+}
+
+/// A node has stopped or is silent. The groups that it led elect other leaders now, instead of waiting for
+/// their election timeouts. The live replicas campaign one after the other, so that one of them wins.
+pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
+    let image = broker.image();
+    let is_led_by = |group: GroupId| {
+        let leader = broker.groups().status(group).and_then(|status| status.leader);
+        let node = leader.and_then(|leader| broker.nodes().node_of(&image, group, leader));
+        node == Some(stopped)
+    };
+    let mut first = Vec::new();
+    let mut campaign = |group: GroupId, nodes: &mut dyn Iterator<Item = NodeId>| {
+        let before = nodes.take_while(|node| *node != broker.node_id());
+        let before = before.filter(|node| broker.nodes().is_alive(*node)).count();
+        broker.groups().campaign_after(group, campaign_ticks(before));
+        if before == 0 {
+            first.push(group);
+        }
+    };
+    for partition in broker.partition_table().partitions() {
+        let group = group_of(&partition);
+        let Some(located) = image.partition_by_group(group) else { continue };
+        if is_led_by(group) {
+            let mut nodes = located.partition.replicas.iter().map(|replica| replica.node);
+            campaign(group, &mut nodes);
+        }
+    }
+    if broker.shard().id() == META_SHARD && is_led_by(META_GROUP) {
+        let mut nodes = image.brokers().map(|broker| broker.id);
+        campaign(META_GROUP, &mut nodes);
+    }
+    let (groups, shard) = (broker.groups().clone(), broker.shard().clone());
+    let campaigning = async move {
+        shard.sleep(NOTICE_TIME).await;
+        first.into_iter().for_each(|group| groups.campaign(group));
+    };
+    broker.shard().spawn(campaigning).detach();
+}
+
+/// A node has stopped or is silent. Leaders here that reach no majority any more step down: what they take
+/// cannot be committed, and the others may have no leader as long as they hear this one.
+pub(crate) fn leave_minorities(broker: &Broker) {
+    let image = broker.image();
+    let is_alive = |group: GroupId, voter: &u64| {
+        let node = broker.nodes().node_of(&image, group, ReplicaId(*voter));
+        node.is_some_and(|node| broker.nodes().is_alive(node))
+    };
+    let partitions = broker.partition_table().partitions();
+    let metadata = (broker.shard().id() == META_SHARD).then_some(META_GROUP);
+    for group in partitions.iter().map(group_of).chain(metadata) {
+        let leads = broker.groups().status(group).is_some_and(|status| status.is_leader);
+        let Some(membership) = broker.groups().membership(group).filter(|_| leads) else {
+            continue;
+        };
+        let reached = membership.voters.iter().filter(|voter| is_alive(group, voter)).count();
+        if reached <= membership.voters.len() / 2 {
+            broker.groups().give_way(group);
+        }
+    }
+}
+
+/// How far the replicas of one partition have come.
+struct Progress {
+    term: Term,
+    /// The end of the log when it was looked at last.
+    end: Index,
+    /// When each replica had everything up to that end.
+    complete: BTreeMap<ReplicaId, Instant>,
+    /// Since when the replica that is to lead has been in sync.
+    first_since: Option<Instant>,
+}
+
+impl Progress {
+    /// At the beginning of a term the leader does not know how far the others are. They count as in sync
+    /// while they answer: otherwise it would refuse records although nobody has failed.
+    fn new(term: Term, end: Index, followers: &[Follower], now: Instant) -> Progress {
+        let complete = followers.iter().map(|follower| (follower.replica, now)).collect();
+        Progress { term, end, complete, first_since: None }
+    }
+
+    /// Whether the replica that is to lead has been in sync for long enough to take over.
+    fn is_first_settled(&mut self, is_in_sync: bool, now: Instant) -> bool {
+        self.first_since = is_in_sync.then(|| self.first_since.unwrap_or(now));
+        self.first_since.is_some_and(|since| now.saturating_since(since) >= SETTLED_AFTER)
+    }
+
+    /// The replicas that are in sync now, out of `followers`, if their nodes are alive.
+    fn in_sync(
+        &mut self,
+        followers: &[Follower],
+        end: Index,
+        now: Instant,
+        limits: &ReplicationOptions,
+    ) -> Vec<ReplicaId> {
+        let mut found = Vec::new();
+        for follower in followers {
+            if follower.matched >= self.end {
+                self.complete.insert(follower.replica, now);
+            }
+            let since = self.complete.get(&follower.replica).map(|at| now.saturating_since(*at));
+            let keeps_up = since.is_some_and(|since| since <= limits.lag_max)
+                && end.0.saturating_sub(follower.matched.0) <= limits.lag_max_entries;
+            if follower.is_voter && keeps_up {
+                found.push(follower.replica);
+            }
+        }
+        self.end = end;
+        found
+    }
+}
+
+/// The replica that is to lead a group in place of this node's: the first one of the partition, or any if
+/// the disk here is full. `in_sync` are the nodes that keep up.
+fn successor(
+    broker: &Broker,
+    image: &Image,
+    group: GroupId,
+    in_sync: &[NodeId],
+    progress: &mut Progress,
+) -> Option<ReplicaId> {
+    let own = broker.node_id();
+    let can_lead = |it: &&Replica| in_sync.contains(&it.node) && !broker.nodes().is_full(it.node);
+    let replicas = image.partition_by_group(group)?.partition.wanted();
+    let first = replicas.first()?;
+    let is_settled = progress.is_first_settled(can_lead(&first), broker.shard().now());
+    if broker.is_disk_full() {
+        return replicas.iter().filter(|it| it.node != own).find(can_lead).map(|it| it.id);
+    }
+    let is_kept = broker.nodes().is_kept(group, broker.shard().now());
+    (first.node != own && is_settled && !is_kept).then_some(first.id)
+}
+
+/// Has another replica lead a group, if it is able to.
+pub(crate) fn hand_over(broker: &Broker, group: GroupId, to: ReplicaId) {
+    let groups = broker.groups().clone();
+    let moving = async move {
+        if let Err(error) = groups.transfer_leader(group, to).await {
+            tracing::debug!("group {group} keeps its leader: {error}");
+        }
+    };
+    broker.shard().spawn(moving).detach();
+}
+
+/// Finds out which replicas of the partitions that this shard leads are in sync, and returns each partition
+/// to the first of its replicas, for as long as the shard lives. So leaders are distributed over the nodes
+/// again after a node was away.
+pub(crate) async fn watch_replicas(broker: Broker) {
+    let (mut known, mut version) = (BTreeMap::new(), 0);
+    loop {
+        broker.shard().sleep(broker.options().replication.lag_check_interval).await;
+        let image = broker.image();
+        let is_new = std::mem::replace(&mut version, image.version()) != image.version();
+        let groups: BTreeSet<GroupId> = match is_new || broker.is_disk_full() {
+            true => broker.partition_table().partitions().iter().map(group_of).collect(),
+            // Nothing has changed in a group that rests.
+            false => broker.groups().awake().into_iter().chain(known.keys().copied()).collect(),
+        };
+        let (mut changed, mut moves, mut idle_moves) = (Vec::new(), 0, 0);
+        for group in groups {
+            let Some((nodes, to)) = look_at(&broker, &image, group, &mut known) else {
+                known.remove(&group);
+                continue;
+            };
+            let (moved, moved_max) = match broker.groups().rests(group) {
+                true => (&mut idle_moves, IDLE_MOVES_MAX),
+                false => (&mut moves, MOVES_MAX),
+            };
+            if let Some(to) = to.filter(|_| *moved < moved_max) {
+                *moved += 1;
+                hand_over(&broker, group, to);
+            }
+            if Some(&nodes) != broker.nodes().known_in_sync(group).as_ref() {
+                changed.push((group, nodes));
+            }
+            let replicas = image.partition_by_group(group).map(|it| it.partition.wanted());
+            let first = replicas.and_then(|replicas| replicas.first().map(|first| first.node));
+            if first == Some(broker.node_id()) && broker.groups().rests(group) {
+                known.remove(&group);
+            }
+        }
+        if !changed.is_empty() {
+            let note = move |broker: Broker| {
+                for (group, nodes) in &changed {
+                    broker.nodes().note_in_sync(*group, nodes.clone());
+                }
+                broker.nodes().tell_news();
+                std::future::ready(())
+            };
+            broker.call_all(note).await;
+        }
+    }
+}
+
+/// The nodes with in-sync replicas of a partition that this shard leads, and the replica that is to lead it
+/// instead, if any. `None` if this shard does not lead it, or if it has one replica.
+fn look_at(
+    broker: &Broker,
+    image: &Image,
+    group: GroupId,
+    known: &mut BTreeMap<GroupId, Progress>,
+) -> Option<(Vec<NodeId>, Option<ReplicaId>)> {
+    let partition = broker.partition(group)?;
+    if partition.borrow().is_isolated() {
+        // Other nodes may have come back.
+        judge_isolated(broker, &partition);
+    }
+    if !partition.borrow().is_replicated() || !partition.borrow().is_leader() {
+        return None;
+    }
+    let (now, status) = (broker.shard().now(), broker.groups().status(group)?);
+    let (term, end) = (status.term, status.last_index);
+    let followers = broker.groups().followers(group);
+    let new = || Progress::new(term, end, &followers, now);
+    let progress = known.entry(group).or_insert_with(new);
+    if progress.term != term {
+        *progress = new();
+    }
+    let in_sync = progress.in_sync(&followers, end, now, &broker.options().replication);
+    let others = in_sync
+        .into_iter()
+        .filter_map(|id| broker.nodes().node_of(image, group, id))
+        .filter(|node| broker.nodes().is_alive(*node) && !broker.nodes().is_offline(*node, group));
+    let mut nodes: Vec<NodeId> = others.chain([broker.node_id()]).collect();
+    nodes.sort_unstable();
+    nodes.dedup();
+    // A replica that is being added has no vote yet, and cannot be in sync.
+    let voters = followers.iter().filter(|follower| follower.is_voter).count() + 1;
+    partition.borrow_mut().note_in_sync(nodes.len(), voters);
+    let to = successor(broker, image, group, &nodes, progress);
+    Some((nodes, to))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_is_in_sync_within_both_limits() {
+        let limits = ReplicationOptions {
+            lag_max: Duration::from_secs(2),
+            lag_max_entries: 100,
+            ..ReplicationOptions::default()
+        };
+        let follower = |matched| Follower {
+            replica: ReplicaId(2),
+            is_voter: true,
+            matched: Index(matched),
+            next: Index(matched + 1),
+            commit: Index(0),
+            is_active: true,
+            needs_snapshot: false,
+        };
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        let mut progress = Progress::new(Term(6), Index(50), &[follower(50)], at(10));
+        let mut counts = |matched, end, now| {
+            !progress.in_sync(&[follower(matched)], Index(end), at(now), &limits).is_empty()
+        };
+        assert!(counts(50, 60, 10));
+        assert!(counts(50, 60, 12), "it had everything two seconds ago");
+        assert!(!counts(50, 60, 13), "it has had nothing new for too long");
+        assert!(counts(60, 160, 13), "it has caught up");
+        assert!(!counts(160, 261, 13), "it lacks too many entries");
+    }
+}

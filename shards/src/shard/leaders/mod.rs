@@ -1,0 +1,7 @@
+//! Who leads a partition or `__meta`, and how leaderships move between nodes.
+
+pub(crate) mod hand_over;
+pub mod leader_moves;
+pub(crate) mod leaderships;
+pub(crate) mod pulse;
+pub(crate) mod reach;

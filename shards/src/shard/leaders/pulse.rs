@@ -1,0 +1,70 @@
+//! Notices when another shard of this node hangs, and tells the other nodes.
+//!
+//! Groups that rest rely on the connections between the nodes, and each of those belongs to one shard. If
+//! another shard hangs, for example because memory cannot be read back from a disk, that shard leads nothing
+//! any more while the connections look as before. So the shards watch each other.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rt::{Instant, ShardId};
+
+use crate::shard::Broker;
+
+/// The kind of the notice. `node_requests.rs` lists all of them.
+pub(crate) const HANGS: u16 = 3;
+
+const INTERVAL: Duration = Duration::from_millis(250);
+/// A shard hangs if it has not run for this time.
+const LIMIT: Duration = Duration::from_secs(1);
+
+/// When each shard of the node has last run, in nanoseconds; 0 for one that has not started.
+struct Pulses(Vec<AtomicU64>);
+
+impl Pulses {
+    fn beat(&self, shard: ShardId, now: Instant) {
+        self.0[usize::from(shard.0)].store(now.as_nanos(), Ordering::Relaxed);
+    }
+
+    fn does_any_hang(&self, now: Instant) -> bool {
+        self.0.iter().any(|last| {
+            let last = last.load(Ordering::Relaxed);
+            last > 0 && now.saturating_since(Instant::from_nanos(last)) > LIMIT
+        })
+    }
+}
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn watch(broker: Broker) {
+    let Some(membership) = broker.nodes().membership().cloned() else { return };
+    let shard = broker.shard();
+    let pulses =
+        shard.common(|| Arc::new(Pulses((0..shard.count()).map(|_| AtomicU64::new(0)).collect())));
+    loop {
+        pulses.beat(shard.id(), shard.now());
+        shard.sleep(INTERVAL).await;
+        if pulses.does_any_hang(shard.now()) {
+            // The others wake the groups that this node leads, and elect new leaders if nobody answers.
+            for node in membership.network.peers() {
+                membership.network.notify(node, HANGS, Bytes::new());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_shard_that_has_run_can_hang() {
+        let pulses = Pulses(vec![AtomicU64::new(0), AtomicU64::new(0)]);
+        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+        assert!(!pulses.does_any_hang(at(5000)));
+        pulses.beat(ShardId(1), at(5000));
+        assert!(!pulses.does_any_hang(at(6000)));
+        assert!(pulses.does_any_hang(at(6001)));
+    }
+}

@@ -1,0 +1,129 @@
+//! Has `__meta` led by a node that reaches the others.
+//!
+//! If only the link between two nodes is cut, nobody replaces the leader of `__meta`, since a majority hears it.
+//! But the node at the other end of that link gets no metadata and can change none. So a leader that does not
+//! reach a node for a while asks the others whom they reach, and hands over to one that reaches more. A node is
+//! reached if it answers. Each move raises the number of reached nodes, so it cannot go back and forth. On shard 0.
+//!
+//! ```text
+//! call 5  reach: u8; 0: the empty answer proves that the node is reached
+//!                    1: answer: list of node i32, those that the asked node reaches, itself included
+//! ```
+//! Numbers are little-endian.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use metadata::{NodeId, META_GROUP};
+use replication::{CallError, Place};
+use wal::{FieldError, Fields};
+
+use super::leaderships::hand_over;
+use crate::shard::{Broker, META_SHARD};
+
+pub(crate) const REACH: u16 = 5;
+const ARE_YOU_THERE: u8 = 0;
+const WHOM_DO_YOU_REACH: u8 = 1;
+
+/// Between two looks at the followers. What two of them miss is not reached.
+const INTERVAL: Duration = Duration::from_millis(1500);
+/// For an answer that needs no other node.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    let mut missing = BTreeSet::new();
+    loop {
+        broker.shard().sleep(INTERVAL).await;
+        let before = std::mem::replace(&mut missing, unheard(&broker));
+        if missing.intersection(&before).next().is_some() {
+            give_way(&broker).await;
+        }
+    }
+}
+
+/// The members that do not answer this leader of `__meta` as its followers, unless their processes have ended.
+fn unheard(broker: &Broker) -> BTreeSet<NodeId> {
+    let followers = broker.groups().followers(META_GROUP).into_iter();
+    let silent = followers.filter(|follower| !follower.is_active);
+    let nodes = silent.filter_map(|follower| broker.node_of(META_GROUP, follower.replica));
+    let is_stopped = |node| broker.nodes().network().is_some_and(|net| net.is_stopped(node));
+    nodes.filter(|node| !is_stopped(*node)).collect()
+}
+
+/// Hands over to the node that reaches most others, if this one reaches fewer.
+async fn give_way(broker: &Broker) {
+    let own = reached(broker).await;
+    let image = broker.image();
+    if own.len() >= image.members().count() {
+        return;
+    }
+    let able = own.iter().copied().filter(|node| *node != broker.node_id());
+    let able = able.filter(|node| !broker.nodes().is_full(*node) && !image.is_leaving(*node));
+    let asked = able.map(|node| async move {
+        let answer = ask(broker, node, WHOM_DO_YOU_REACH).await.ok()?;
+        Some((decode(&answer).ok()?.len(), node))
+    });
+    let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
+    let Some((count, heir)) = found.max().filter(|(count, _)| *count > own.len()) else { return };
+    let Some(replica) = image.member(heir).map(|member| member.replica) else { return };
+    tracing::info!(
+        "node {heir} is to lead the metadata: it reaches {count} nodes, and this one only {}",
+        own.len()
+    );
+    hand_over(broker, META_GROUP, replica);
+}
+
+/// The members that answer this node, and itself.
+async fn reached(broker: &Broker) -> BTreeSet<NodeId> {
+    let (image, own) = (broker.image(), broker.node_id());
+    let others = image.members().map(|member| member.node).filter(|node| *node != own);
+    let asked = others.map(|node| async move {
+        let answer = ask(broker, node, ARE_YOU_THERE).await;
+        answer.ok().map(|_| node)
+    });
+    let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
+    found.chain([own]).collect()
+}
+
+async fn ask(broker: &Broker, node: NodeId, question: u8) -> Result<Bytes, CallError> {
+    let network = broker.nodes().network().expect("a member of a cluster");
+    // It may have to ask others, too.
+    let patience = PATIENCE * (1 + 2 * u32::from(question));
+    let question = Bytes::copy_from_slice(&[question]);
+    network.call(node, Place::Shard(META_SHARD), REACH, question, patience).await
+}
+
+/// Answers another node.
+pub(crate) async fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    match Fields::new(question).u8().ok()? {
+        ARE_YOU_THERE => Some(Bytes::new()),
+        WHOM_DO_YOU_REACH => Some(encode(&reached(broker).await)),
+        _ => None,
+    }
+}
+
+fn encode(nodes: &BTreeSet<NodeId>) -> Bytes {
+    let mut out = BytesMut::with_capacity(4 + 4 * nodes.len());
+    out.put_u32_le(nodes.len() as u32);
+    nodes.iter().for_each(|node| out.put_i32_le(node.0));
+    out.freeze()
+}
+
+fn decode(answer: &[u8]) -> Result<BTreeSet<NodeId>, FieldError> {
+    let nodes = Fields::new(answer).list(|fields| fields.i32().map(NodeId))?;
+    Ok(nodes.into_iter().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_are_read_back() {
+        let nodes = BTreeSet::from([1, 7].map(NodeId));
+        assert_eq!(decode(&encode(&nodes)), Ok(nodes.clone()));
+        assert!(decode(&encode(&nodes)[..9]).is_err());
+    }
+}

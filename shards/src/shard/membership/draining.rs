@@ -1,0 +1,158 @@
+//! Moves all replicas away from nodes that are leaving the cluster, and lets each go when it has none.
+//!
+//! The leader of `__meta` gives each partition another node in place of the leaving one; the partition's leader
+//! carries that out (`reassignments.rs`). No step is remembered anywhere but in the metadata, so it does not
+//! matter which nodes fail in between, or who asked for it. On shard 0.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::{Assignment, Command, DrainStep, GroupId, Image, NodeId, Partition, META_GROUP};
+use raft::eraftpb::ConfState;
+
+use crate::shard::Broker;
+
+/// Between two looks at the image.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Partitions in one command, so that it is never too long.
+const PARTITIONS_MAX: usize = 1_000;
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    loop {
+        broker.shard().sleep(INTERVAL).await;
+        let status = broker.groups().status(META_GROUP);
+        if !status.is_some_and(|status| status.is_leader) || !broker.controller().is_current() {
+            continue;
+        }
+        for node in broker.image().leaving().collect::<Vec<_>>() {
+            drain(&broker, node).await;
+        }
+    }
+}
+
+/// Whether a node that is leaving has no replicas any more, except of `__meta`.
+pub(crate) fn is_done(image: &Image, node: NodeId) -> bool {
+    image.is_leaving(node) && partitions_on(image, node).next().is_none()
+}
+
+/// Whether a node has a replica of `__meta`, as far as the leader knows. `members.rs` removes it.
+fn is_in_metadata(broker: &Broker, image: &Image, node: NodeId) -> bool {
+    let (replica, now) = (image.member(node), broker.groups().membership(META_GROUP));
+    let is_in = |replica: u64, now: &ConfState| {
+        let mut replicas = now.voters.iter().chain(&now.voters_outgoing).chain(&now.learners);
+        replicas.any(|it| *it == replica)
+    };
+    replica.zip(now).is_some_and(|(member, now)| is_in(member.replica.0, &now))
+}
+
+async fn drain(broker: &Broker, node: NodeId) {
+    let image = broker.image();
+    let is_empty = is_done(&image, node);
+    if is_empty && is_in_metadata(broker, &image, node) {
+        return;
+    }
+    let command = if is_empty {
+        Command::Drain { node, step: DrainStep::Finish }
+    } else {
+        let partitions = replacements(&image, node, &able(broker, &image));
+        if partitions.is_empty() {
+            return;
+        }
+        Command::MoveReplicas { partitions }
+    };
+    match broker.submit(command).await {
+        Ok(_) if is_empty && broker.image().member(node).is_none() => {
+            tracing::info!("Node {node} has no replicas any more and has left the cluster");
+        }
+        Ok(_) => {}
+        Err(error) => tracing::debug!("node {node} does not leave yet: {error}"),
+    }
+}
+
+/// The partitions with a replica on a node.
+pub fn partitions_on(image: &Image, node: NodeId) -> impl Iterator<Item = &Partition> {
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    partitions.filter(move |partition| partition.is_on(node))
+}
+
+/// The nodes that can take replicas now.
+pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
+    let nodes = broker.nodes();
+    let is_able = |node: &NodeId| nodes.is_alive(*node) && !nodes.is_full(*node);
+    image.staying().map(|broker| broker.id).filter(is_able).collect()
+}
+
+/// The partitions that are to leave `node` and do not yet, each with all the nodes that it is to be on.
+fn replacements(image: &Image, node: NodeId, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
+    let mut replicas = BTreeMap::<NodeId, usize>::new();
+    let all = image.topics().flat_map(|topic| &topic.partitions);
+    for replica in all.flat_map(|partition| partition.wanted()) {
+        *replicas.entry(replica.node).or_default() += 1;
+    }
+    let rack = |node: NodeId| image.broker(node).and_then(|broker| broker.rack.as_deref());
+    let replace = |partition: &Partition| {
+        let nodes: Assignment = partition.wanted().iter().map(|replica| replica.node).collect();
+        let place = nodes.iter().position(|it| *it == node)?;
+        let shares_rack = |new: NodeId| {
+            let is_in_it = |other: &NodeId| *other != node && rack(*other) == rack(new);
+            rack(new).is_some() && nodes.iter().any(is_in_it)
+        };
+        let free = able.iter().copied().filter(|new| !nodes.contains(new));
+        let load = |new: NodeId| replicas.get(&new).copied().unwrap_or_default();
+        let new = free.min_by_key(|new| (shares_rack(*new), load(*new)))?;
+        *replicas.entry(new).or_default() += 1;
+        let mut to = nodes;
+        to[place] = new;
+        Some((partition.group, to))
+    };
+    partitions_on(image, node).filter_map(replace).take(PARTITIONS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Endpoint, NewTopic, State, TopicId};
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn nodes(ids: &[i32]) -> Vec<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    /// Nodes 1 to 5 in racks a, b, c, a, b; a topic whose partitions are on these nodes.
+    fn state(assignments: &[&[i32]]) -> State {
+        let mut state = State::new();
+        for (node, rack) in (1..).zip(["a", "b", "c", "a", "b"]) {
+            let endpoints = vec![Endpoint { name: "A".into(), host: "a".into(), port: 1 }];
+            let (node, node_uuid) = (NodeId(node), Uuid::from_u128(node as u128));
+            let rack = Some(rack.to_owned());
+            let command = Command::RegisterBroker { node, node_uuid, endpoints, rack };
+            state.apply(command, 0).unwrap();
+        }
+        let (id, name) = (TopicId(Uuid::from_u128(9)), "t".to_owned());
+        let partitions = assignments.iter().map(|ids| nodes(ids)).collect();
+        let topic = NewTopic { id, name, partitions, configs: Vec::new() };
+        state.apply(Command::CreateTopics { topics: vec![topic] }, 0).unwrap();
+        state
+    }
+
+    #[test]
+    fn replicas_go_to_another_rack_and_to_who_has_least() {
+        let mut state = state(&[&[1, 2, 3], &[3, 1, 2], &[2, 3], &[5, 4]]);
+        state.apply(Command::Drain { node: NodeId(1), step: DrainStep::Begin }, 0).unwrap();
+        let moves = |image: &Image, able: &[i32]| -> Vec<Vec<NodeId>> {
+            let moves = replacements(image, NodeId(1), &nodes(able));
+            moves.into_iter().map(|(_, to)| to).collect()
+        };
+        let image = state.image();
+        // Rack a is free without node 1.
+        assert_eq!(moves(&image, &[2, 3, 4, 5]), [nodes(&[4, 2, 3]), nodes(&[3, 4, 2])]);
+        assert_eq!(moves(&image, &[2, 3, 5]), [nodes(&[5, 2, 3]), nodes(&[3, 5, 2])]);
+        assert!(moves(&image, &[2, 3]).is_empty());
+        // What is under way is not begun again.
+        let partitions = replacements(&image, NodeId(1), &nodes(&[4]));
+        state.apply(Command::MoveReplicas { partitions }, 0).unwrap();
+        assert!(moves(&state.image(), &[2, 3, 4, 5]).is_empty());
+    }
+}

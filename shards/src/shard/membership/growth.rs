@@ -1,0 +1,79 @@
+//! Gives internal topics the replicas that they could not have when the cluster was smaller.
+//!
+//! `__consumer_offsets` is created at its first use, perhaps while some nodes are missing. If it kept that
+//! number of replicas, one failure could take the committed offsets away. So the leader of `__meta` adds
+//! replicas on nodes that have joined since, as `kafka-reassign-partitions` would. On shard 0.
+
+use std::time::Duration;
+
+use metadata::{Assignment, Command, GroupId, Image, NodeId, META_GROUP};
+
+use crate::shard::Broker;
+
+/// Between two looks at the image.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    loop {
+        broker.shard().sleep(INTERVAL).await;
+        grow(&broker).await;
+    }
+}
+
+/// Begins the moves that are due, if this node leads `__meta`; the partitions' leaders carry them out.
+async fn grow(broker: &Broker) {
+    let status = broker.groups().status(META_GROUP);
+    if !status.is_some_and(|status| status.is_leader) || !broker.controller().is_current() {
+        return;
+    }
+    let image = broker.image();
+    let replicas = |name: &str| {
+        broker.config().internal_topic(name).map_or(0, |(_, replicas)| replicas as usize)
+    };
+    let is_alive = |node| broker.nodes().is_alive(node);
+    let partitions = due(&image, &replicas, &is_alive);
+    if partitions.is_empty() {
+        return;
+    }
+    let count = partitions.len();
+    match broker.submit(Command::MoveReplicas { partitions }).await {
+        Ok(_) => tracing::info!(
+            "the cluster has grown: {count} partitions of internal topics get more replicas"
+        ),
+        Err(error) => tracing::debug!("internal topics get no more replicas yet: {error}"),
+    }
+}
+
+/// The partitions of internal topics with fewer than `replicas`, although more live nodes could have one,
+/// with all the nodes that they are to be on. Their leaders are spread over these.
+fn due(
+    image: &Image,
+    replicas: &dyn Fn(&str) -> usize,
+    is_alive: &dyn Fn(NodeId) -> bool,
+) -> Vec<(GroupId, Assignment)> {
+    if image.leaving().len() > 0 {
+        // Its replicas move first.
+        return Vec::new();
+    }
+    let nodes: Vec<NodeId> = image.brokers().map(|broker| broker.id).collect();
+    let internal = image.topics().filter(|topic| topic.is_internal());
+    let partitions = internal.flat_map(|topic| {
+        topic.partitions.iter().enumerate().map(|it| (it, replicas(&topic.name)))
+    });
+    let grown = partitions.filter_map(|((number, partition), replicas)| {
+        let first = number % nodes.len();
+        let has = |node: &NodeId| partition.is_on(*node);
+        let in_turn = || nodes[first..].iter().chain(&nodes[..first]).copied();
+        let new = in_turn().filter(|node| !has(node) && is_alive(*node));
+        let missing = replicas.saturating_sub(partition.replicas.len());
+        let new: Vec<NodeId> = new.take(missing).collect();
+        // With two replicas, the failure of either stops writes: one alone is better until there are three.
+        let grown = partition.replicas.len() + new.len();
+        let is_better = grown == replicas || grown > 2;
+        let is_due = partition.moving.is_none() && !new.is_empty() && is_better;
+        let all = || in_turn().filter(|node| has(node) || new.contains(node)).collect();
+        is_due.then(|| (partition.group, all()))
+    });
+    grown.collect()
+}

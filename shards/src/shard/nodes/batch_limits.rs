@@ -1,0 +1,107 @@
+//! The longest record batch that every node of the cluster accepts.
+//!
+//! It has to fit into one file of a write-ahead log, and a node with more shards or a smaller budget has shorter
+//! files. A replica there could never take a longer batch, nor anything after it. So nodes tell each other
+//! their limits ([`crate::shard::node_requests`]), and the lowest one holds everywhere. One per shard.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use metadata::{Image, NodeId};
+
+use crate::config::{batches, BrokerView};
+use crate::shard::{Broker, META_SHARD};
+
+#[derive(Default)]
+pub struct BatchLimits {
+    /// What the other nodes accept. It still holds while a node is down.
+    told: RefCell<BTreeMap<NodeId, u64>>,
+    /// The node with the lowest limit and that limit, if it is lower than this node's own.
+    lowest: Cell<Option<(NodeId, u64)>>,
+}
+
+impl BatchLimits {
+    pub fn note(&self, node: NodeId, batch_max_bytes: u64) {
+        self.told.borrow_mut().insert(node, batch_max_bytes);
+    }
+
+    /// The lowest limit of another node, if it is lower than this node's own.
+    pub fn lowest_bytes(&self) -> Option<u64> {
+        self.lowest.get().map(|(_, bytes)| bytes)
+    }
+
+    /// Finds the lowest limit of the cluster's nodes. Returns whether it has changed.
+    fn update(&self, image: &Image, own_bytes: u64) -> bool {
+        let told = self.told.borrow();
+        let members = told.iter().filter(|(node, _)| image.broker(**node).is_some());
+        let lower = members.filter(|(_, bytes)| **bytes < own_bytes);
+        let lowest = lower.min_by_key(|(_, bytes)| **bytes).map(|(node, bytes)| (*node, *bytes));
+        self.lowest.replace(lowest) != lowest
+    }
+}
+
+impl Broker {
+    /// The longest record batch that the write-ahead logs of all nodes accept, even if a topic allows more.
+    pub fn batch_max_bytes(&self) -> u64 {
+        let lowest = self.nodes().batch_limits().lowest_bytes();
+        lowest.unwrap_or_else(|| self.own_batch_max_bytes())
+    }
+
+    pub(crate) fn own_batch_max_bytes(&self) -> u64 {
+        self.options().batch_max_bytes(self.shard().count())
+    }
+
+    /// Applies the limits that the nodes of the cluster have told.
+    pub(crate) fn limit_batches(&self) {
+        let (image, limits) = (self.image(), self.nodes().batch_limits());
+        if !limits.update(&image, self.own_batch_max_bytes()) {
+            return;
+        }
+        let max_bytes = self.batch_max_bytes();
+        self.groups().limit_proposals(max_bytes);
+        let Some((node, _)) = limits.lowest.get().filter(|_| self.shard().id() == META_SHARD)
+        else {
+            return;
+        };
+        let view = BrokerView::new(&self.options().settings, &image);
+        let beyond = batches::beyond(&image, &view, max_bytes);
+        if !beyond.is_empty() {
+            tracing::warn!(
+                "node {node} accepts batches of up to {max_bytes} bytes, because of its wal_budget_bytes and number \
+                 of shards. These topics allow larger ones, which are refused with MESSAGE_TOO_LARGE now: {}. Raise \
+                 wal_budget_bytes on node {node}",
+                beyond.join(", ")
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Command, State};
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_all_members_holds() {
+        let (mut state, limits) = (State::new(), BatchLimits::default());
+        for node in [1, 2] {
+            let (node, node_uuid) = (NodeId(node), Uuid::from_u128(node as u128));
+            let command =
+                Command::RegisterBroker { node, node_uuid, endpoints: Vec::new(), rack: None };
+            state.apply(command, 0).unwrap();
+        }
+        let lowest = |own_bytes| {
+            limits.update(&state.image(), own_bytes);
+            limits.lowest.get()
+        };
+        assert_eq!(lowest(900), None);
+        limits.note(NodeId(1), 800);
+        limits.note(NodeId(2), 500);
+        // It does not belong to the cluster any more.
+        limits.note(NodeId(3), 100);
+        assert_eq!(lowest(900), Some((NodeId(2), 500)));
+        assert_eq!(lowest(500), None);
+    }
+}

@@ -1,0 +1,419 @@
+//! The nodes of the cluster as one shard knows them: how to reach them, and what they lead.
+//!
+//! A node that stands alone has the same type, with nobody in it. Who leads what comes from the nodes
+//! themselves ([`super::node_requests`]); of two that claim a partition the higher term is right.
+
+pub(crate) mod batch_limits;
+pub(crate) mod clocks;
+pub mod orders;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use metadata::{Image, Member, NodeId, META_GROUP, META_OWNER};
+use replication::{ClusterId, Network, NodeUuid, Peer};
+use rt::{Instant, Notify, Shard};
+use wal::{GroupId, Owner, ReplicaId, Term};
+
+use super::nodes::batch_limits::BatchLimits;
+use super::nodes::clocks::Clocks;
+use super::nodes::orders::Orders;
+
+/// What makes a node a member of a cluster of several.
+#[derive(Clone)]
+pub struct Membership {
+    /// This shard's connections; it does not serve yet.
+    pub network: Network,
+    pub cluster: ClusterId,
+    /// The nodes whose addresses are configured; this one may be among them.
+    pub peers: Vec<Peer>,
+    /// The nodes that this one was told of when it joined. They count until it has the metadata.
+    pub told: Vec<Peer>,
+    /// The founding members, equal on every node: `__meta` began with their replicas as voters.
+    pub founders: Vec<Member>,
+    /// This node's replica of `__meta`.
+    pub replica: ReplicaId,
+    /// Who takes an operator's orders about the cluster. On shard 0 only.
+    pub orders: Option<Rc<dyn Orders>>,
+}
+
+impl Membership {
+    /// All nodes and where they are. A configured address beats one that was found, and that beats the one in the
+    /// metadata, which the node itself has registered. They may be old: this node needs them before it can ask
+    /// for newer ones.
+    fn known_peers(&self, image: &Image, found: &[Peer]) -> Vec<Peer> {
+        let registered = image.brokers().filter_map(|broker| {
+            let endpoint = broker.raft_endpoint()?;
+            let address = raft_address(&endpoint.host, endpoint.port);
+            Some(Peer { node: broker.id, uuid: None, address })
+        });
+        // Another node may present itself with the id of a member.
+        let is_member = |peer: &&Peer| match image.member(peer.node) {
+            Some(member) => peer.uuid == Some(NodeUuid(member.uuid.into_bytes())),
+            None => !image.is_founded(),
+        };
+        let found = found.iter().filter(is_member).map(|peer| Peer { uuid: None, ..peer.clone() });
+        let told = self.told.iter().filter(|_| !image.is_founded()).cloned();
+        // The strongest come last.
+        let peers = told.chain(registered).chain(found).chain(self.peers.iter().cloned());
+        let peers: BTreeMap<NodeId, Peer> = peers.map(|peer| (peer.node, peer)).collect();
+        peers.into_values().collect()
+    }
+}
+
+/// The Raft port of a node whose address names none.
+pub const RAFT_PORT: u16 = 9093;
+
+/// `HOST:PORT` of a node's Raft port.
+pub fn raft_address(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
+
+/// What an operator does with a node of a cluster that has lost data. A folder from a backup would have
+/// forgotten votes and acknowledged records, which the others count on.
+pub fn replacement(node: NodeId) -> String {
+    format!(
+        "stop this node, remove it from the cluster (`chronik-server cluster remove {} --replace`) and start it \
+         with an empty data folder; never restore the folder of a cluster's node from a backup",
+        node.0
+    )
+}
+
+/// The replica of `__meta` that a founding member of a cluster has.
+pub fn founding_replica(node: NodeId) -> ReplicaId {
+    let number = u64::try_from(node.0).expect("node ids are not negative");
+    ReplicaId(number + 1)
+}
+
+/// Who leads a partition on another node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteLeader {
+    pub node: NodeId,
+    pub term: Term,
+    /// The nodes with in-sync replicas, by id; the leader is one.
+    pub in_sync: Vec<NodeId>,
+}
+
+/// Shared by everything on the shard.
+#[derive(Clone)]
+pub struct Nodes {
+    inner: Rc<Inner>,
+}
+
+struct Inner {
+    own: NodeId,
+    membership: Option<Membership>,
+    /// Of groups that another node leads.
+    leaders: RefCell<BTreeMap<GroupId, RemoteLeader>>,
+    /// Nodes whose disk is full.
+    full: RefCell<BTreeSet<NodeId>>,
+    /// Groups of which other nodes cannot use their replicas.
+    offline: RefCell<BTreeMap<NodeId, BTreeSet<GroupId>>>,
+    clocks: Clocks,
+    batch_limits: BatchLimits,
+    /// The replica of `__meta` from which something has come last, for each node. This node may have to
+    /// answer one of which its metadata does not know yet.
+    heard: RefCell<BTreeMap<NodeId, ReplicaId>>,
+    /// Nodes with in-sync replicas, by id, of groups that this node leads and that have several.
+    in_sync: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
+    /// Until when this node keeps groups that an operator has had it lead.
+    kept: RefCell<BTreeMap<GroupId, Instant>>,
+    /// Where nodes have been found that are not listed, with their UUIDs. On shard 0.
+    found: RefCell<Vec<Peer>>,
+    /// A node is back that does not know what this one leads.
+    unaware: Notify,
+    /// Whether this node alone votes on the metadata.
+    decides_alone: Cell<bool>,
+    /// This node leads something new, or other replicas of it are in sync.
+    news: Notify,
+    has_news: Cell<bool>,
+}
+
+impl Nodes {
+    pub fn new(own: NodeId, membership: Option<Membership>) -> Nodes {
+        let inner = Inner {
+            own,
+            membership,
+            leaders: RefCell::default(),
+            full: RefCell::default(),
+            offline: RefCell::default(),
+            clocks: Clocks::default(),
+            batch_limits: BatchLimits::default(),
+            heard: RefCell::default(),
+            in_sync: RefCell::default(),
+            kept: RefCell::default(),
+            found: RefCell::default(),
+            unaware: Notify::new(),
+            decides_alone: Cell::new(false),
+            news: Notify::new(),
+            has_news: Cell::new(false),
+        };
+        Nodes { inner: Rc::new(inner) }
+    }
+
+    pub fn own(&self) -> NodeId {
+        self.inner.own
+    }
+
+    /// The connections to other nodes; none if this one stands alone.
+    pub fn network(&self) -> Option<&Network> {
+        self.inner.membership.as_ref().map(|membership| &membership.network)
+    }
+
+    pub fn membership(&self) -> Option<&Membership> {
+        self.inner.membership.as_ref()
+    }
+
+    /// Takes note of where nodes have been found, with their UUIDs.
+    pub fn note_found(&self, found: Vec<Peer>) {
+        self.inner.found.replace(found);
+    }
+
+    /// All nodes and where they are, as far as `image` and this node know.
+    pub fn peers(&self, image: &Image) -> Vec<Peer> {
+        let found = self.inner.found.borrow();
+        self.membership().map_or(Vec::new(), |it| it.known_peers(image, &found))
+    }
+
+    /// This node's replica of `__meta`, and the voters that the group begins with.
+    pub fn metadata_replicas(&self) -> (Owner, Vec<ReplicaId>) {
+        let Some(membership) = &self.inner.membership else {
+            return (META_OWNER, vec![META_OWNER.replica]);
+        };
+        let voters = membership.founders.iter().map(|founder| founder.replica).collect();
+        (Owner { group: META_GROUP, replica: membership.replica }, voters)
+    }
+
+    /// The node that has a replica, as far as `image` says.
+    pub fn node_of(&self, image: &Image, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
+        if group == META_GROUP {
+            let founders = self.inner.membership.iter().flat_map(|it| &it.founders);
+            let mut members = founders.chain(image.members());
+            let member = members.find(|member| member.replica == replica).map(|it| it.node);
+            let heard = self.inner.heard.borrow();
+            let heard =
+                || heard.iter().find(|(_, heard)| **heard == replica).map(|(node, _)| *node);
+            return member.or_else(heard);
+        }
+        let replicas = &image.partition_by_group(group)?.partition.replicas;
+        replicas.iter().find(|placed| placed.id == replica).map(|placed| placed.node)
+    }
+
+    /// Something has come from a replica of `__meta` that no metadata here know.
+    pub fn note_metadata_replica(&self, node: NodeId, replica: ReplicaId) {
+        self.inner.heard.borrow_mut().insert(node, replica);
+    }
+
+    /// Whether a node can be reached; this one always can.
+    pub fn is_alive(&self, node: NodeId) -> bool {
+        node == self.inner.own || self.network().is_some_and(|net| net.is_up(node))
+    }
+
+    /// Whether no other node votes on the metadata: then this one needs none of them.
+    pub fn note_decides_alone(&self, decides_alone: bool) {
+        self.inner.decides_alone.set(decides_alone);
+    }
+
+    /// The members of the cluster that cannot be reached, and whether the others are a majority.
+    pub fn unreachable(&self, image: &Image) -> (Vec<NodeId>, bool) {
+        let members = image.brokers().map(|broker| broker.id);
+        let down: Vec<NodeId> = members.filter(|node| !self.is_alive(*node)).collect();
+        let has_majority = 2 * down.len() < image.brokers().len().max(1);
+        (down, has_majority || self.inner.decides_alone.get())
+    }
+
+    /// Whether clients may be sent to a node. A node that is cut off reaches nobody, and clients that ask it
+    /// must still find the others: then only those whose processes have ended count as dead.
+    pub fn may_serve(&self, image: &Image, node: NodeId) -> bool {
+        let is_stopped = || self.network().is_some_and(|network| network.is_stopped(node));
+        let is_cut_off = || !self.unreachable(image).1;
+        self.is_alive(node) || (self.network().is_some() && !is_stopped() && is_cut_off())
+    }
+
+    /// Whether some of `nodes`, other than this one, may run and be a majority of them all. Then they
+    /// may have elected a leader of which this node does not know.
+    pub fn others_may_elect(&self, nodes: &[NodeId]) -> bool {
+        self.running_others(nodes) > nodes.len() / 2
+    }
+
+    /// How many of `nodes`, other than this one, may run.
+    fn running_others(&self, nodes: &[NodeId]) -> usize {
+        let stopped = |node| self.network().is_some_and(|network| network.is_stopped(node));
+        nodes.iter().filter(|node| **node != self.inner.own && !stopped(**node)).count()
+    }
+
+    /// The node that leads a group, if that is another one.
+    pub fn leader_of(&self, group: GroupId) -> Option<RemoteLeader> {
+        self.inner.leaders.borrow().get(&group).cloned()
+    }
+
+    /// Takes note of a leader on another node; an older one than is known changes nothing.
+    pub fn note_leader(&self, group: GroupId, leader: RemoteLeader) {
+        let mut leaders = self.inner.leaders.borrow_mut();
+        if leaders.get(&group).is_none_or(|known| known.term <= leader.term) {
+            leaders.insert(group, leader);
+        }
+    }
+
+    /// This node leads a group in `term`: whoever led it before will not be shown again when this node
+    /// does not lead it any more.
+    pub fn forget_leader(&self, group: GroupId, term: Term) {
+        let mut leaders = self.inner.leaders.borrow_mut();
+        if leaders.get(&group).is_some_and(|known| known.term < term) {
+            leaders.remove(&group);
+        }
+    }
+
+    /// The process of a node has ended, so it leads nothing until it says so again.
+    pub fn forget_leaders_on(&self, node: NodeId) {
+        self.inner.leaders.borrow_mut().retain(|_, leader| leader.node != node);
+    }
+
+    pub fn note_full(&self, node: NodeId, is_full: bool) {
+        match is_full {
+            true => self.inner.full.borrow_mut().insert(node),
+            false => self.inner.full.borrow_mut().remove(&node),
+        };
+    }
+
+    /// The clock of another node shows `wall_ms`.
+    pub fn note_clock(&self, shard: &Shard, node: NodeId, wall_ms: i64) {
+        self.inner.clocks.note(node, shard.now(), wall_ms);
+    }
+
+    pub fn batch_limits(&self) -> &BatchLimits {
+        &self.inner.batch_limits
+    }
+
+    /// By how much this node's clock is ahead of most others, if that is too much to be trusted.
+    pub fn clock_ahead_ms(&self, shard: &Shard) -> Option<i64> {
+        let is_alive = |node| self.is_alive(node);
+        self.inner.clocks.ahead_ms(shard.now(), shard.wall_ms(), is_alive)
+    }
+
+    /// Another node cannot use its replicas of these groups, and of no others. Returns whether that is new.
+    pub fn note_offline(&self, node: NodeId, groups: BTreeSet<GroupId>) -> bool {
+        let mut offline = self.inner.offline.borrow_mut();
+        let is_new = offline.get(&node).is_none_or(|known| *known != groups);
+        offline.insert(node, groups);
+        is_new
+    }
+
+    /// Whether another node has told that it cannot use its replica of a group.
+    pub fn is_offline(&self, node: NodeId, group: GroupId) -> bool {
+        self.inner.offline.borrow().get(&node).is_some_and(|groups| groups.contains(&group))
+    }
+
+    /// Whether another node has told that its disk is full.
+    pub fn is_full(&self, node: NodeId) -> bool {
+        self.inner.full.borrow().contains(&node)
+    }
+
+    /// Whether disks are full, and the other nodes, this one included, are no majority of `nodes`.
+    pub fn lack_space(&self, nodes: impl FnOnce() -> Vec<NodeId>) -> bool {
+        if self.inner.full.borrow().is_empty() {
+            return false;
+        }
+        let nodes = nodes();
+        let able = nodes.iter().filter(|node| self.is_alive(**node) && !self.is_full(**node));
+        nodes.iter().any(|node| self.is_full(*node)) && able.count() <= nodes.len() / 2
+    }
+
+    /// Whether a group has a leader on a live node to which this node's replica is not in sync.
+    pub fn lags_behind(&self, group: GroupId) -> bool {
+        let leader = self.leader_of(group).filter(|leader| self.is_alive(leader.node));
+        leader.is_some_and(|leader| !leader.in_sync.contains(&self.inner.own))
+    }
+
+    /// Whether the leader of a group is out of reach while other nodes may go on without this one. What this
+    /// node's replica knows may then be old, and it cannot say how old.
+    pub fn may_be_outdated(&self, image: &Image, group: GroupId) -> bool {
+        if self.leader_of(group).is_some_and(|leader| self.is_alive(leader.node)) {
+            return false;
+        }
+        let located = image.partition_by_group(group);
+        let replicas = located.map(|located| &located.partition.replicas);
+        let nodes: Vec<NodeId> = replicas.into_iter().flatten().map(|it| it.node).collect();
+        // One of the replicas may be new, without a vote.
+        self.running_others(&nodes) >= nodes.len().div_ceil(2)
+    }
+
+    /// The nodes with in-sync replicas of a group that this node leads. Until it knows how far the other
+    /// replicas are, those on live nodes count as in sync.
+    pub fn in_sync(&self, image: &Image, group: GroupId) -> Vec<NodeId> {
+        if let Some(known) = self.known_in_sync(group) {
+            return known;
+        }
+        let Some(located) = image.partition_by_group(group) else { return vec![self.inner.own] };
+        let nodes = located.partition.replicas.iter().map(|replica| replica.node);
+        let mut alive: Vec<NodeId> = nodes.filter(|node| self.is_alive(*node)).collect();
+        alive.sort_unstable();
+        alive
+    }
+
+    /// The same, if this node has compared the replicas since it leads the group.
+    pub fn known_in_sync(&self, group: GroupId) -> Option<Vec<NodeId>> {
+        self.inner.in_sync.borrow().get(&group).cloned()
+    }
+
+    /// This node begins to lead a group.
+    pub fn forget_in_sync(&self, group: GroupId) {
+        self.inner.in_sync.borrow_mut().remove(&group);
+    }
+
+    pub fn note_in_sync(&self, group: GroupId, nodes: Vec<NodeId>) {
+        self.inner.in_sync.borrow_mut().insert(group, nodes);
+    }
+
+    /// This node keeps a group until then, or returns it to its first replica.
+    pub fn keep(&self, group: GroupId, until: Option<Instant>) {
+        let mut kept = self.inner.kept.borrow_mut();
+        match until {
+            Some(until) => kept.insert(group, until),
+            None => kept.remove(&group),
+        };
+    }
+
+    pub fn is_kept(&self, group: GroupId, now: Instant) -> bool {
+        self.inner.kept.borrow().get(&group).is_some_and(|until| *until > now)
+    }
+
+    /// Forgets the leaders of groups that `image` has no more.
+    pub fn forget_deleted(&self, image: &Image) {
+        let exists =
+            |group: GroupId| group == META_GROUP || image.partition_by_group(group).is_some();
+        // A group that is not known yet is about to be.
+        let mut leaders = self.inner.leaders.borrow_mut();
+        leaders.retain(|group, _| exists(*group) || !image.has_given(*group));
+        self.inner.in_sync.borrow_mut().retain(|group, _| exists(*group));
+        self.inner.kept.borrow_mut().retain(|group, _| exists(*group));
+    }
+
+    /// Has the others told anew what this node leads.
+    pub fn tell_again(&self) {
+        self.inner.unaware.notify_one();
+    }
+
+    /// Has the others told at once what this node leads since it told them last.
+    pub fn tell_news(&self) {
+        self.inner.has_news.set(true);
+        self.inner.news.notify_one();
+    }
+
+    /// Whether there are news since this was asked last.
+    pub fn take_news(&self) -> bool {
+        self.inner.has_news.take()
+    }
+
+    pub async fn news(&self) {
+        self.inner.news.notified().await;
+    }
+
+    pub async fn somebody_unaware(&self) {
+        self.inner.unaware.notified().await;
+    }
+}

@@ -1,0 +1,201 @@
+//! The task that compacts the replicas of a shard, one after the other. `shards/log/src/compaction`
+//! does the work; this decides how far it may go.
+//!
+//! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
+//! one lacks, and sets delete horizons only where all of them are compacted, dead ones included.
+//!
+//! ```text
+//! question: group u64, replica that is asked u64
+//! answer:   its last committed entry u64, its clean offset i64, its clock in ms i64,
+//!           1 if it has no room for the snapshot that it needs, else 0 u8;
+//!           none if that replica does not run here
+//! ```
+//! Numbers are little-endian.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use log::{Compacted, CompactionLimits, Offset, PartitionLog, ReadError};
+use metadata::{NodeId, Replica};
+use replication::Place;
+use wal::{Fields, GroupId, Index, Owner, ReplicaId};
+
+use crate::partition::PartitionRef;
+use crate::shard::Broker;
+
+pub(crate) const PROGRESS: u16 = 8;
+
+/// The pause is taken in steps of this length at most, so that a change of it has a prompt effect.
+const PAUSE_STEP: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    let shard = broker.shard();
+    loop {
+        let since = shard.now();
+        let due = || since + broker.config().cleaner_backoff.max(PAUSE_MIN);
+        while shard.now() < due() {
+            shard.sleep_until(due().min(shard.now() + PAUSE_STEP)).await;
+        }
+        while compact_all(&broker).await {}
+    }
+}
+
+/// Returns whether there was anything to do.
+async fn compact_all(broker: &Broker) -> bool {
+    let (mut has_worked, mut failed, mut waiting) = (false, 0, Vec::new());
+    for partition in broker.partition_table().partitions() {
+        // A clock that is ahead would remove tombstones early.
+        if !partition.borrow().config().cleanup.compact
+            || broker.nodes().clock_ahead_ms(broker.shard()).is_some()
+        {
+            continue;
+        }
+        let identity = partition.borrow().identity().clone();
+        let (topic, number) = (identity.topic, identity.partition);
+        match compact(broker, &partition).await {
+            Ok(Outcome { has_run, waits_for }) => {
+                has_worked |= has_run;
+                waiting.extend(waits_for.map(|node| (topic, number, node)));
+            }
+            Err(ReadError::Removed) => {}
+            Err(error) => {
+                failed += 1;
+                tracing::error!("cannot compact {topic}-{number}: {error}");
+                if matches!(error, ReadError::Damaged { .. }) {
+                    partition.borrow_mut().note_unreadable(&error);
+                }
+            }
+        }
+        partition.borrow_mut().forget_aborted();
+        broker.shard().yield_now().await;
+    }
+    let (_, waited) = broker.stats().blocked_compactions();
+    if let Some((topic, number, node)) = waiting.first().filter(|_| waited == 0) {
+        tracing::warn!(
+            "compaction waits for other replicas in {} partition(s); for example, {topic}-{number} \
+             waits for node {node}. If that node is down, start it or remove it from the cluster",
+            waiting.len()
+        );
+    }
+    broker.stats().note_blocked_compactions(failed, waiting.len());
+    has_worked
+}
+
+#[derive(Default)]
+struct Outcome {
+    has_run: bool,
+    /// There is more to do, but the replica on this node lags or does not answer.
+    waits_for: Option<NodeId>,
+}
+
+async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, ReadError> {
+    let (log, config) = (partition.borrow().log().clone(), partition.borrow().config().compaction);
+    let group = log.identity().owner.group;
+    if broker.image().partition_by_group(group).is_some_and(|it| it.partition.replicas.len() > 1) {
+        // The unfinished copy of a compacted log may be long.
+        log.remove_leftovers().await?;
+    }
+    let stable = Offset(partition.borrow().last_stable_offset());
+    if !log.wants_compaction(&config, stable).await? {
+        return Ok(Outcome::default());
+    }
+    let others = ask_all(broker, &log).await.ok_or(ReadError::Removed)?;
+    let shards = u64::from(broker.shard().count());
+    let limits = CompactionLimits {
+        stable,
+        replicated: others.replicated,
+        clean_elsewhere: others.clean,
+        elsewhere_ms: others.wall_ms.unwrap_or(i64::MIN),
+        key_map_bytes: broker.config().cleaner_key_map_bytes / shards,
+        bytes_per_s: broker.config().cleaner_bytes_per_s / shards,
+        // Half of the reserve, since compaction is what frees a disk that is full of compacted topics.
+        free_bytes_min: broker.options().disk_reserve_bytes / 2,
+    };
+    let transactions = || partition.borrow().producers().for_compaction();
+    let has_run = log.compact(&config, &limits, &transactions).await?;
+    let is_done = has_run && log.compacted().without_horizon == Compacted::NEVER.without_horizon;
+    Ok(Outcome { has_run, waits_for: others.behind.filter(|_| !is_done) })
+}
+
+/// How far the other replicas of a partition are.
+struct Others {
+    /// The last entry that is committed on every replica that can catch up. The others will need a snapshot.
+    replicated: Index,
+    /// The lowest clean offset.
+    clean: Offset,
+    /// The slowest clock.
+    wall_ms: Option<i64>,
+    /// A node whose replica does not answer, or lacks entries that are in segments here.
+    behind: Option<NodeId>,
+}
+
+/// The answer of one replica. Of one that gives none, the worst is assumed.
+#[derive(Default)]
+struct Progress {
+    committed: Index,
+    clean: Offset,
+    wall_ms: i64,
+    lacks_room: bool,
+}
+
+/// `None` if the partition is deleted.
+async fn ask_all(broker: &Broker, log: &PartitionLog) -> Option<Others> {
+    let (Owner { group, replica: own }, nodes) = (log.identity().owner, broker.nodes());
+    let replicas = broker.image().partition_by_group(group)?.partition.replicas.to_vec();
+    let (members, flushed) = (broker.groups().membership(group)?, log.flushed());
+    let mut others = Others {
+        replicated: Index(u64::MAX),
+        clean: Offset(i64::MAX),
+        wall_ms: None,
+        behind: None,
+    };
+    for replica in replicas.iter().filter(|replica| replica.id != own) {
+        let (node, id) = (replica.node, replica.id.0);
+        let progress = ask(broker, group, replica).await.unwrap_or_default();
+        // A replica gets no entries until a move has added it to the group.
+        let is_member = members.voters.contains(&id) || members.learners.contains(&id);
+        let is_able = nodes.is_alive(node) && !nodes.is_full(node) && !progress.lacks_room;
+        if is_member && is_able && !nodes.is_offline(node, group) {
+            others.replicated = others.replicated.min(progress.committed);
+        }
+        others.clean = others.clean.min(progress.clean);
+        others.wall_ms = Some(others.wall_ms.unwrap_or(i64::MAX).min(progress.wall_ms));
+        others.behind = others.behind.or((progress.committed < flushed).then_some(node));
+    }
+    Some(others)
+}
+
+async fn ask(broker: &Broker, group: GroupId, replica: &Replica) -> Option<Progress> {
+    let network = broker.nodes().network().filter(|network| network.is_up(replica.node))?;
+    let question = [group.0, replica.id.0].into_iter().flat_map(u64::to_le_bytes).collect();
+    let answer = network.call(replica.node, Place::Group(group), PROGRESS, question, PATIENCE);
+    let answer = answer.await.ok()?;
+    let mut fields = Fields::new(&answer);
+    let (committed, clean) = (Index(fields.u64().ok()?), Offset(fields.i64().ok()?));
+    Some(Progress {
+        committed,
+        clean,
+        wall_ms: fields.i64().ok()?,
+        lacks_room: fields.u8().ok()? == 1,
+    })
+}
+
+/// Answers another node.
+pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let mut fields = Fields::new(question);
+    let (group, replica) = (GroupId(fields.u64().ok()?), ReplicaId(fields.u64().ok()?));
+    let partition = broker.partition(group)?;
+    let partition = partition.borrow();
+    if partition.identity().owner.replica != replica || partition.failure().is_some() {
+        return None;
+    }
+    let log = partition.log();
+    let (committed, _) = log.last_entry();
+    let clean = log.compacted().clean.max(log.log_start());
+    let wall_ms = broker.shard().wall_ms();
+    let numbers = [committed.0.to_le_bytes(), clean.0.to_le_bytes(), wall_ms.to_le_bytes()];
+    Some(numbers.into_iter().flatten().chain([u8::from(log.lacks_room())]).collect())
+}

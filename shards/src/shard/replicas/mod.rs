@@ -1,0 +1,8 @@
+//! The replicas on this shard: how they are opened, stored, kept up and compacted.
+
+pub(crate) mod compaction;
+pub mod partition_table;
+pub mod placement;
+pub(crate) mod producer_calls;
+pub mod storage;
+pub(crate) mod upkeep;

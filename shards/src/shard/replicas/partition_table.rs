@@ -1,0 +1,132 @@
+//! The partitions of one shard: those that are available, and those that are offline.
+//!
+//! `placement.rs` updates it when the metadata changes; all others only look up partitions.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use metadata::Image;
+use net::ErrorCode;
+use raft::Groups;
+use rt::{Notify, Shard};
+use wal::{Damage, GroupId, Owner, RecoveredReplica};
+
+use super::storage::Storage;
+use crate::partition::elections::Elections;
+use crate::partition::PartitionRef;
+
+/// A partition of which some records cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionFault {
+    pub topic: Arc<str>,
+    pub partition: i32,
+    /// Nothing of it is served.
+    pub offline: bool,
+    pub reason: String,
+}
+
+/// Shared by the broker's handle, `placement.rs` and the checkpoints.
+#[derive(Clone)]
+pub struct PartitionTable {
+    pub(crate) inner: Rc<Inner>,
+}
+
+pub(crate) struct Inner {
+    pub(crate) shard: Shard,
+    pub(crate) groups: Groups,
+    pub(crate) storage: Storage,
+    /// Replicas that were recovered from the log. The first image takes them.
+    pub(crate) recovered: RefCell<BTreeMap<Owner, RecoveredReplica>>,
+    /// Records that the log has lost and that no earlier start has handled; the first image does.
+    pub(crate) lost: Cell<Option<Damage>>,
+    pub(crate) offline: RefCell<BTreeMap<GroupId, String>>,
+    /// See [`PartitionTable::has_strangers`].
+    pub(super) strangers: Cell<bool>,
+    /// Notified by a partition that must be taken offline.
+    pub(super) alarm: Notify,
+    pub(crate) elections: Elections,
+    /// Deleted replicas, by the version of the first image without them. Their tombstones are
+    /// needed until the checkpoint of `__meta` includes that version.
+    pub(super) buried: RefCell<Vec<(Owner, u64)>>,
+}
+
+impl PartitionTable {
+    pub fn new(
+        shard: &Shard,
+        groups: &Groups,
+        storage: Storage,
+        recovered: BTreeMap<Owner, RecoveredReplica>,
+        lost: Option<Damage>,
+    ) -> PartitionTable {
+        let inner = Inner {
+            shard: shard.clone(),
+            groups: groups.clone(),
+            storage,
+            recovered: RefCell::new(recovered),
+            lost: Cell::new(lost),
+            offline: RefCell::new(BTreeMap::new()),
+            strangers: Cell::new(false),
+            alarm: Notify::new(),
+            elections: Elections::new(),
+            buried: RefCell::default(),
+        };
+        PartitionTable { inner: Rc::new(inner) }
+    }
+
+    pub fn partition(&self, group: GroupId) -> Option<PartitionRef> {
+        self.inner.storage.partitions().borrow().get(&group).cloned()
+    }
+
+    /// All partitions of this shard, in order of their groups.
+    pub fn partitions(&self) -> Vec<PartitionRef> {
+        self.inner.storage.partitions().borrow().values().cloned().collect()
+    }
+
+    /// Changes of leaders among the partitions with several replicas.
+    pub fn elections(&self) -> &Elections {
+        &self.inner.elections
+    }
+
+    pub fn storage(&self) -> &Storage {
+        &self.inner.storage
+    }
+
+    /// The error code for a group that is not available on this shard.
+    pub fn absent(&self, group: GroupId) -> ErrorCode {
+        match self.inner.offline.borrow().contains_key(&group) {
+            true => ErrorCode::KafkaStorageError,
+            false => ErrorCode::UnknownTopicOrPartition,
+        }
+    }
+
+    /// Groups of this shard that are offline, with the reason.
+    pub fn offline(&self) -> BTreeMap<GroupId, String> {
+        self.inner.offline.borrow().clone()
+    }
+
+    /// The partitions of this shard that are not served whole, as far as anybody has tried to read them.
+    pub fn faults(&self, image: &Image) -> Vec<PartitionFault> {
+        let offline = self.inner.offline.borrow();
+        let offline = offline.iter().filter_map(|(group, reason)| {
+            let placed = image.partition_by_group(*group)?;
+            let (topic, partition) = (placed.topic.name.clone(), placed.number);
+            Some(PartitionFault { topic, partition, offline: true, reason: reason.clone() })
+        });
+        let partitions = self.partitions();
+        let damaged = partitions.iter().filter_map(|partition| {
+            let partition = partition.borrow();
+            let (identity, reason) = (partition.identity(), partition.unreadable()?.to_owned());
+            let (topic, partition) = (identity.topic.clone(), identity.partition);
+            Some(PartitionFault { topic, partition, offline: false, reason })
+        });
+        offline.chain(damaged).collect()
+    }
+
+    /// The log has replicas that the metadata does not know yet. Until it does, files of unknown
+    /// topics must not be deleted, since they may belong to these replicas.
+    pub fn has_strangers(&self) -> bool {
+        self.inner.strangers.get()
+    }
+}

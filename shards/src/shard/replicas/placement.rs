@@ -1,0 +1,618 @@
+//! Opens, creates and removes the partitions of one shard when the metadata changes.
+//!
+//! A partition is opened from what was recovered from the write-ahead log, or created if `__meta`
+//! has assigned it to this shard since. It is available as soon as this replica is the leader and
+//! has committed an entry in its own term. If the checkpoint of `__meta` contains a group but the
+//! log does not, the log is damaged: creating the group again would lose votes and records, so the
+//! partition stays offline. The same applies to a group that the checkpoint does not contain yet,
+//! if the log has lost records.
+//!
+//! The log and the files of a partition that could not be opened are never created again, truncated
+//! or removed here, not even if the topic's configuration changes. Only a repair (`repair/`) or the
+//! deletion of the topic changes them.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use log::{PartitionIdentity, PartitionLog};
+use metadata::{Image, NodeId, Topic, META_GROUP};
+use raft::driver::Opened;
+use rt::Mutation;
+use wal::{
+    shard_of, FrameNumber, GroupId, Owner, RecordRef, RecoveredReplica, ReplicaId, Term, Wal,
+};
+
+use super::partition_table::PartitionTable;
+use crate::config::{groups_config, segment_config, BrokerConfig, BrokerView, TopicConfig};
+use crate::partition::log_staging::staged_entries;
+use crate::partition::producers::ProducerStates;
+use crate::partition::{Identity, Partition, PartitionRef};
+use crate::shard::controller::End;
+use crate::shard::leaders::leaderships::campaign_ticks;
+use crate::shard::replicas::producer_calls::OtherReplicas;
+use crate::shard::start_error::StartError;
+use crate::shard::{nodes, Broker, META_SHARD};
+
+pub use crate::shard::replicas::storage::FIRST_INDEX;
+
+const MISSING: &str = "its replica is missing from the write-ahead log";
+
+/// The work that remains once the new image is in use.
+pub struct Change {
+    /// Groups that this shard leads now, with their terms.
+    led: Vec<(GroupId, Term)>,
+    removed: Vec<Removed>,
+}
+
+/// A partition whose topic was deleted, or that has no replica here any more.
+struct Removed {
+    identity: PartitionIdentity,
+    /// None if it was offline.
+    partition: Option<PartitionRef>,
+}
+
+/// A partition that an image assigns to this shard.
+struct Placed {
+    topic: Arc<Topic>,
+    number: i32,
+    owner: Owner,
+    /// The index and term with which the group begins, on all of its replicas.
+    first_term: Term,
+    /// The voters with which the group begins. A replica that was added later is not among them.
+    voters: Vec<ReplicaId>,
+}
+
+impl Broker {
+    /// Sends a new image to every shard and waits until all of them use it. `known` is the state of
+    /// `__meta`'s checkpoint at the start of the node.
+    pub async fn install_everywhere(&self, image: Arc<Image>, known: Arc<Image>) {
+        let first = self.image().version() == 0;
+        let installed = self.call_all(move |broker| {
+            let (image, known) = (image.clone(), known.clone());
+            async move { broker.install(image, &known).await }
+        });
+        let led: Vec<(GroupId, Term)> = installed.await.into_iter().flatten().collect();
+        if !led.is_empty() {
+            self.note_led(led).await;
+        }
+        if first {
+            self.sweep().await;
+        }
+    }
+
+    /// Has every shard know that this node leads these groups.
+    pub(crate) async fn note_led(&self, led: Vec<(GroupId, Term)>) {
+        let note = move |broker: Broker| {
+            broker.inner.led.borrow_mut().extend(led.iter().copied());
+            led.iter().for_each(|(group, term)| {
+                broker.nodes().forget_leader(*group, *term);
+                broker.nodes().forget_in_sync(*group);
+            });
+            broker.nodes().tell_news();
+            std::future::ready(())
+        };
+        self.call_all(note).await;
+    }
+
+    /// Has every shard know that this node does not lead these groups any more.
+    pub(crate) async fn note_lost(&self, lost: Vec<GroupId>) {
+        let note = move |broker: Broker| {
+            let mut led = broker.inner.led.borrow_mut();
+            lost.iter().for_each(|group| {
+                led.remove(group);
+            });
+            std::future::ready(())
+        };
+        self.call_all(note).await;
+    }
+
+    /// Removes the tombstones of replicas that were deleted up to this version of the image, on
+    /// every shard.
+    pub async fn forget_buried_everywhere(&self, version: u64) {
+        let forget = move |broker: Broker| async move {
+            broker.partition_table().forget_buried(broker.wal(), version);
+        };
+        self.call_all(forget).await;
+    }
+
+    /// Removes files of deleted topics that remain after a crash, if the metadata knows all
+    /// replicas in the logs of all shards. To be called only between two images, because a topic
+    /// that is created in the meantime would be treated as deleted.
+    async fn sweep(&self) {
+        let strangers =
+            self.call_all(|broker| async move { broker.partition_table().has_strangers() });
+        if strangers.await.contains(&true) {
+            return;
+        }
+        let (storage, image) = (self.partition_table().storage(), self.image());
+        if !image.is_founded() {
+            return;
+        }
+        if let Err(error) = storage.sweep(self.data(), &image).await {
+            tracing::warn!("cannot remove files of deleted topics: {error}");
+        }
+    }
+
+    /// Opens the partitions that `image` adds to this shard, uses the image, and closes the
+    /// partitions that it removes. Returns the groups that this shard leads now. To be called for
+    /// one image after the other.
+    async fn install(&self, image: Arc<Image>, known: &Image) -> Vec<(GroupId, Term)> {
+        let old = self.image();
+        self.resolve_topics(&old, &image);
+        let change = self.partition_table().prepare(self, &old, &image, known).await;
+        if old.broker_configs_version() != image.broker_configs_version() {
+            let config = BrokerConfig::resolve(&self.options().settings, &image);
+            self.coordinators().set_config(groups_config(&config));
+            self.inner.config.replace(Rc::new(config));
+        }
+        self.inner.image.replace(image.clone());
+        // Another shard may lead new partitions already, and this one had no image with their replicas.
+        self.nodes().tell_news();
+        self.limit_batches();
+        self.inner
+            .led
+            .borrow_mut()
+            .retain(|group, _| *group == META_GROUP || image.partition_by_group(*group).is_some());
+        if old.topics().any(|topic| image.topic_by_id(topic.id).is_none()) {
+            self.coordinators().topics_deleted();
+            self.nodes().forget_deleted(&image);
+        }
+        self.partition_table().finish(self, change)
+    }
+
+    /// Resolves the configurations that `new` has changed since `old`, of all topics: each shard
+    /// checks the batches that its own connections receive.
+    fn resolve_topics(&self, old: &Image, new: &Image) {
+        let view = BrokerView::new(&self.options().settings, new);
+        let defaults_changed = old.broker_configs_version() != new.broker_configs_version();
+        let mut configs = self.inner.topic_configs.borrow_mut();
+        configs.retain(|topic, _| new.topic_by_id(*topic).is_some());
+        for topic in new.topics() {
+            let before = old.topic_by_id(topic.id);
+            let same = before.is_some_and(|before| before.configs_version == topic.configs_version);
+            if !same || defaults_changed {
+                let config = TopicConfig::resolve(&topic.configs, &view);
+                configs.insert(topic.id, Arc::new(config));
+            }
+        }
+    }
+}
+
+impl PartitionTable {
+    /// Opens or creates the partitions that `new` adds to this shard, and reconfigures those that
+    /// it changes. `known` is the state of `__meta`'s checkpoint at the start of the node.
+    pub async fn prepare(
+        &self,
+        broker: &Broker,
+        old: &Image,
+        new: &Image,
+        known: &Image,
+    ) -> Change {
+        let node = broker.node_id();
+        let defaults_changed = old.broker_configs_version() != new.broker_configs_version();
+        let removed = self.take_removed(broker, old, new);
+        let mut added = Vec::new();
+        for topic in new.topics() {
+            let before = old.topic_by_id(topic.id);
+            if before.is_some_and(|before| Arc::ptr_eq(before, topic)) && !defaults_changed {
+                continue;
+            }
+            let Some(config) = broker.topic_config(topic.id) else { continue };
+            for placed in self.placed_here(topic, node) {
+                let group = placed.owner.group;
+                match self.partition(group) {
+                    Some(partition) => partition.borrow_mut().configure(config.clone()),
+                    // It exists and stays offline.
+                    None if self.inner.offline.borrow().contains_key(&group) => {}
+                    None => added.push((placed, config.clone())),
+                }
+            }
+        }
+        let groups: Vec<GroupId> = added.iter().map(|(placed, _)| placed.owner.group).collect();
+        self.add(broker, added, known).await;
+        let led = groups.into_iter().filter_map(|group| {
+            let partition = self.partition(group)?;
+            let partition = partition.borrow();
+            // Elections in a cluster are followed elsewhere (`leaderships.rs`).
+            let leads = partition.is_leader() && !partition.is_replicated();
+            leads.then(|| (group, partition.term()))
+        });
+        let led: Vec<(GroupId, Term)> = led.collect();
+        self.drop_unclaimed(broker, new, known);
+        // Groups that are created from now on cannot be in the recovered log.
+        if self.inner.lost.take().is_some() {
+            // This fails only if the log has failed, and then the process ends.
+            let _ = broker.wal().loss_is_settled();
+        }
+        Change { led, removed }
+    }
+
+    /// Takes the partitions out of use that `new` does not have here any more.
+    fn take_removed(&self, broker: &Broker, old: &Image, new: &Image) -> Vec<Removed> {
+        let (node, mut removed) = (broker.node_id(), Vec::new());
+        for topic in old.topics() {
+            let same = new.topic_by_id(topic.id).is_some_and(|now| Arc::ptr_eq(now, topic));
+            let placed = if same { Vec::new() } else { self.placed_here(topic, node) };
+            for placed in placed.into_iter().filter(|placed| !names(new, placed.owner)) {
+                let group = placed.owner.group;
+                self.inner.offline.borrow_mut().remove(&group);
+                let partition = self.inner.storage.partitions().borrow_mut().remove(&group);
+                let returns =
+                    new.partition_by_group(group).is_some_and(|it| it.partition.is_on(node));
+                if returns {
+                    // The group has another replica here now, which cannot run beside the old one. This
+                    // fails only if the log has failed, and then the process ends.
+                    let _ = self.bury(broker, placed.owner);
+                }
+                removed.push(Removed { identity: placed.identity(), partition });
+            }
+        }
+        removed
+    }
+
+    /// Closes the partitions that the new image does not contain. Returns the groups that this
+    /// shard leads now.
+    pub fn finish(&self, broker: &Broker, change: Change) -> Vec<(GroupId, Term)> {
+        for Removed { identity, partition } in change.removed {
+            let log = partition.map(|partition| {
+                let mut partition = partition.borrow_mut();
+                partition.mark_deleted();
+                broker.backlog().look_again();
+                broker.cease_coordinator(partition.identity());
+                partition.log().clone()
+            });
+            // This fails only if the log has failed, and then the process ends.
+            let Ok(frame) = self.bury(broker, identity.owner) else { continue };
+            let (wal, context) = (broker.wal().clone(), self.inner.storage.context().clone());
+            let (inner, version) = (Rc::clone(&self.inner), broker.image().version());
+            // The files are deleted once the tombstone is durable. Nothing waits for that.
+            let files = async move {
+                if wal.wait_durable(frame).await.is_err() {
+                    return;
+                }
+                let removed = match log {
+                    Some(log) => log.remove().await,
+                    None => context.remove_unopened(&identity).await,
+                };
+                match removed {
+                    Ok(()) => inner.buried.borrow_mut().push((identity.owner, version)),
+                    // The next start removes them, and then the tombstone.
+                    Err(error) => tracing::warn!(
+                        "cannot remove the files of a deleted partition: \
+                                                  {error}"
+                    ),
+                }
+            };
+            broker.shard().spawn(files).detach();
+        }
+        // Only now, because the coordinators compare offsets with the topics of the current image.
+        for (group, _) in &change.led {
+            self.partition(*group).into_iter().for_each(|led| broker.lead_coordinator(led));
+        }
+        change.led
+    }
+
+    /// Removes a replica, whether its group runs or not. Returns the frame that makes its tombstone
+    /// durable.
+    fn bury(&self, broker: &Broker, owner: Owner) -> Result<FrameNumber, String> {
+        let removed = self.inner.groups.remove(owner).map_err(|error| error.to_string())?;
+        match removed {
+            Some(frame) => Ok(frame),
+            None => match broker.wal().append(RecordRef::Tombstone { owner }) {
+                Ok(placed) => Ok(placed.frame),
+                Err(error) => Err(error.to_string()),
+            },
+        }
+    }
+
+    fn placed_here(&self, topic: &Arc<Topic>, node: NodeId) -> Vec<Placed> {
+        let here = |group| shard_of(group, self.inner.shard.count()) == self.inner.shard.id();
+        let partitions = topic.partitions.iter().enumerate();
+        partitions
+            .filter(|(_, partition)| here(partition.group))
+            .filter_map(|(number, partition)| {
+                let replica = partition.replica_on(node)?;
+                Some(Placed {
+                    topic: topic.clone(),
+                    number: number as i32,
+                    owner: Owner { group: partition.group, replica: replica.id },
+                    first_term: partition.first_term,
+                    voters: partition.first_voters.clone(),
+                })
+            })
+            .collect()
+    }
+
+    /// Opens or creates partitions, all of them in as few frames as possible, and waits until
+    /// they accept appends.
+    async fn add(&self, broker: &Broker, added: Vec<(Placed, Arc<TopicConfig>)>, known: &Image) {
+        // One task for each: there may be thousands of partitions.
+        let open = |(placed, config): (Placed, _)| {
+            let known = names(known, placed.owner);
+            let (this, broker) = (self.clone(), broker.clone());
+            let open = async move { this.open(&broker, placed, config, known).await };
+            self.inner.shard.spawn(open)
+        };
+        let opening: Vec<_> = added.into_iter().map(open).collect();
+        for one in opening {
+            one.await;
+        }
+    }
+
+    /// `known`: the checkpoint of the metadata contained this partition at the start of the node.
+    async fn open(&self, broker: &Broker, placed: Placed, config: Arc<TopicConfig>, known: bool) {
+        let owner = placed.owner;
+        let recovered = self.inner.recovered.borrow_mut().remove(&owner);
+        let refused = match &recovered {
+            None if known => Some(MISSING.to_owned()),
+            None => self.fence_if_lost(broker, owner).await,
+            Some(replica) => replica.damaged.as_ref().map(|damage| damage.to_string()),
+        };
+        let result = match refused {
+            Some(reason) => Err(reason),
+            None => self.start(broker, &placed, config, recovered).await,
+        };
+        if let Err(reason) = result {
+            let (topic, number) = (&placed.topic.name, placed.number);
+            self.take_offline(broker, owner, (topic, number), reason);
+        }
+    }
+
+    /// Takes a partition offline and leaves its files and log records unchanged. Its group may be
+    /// running already.
+    fn take_offline(
+        &self,
+        broker: &Broker,
+        owner: Owner,
+        (topic, partition): (&str, i32),
+        reason: String,
+    ) {
+        let inner = &self.inner;
+        inner.storage.partitions().borrow_mut().remove(&owner.group);
+        inner.groups.fence(owner, &reason);
+        if inner.offline.borrow().contains_key(&owner.group) {
+            return;
+        }
+        let remedy = match broker.nodes().network() {
+            Some(_) => format!(
+                "if the topic has other replicas, they have the records: {}. If it has not, stop the \
+                 broker and run `chronik-server repair`",
+                nodes::replacement(broker.node_id()),
+            ),
+            None => format!(
+                "stop the broker and run `chronik-server repair --data-dir {}`, or restore the data \
+                 folder from a backup",
+                broker.data().path().display()
+            ),
+        };
+        tracing::error!(topic, partition, "partition is offline: {reason}; {remedy}");
+        inner.offline.borrow_mut().insert(owner.group, reason);
+        let of = broker.clone();
+        let told = async move {
+            of.note_lost(vec![owner.group]).await;
+            let tell = |broker: Broker| async move { broker.nodes().tell_again() };
+            of.call(META_SHARD, tell).await;
+        };
+        broker.shard().spawn(told).detach();
+    }
+
+    /// Takes partitions offline that cannot continue, as long as the shard runs.
+    pub async fn watch_failures(&self, broker: &Broker) {
+        loop {
+            self.inner.alarm.notified().await;
+            for partition in self.partitions() {
+                let (identity, reason) = {
+                    let partition = partition.borrow();
+                    let Some(reason) = partition.failure() else { continue };
+                    (partition.identity().clone(), reason.to_owned())
+                };
+                broker.cease_coordinator(&identity);
+                broker.backlog().look_again();
+                let partition = (&*identity.topic, identity.partition);
+                self.take_offline(broker, identity.owner, partition, reason);
+            }
+        }
+    }
+
+    /// Takes partitions offline whose records in the log are found to be damaged, as long as the
+    /// shard runs. Without the metadata the node cannot go on.
+    pub async fn watch_log(&self, broker: &Broker) {
+        loop {
+            let (owner, damage) = broker.wal().next_fenced().await;
+            if owner.group == META_GROUP {
+                let error = StartError::metadata_damaged(&damage, broker.nodes());
+                broker.controller().end(End::Damaged(error.to_string()));
+            }
+            if let Some(partition) = self.partition(owner.group) {
+                partition.borrow_mut().fail(damage.to_string());
+            }
+        }
+    }
+
+    /// A replica whose records may be among those that the log has lost is never created again, not
+    /// even by a later start.
+    async fn fence_if_lost(&self, broker: &Broker, owner: Owner) -> Option<String> {
+        let lost = self.inner.lost.get()?;
+        let fenced = match broker.wal().fence(owner, lost) {
+            Ok(placed) => broker.wal().wait_durable(placed.frame).await,
+            Err(error) => Err(error),
+        };
+        Some(match fenced {
+            Ok(()) => format!("{MISSING}: {lost}"),
+            Err(error) => error.to_string(),
+        })
+    }
+
+    async fn start(
+        &self,
+        broker: &Broker,
+        placed: &Placed,
+        config: Arc<TopicConfig>,
+        recovered: Option<RecoveredReplica>,
+    ) -> Result<(), String> {
+        let inner = &self.inner;
+        let is_clustered = broker.nodes().network().is_some();
+        let (log, mut producers) = self.open_log(placed, &config, recovered.as_ref()).await?;
+        if inner.shard.broken(Mutation::DedupeWindowOfOne) {
+            producers.forget_all_but_the_last();
+        }
+        let identity = Identity {
+            topic_id: placed.topic.id,
+            topic: placed.topic.name.clone(),
+            partition: placed.number,
+            owner: placed.owner,
+        };
+        let alarm = inner.alarm.clone();
+        // In a cluster any partition can get more replicas, and another leader.
+        let elections = is_clustered.then(|| inner.elections.clone());
+        let partition =
+            Partition::new(&inner.groups, identity, config, log, producers, alarm, elections);
+        let partition = Rc::new(RefCell::new(partition));
+        let opened = partition.clone();
+        let leads = partition.borrow_mut().wait_for_leadership();
+        inner.storage.partitions().borrow_mut().insert(placed.owner.group, partition.clone());
+        let (groups, owner) = (&inner.groups, placed.owner);
+        let created = match recovered {
+            Some(replica) => match groups.open(owner, &replica, partition) {
+                Ok(Opened::Running) => None,
+                Ok(Opened::Fenced(fence)) => return Err(fence.to_string()),
+                Err(error) => return Err(error.to_string()),
+            },
+            None => {
+                let (voters, first_term) = (&placed.voters, placed.first_term);
+                let created = groups.create(owner, voters, FIRST_INDEX, first_term, partition);
+                let created = created.map_err(|error| error.to_string())?;
+                // The first replica leads if it can, so leaders are distributed as replicas are.
+                if let Some(place) = voters.iter().position(|voter| *voter == owner.replica) {
+                    groups.campaign_after(owner.group, campaign_ticks(place));
+                }
+                Some(created)
+            }
+        };
+        opened.borrow_mut().serve_group(Rc::new(OtherReplicas::new(broker)));
+        if placed.voters == [placed.owner.replica] && !is_clustered {
+            // When the first entry of its own term is committed, the records that created the group
+            // are durable too. This depends only on the log of the shard; if the log fails, the
+            // process ends.
+            leads.await;
+            // It may never be used, and there may be thousands like it.
+            groups.release_memory(owner.group);
+        } else if let Some(frame) = created {
+            // A checkpoint of `__meta` may say that this replica exists as soon as this returns.
+            groups.wait_durable(frame).await.map_err(|error| error.to_string())?;
+        }
+        let failure = opened.borrow().failure().map(str::to_owned);
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// The partition's log and producers: from the checkpoint, or empty.
+    async fn open_log(
+        &self,
+        placed: &Placed,
+        config: &TopicConfig,
+        recovered: Option<&RecoveredReplica>,
+    ) -> Result<(PartitionLog, ProducerStates), String> {
+        let (context, identity) = (self.inner.storage.context(), placed.identity());
+        if recovered.is_none() {
+            let found = context.has_segments(&identity).await.map_err(|error| error.to_string())?;
+            if found {
+                return Err(format!("{MISSING}, and its folder has segments"));
+            }
+        }
+        let segments = segment_config(config);
+        let staged = recovered.map(staged_entries).unwrap_or_default();
+        let checkpoint = match recovered.and_then(|replica| replica.checkpoint.as_ref()) {
+            Some((_, _, body)) => {
+                let (_, app) = raft::decode_checkpoint(body).map_err(|error| error.to_string())?;
+                // The first checkpoint of a group contains nothing of the partition.
+                Some(app).filter(|app| !app.is_empty())
+            }
+            None => None,
+        };
+        let Some(checkpoint) = checkpoint else {
+            let (index, term) = (FIRST_INDEX, placed.first_term);
+            let log = PartitionLog::create(context, identity, segments, index, term, &staged);
+            log.verify_staged(&staged).await.map_err(|error| error.to_string())?;
+            return Ok((log, ProducerStates::new(FIRST_INDEX)));
+        };
+        let opened = PartitionLog::open(context, identity, segments, &checkpoint, &staged).await;
+        let opened = opened.map_err(|error| error.to_string())?;
+        opened.log.verify_staged(&staged).await.map_err(|error| error.to_string())?;
+        let producers = ProducerStates::restore(&opened.producers).map_err(|error| {
+            format!("the producer states in its checkpoint are invalid: {error}")
+        })?;
+        Ok((opened.log, producers))
+    }
+
+    /// Handles replicas that the log contains and the image does not. Their topics were deleted,
+    /// and a crash prevented their tombstones, so those are written now; existing tombstones are
+    /// not needed any more. If the group id was never assigned, the topic was not deleted: the
+    /// metadata has lost changes.
+    fn drop_unclaimed(&self, broker: &Broker, image: &Image, known: &Image) {
+        let unclaimed = std::mem::take(&mut *self.inner.recovered.borrow_mut());
+        for (owner, replica) in unclaimed {
+            if !image.has_given_replica(owner.replica) {
+                tracing::error!(
+                    "the write-ahead log contains {owner}, but the metadata does not know this \
+                     group: the metadata has lost its last changes; the data of the group is kept"
+                );
+                self.inner.strangers.set(true);
+                continue;
+            }
+            if replica.tombstone && known.has_given_replica(owner.replica) && !names(known, owner) {
+                // The checkpoint of `__meta` does not contain it any more.
+                broker.wal().forget(owner);
+                continue;
+            }
+            // This fails only if the log has failed, and then the process ends.
+            if replica.tombstone || self.bury(broker, owner).is_ok() {
+                self.inner.buried.borrow_mut().push((owner, image.version()));
+            }
+            // The files of deleted topics are removed as a whole.
+            if let Some(found) = image.partition_by_group(owner.group) {
+                let identity =
+                    PartitionIdentity::new(*found.topic.id.0.as_bytes(), found.number, owner);
+                self.remove_files(broker, identity);
+            }
+        }
+    }
+
+    /// Removes the files of a replica that was never opened, once its tombstone is durable.
+    fn remove_files(&self, broker: &Broker, identity: PartitionIdentity) {
+        let (wal, context) = (broker.wal().clone(), self.inner.storage.context().clone());
+        let frame = wal.newest();
+        let files = async move {
+            if wal.wait_durable(frame).await.is_ok() {
+                if let Err(error) = context.remove_unopened(&identity).await {
+                    tracing::warn!("cannot remove the files of a replica that was moved: {error}");
+                }
+            }
+        };
+        broker.shard().spawn(files).detach();
+    }
+
+    /// The checkpoint of `__meta` includes the image with this version. So replicas that were
+    /// removed up to then cannot be created again, and their tombstones are removed from the log.
+    pub fn forget_buried(&self, wal: &Wal, version: u64) {
+        self.inner.buried.borrow_mut().retain(|(owner, since)| {
+            let done = *since <= version;
+            if done {
+                wal.forget(*owner);
+            }
+            !done
+        });
+    }
+}
+
+/// Whether the metadata have this replica.
+fn names(image: &Image, owner: Owner) -> bool {
+    let found = image.partition_by_group(owner.group);
+    found.is_some_and(|it| it.partition.replicas.iter().any(|placed| placed.id == owner.replica))
+}
+
+impl Placed {
+    fn identity(&self) -> PartitionIdentity {
+        PartitionIdentity::new(*self.topic.id.0.as_bytes(), self.number, self.owner)
+    }
+}

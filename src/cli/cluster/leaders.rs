@@ -1,0 +1,132 @@
+//! `chronik-server cluster transfer-leader` and `rebalance`: which node leads which partition.
+//!
+//! The broker that is asked does it all (`POST /admin/transfer-leader`); here its answer is shown. Column names
+//! are an interface.
+
+use std::fmt::Write as _;
+
+use clap::{value_parser, Arg, ArgGroup, ArgMatches, Command};
+use serde_json::Value;
+
+use crate::cli::client::connect::{bootstrap, on_shard};
+use crate::cli::client::http::{self, Answer};
+use crate::cli::output::{print, Table};
+use crate::failure::{Exit, Failure};
+
+/// Partitions that are named; the others are counted.
+const NAMED_MAX: usize = 20;
+
+pub fn transfer_command() -> Command {
+    let number = |name: &'static str, value: &'static str, help: &'static str| {
+        let parser = value_parser!(u32).range(..=i32::MAX as i64);
+        Arg::new(name).long(name).value_name(value).value_parser(parser).help(help)
+    };
+    Command::new("transfer-leader")
+        .about("Have other nodes lead partitions, for example before work on a machine")
+        .long_about(
+            "Have other nodes lead partitions, for example before work on a machine. Only replicas in \
+             sync take over, and clients follow without an error. After five minutes, or at `cluster \
+             rebalance`, each partition returns to its first replica.",
+        )
+        .arg(number("from", "NODE", "Move what this node leads, __meta included"))
+        .arg(
+            Arg::new("topic")
+                .long("topic")
+                .value_name("TOPIC")
+                .help("Move the partitions of this topic; `__meta` moves the controller"),
+        )
+        .arg(number("partition", "N", "Move only this partition of the topic").requires("topic"))
+        .arg(number("to", "NODE", "The next leader [default: the replica in sync that leads least]"))
+        .group(ArgGroup::new("what").args(["from", "topic"]).required(true).multiple(true))
+}
+
+pub fn rebalance_command() -> Command {
+    Command::new("rebalance")
+        .about("Return each partition to its first replica, so that all nodes lead equally many")
+}
+
+pub fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
+    let number = |name| matches.get_one::<u32>(name).map(|number| format!("{name}={number}"));
+    let topic = matches.get_one::<String>("topic").map(|topic| format!("topic={topic}"));
+    let is_name = |c: char| c.is_ascii_alphanumeric() || "._-=".contains(c);
+    if let Some(wrong) = topic.as_ref().filter(|topic| !topic.chars().all(is_name)) {
+        return Err(Failure::new(Exit::Usage, format!("{wrong} is not the name of a topic")));
+    }
+    let parameters = [topic, number("partition"), number("from"), number("to")];
+    let parameters: Vec<String> = parameters.into_iter().flatten().collect();
+    ask(matches, format!("/admin/transfer-leader?{}", parameters.join("&")))
+}
+
+pub fn rebalance(matches: &ArgMatches) -> Result<(), Failure> {
+    ask(matches, "/admin/rebalance".to_owned())
+}
+
+fn ask(matches: &ArgMatches, path: String) -> Result<(), Failure> {
+    let bootstrap = bootstrap(matches);
+    let asked =
+        on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
+    let (text, failure) = report(&asked?)?;
+    print(&text);
+    failure.map_or(Ok(()), Err)
+}
+
+/// What to print, and the failure if a partition has not moved.
+fn report(answer: &Answer) -> Result<(String, Option<Failure>), Failure> {
+    let lists = serde_json::from_str::<Value>(&answer.body).ok();
+    let list = |name: &str| lists.as_ref().and_then(|lists| lists[name].as_array());
+    let (Some(moved), Some(failed)) = (list("moved"), list("failed")) else {
+        let exit = if answer.status == 400 { Exit::Usage } else { Exit::Failed };
+        return Err(Failure::new(exit, answer.body.trim()));
+    };
+    let text = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
+    let mut out = match (moved.len(), failed.len()) {
+        (0, 0) => "nothing to move: the leaders are there already\n".to_owned(),
+        (0, _) => String::new(),
+        (1, _) => "1 leader moved:\n\n".to_owned(),
+        (count, _) => format!("{count} leaders moved:\n\n"),
+    };
+    if !moved.is_empty() {
+        let mut table = Table::new(&["TOPIC", "PARTITION", "FROM", "TO"]);
+        for it in moved.iter().take(NAMED_MAX) {
+            table.row([&it["topic"], &it["partition"], &it["from"], &it["to"]].map(text));
+        }
+        let _ = write!(out, "{table}");
+        if moved.len() > NAMED_MAX {
+            let _ = writeln!(out, "and {} more", moved.len() - NAMED_MAX);
+        }
+    }
+    if failed.is_empty() {
+        return Ok((out, None));
+    }
+    let message = format!("{} partition(s) keep their leaders", failed.len());
+    let describe =
+        |it: &Value| format!("{} {}: {}", text(&it["topic"]), it["partition"], text(&it["reason"]));
+    let failure = failed
+        .iter()
+        .take(NAMED_MAX)
+        .map(describe)
+        .fold(Failure::new(Exit::Failed, message), |failure, detail| failure.detail(detail));
+    Ok((out, Some(failure.hint("`chronik-server cluster status` shows which nodes are down"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_has_moved_and_what_not_is_shown() {
+        let body = r#"{"moved": [{"topic": "t", "partition": 0, "from": 1, "to": 2}],
+            "failed": [{"topic": "u", "partition": 3, "reason": "no other replica is in sync"}]}"#;
+        let (text, failure) = report(&Answer { status: 503, body: body.into() }).unwrap();
+        assert_eq!(
+            text,
+            "1 leader moved:\n\nTOPIC  PARTITION  FROM  TO\nt      0          1     2\n"
+        );
+        assert_eq!(failure.unwrap().details, ["u 3: no other replica is in sync"]);
+        let none = Answer { status: 200, body: r#"{"moved": [], "failed": []}"#.into() };
+        let (text, failure) = report(&none).unwrap();
+        assert!(text.starts_with("nothing to move") && failure.is_none());
+        let unknown = Answer { status: 404, body: "there is no topic x\n".into() };
+        assert_eq!(report(&unknown).unwrap_err().message, "there is no topic x");
+    }
+}

@@ -1,0 +1,135 @@
+//! What the doctor says of partitions: those that are offline or damaged, by name.
+//!
+//! A running broker is asked for its health over HTTP, as it holds the data folder. Of a stopped one
+//! everything is opened as a start would, which changes nothing. Damage in closed segments is found when
+//! somebody reads them, or by `repair`.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use bootstrap::Identity;
+use rt::Shard;
+use shards::metadata::NodeId;
+use shards::repair::{OfflinePartition, RepairError, Site};
+
+use super::check::{Check, Verdict};
+use crate::cli::client::connect::on_shard;
+use crate::cli::client::http;
+use crate::cli::inspect::NODE_FILE;
+use crate::config::Config;
+use crate::failure::{Exit, Failure};
+use crate::folder::DataFolder;
+
+const WHAT: &str = "partitions";
+const REPAIR: &str =
+    "stop the broker and run `chronik-server repair`, which lists what is lost before it \
+                      changes anything";
+/// So many are named.
+const SHOWN_MAX: usize = 5;
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+
+/// Checks an existing folder.
+pub fn partitions(config: &Config, folder: &Path) -> Check {
+    if !folder.join(NODE_FILE).exists() {
+        return Check::ok(WHAT, "none yet");
+    }
+    let claim = match DataFolder::claim(folder) {
+        Ok(claim) => claim,
+        Err(in_use) => return ask_broker(config, &in_use.message),
+    };
+    let path = folder.to_owned();
+    let checked = on_shard(move |shard| async move { Ok(stopped(open_all(&shard, &path).await)) });
+    drop(claim);
+    checked.unwrap_or_else(|failure| Check::bad(WHAT, Verdict::Warn, failure.message, ""))
+}
+
+/// The partitions of a broker that does not run.
+fn stopped(opened: Result<Option<Opened>, RepairError>) -> Check {
+    match opened {
+        Ok(None) => Check::ok(WHAT, "none yet"),
+        Ok(Some(Opened { metadata: Some(fault), .. })) => {
+            let found = format!("the metadata is damaged: {fault}");
+            Check::bad(WHAT, Verdict::Fail, found, REPAIR)
+        }
+        Ok(Some(Opened { offline, .. })) => {
+            judge(offline.iter().map(describe).collect(), "all can be opened; `repair` reads them")
+        }
+        Err(error @ RepairError::Metadata(_)) => {
+            Check::bad(WHAT, Verdict::Fail, error.to_string(), crate::cli::repair::WITHOUT_METADATA)
+        }
+        Err(error) => Check::bad(WHAT, Verdict::Warn, error.to_string(), REPAIR),
+    }
+}
+
+/// How a start would find the folder.
+struct Opened {
+    /// Why the metadata is damaged: then no broker starts.
+    metadata: Option<String>,
+    offline: Vec<OfflinePartition>,
+}
+
+async fn open_all(shard: &Shard, folder: &Path) -> Result<Option<Opened>, RepairError> {
+    let data = shard.open_dir(folder).await?;
+    let Some(identity) = Identity::load(&data).await.map_err(std::io::Error::other)? else {
+        return Ok(None);
+    };
+    let Some(site) = Site::open(shard, &data, NodeId(identity.node_id)).await? else {
+        return Ok(None);
+    };
+    let metadata = site.damaged_metadata().map(|damaged| damaged.fault.clone());
+    Ok(Some(Opened { metadata, offline: site.offline().await? }))
+}
+
+fn describe(offline: &OfflinePartition) -> String {
+    let OfflinePartition { topic, partition, reason } = offline;
+    format!("partition {partition} of topic {topic} is offline: {reason}")
+}
+
+fn judge(problems: Vec<String>, otherwise: &str) -> Check {
+    if problems.is_empty() {
+        return Check::ok(WHAT, otherwise);
+    }
+    let mut found = problems.iter().take(SHOWN_MAX).cloned().collect::<Vec<_>>().join("; ");
+    if problems.len() > SHOWN_MAX {
+        found += &format!("; and {} more", problems.len() - SHOWN_MAX);
+    }
+    Check::bad(WHAT, Verdict::Warn, found, REPAIR)
+}
+
+/// The broker that uses the folder; `in_use` says that there is one.
+fn ask_broker(config: &Config, in_use: &str) -> Check {
+    let port = config.admin_port.or(config.http_on_kafka_port.then_some(config.kafka_port));
+    let ip = match config.bind_addr {
+        ip if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        ip => ip,
+    };
+    let answer = match port.filter(|port| *port > 0) {
+        Some(port) => health(SocketAddr::new(ip, port)),
+        None => Err("its port is not configured".to_owned()),
+    };
+    match answer {
+        Ok(problems) => judge(problems, "the running broker serves all of them"),
+        Err(why) => {
+            let found = format!("not checked: {in_use}, and {why}");
+            Check::bad(WHAT, Verdict::Warn, found, "ask the broker: GET /health on its port")
+        }
+    }
+}
+
+/// The problems that a broker names.
+fn health(address: SocketAddr) -> Result<Vec<String>, String> {
+    let answer = on_shard(move |shard| async move {
+        match shard
+            .timeout(ANSWER_LIMIT, http::request(&shard, address, "GET", "/health/ready"))
+            .await
+        {
+            Ok(answer) => answer.map_err(|error| Failure::new(Exit::Failed, error.to_string())),
+            Err(_) => Err(Failure::new(Exit::Failed, format!("{address} does not answer"))),
+        }
+    });
+    let body = answer.map_err(|failure| failure.message)?.body;
+    let problems = body.lines().filter_map(|line| line.strip_prefix("degraded: "));
+    // The others are those of other checks.
+    Ok(problems.filter(|problem| problem.contains("partition")).map(str::to_owned).collect())
+}

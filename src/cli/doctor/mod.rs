@@ -1,0 +1,218 @@
+//! `chronik-server doctor`: checks whether this machine and its data folder are suitable for the
+//! broker, and prints a table.
+//!
+//! Changes nothing: the disk is measured in a temporary folder. The checks include those that
+//! `standalone` makes when it starts, and some that only warn.
+
+mod check;
+mod health;
+pub(super) mod machine;
+
+use std::path::{Path, PathBuf};
+
+use clap::{ArgMatches, Command};
+use rt::preflight::{Finding, Severity};
+use wal::probe::Probe;
+use wal::Flush;
+
+use super::client::connect::on_shard;
+use super::options;
+use super::output::{print, Table};
+use crate::batches::Batches;
+use crate::config::Config;
+use crate::failure::{Exit, Failure};
+use check::{Check, Verdict};
+
+/// The names of the checks in `rt`, in the order of the table.
+const PREFLIGHT: [&str; 4] = ["io_uring", "memlock", "open files", "cpus"];
+/// A durable write that takes longer makes every acknowledgement slow.
+const SLOW_WRITE_MICROS: u128 = 10_000;
+
+pub fn command() -> Command {
+    let command = Command::new("doctor")
+        .about("Check this machine and the data folder, and say what to change")
+        .long_about(
+            "Check this machine and the data folder, and say what to change. Options are read as \
+             `standalone` reads them. Exits with 0 when nothing fails; warnings are no failure.",
+        );
+    options::with_options(command)
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let config = options::resolve(&options::sources(matches))?.config;
+    let mut checks = vec![machine::kernel()];
+    checks.extend(preflight(rt::preflight()));
+    checks.extend(machine::checks());
+    checks.push(batches(&Batches::of(&config)));
+    let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
+    checks.extend(folder(&config, can_run));
+    print(&table(&checks));
+    let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
+    let checks = match failed {
+        0 => return Ok(()),
+        1 => "one check".to_owned(),
+        failed => format!("{failed} checks"),
+    };
+    let message = format!("{checks} failed: the broker cannot start here, or accepts no records");
+    Err(Failure::new(Exit::Machine, message))
+}
+
+/// The table, followed by the changes that are needed.
+fn table(checks: &[Check]) -> String {
+    let mut table = Table::new(&["CHECK", "VERDICT", "FOUND"]);
+    for check in checks {
+        table.row([check.what.into(), check.verdict.name().into(), check.found.clone()]);
+    }
+    let changes = checks.iter().filter(|check| !check.change.is_empty());
+    let changes: String =
+        changes.map(|check| format!("  {}: {}\n", check.what, check.change)).collect();
+    match changes.is_empty() {
+        true => table.to_string(),
+        false => format!("{table}\nchanges needed:\n{changes}"),
+    }
+}
+
+/// One line for each check of `rt`, which reports only some of them.
+fn preflight(findings: Vec<Finding>) -> Vec<Check> {
+    let line = |what: &'static str| {
+        let found = findings.iter().find(|finding| finding.what == what);
+        let Some(finding) = found else { return Check::ok(what, "enough") };
+        let verdict = match finding.severity {
+            Severity::Error => Verdict::Fail,
+            Severity::Warning => Verdict::Warn,
+            Severity::Info => Verdict::Ok,
+        };
+        Check { what, verdict, found: finding.detail.clone(), change: finding.hint.clone() }
+    };
+    PREFLIGHT.map(line).into()
+}
+
+/// Whether the log takes the batches that the configuration allows.
+fn batches(batches: &Batches) -> Check {
+    match batches.fit() {
+        true => Check::ok("batches", batches.text()),
+        false => Check::bad("batches", Verdict::Fail, batches.text(), batches.change()),
+    }
+}
+
+/// The checks of the data folder: whether it can be written, how fast, how much fits, and whether its
+/// partitions are served.
+fn folder(config: &Config, can_run: bool) -> Vec<Check> {
+    let data = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+    let place = existing(&data);
+    let at = match place == data {
+        true => format!("{}", data.display()),
+        false => format!("{} (does not exist yet)", data.display()),
+    };
+    if !can_run {
+        let found = "not checked, because no shard can run on this machine";
+        return vec![Check::ok("data folder", at), Check::bad("disk", Verdict::Warn, found, "")];
+    }
+    match measure(place.clone()) {
+        Ok((probe, space)) => {
+            let is_new = place != data;
+            let needed = if is_new { config.wal_budget_bytes } else { 0 };
+            let mut checks = vec![
+                Check::ok("data folder", at),
+                machine::file_system(&place),
+                disk(&probe),
+                free_space(space.available_bytes, config.disk_reserve_bytes, needed),
+            ];
+            checks.extend((!is_new).then(|| health::partitions(config, &data)));
+            checks
+        }
+        Err(failure) => vec![Check::bad(
+            "data folder",
+            Verdict::Fail,
+            format!("{at}: {}", failure.message),
+            "make it writable by this user, or name another folder with --data-dir",
+        )],
+    }
+}
+
+/// The folder, or its nearest existing parent.
+fn existing(path: &Path) -> PathBuf {
+    let found = path.ancestors().find(|folder| folder.is_dir());
+    found.unwrap_or(Path::new("/")).to_path_buf()
+}
+
+fn measure(place: PathBuf) -> Result<(Probe, rt::Space), Failure> {
+    on_shard(move |shard| async move {
+        let failed = |error: std::io::Error| Failure::new(Exit::DataFolder, error.to_string());
+        let above = shard.open_dir(&place).await.map_err(failed)?;
+        let space = above.space().await.map_err(failed)?;
+        let name = format!(".chronik-doctor-{}", std::process::id());
+        let own = above.create_subdir(&name).await.map_err(failed)?;
+        let probe = wal::probe::probe(&shard, &own).await;
+        above.remove_subdir_all(&name).await.map_err(failed)?;
+        Ok((probe.map_err(failed)?, space))
+    })
+}
+
+fn disk(probe: &Probe) -> Check {
+    let (dsync, fdatasync) = (probe.dsync.as_micros(), probe.fdatasync.as_micros());
+    let faster = match probe.flush {
+        Flush::Dsync => "O_DSYNC",
+        Flush::Fdatasync => "fdatasync",
+    };
+    let found =
+        format!("a durable 4 KiB write takes {dsync} us by O_DSYNC, {fdatasync} us by fdatasync");
+    match probe.cost().as_micros() > SLOW_WRITE_MICROS {
+        false => Check::ok("disk", format!("{found}; {faster} is used")),
+        true => Check::bad(
+            "disk",
+            Verdict::Warn,
+            found,
+            "every acknowledgement waits for such a write; use a disk with power-loss protection, \
+             which takes a few tens of microseconds",
+        ),
+    }
+}
+
+/// `needed` is the disk space that the log of a new node allocates at its start.
+fn free_space(available: u64, reserve: u64, needed: u64) -> Check {
+    let found = format!("{} MiB; writes are refused below {} MiB", available >> 20, reserve >> 20);
+    let change = "free some space, or lower disk_reserve_bytes (and wal_budget_bytes for a new \
+                  node)";
+    match available {
+        _ if available < reserve.saturating_add(needed) => {
+            Check::bad("free space", Verdict::Fail, found, change)
+        }
+        _ if available < reserve.saturating_mul(2).saturating_add(needed) => {
+            Check::bad("free space", Verdict::Warn, found, change)
+        }
+        _ => Check::ok("free space", found),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checks_that_rt_does_not_report_are_ok() {
+        let finding = Finding {
+            what: "memlock",
+            severity: Severity::Error,
+            detail: "only 64 KiB".into(),
+            hint: "raise it".into(),
+        };
+        let checks = preflight(vec![finding]);
+        let verdicts: Vec<_> = checks.iter().map(|check| check.verdict).collect();
+        assert_eq!(verdicts, [Verdict::Ok, Verdict::Fail, Verdict::Ok, Verdict::Ok]);
+        assert_eq!(
+            table(&checks[..2]),
+            "CHECK     VERDICT  FOUND\nio_uring  ok       enough\nmemlock   FAIL     only 64 \
+             KiB\n\nchanges needed:\n  memlock: raise it\n"
+        );
+    }
+
+    #[test]
+    fn too_little_space_fails_and_little_space_warns() {
+        let verdict = |available, needed| free_space(available, 100, needed).verdict;
+        assert_eq!(verdict(99, 0), Verdict::Fail);
+        assert_eq!(verdict(150, 0), Verdict::Warn);
+        assert_eq!(verdict(200, 0), Verdict::Ok);
+        assert_eq!(verdict(200, 150), Verdict::Fail);
+    }
+}

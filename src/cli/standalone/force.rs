@@ -1,0 +1,120 @@
+//! `standalone --force-bootstrap`: the last resort after the loss of all other nodes of a cluster.
+//!
+//! Refuses if any of them answers, says what is lost, and does nothing before an operator has typed the id of the
+//! cluster. The work itself is in `bootstrap/src/alone.rs`; the start goes on afterwards.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::time::Duration;
+
+use bootstrap::Remains;
+use rt::Shard;
+use shards::config::PeerOptions;
+use wal::WalOptions;
+
+use crate::cli::client::connect::{host_and_port, on_shard};
+use crate::cli::output::print;
+use crate::config::Config;
+use crate::failure::{Exit, Failure};
+
+/// A node that does not answer within this time is taken for dead.
+const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+/// Lost partitions that are named.
+const NAMED_MAX: usize = 20;
+
+/// The caller has locked the data folder.
+pub fn run(config: &Config) -> Result<(), Failure> {
+    let own = config.own_peer().ok_or_else(|| {
+        Failure::new(
+            Exit::Usage,
+            "force_bootstrap is for a member of a cluster, and this node stands alone",
+        )
+        .hint("set [[peers]], join or bootstrap as at its last start")
+    })?;
+    let listed = config.peers.iter().filter(|peer| peer.node != own.node);
+    let listed = listed.map(|peer| (peer.node.0, raft_address(peer))).collect();
+    let (folder, budget_bytes) = (config.data_dir.clone(), config.wal_budget_bytes);
+    on_shard(move |shard| async move {
+        let failed =
+            |error: &dyn std::fmt::Display| Failure::new(Exit::DataFolder, error.to_string());
+        let data = shard.open_dir(&folder).await.map_err(|error| failed(&error))?;
+        let remains = Remains::read(&shard, &data).await.map_err(|error| failed(&error))?;
+        if remains.survey.others.is_empty() {
+            tracing::warn!(
+                "force_bootstrap has no effect: this node is the only one of its cluster"
+            );
+            return Ok(());
+        }
+        refuse_if_any_answers(&shard, &remains, listed).await?;
+        confirm(&remains)?;
+        let options = |shards| WalOptions::for_shards(budget_bytes, shards);
+        let done = remains.stand_alone(&shard, &data, &own, options).await;
+        done.map_err(|error| failed(&error).hint("start with --force-bootstrap once more"))?;
+        tracing::warn!("this node is the only one of its cluster now; remove force_bootstrap");
+        Ok(())
+    })
+}
+
+fn raft_address(peer: &PeerOptions) -> String {
+    shards::nodes::raft_address(&peer.host, peer.raft_port)
+}
+
+async fn refuse_if_any_answers(
+    shard: &Shard,
+    remains: &Remains,
+    listed: BTreeMap<i32, String>,
+) -> Result<(), Failure> {
+    let known = remains.survey.others.iter().map(|(node, address)| (node.0, address.clone()));
+    for (node, address) in known.chain(listed).filter(|(_, address)| !address.is_empty()) {
+        let (host, port) = host_and_port(&address)?;
+        // A name that does not resolve any more belongs to a machine that is gone.
+        for at in shard.resolve(&host, port).await.unwrap_or_default() {
+            let connected = shard.timeout(CONNECT_LIMIT, shard.connect(at)).await;
+            if matches!(connected, Ok(Ok(_))) {
+                let message =
+                    format!("node {node} answers at {address}, so the cluster is not lost");
+                return Err(Failure::new(Exit::Failed, message).hint(
+                    "start without --force-bootstrap; `chronik-server cluster status` shows what is missing",
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn confirm(remains: &Remains) -> Result<(), Failure> {
+    let survey = &remains.survey;
+    let nodes: Vec<String> = survey.others.iter().map(|(node, _)| node.to_string()).collect();
+    let id = &survey.cluster_id;
+    let mut text = format!(
+        "This node goes on alone, without node {}. Never start them with their data again: what only they \
+         have is lost, also records that were acknowledged.\n",
+        nodes.join(", node ")
+    );
+    if !survey.lost.is_empty() {
+        let (lost, all) = (survey.lost.len(), survey.partitions);
+        text +=
+            &format!("This node has nothing of {lost} of {all} partitions, which begin anew:\n");
+        let named = survey.lost.iter().take(NAMED_MAX);
+        text.extend(named.map(|(topic, number)| format!("  {topic} {number}\n")));
+        if lost > NAMED_MAX {
+            text += &format!("  and {} more\n", lost - NAMED_MAX);
+        }
+    }
+    if !survey.partial.is_empty() {
+        text += "It may lack records of these, which it was still being sent:\n";
+        let named = survey.partial.iter().take(NAMED_MAX);
+        text.extend(named.map(|(topic, number)| format!("  {topic} {number}\n")));
+    }
+    print(&format!("{text}\nType the id of the cluster, {id}, to go on: "));
+    let _ = std::io::stdout().flush();
+    let mut typed = String::new();
+    let read = std::io::stdin().read_line(&mut typed);
+    match read.is_ok() && typed.trim() == id {
+        true => Ok(()),
+        false => Err(Failure::new(
+            Exit::Failed,
+            "that is not the id of the cluster: nothing has been changed",
+        )),
+    }
+}

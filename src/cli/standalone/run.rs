@@ -1,0 +1,501 @@
+//! `standalone`: runs a broker with a checked configuration until it is stopped.
+//!
+//! Prepares the process (signals, open files, data folder, port), starts a shard per CPU, and
+//! waits. The first signal stops every shard in order. A later signal ends the process at once,
+//! like a crash: nothing durable is lost. `shards` and `bootstrap` contain the broker itself.
+
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::{mpsc, Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bootstrap::{FormationError, Ready, StartError};
+use rt::preflight::Severity;
+use rt::signals::Signal;
+use rt::thread_channel::{channel, ThreadReceiver, ThreadSender};
+use rt::{uring, Shard};
+use shards::config::{Acknowledge, ListenerOptions, Options, SecurityOptions, Settings};
+use shards::metadata::NodeId;
+use shards::META_SHARD;
+
+use super::force;
+use super::port::{PortClaim, Use};
+use super::screen::Screen;
+use crate::batches::Batches;
+use crate::cli::doctor::machine::file_system_warning;
+use crate::config::{self, Config, Resolved, Sources};
+use crate::failure::{Exit, Failure};
+use crate::folder::{self, DataFolder};
+use crate::logging::Logging;
+use crate::secrets;
+
+/// A stop takes at most 10 s. This is the part of it for writing data to segments.
+const FLUSH_LIMIT: Duration = Duration::from_secs(8);
+
+/// A second signal within this time counts as the first one: timeout(1), shells and init programs
+/// send a signal both to the process and to its process group.
+const ECHO: Duration = Duration::from_secs(1);
+
+/// The assumed limit of open files if the system does not provide it.
+const OPEN_FILES_USUAL: u64 = 1024;
+/// Descriptors that are not client connections: standard streams, rings, listeners, folders, and the
+/// connections of the admin port.
+const FILES_OF_PROCESS: u64 = 128;
+/// Descriptors of a shard besides its segments: log files and a reserve.
+const FILES_PER_SHARD: u64 = 128;
+/// The minimum and maximum number of segments that a shard keeps open. If more partitions than this
+/// receive records, every flush round has to open their segments again.
+const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 512..=8192;
+
+/// Runs a broker until it is told to stop.
+pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
+    let Resolved { mut config, file, warnings, .. } = resolved;
+    rt::signals::block().map_err(|error| machine("signals cannot be blocked", &error))?;
+    let logging = Logging::start(&config.log_filter)?;
+    if let Some(file) = &file {
+        tracing::info!("configuration read from {}", file.display());
+    }
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    if config.acknowledge == Acknowledge::Relaxed {
+        tracing::warn!(
+            "flush = relaxed: a crash can lose acknowledged records; `flush = always` acknowledges \
+             them when they are on disk"
+        );
+    }
+    // The soft limit is often 1024, for programs that use `select`. The hard limit is the real one.
+    let open_files = rt::raise_open_files().unwrap_or_else(|error| {
+        tracing::warn!("the limit of open files cannot be raised: {error}");
+        OPEN_FILES_USUAL
+    });
+    let batches = Batches::of(&config);
+    if !batches.fit() {
+        return Err(Failure::new(Exit::Usage, batches.text()).hint(batches.change()));
+    }
+    let (mut security, reloader) = secrets::load(&mut config)?;
+    preflight()?;
+    let _folder = DataFolder::claim(&config.data_dir)?;
+    if config.force_bootstrap {
+        force::run(&config)?;
+    }
+    if let Some(warning) = file_system_warning(&config.data_dir) {
+        tracing::warn!("{warning}");
+    }
+    let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
+    let others = claim_listeners(&mut security.listeners, &port)?;
+    let raft_port = config.own_peer().map(|peer| peer.raft_port);
+    let claim = |port| PortClaim::new(config.bind_addr, port, Use::Raft);
+    let raft_claim = raft_port.map(claim).transpose()?;
+    let launch = uring::Options { shards: config.shards, ..uring::Options::default() };
+    let descriptors = Descriptors::share(open_files, launch.shard_count());
+    let options = Arc::new(broker_options(&config, security, port.address(), descriptors)?);
+    warn_of_unknown_name(options.advertised_addr.clone(), port.address().port());
+
+    let stop = StopSwitch::default();
+    deliver_signals(stop.clone(), logging, sources, reloader)?;
+    let screen = Screen {
+        shards: launch.shard_count(),
+        cpus: launch.cpu_list(),
+        data_dir: absolute(&config.data_dir),
+        bind: SocketAddr::new(config.bind_addr, port.address().port()),
+        dual_stack: config.bind_addr.is_unspecified() && port.address().is_ipv6(),
+        advertised: advertised(&options, port.address().port()),
+        connections_max: descriptors.connections,
+        http_on_kafka_port: config.http_on_kafka_port,
+        raft_port,
+        listeners: bound_listeners(&config, &options.security.listeners),
+        access: config.access(),
+        relaxed: options.acknowledge == Acknowledge::Relaxed,
+    };
+    let ports = [Some(port), raft_claim].into_iter().flatten().chain(others).collect();
+    let start = Start { options, stop, screen, ports: Arc::new(Mutex::new(ports)) };
+    serve(launch, start)
+}
+
+/// Reserves the ports of the listeners after the first one, and gives all their bound addresses.
+fn claim_listeners(
+    listeners: &mut [ListenerOptions],
+    first: &PortClaim,
+) -> Result<Vec<PortClaim>, Failure> {
+    let others =
+        listeners.iter().skip(1).map(|it| PortClaim::new(it.bind.ip(), it.bind.port(), Use::Kafka));
+    let others: Vec<_> = others.collect::<Result<_, _>>()?;
+    for (listener, claim) in listeners.iter_mut().zip([first].into_iter().chain(&others)) {
+        listener.bind = claim.address();
+        if listener.advertised_port == 0 {
+            listener.advertised_port = listener.bind.port();
+        }
+    }
+    Ok(others)
+}
+
+/// The option `listeners`, with the ports that were bound.
+fn bound_listeners(config: &Config, bound: &[ListenerOptions]) -> String {
+    let all = config.security.listeners.iter().zip(bound).map(|(set, bound)| {
+        format!("{}://{}", set.name, SocketAddr::new(set.bind.ip(), bound.bind.port()))
+    });
+    all.collect::<Vec<_>>().join(",")
+}
+
+/// What DescribeConfigs shows of the listeners and of authorization, if they are configured.
+fn security_facts(config: &Config, security: &SecurityOptions) -> Vec<(&'static str, String)> {
+    let advertised = security.listeners.iter().filter_map(|it| {
+        Some(format!(
+            "{}://{}",
+            it.name,
+            host_and_port(it.advertised_host.as_ref()?, it.advertised_port)
+        ))
+    });
+    // Consoles look for this name before they show ACLs.
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let facts = [
+        ("listeners", bound_listeners(config, &security.listeners)),
+        ("advertised.listeners", advertised.collect::<Vec<_>>().join(",")),
+        ("authorizer.class.name", if security.has_acls { authorizer } else { "" }.to_owned()),
+    ];
+    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+}
+
+/// The arguments with which every shard starts.
+#[derive(Clone)]
+struct Start {
+    options: Arc<Options>,
+    stop: StopSwitch,
+    screen: Screen,
+    /// Held until every shard listens.
+    ports: Arc<Mutex<Vec<PortClaim>>>,
+}
+
+fn serve(launch: uring::Options, start: Start) -> Result<(), Failure> {
+    let (ended, outcomes) = mpsc::channel();
+    let main = move |shard: Shard| {
+        let (start, ended) = (start.clone(), ended.clone());
+        async move {
+            // If the receiver is gone, another shard has failed, and the process ends.
+            let _ = ended.send(shard_main(shard, start).await);
+        }
+    };
+    let running = uring::launch(launch, main).map_err(|error| {
+        Failure::new(Exit::Machine, error.to_string())
+            .hint("`chronik-server doctor` shows what to change on this machine")
+    })?;
+    // Each shard has a copy of `main`, and drops its sender with its last future.
+    for outcome in outcomes {
+        outcome?;
+    }
+    running.join().map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Runs one shard from its start to its stop.
+async fn shard_main(shard: Shard, start: Start) -> Result<(), Failure> {
+    let stop = start.stop.subscribe();
+    let Start { options, screen, ports, stop: all } = start;
+    let on_ready = move |ready: Ready| {
+        ports.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).clear();
+        screen.show(&ready);
+    };
+    let started = bootstrap::start(&shard, &options, on_ready);
+    let broker = match rt::either(started, stop.recv()).await {
+        rt::Either::Left(broker) => broker.map_err(|error| refused(&options, &error))?,
+        rt::Either::Right(_) => return Ok(()),
+    };
+    let ended = async {
+        match shard.id() {
+            META_SHARD => broker.controller().ended().await,
+            _ => std::future::pending().await,
+        }
+    };
+    let reason = match rt::either(stop.recv(), ended).await {
+        rt::Either::Left(_) => None,
+        rt::Either::Right(reason) => Some(reason),
+    };
+    if reason.is_some() {
+        all.throw(Instant::now());
+    }
+    shards::lifecycle::stop(broker, FLUSH_LIMIT).await;
+    let failure =
+        |reason| Failure::new(Exit::DataFolder, format!("the broker has stopped: {reason}"));
+    reason.map_or(Ok(()), |reason| Err(failure(reason)))
+}
+
+/// Tells every shard when to stop.
+#[derive(Clone, Default)]
+struct StopSwitch(Arc<Mutex<Waiting>>);
+
+#[derive(Default)]
+struct Waiting {
+    thrown: Option<Instant>,
+    shards: Vec<ThreadSender<()>>,
+}
+
+impl StopSwitch {
+    /// The receiver gets one value when the switch is thrown, or at once if that has already
+    /// happened.
+    fn subscribe(&self) -> ThreadReceiver<()> {
+        let (sender, receiver) = channel();
+        let mut waiting = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        if waiting.thrown.is_some() {
+            let _ = sender.send(());
+        }
+        waiting.shards.push(sender);
+        receiver
+    }
+
+    /// Tells every shard to stop, if this is the first call.
+    fn throw(&self, now: Instant) -> Thrown {
+        let mut waiting = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        if let Some(first) = waiting.thrown {
+            let echoes = now.saturating_duration_since(first) < ECHO;
+            return if echoes { Thrown::Echo } else { Thrown::Again };
+        }
+        waiting.thrown = Some(now);
+        for shard in &waiting.shards {
+            let _ = shard.send(());
+        }
+        Thrown::First
+    }
+}
+
+/// The meaning of a signal to stop.
+#[derive(Debug, PartialEq, Eq)]
+enum Thrown {
+    First,
+    Echo,
+    Again,
+}
+
+fn deliver_signals(
+    stop: StopSwitch,
+    logging: Logging,
+    sources: Sources,
+    reloader: secrets::Reloader,
+) -> Result<(), Failure> {
+    let reload = reloader
+        .start()
+        .map_err(|error| machine("the thread for reloading cannot be started", &error))?;
+    let deliver = move |signal| match signal {
+        Signal::Interrupt | Signal::Terminate => match stop.throw(Instant::now()) {
+            Thrown::First => tracing::info!("stopping; a second signal stops at once"),
+            Thrown::Echo => {}
+            Thrown::Again => {
+                tracing::warn!("stopped at once; the next start replays the log");
+                std::process::exit(Exit::Failed as i32);
+            }
+        },
+        Signal::Hangup => {
+            // Without certificates nobody receives this.
+            let _ = reload.send(());
+            reload_filter(&logging, &sources);
+        }
+        Signal::User1 => {}
+    };
+    rt::signals::deliver(deliver)
+        .map_err(|error| machine("the thread for signals cannot be started", &error))
+}
+
+/// Reads the log filter again from the flags, the environment and the file.
+fn reload_filter(logging: &Logging, sources: &Sources) {
+    let reloaded = match config::resolve(sources) {
+        Ok(resolved) => {
+            let filter = resolved.config.log_filter;
+            logging.reload(&filter).map(|()| filter).map_err(|failure| failure.message)
+        }
+        Err(mistakes) => {
+            Err(mistakes.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+        }
+    };
+    match reloaded {
+        Ok(filter) => tracing::info!("the log filter is now {filter}"),
+        Err(reason) => tracing::warn!("the log filter is unchanged: {reason}"),
+    }
+}
+
+/// How the limit of open files is divided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Descriptors {
+    /// The open segments of each shard.
+    segments: u64,
+    /// The client connections: all other descriptors, at least half of the limit.
+    connections: u32,
+}
+
+impl Descriptors {
+    fn share(open_files: u64, shards: u16) -> Descriptors {
+        let shards = u64::from(shards);
+        let (fewest, most) = SEGMENTS_PER_SHARD.into_inner();
+        let segments = (open_files / 4 / shards).clamp(fewest, most);
+        let files = FILES_OF_PROCESS + (FILES_PER_SHARD + segments) * shards;
+        let left = open_files - files.min(open_files / 2);
+        Descriptors { segments, connections: u32::try_from(left).unwrap_or(u32::MAX) }
+    }
+}
+
+/// The host names that HTTP requests may use.
+fn http_hosts(config: &Config) -> Vec<String> {
+    let own = ["localhost".to_owned(), folder::host_name()];
+    own.into_iter().chain(config.advertised_addr.clone()).chain(config.http_hosts.clone()).collect()
+}
+
+/// Converts the configuration to the broker's options. `bound` is the address on which the shards
+/// listen.
+fn broker_options(
+    config: &Config,
+    security: SecurityOptions,
+    bound: SocketAddr,
+    descriptors: Descriptors,
+) -> Result<Options, Failure> {
+    let node = NodeId(config.node_id);
+    let mut settings = Settings::new(node);
+    let advertised = config.advertised_addr.as_ref().map(|host| {
+        let port = config.advertised_port.unwrap_or(bound.port());
+        format!("PLAINTEXT://{}", host_and_port(host, port))
+    });
+    let listener = SocketAddr::new(config.bind_addr, bound.port());
+    let mut facts = vec![
+        ("listeners", format!("PLAINTEXT://{listener}")),
+        ("log.dirs", absolute(&config.data_dir).display().to_string()),
+    ];
+    facts.extend(advertised.map(|listener| ("advertised.listeners", listener)));
+    facts.extend(security_facts(config, &security));
+    facts.extend(config.kafka.iter().map(|(name, value)| (*name, value.clone())));
+    for (name, value) in facts {
+        settings = settings
+            .with(name, &value)
+            .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
+    }
+    Ok(Options {
+        cluster: config.cluster(),
+        replication: config.replication,
+        bind_addr: bound.ip(),
+        kafka_port: bound.port(),
+        admin_port: config.admin_port,
+        http_on_kafka_port: config.http_on_kafka_port,
+        http_hosts: http_hosts(config),
+        advertised_addr: config.advertised_addr.clone(),
+        advertised_port: config.advertised_port,
+        settings,
+        security,
+        wal_flush: config.wal_flush,
+        acknowledge: config.acknowledge,
+        wal_budget_bytes: config.wal_budget_bytes,
+        staged_min_bytes: config.staged_min_bytes,
+        cache_bytes: config.cache_memory_bytes,
+        request_memory_bytes: config.request_memory_bytes,
+        connections_ceiling: descriptors.connections,
+        open_segments_max: descriptors.segments as usize,
+        disk_reserve_bytes: config.disk_reserve_bytes,
+        consumer_lag_series_max: config.consumer_lag_series_max,
+        ..Options::new(node, config.data_dir.clone())
+    })
+}
+
+fn advertised(options: &Options, port: u16) -> Option<String> {
+    let port = options.advertised_port.unwrap_or(port);
+    options.advertised_addr.as_ref().map(|host| host_and_port(host, port))
+}
+
+fn host_and_port(host: &str, port: u16) -> String {
+    match host.parse::<IpAddr>() {
+        Ok(address) => SocketAddr::new(address, port).to_string(),
+        Err(_) => format!("{host}:{port}"),
+    }
+}
+
+fn absolute(path: &std::path::Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
+}
+
+/// Refuses to start if shards cannot run on this machine. The error lists all reasons.
+fn preflight() -> Result<(), Failure> {
+    let mut failure = Failure::new(Exit::Machine, "this machine cannot run the broker");
+    for finding in rt::preflight() {
+        let text = format!("{}: {}", finding.what, finding.detail);
+        match finding.severity {
+            Severity::Error => failure = failure.detail(format!("{text}; {}", finding.hint)),
+            Severity::Warning => tracing::warn!("{text}; {}", finding.hint),
+            Severity::Info => {}
+        }
+    }
+    match failure.details.is_empty() {
+        true => Ok(()),
+        false => Err(failure.hint("`chronik-server doctor` checks again")),
+    }
+}
+
+/// Warns if the advertised name does not resolve on this machine, because it rarely resolves for
+/// clients then. Runs on its own thread, because resolving a name may take long.
+fn warn_of_unknown_name(host: Option<String>, port: u16) {
+    let Some(host) = host else { return };
+    let ask = move || {
+        if let Err(error) = (host.as_str(), port).to_socket_addrs() {
+            tracing::warn!(
+                "the advertised name {host} does not resolve on this machine ({error}); clients \
+                 must be able to resolve it"
+            );
+        }
+    };
+    // If the thread cannot be started, only the warning is missing.
+    let _ = std::thread::Builder::new().name("resolve".into()).spawn(ask);
+}
+
+fn refused(options: &Options, error: &StartError) -> Failure {
+    let exit = match error {
+        StartError::Port(_)
+        | StartError::AdminPort { .. }
+        | StartError::Formation(FormationError::RaftPort(..) | FormationError::GossipPort(..)) => {
+            Exit::Machine
+        }
+        StartError::Formation(FormationError::TimedOut(..)) => Exit::NoCluster,
+        StartError::Submit(_) => Exit::Failed,
+        _ => Exit::DataFolder,
+    };
+    let data = options.data_dir.display();
+    let failure = Failure::new(exit, format!("the broker cannot start: {error}"))
+        .detail(format!("data folder {data}"));
+    match error.is_no_space() {
+        true => failure.hint(
+            "free some space, or name a folder on a larger disk with --data-dir; for a new folder, \
+             a smaller wal_budget_bytes also helps",
+        ),
+        // The layers below do not know whether the node has a cluster.
+        false if options.cluster.is_some() && failure.message.contains("backup") => {
+            let node = options.settings.node();
+            failure.hint(format!("in a cluster, do this instead: {}", shards::nodes::replacement(node)))
+        }
+        false => failure,
+    }
+}
+
+fn machine(what: &str, error: &std::io::Error) -> Failure {
+    Failure::new(Exit::Machine, format!("{what}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_signal_right_after_the_first_one_is_ignored() {
+        let (stop, start) = (StopSwitch::default(), Instant::now());
+        assert_eq!(stop.throw(start), Thrown::First);
+        assert_eq!(stop.throw(start), Thrown::Echo);
+        assert_eq!(stop.throw(start + ECHO / 2), Thrown::Echo);
+        assert_eq!(stop.throw(start + ECHO), Thrown::Again);
+    }
+
+    #[test]
+    fn connections_get_the_remaining_descriptors_and_at_least_half() {
+        let share = |open_files, shards| {
+            let Descriptors { segments, connections } = Descriptors::share(open_files, shards);
+            (segments, u64::from(connections))
+        };
+        assert_eq!(share(1024, 2), (512, 512));
+        assert_eq!(share(20_000, 2), (2500, 20_000 - 128 - 2 * 2628));
+        assert_eq!(share(65_536, 64), (512, 65_536 / 2));
+        assert_eq!(share(u64::MAX, 2), (8192, u64::from(u32::MAX)));
+    }
+}

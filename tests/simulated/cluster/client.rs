@@ -1,0 +1,352 @@
+//! A client that knows the addresses of all brokers, and asks whoever leads.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeQuorumRequest,
+    FetchRequest, FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest,
+    ListOffsetsRequest, MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetFetchRequest,
+    ProduceRequest, ProduceResponse, TopicName, UnregisterBrokerRequest,
+};
+use kafka_protocol::protocol::{Request, StrBytes};
+use net::batch::Batch;
+use net::builder::BatchBuilder;
+use net::client::{Client, ClientError};
+use rt::Shard;
+
+use crate::cluster::ground::PORT;
+
+/// Virtual time in which a broker without faults must have answered.
+const PATIENCE: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Finds the brokers by their ids, which are 1, 2, ...
+#[derive(Clone)]
+pub struct ClusterClient {
+    pub shard: Shard,
+    pub addresses: Vec<IpAddr>,
+}
+
+impl ClusterClient {
+    pub async fn call<R: Request>(&self, node: usize, request: &R, version: i16) -> R::Response {
+        let address = SocketAddr::new(self.addresses[node - 1], PORT);
+        loop {
+            let connecting = Client::connect(&self.shard, address, "test");
+            if let Ok(Ok(mut client)) = self.shard.timeout(PATIENCE, connecting).await {
+                let answer = self.shard.timeout(PATIENCE, client.call(request, version)).await;
+                match answer.expect("an answer in time") {
+                    // A node that waits for its cluster disconnects clients.
+                    Err(ClientError::Closed) => {}
+                    Err(ClientError::Io(error))
+                        if error.kind() == std::io::ErrorKind::ConnectionReset => {}
+                    answer => return answer.expect("a well-formed answer"),
+                }
+            }
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    /// Has node `asked` create a topic; gives the error code.
+    pub async fn create(&self, asked: usize, topic: &str, partitions: usize, replicas: i16) -> i16 {
+        let topic = CreatableTopic::default()
+            .with_name(name(topic))
+            .with_num_partitions(partitions as i32)
+            .with_replication_factor(replicas);
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+        self.call(asked, &request, 5).await.topics[0].error_code
+    }
+
+    pub async fn metadata(&self, asked: usize) -> MetadataResponse {
+        self.call(asked, &MetadataRequest::default().with_topics(None), 12).await
+    }
+
+    /// A topic's partitions as node `asked` shows them now.
+    pub async fn partitions(&self, asked: usize, topic: &str) -> Vec<MetadataResponsePartition> {
+        let topics = self.metadata(asked).await.topics;
+        let found = topics.into_iter().find(|found| found.name == Some(name(topic)));
+        found.map(|found| found.partitions).unwrap_or_default()
+    }
+
+    /// Waits until every one of `nodes` brokers shows all of them.
+    pub async fn acquainted(&self, nodes: usize) {
+        for asked in 1..=nodes {
+            while self.metadata(asked).await.brokers.len() < nodes {
+                self.shard.sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Waits until so many nodes vote on the metadata. One that joins gets its vote a moment after clients see it.
+    pub async fn voters(&self, asked: usize, count: usize) {
+        let partition = PartitionData::default().with_partition_index(0);
+        let topic = TopicData::default()
+            .with_topic_name(name("__cluster_metadata"))
+            .with_partitions(vec![partition]);
+        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        loop {
+            let answer = self.call(asked, &request, 2).await;
+            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            if partitions.flat_map(|partition| &partition.current_voters).count() >= count {
+                return;
+            }
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    /// Removes a node that is dead from the cluster, as soon as `asked` sees that it is.
+    pub async fn unregister(&self, asked: usize, dead: usize) {
+        let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(dead as i32));
+        while self.call(asked, &request, 0).await.error_code != 0 {
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    /// The leaders of a topic's partitions as node `asked` shows them, once all have one.
+    pub async fn leaders(&self, asked: usize, topic: &str) -> Vec<usize> {
+        loop {
+            let partitions = self.partitions(asked, topic).await;
+            let leaders = partitions.iter().map(|one| usize::try_from(one.leader_id.0).ok());
+            match leaders.collect::<Option<Vec<usize>>>() {
+                Some(leaders) if !leaders.is_empty() => return leaders,
+                _ => self.shard.sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Waits until a node that is gone leads nothing any more.
+    pub async fn leaders_but(&self, asked: usize, topic: &str, dead: usize) {
+        while self.leaders(asked, topic).await.contains(&dead) {
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    /// Waits until exactly these nodes are in sync for all partitions.
+    pub async fn in_sync(&self, asked: usize, topic: &str, nodes: &[i32]) {
+        loop {
+            let partitions = self.partitions(asked, topic).await;
+            let in_sync = |partition: &MetadataResponsePartition| {
+                let mut found: Vec<i32> = partition.isr_nodes.iter().map(|node| node.0).collect();
+                found.sort_unstable();
+                found == nodes
+            };
+            if !partitions.is_empty() && partitions.iter().all(in_sync) {
+                return;
+            }
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    /// Writes one record at a broker; gives code and offset.
+    pub async fn produce(
+        &self,
+        node: usize,
+        topic: &str,
+        partition: usize,
+        value: &str,
+    ) -> (i16, i64) {
+        let answer = self.write(node, topic, partition, value).await;
+        let partition = &answer.responses[0].partition_responses[0];
+        (partition.error_code, partition.base_offset)
+    }
+
+    /// The same with the whole answer.
+    pub async fn write(
+        &self,
+        node: usize,
+        topic: &str,
+        partition: usize,
+        value: &str,
+    ) -> ProduceResponse {
+        let mut batch = BatchBuilder::new();
+        batch.push(0, None, Some(value.as_bytes()), &[]);
+        let records = batch.build().expect("a batch").bytes;
+        self.call(node, &produce_request(topic, partition, records), 10).await
+    }
+
+    /// Changes a setting of a topic through node `asked`.
+    pub async fn set(&self, asked: usize, topic: &str, key: &str, value: &str) {
+        let text = |text: &str| StrBytes::from_string(text.to_owned());
+        let config = AlterableConfig::default()
+            .with_name(text(key))
+            .with_config_operation(0)
+            .with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(2)
+            .with_resource_name(text(topic))
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        assert_eq!(self.call(asked, &request, 1).await.responses[0].error_code, 0);
+    }
+
+    /// Has the replicas of a partition moved to these nodes; returns when that has begun.
+    pub async fn assign(&self, asked: usize, topic: &str, partition: i32, nodes: &[i32]) {
+        let answer = self.call(asked, &assign_request(topic, partition, nodes), 0).await;
+        assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+    }
+
+    /// The same at a node that may not be able to; says whether the move has begun.
+    pub async fn try_assign(
+        &self,
+        asked: usize,
+        topic: &str,
+        partition: i32,
+        nodes: &[i32],
+    ) -> bool {
+        let answer = self.ask(asked, &assign_request(topic, partition, nodes), 0).await;
+        let answer = answer.ok().filter(|answer| answer.error_code == 0);
+        answer.is_some_and(|answer| answer.responses[0].partitions[0].error_code == 0)
+    }
+
+    /// The node that coordinates a group, according to node `asked`.
+    pub async fn coordinator(&self, asked: usize, group: &str) -> usize {
+        let request = coordinator_request(group);
+        loop {
+            let answer = self.call(asked, &request, 4).await;
+            let found = &answer.coordinators[0];
+            if found.error_code == 0 {
+                return found.node_id.0 as usize;
+            }
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    /// Commits an offset of partition 0 of "spread" without being a member; gives the error code.
+    pub async fn commit(&self, node: usize, group: &str, offset: i64) -> i16 {
+        let request = commit_request(group, "spread", offset);
+        self.call(node, &request, 7).await.topics[0].partitions[0].error_code
+    }
+
+    /// The committed offset of partition 0 of "spread"; none if the node does not say.
+    pub async fn committed(&self, node: usize, group: &str) -> Option<i64> {
+        let answer = self.call(node, &committed_request(group, "spread"), 7).await;
+        (answer.error_code == 0).then(|| answer.topics[0].partitions[0].committed_offset)
+    }
+
+    /// Reads a partition from `offset` on, without waiting for more.
+    pub async fn fetch(
+        &self,
+        node: usize,
+        topic: &str,
+        partition: usize,
+        offset: i64,
+        version: i16,
+    ) -> Fetched {
+        let request = fetch_request(topic, partition, offset);
+        let answer = self.call(node, &request, version).await;
+        let partition = &answer.responses[0].partitions[0];
+        let mut bytes = partition.records.clone().unwrap_or_default();
+        let batches = std::iter::from_fn(|| Batch::split_from(&mut bytes).ok());
+        let records = batches.map(|batch| batch.header.record_count).sum();
+        Fetched { code: partition.error_code, records }
+    }
+
+    /// The node from which a consumer in `rack` is told to read; -1 if it is to stay.
+    pub async fn nearer(&self, node: usize, topic: &str, partition: usize, rack: &str) -> i32 {
+        let rack = StrBytes::from_string(rack.to_owned());
+        let request = fetch_request(topic, partition, 0).with_rack_id(rack);
+        let answer = self.call(node, &request, 11).await;
+        answer.responses[0].partitions[0].preferred_read_replica.0
+    }
+
+    /// Code and the offset that the next record gets.
+    pub async fn end(&self, node: usize, topic: &str, partition: usize) -> (i16, i64) {
+        let answer = self.call(node, &end_request(topic, partition), 5).await;
+        let partition = &answer.topics[0].partitions[0];
+        (partition.error_code, partition.offset)
+    }
+}
+
+pub fn produce_request(topic: &str, partition: usize, records: Bytes) -> ProduceRequest {
+    let partition =
+        PartitionProduceData::default().with_index(partition as i32).with_records(Some(records));
+    let topic =
+        TopicProduceData::default().with_name(name(topic)).with_partition_data(vec![partition]);
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![topic])
+}
+
+fn assign_request(
+    topic: &str,
+    partition: i32,
+    nodes: &[i32],
+) -> AlterPartitionReassignmentsRequest {
+    let replicas = nodes.iter().map(|node| BrokerId(*node)).collect();
+    let partition = ReassignablePartition::default()
+        .with_partition_index(partition)
+        .with_replicas(Some(replicas));
+    let topic =
+        ReassignableTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])
+}
+
+/// For the offset that the next record gets.
+pub fn end_request(topic: &str, partition: usize) -> ListOffsetsRequest {
+    let partition =
+        ListOffsetsPartition::default().with_partition_index(partition as i32).with_timestamp(-1);
+    let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic])
+}
+
+pub fn coordinator_request(group: &str) -> FindCoordinatorRequest {
+    let keys = vec![StrBytes::from_string(group.to_owned())];
+    FindCoordinatorRequest::default().with_coordinator_keys(keys)
+}
+
+/// Commits an offset of partition 0 without being a member.
+pub fn commit_request(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic =
+        OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    OffsetCommitRequest::default()
+        .with_group_id(group_id(group))
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(vec![topic])
+}
+
+/// For the committed offset of partition 0.
+pub fn committed_request(group: &str, topic: &str) -> OffsetFetchRequest {
+    let topic =
+        OffsetFetchRequestTopic::default().with_name(name(topic)).with_partition_indexes(vec![0]);
+    OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(Some(vec![topic]))
+}
+
+pub fn fetch_request(topic: &str, partition: usize, offset: i64) -> FetchRequest {
+    let partition = FetchPartition::default()
+        .with_partition(partition as i32)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
+    FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic])
+}
+
+/// The answer to a fetch of one partition.
+pub struct Fetched {
+    pub code: i16,
+    pub records: i32,
+}
+
+pub fn group_id(group: &str) -> GroupId {
+    GroupId(StrBytes::from_string(group.to_owned()))
+}
+
+pub fn name(topic: &str) -> TopicName {
+    TopicName(StrBytes::from_string(topic.to_owned()))
+}

@@ -1,0 +1,357 @@
+//! Clients that go on whatever happens to the cluster, and write down what they are told.
+//!
+//! Writers are idempotent and have up to five requests in flight. Consumers read from any replica. A group
+//! commits rising offsets, and every node is asked for them, also those that do not coordinate the group.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_protocol::messages::{InitProducerIdRequest, MetadataRequest, ProduceRequest};
+use kafka_protocol::protocol::Request;
+use net::builder::BatchBuilder;
+use net::client::Client;
+
+use crate::cluster::client::{
+    commit_request, committed_request, coordinator_request, end_request, fetch_request,
+    produce_request, ClusterClient,
+};
+use crate::cluster::ground::PORT;
+use crate::cluster::history::{stored, Sent, Shared, Stored};
+
+/// How long these clients wait for an answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(60);
+const IN_FLIGHT: usize = 5;
+const PRODUCE_VERSION: i16 = 9;
+pub const TOPIC: &str = "history";
+
+const OFFSET_OUT_OF_RANGE: i16 = 1;
+const REQUEST_TIMED_OUT: i16 = 7;
+/// What an idempotent producer that keeps the rules is never told.
+const SEQUENCE_ERRORS: [i16; 4] = [45, 46, 47, 59];
+
+/// Nothing usable came back: everything is tried again.
+#[derive(Debug)]
+pub struct Broken;
+
+impl ClusterClient {
+    async fn connect(&self, node: usize) -> Result<Client, Broken> {
+        let address = SocketAddr::new(self.addresses[node - 1], PORT);
+        let connecting = Client::connect(&self.shard, address, "patient");
+        self.shard.timeout(PATIENCE, connecting).await.map_err(|_| Broken)?.map_err(|_| Broken)
+    }
+
+    /// Asks a node once.
+    pub async fn ask<R: Request>(
+        &self,
+        node: usize,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, Broken> {
+        let mut client = self.connect(node).await?;
+        let answer = self.shard.timeout(PATIENCE, client.call(request, version)).await;
+        answer.map_err(|_| Broken)?.map_err(|_| Broken)
+    }
+
+    pub fn random_node(&self) -> usize {
+        1 + self.shard.random() as usize % self.addresses.len()
+    }
+
+    /// A partition as some node shows it.
+    async fn shown(&self, partition: usize) -> Result<MetadataResponsePartition, Broken> {
+        let all = MetadataRequest::default().with_topics(None);
+        let topics = self.ask(self.random_node(), &all, 12).await?.topics;
+        let is_named = |topic: &MetadataResponseTopic| {
+            topic.name.as_ref().is_some_and(|name| &*name.0 == TOPIC)
+        };
+        let topic = topics.into_iter().find(is_named).ok_or(Broken)?;
+        topic.partitions.into_iter().nth(partition).ok_or(Broken)
+    }
+
+    async fn leader_of(&self, partition: usize) -> Result<usize, Broken> {
+        usize::try_from(self.shown(partition).await?.leader_id.0).map_err(|_| Broken)
+    }
+
+    async fn end_and_replicas(&self, partition: usize) -> Result<(i64, Vec<usize>), Broken> {
+        let shown = self.shown(partition).await?;
+        let leader = usize::try_from(shown.leader_id.0).map_err(|_| Broken)?;
+        let answer = self.ask(leader, &end_request(TOPIC, partition), 5).await?;
+        let told = &answer.topics[0].partitions[0];
+        let nodes = shown.replica_nodes.iter().map(|node| node.0 as usize).collect();
+        if told.error_code == 0 {
+            Ok((told.offset, nodes))
+        } else {
+            Err(Broken)
+        }
+    }
+
+    async fn producer_id(&self) -> Result<i64, Broken> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(None)
+            .with_transaction_timeout_ms(60_000)
+            .with_producer_id((-1).into())
+            .with_producer_epoch(-1);
+        let answer = self.ask(self.random_node(), &request, 2).await?;
+        if answer.error_code == 0 {
+            Ok(answer.producer_id.0)
+        } else {
+            Err(Broken)
+        }
+    }
+
+    async fn pause(&self) {
+        self.shard.sleep(PAUSE).await;
+    }
+}
+
+struct Unanswered {
+    first: Sent,
+    count: u32,
+    bytes: Bytes,
+}
+
+/// An idempotent producer of one partition. What fails is sent again, in order, for ever.
+struct Writer {
+    client: ClusterClient,
+    history: Shared,
+    number: usize,
+    partition: usize,
+    producer: i64,
+    window: VecDeque<Unanswered>,
+}
+
+pub async fn write(client: ClusterClient, history: Shared, number: usize) {
+    let partition = history.borrow().writers[number].partition;
+    let producer = loop {
+        match client.producer_id().await {
+            Ok(id) => break id,
+            Err(Broken) => client.pause().await,
+        }
+    };
+    let window = VecDeque::new();
+    let shared = history.clone();
+    let mut writer = Writer { client, history, number, partition, producer, window };
+    while writer.pump().await.is_err() {
+        writer.client.pause().await;
+    }
+    shared.borrow_mut().finished += 1;
+}
+
+impl Writer {
+    /// Sends what is unanswered again, then more, until the clients are to finish.
+    async fn pump(&mut self) -> Result<(), Broken> {
+        let shard = self.client.shard.clone();
+        let leader = self.client.leader_of(self.partition).await?;
+        let mut connection = self.client.connect(leader).await?;
+        let mut sent = 0;
+        loop {
+            while sent < IN_FLIGHT {
+                if sent == self.window.len() {
+                    if self.history.borrow().finish {
+                        break;
+                    }
+                    self.prepare();
+                }
+                let bytes = self.window[sent].bytes.clone();
+                let request = produce_request(TOPIC, self.partition, bytes);
+                connection.send(&request, PRODUCE_VERSION).await.map_err(|_| Broken)?;
+                sent += 1;
+            }
+            if sent == 0 {
+                return Ok(());
+            }
+            let receive = connection.receive::<ProduceRequest>(PRODUCE_VERSION);
+            let answer = shard.timeout(PATIENCE, receive).await.map_err(|_| Broken)?;
+            let answer = answer.map_err(|_| Broken)?;
+            let told = &answer.responses[0].partition_responses[0];
+            self.answered(leader, told.error_code, told.base_offset)?;
+            sent -= 1;
+            shard.sleep(Duration::from_micros(shard.random() % 100_000)).await;
+        }
+    }
+
+    fn prepare(&mut self) {
+        let count = 1 + self.client.shard.random() as u32 % 3;
+        let mut history = self.history.borrow_mut();
+        let written = &mut history.writers[self.number];
+        let first = Sent { writer: self.number, number: written.sent };
+        written.sent += count;
+        let mut batch = BatchBuilder::new().producer(self.producer, 0, first.number as i32);
+        for step in 0..count {
+            let text = Sent { number: first.number + step, ..first }.text();
+            batch.push(self.client.shard.wall_ms(), None, Some(text.as_bytes()), &[]);
+        }
+        let bytes = batch.build().expect("a batch").bytes;
+        self.window.push_back(Unanswered { first, count, bytes });
+    }
+
+    fn answered(&mut self, leader: usize, code: i16, offset: i64) -> Result<(), Broken> {
+        let mut history = self.history.borrow_mut();
+        if code == 0 {
+            let answered = self.window.pop_front().ok_or(Broken)?;
+            history.acknowledge(answered.first, answered.count, offset);
+            return Ok(());
+        }
+        if SEQUENCE_ERRORS.contains(&code) {
+            let due = self.window.front().map(|unanswered| unanswered.first);
+            history.violate(format!(
+                "DIVERGED: node {leader} refuses {due:?} of partition {} with error {code}",
+                self.partition
+            ));
+        }
+        history.refused = format!("node {leader} to a producer: {code}");
+        Err(Broken)
+    }
+}
+
+/// Follows all partitions from any replica, and begins again now and then.
+pub async fn read(client: ClusterClient, history: Shared, partitions: usize) {
+    let mut positions = vec![0; partitions];
+    loop {
+        let partition = client.shard.random() as usize % partitions;
+        let node = client.random_node();
+        let position = &mut positions[partition];
+        if client.shard.random().is_multiple_of(40) {
+            *position = 0;
+        }
+        let asked = fetch_request(TOPIC, partition, *position);
+        let answer = client.ask(node, &asked, 11).await;
+        if let Some(found) = answer.ok().and_then(|mut answer| answer.responses.pop()) {
+            let told = &found.partitions[0];
+            if told.error_code == OFFSET_OUT_OF_RANGE {
+                history.borrow_mut().violate(format!(
+                    "WENTBACK: node {node} denies offset {position} of partition {partition}, which was read"
+                ));
+            }
+            if told.error_code == 0 {
+                let batches = stored(told.records.clone().unwrap_or_default());
+                let mut history = history.borrow_mut();
+                match batches {
+                    Ok(found) => *position = history.read(node, partition, *position, &found),
+                    Err(what) => history.violate(what),
+                }
+            }
+        }
+        let pause_us = client.shard.random() % 200_000;
+        client.shard.sleep(Duration::from_micros(pause_us)).await;
+    }
+}
+
+/// The end of a partition is never before what any client has read or written.
+pub async fn measure(client: ClusterClient, history: Shared, partitions: usize) {
+    loop {
+        let partition = client.shard.random() as usize % partitions;
+        let (node, reached) = (client.random_node(), history.borrow().reached(partition));
+        let answer = client.ask(node, &end_request(TOPIC, partition), 5).await;
+        if let Ok(answer) = answer {
+            let told = &answer.topics[0].partitions[0];
+            let end = told.offset;
+            if told.error_code == 0 && end < reached {
+                history.borrow_mut().violate(format!(
+                    "WENTBACK: node {node} says that partition {partition} ends at {end}; it reached {reached}"
+                ));
+            }
+        }
+        client.pause().await;
+    }
+}
+
+/// Commits rising offsets. A commit without an answer may still happen after a later one, so another group is
+/// used then.
+pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
+    let (mut group, mut offset) = (first, 0);
+    while !history.borrow().finish {
+        let name = format!("group {group}");
+        let found = client.ask(client.random_node(), &coordinator_request(&name), 4).await;
+        let found =
+            found.ok().and_then(|answer| usize::try_from(answer.coordinators[0].node_id.0).ok());
+        let Some(coordinator) = found else {
+            client.pause().await;
+            continue;
+        };
+        offset += 1;
+        history.borrow_mut().commits(group, offset);
+        let answer = client.ask(coordinator, &commit_request(&name, TOPIC, offset), 7).await;
+        match answer.map(|answer| answer.topics[0].partitions[0].error_code) {
+            Ok(0) => history.borrow_mut().committed(group, offset),
+            Err(Broken) | Ok(REQUEST_TIMED_OUT) => group += 1,
+            Ok(code) => {
+                history.borrow_mut().refused = format!("node {coordinator} to a commit: {code}");
+            }
+        }
+        client.shard.sleep(Duration::from_millis(client.shard.random() % 200)).await;
+    }
+    history.borrow_mut().finished += 1;
+}
+
+/// Asks every node for the offsets of the groups; those that do not coordinate a group must not answer.
+pub async fn watch_offsets(client: ClusterClient, history: Shared, first: usize) {
+    let mut group = first;
+    loop {
+        let node = client.random_node();
+        let least = history.borrow().offset_of(group);
+        let name = format!("group {group}");
+        let answer = client.ask(node, &committed_request(&name, TOPIC), 7).await;
+        if let Some(answer) = answer.ok().filter(|answer| answer.error_code == 0) {
+            let offset = answer.topics[0].partitions[0].committed_offset;
+            history.borrow_mut().offset_read(node, group, least, offset);
+        }
+        if history.borrow().offset_of(group + 1) >= 0 {
+            group += 1;
+        }
+        client.pause().await;
+    }
+}
+
+/// Everything that one replica has of a partition, up to `end`.
+pub async fn read_replica(
+    client: &ClusterClient,
+    node: usize,
+    partition: usize,
+    end: i64,
+) -> Result<Vec<Stored>, String> {
+    let (mut all, mut position) = (Vec::new(), 0);
+    while position < end {
+        let request = fetch_request(TOPIC, partition, position);
+        let Ok(answer) = client.ask(node, &request, 11).await else { continue };
+        let told = &answer.responses[0].partitions[0];
+        if told.error_code != 0 || told.records.as_ref().is_none_or(Bytes::is_empty) {
+            client.pause().await;
+            continue;
+        }
+        let found = stored(told.records.clone().unwrap_or_default())?;
+        position = found.last().map_or(position, |batch: &Stored| batch.next);
+        all.extend(found);
+    }
+    Ok(all)
+}
+
+/// Reads every replica of every partition from its first offset to the end, and judges it.
+pub async fn audit(
+    client: &ClusterClient,
+    history: &Shared,
+    partitions: usize,
+) -> Result<(), String> {
+    for partition in 0..partitions {
+        let (end, nodes) = loop {
+            if let Ok(found) = client.end_and_replicas(partition).await {
+                break found;
+            }
+            client.pause().await;
+        };
+        let mut first: Option<Vec<Stored>> = None;
+        for node in nodes {
+            let all = read_replica(client, node, partition, end).await?;
+            history.borrow().judge(node, partition, &all)?;
+            if first.get_or_insert_with(|| all.clone()) != &all {
+                return Err(format!("DIVERGED: partition {partition} on node {node}"));
+            }
+        }
+    }
+    Ok(())
+}

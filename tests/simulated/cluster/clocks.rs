@@ -1,0 +1,54 @@
+//! A node whose clock is wrong.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use net::builder::BatchBuilder;
+
+use crate::cluster::client::produce_request;
+use crate::cluster::ground::Cluster;
+
+const DAY_MS: i64 = 24 * 3600 * 1000;
+const EARLIEST: i64 = -2;
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Retention is a week. The replicas on the other nodes would delete everything too.
+#[test]
+fn a_clock_that_is_ahead_deletes_nothing() {
+    let cluster = Cluster::tuned(4, &[Duration::ZERO; 3], |options| {
+        for check in ["log.retention.check.interval.ms", "offsets.retention.check.interval.ms"] {
+            options.settings = options.settings.clone().with(check, "1000").expect("known");
+        }
+    });
+    cluster.await_starts(1);
+    let coordinator = Rc::new(Cell::new(0));
+    let found = coordinator.clone();
+    cluster.client(move |client| {
+        let found = found.clone();
+        async move {
+            client.acquainted(3).await;
+            assert_eq!(client.create(1, "spread", 3, 3).await, 0);
+            for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
+                let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"new"));
+                let request =
+                    produce_request("spread", partition, batch.build().expect("a batch").bytes);
+                let answer = client.call(leader, &request, 9).await;
+                assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            }
+            found.set(client.coordinator(1, "readers").await);
+            while client.commit(found.get(), "readers", 1).await != 0 {
+                client.shard.sleep(PAUSE).await;
+            }
+        }
+    });
+    let wrong = coordinator.get();
+    cluster.world.set_wall_clock(cluster.node(wrong), 30 * DAY_MS);
+    cluster.world.run_for(Duration::from_secs(5));
+    cluster.client(move |client| async move {
+        for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
+            assert_eq!(client.offset_at(leader, partition, EARLIEST).await, (0, 0));
+        }
+        assert_eq!(client.committed(wrong, "readers").await, Some(1));
+    });
+}

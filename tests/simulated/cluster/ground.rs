@@ -1,0 +1,383 @@
+//! A simulated cluster, and clients that find their way in it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rt::sim::{CrashKind, Disk, DiskImage, NodeId, World, WorldOptions};
+use rt::{Shard, ShardId};
+use shards::config::{
+    ClusterOptions, DiscoveryOptions, FlushMode, Method, Options, PeerOptions, Settings,
+};
+use shards::{lifecycle, metadata};
+
+use crate::cluster::client::ClusterClient;
+
+pub const PORT: u16 = 9092;
+const RAFT_PORT: u16 = 9093;
+pub const SHARDS: u16 = 2;
+pub const LIMIT: Duration = Duration::from_secs(60);
+/// So that some batches are staged, and most are not.
+const STAGED_MIN_BYTES: u32 = 5_000;
+/// What a stop in order may take for its segments.
+const STOP_LIMIT: Duration = Duration::from_secs(2);
+/// The slowest disk takes five seconds for each operation, and a stop may wait for more than ten.
+const SLOWEST_STOP: Duration = Duration::from_secs(300);
+
+/// What brokers said that did not start.
+type Refusals = Rc<RefCell<Vec<(i32, String)>>>;
+/// How often each broker began to serve.
+type Starts = Rc<RefCell<BTreeMap<i32, u32>>>;
+/// Every cluster id that a broker served.
+type Ids = Rc<RefCell<BTreeSet<String>>>;
+type Stops = Rc<RefCell<StopOrders>>;
+/// A broker that goes on alone at its next start.
+type Survivor = Rc<Cell<Option<i32>>>;
+
+#[derive(Default)]
+struct StopOrders {
+    /// Brokers that are to stop in order.
+    given: BTreeSet<i32>,
+    /// Brokers that take no such order yet, because their first shard is starting.
+    starting: BTreeSet<i32>,
+}
+
+pub struct Cluster {
+    pub world: World,
+    /// Broker ids are 1, 2, ...
+    nodes: Vec<NodeId>,
+    refusals: Refusals,
+    serving: Starts,
+    ids: Ids,
+    stops: Stops,
+    survivor: Survivor,
+    empty_disk: DiskImage,
+}
+
+fn host(node: usize) -> String {
+    format!("broker{node}")
+}
+
+pub fn options(node: usize, nodes: usize) -> Options {
+    let id = metadata::NodeId(node as i32);
+    let mut options = Options::new(id, PathBuf::from("/data"));
+    options.settings =
+        Settings::new(id).with("broker.rack", &format!("rack{node}")).expect("a known setting");
+    options.settings =
+        options.settings.with("offsets.topic.num.partitions", "3").expect("a known setting");
+    options.settings =
+        options.settings.with("offsets.topic.replication.factor", "3").expect("known");
+    options.wal_flush = FlushMode::Fdatasync;
+    options.wal_file_bytes = Some(128 << 10);
+    options.wal_budget_bytes = 2 << 20;
+    options.disk_reserve_bytes = 512 << 10;
+    options.staged_min_bytes = STAGED_MIN_BYTES;
+    options.advertised_addr = Some(host(node));
+    options.advertised_port = Some(PORT);
+    let peer = |node: usize| PeerOptions {
+        node: metadata::NodeId(node as i32),
+        host: host(node),
+        kafka_port: PORT,
+        raft_port: RAFT_PORT,
+    };
+    let peers = (1..=nodes).map(peer).collect();
+    let name = "test".to_owned();
+    options.cluster = Some(ClusterOptions { name, peers, ..ClusterOptions::default() });
+    options
+}
+
+/// The first broker founds a cluster alone. The others join it through the one before them, and nobody lists
+/// anybody.
+pub fn joining(node: usize, nodes: usize) -> Options {
+    let mut options = options(node, nodes);
+    if let Some(cluster) = &mut options.cluster {
+        cluster.peers.retain(|peer| peer.node.0 == node as i32);
+        cluster.join.extend((node > 1).then(|| format!("{}:{RAFT_PORT}", host(node - 1))));
+    }
+    options
+}
+
+/// The brokers know how many of them found the cluster, and find each other in DNS.
+pub fn discovering(node: usize, nodes: usize) -> Options {
+    let mut options = options(node, nodes);
+    if let Some(cluster) = &mut options.cluster {
+        cluster.peers.retain(|peer| peer.node.0 == node as i32);
+        let method = Method::Dns { srv: "Test.".to_owned(), server: None };
+        cluster.discovery = Some(DiscoveryOptions { method, expected: 3, founds: true });
+    }
+    options
+}
+
+impl Cluster {
+    /// So many brokers, started at once; none serves yet.
+    pub fn new(seed: u64, nodes: usize) -> Cluster {
+        Cluster::started_at(seed, &vec![Duration::ZERO; nodes])
+    }
+
+    /// A broker for each of these times, at which it is started first.
+    pub fn started_at(seed: u64, times: &[Duration]) -> Cluster {
+        Cluster::tuned(seed, times, |_| {})
+    }
+
+    /// The same with other options.
+    pub fn tuned(seed: u64, times: &[Duration], tune: fn(&mut Options)) -> Cluster {
+        Cluster::with_options(seed, times, move |node, nodes| {
+            let mut options = options(node, nodes);
+            tune(&mut options);
+            options
+        })
+    }
+
+    /// The same with options that follow from a broker's id and the number of brokers.
+    pub fn with_options(
+        seed: u64,
+        times: &[Duration],
+        options: impl Fn(usize, usize) -> Options + Clone + 'static,
+    ) -> Cluster {
+        let machines =
+            WorldOptions { disk_bytes: 1 << 30, tasks_per_turn_max: 16, ..WorldOptions::default() };
+        let world = World::new(seed, machines);
+        let (refusals, serving, ids) = (Refusals::default(), Starts::default(), Ids::default());
+        let (stops, survivor) = (Stops::default(), Survivor::default());
+        let brokers = (1..).zip(times).map(|(node, time)| {
+            let seen = (refusals.clone(), serving.clone(), ids.clone(), stops.clone());
+            let survivor = survivor.clone();
+            let (first, nodes) = (world.now() + *time, times.len());
+            let options = options.clone();
+            world.add_node(&host(node), SHARDS, move |shard| {
+                let (seen, options) = (seen.clone(), options(node, nodes));
+                let survivor = survivor.clone();
+                async move {
+                    shard.sleep_until(first).await;
+                    if survivor.get() == Some(node as i32) && shard.id() == ShardId(0) {
+                        stand_alone(&shard, &options).await;
+                    }
+                    broker(shard, node, options, seen).await;
+                }
+            })
+        });
+        let nodes: Vec<NodeId> = brokers.collect();
+        let empty_disk = world.disk(nodes[0]).after(CrashKind::Kill, 0);
+        Cluster { world, nodes, refusals, serving, ids, stops, survivor, empty_disk }
+    }
+
+    /// Kills a broker and takes its data folder away; it does not run afterwards. Gives the disk.
+    pub fn wipe(&self, node: usize) -> DiskImage {
+        self.crash(node, CrashKind::Kill);
+        let disk = self.world.disk(self.nodes[node - 1]);
+        let lost = disk.after(CrashKind::Kill, 0);
+        disk.replace(&self.empty_disk);
+        lost
+    }
+
+    /// Gives a broker that does not run another disk.
+    pub fn replace_disk(&self, node: usize, disk: &DiskImage) {
+        self.world.disk(self.nodes[node - 1]).replace(disk);
+    }
+
+    /// Waits until a broker refuses to start, and gives its reason.
+    pub fn await_refusal_of(&self, node: i32) -> String {
+        let before = self.refusals.borrow().len();
+        let refused = |_: &World| self.refusals.borrow().len() > before;
+        assert!(self.world.run_until(refused, LIMIT), "node {node} does not say anything");
+        let refusals = self.refusals.borrow();
+        let (who, reason) = refusals.last().expect("there is one more");
+        assert_eq!(*who, node);
+        reason.clone()
+    }
+
+    /// Waits until every broker has begun to serve so many times.
+    pub fn await_starts(&self, starts: u32) {
+        let serve = |_: &World| {
+            let serving = self.serving.borrow();
+            serving.len() == self.nodes.len() && serving.values().all(|count| *count >= starts)
+        };
+        let served = self.world.run_until(serve, LIMIT);
+        assert!(
+            served,
+            "serving: {:?}, refused: {:?}",
+            self.serving.borrow(),
+            self.refusals.borrow()
+        );
+    }
+
+    pub fn await_start_of(&self, node: i32, starts: u32) {
+        let serves = |_: &World| self.serving.borrow().get(&node) >= Some(&starts);
+        assert!(self.world.run_until(serves, LIMIT), "refused: {:?}", self.refusals.borrow());
+    }
+
+    /// Whether any broker has begun to serve.
+    pub fn serves(&self) -> bool {
+        !self.serving.borrow().is_empty()
+    }
+
+    /// The cluster's id, on which all nodes agree.
+    pub fn id(&self) -> String {
+        let ids = self.ids.borrow();
+        assert_eq!(ids.len(), 1, "one cluster");
+        ids.iter().next().cloned().expect("there is one")
+    }
+
+    pub fn crash(&self, node: usize, kind: CrashKind) {
+        self.world.crash(self.nodes[node - 1], kind);
+    }
+
+    /// Has a broker stop as by SIGTERM and SIGCONT, and waits until it has. As in the binary, one
+    /// that is still starting ends where it is.
+    pub fn stop(&self, node: usize) {
+        if self.stops.borrow().starting.contains(&(node as i32)) {
+            return self.crash(node, CrashKind::Kill);
+        }
+        self.stops.borrow_mut().given.insert(node as i32);
+        let id = self.nodes[node - 1];
+        self.world.resume(id);
+        let stopped = self.world.run_until(|world| !world.is_running(id), SLOWEST_STOP);
+        self.stops.borrow_mut().given.remove(&(node as i32));
+        assert!(stopped, "node {node} does not stop when it is told to");
+    }
+
+    /// Loses everything that one node sends to another, until all links are healed.
+    pub fn block(&self, from: usize, to: usize) {
+        self.world.block_link(self.nodes[from - 1], self.nodes[to - 1]);
+    }
+
+    /// Holds back everything between a node and the other nodes. Clients still reach it.
+    pub fn isolate(&self, node: usize) {
+        let alone = self.nodes[node - 1];
+        for other in self.nodes.iter().filter(|other| **other != alone) {
+            self.world.block_link(alone, *other);
+            self.world.block_link(*other, alone);
+        }
+    }
+
+    /// The simulator's name of a broker.
+    pub fn node(&self, node: usize) -> NodeId {
+        self.nodes[node - 1]
+    }
+
+    pub fn is_running(&self, node: usize) -> bool {
+        self.world.is_running(self.node(node))
+    }
+
+    pub fn disk(&self, node: usize) -> Disk<'_> {
+        self.world.disk(self.nodes[node - 1])
+    }
+
+    pub fn restart(&self, node: usize) {
+        self.world.restart(self.nodes[node - 1]);
+    }
+
+    /// Starts a broker that goes on without the others; it does not run yet. At first it is interrupted after so many
+    /// operations of its disk, if any.
+    pub fn force(&self, node: usize, interrupted: u64) {
+        self.survivor.set(Some(node as i32));
+        if interrupted > 0 {
+            self.restart_until(node, interrupted, CrashKind::PowerCut);
+        }
+        self.revive(node);
+        self.survivor.set(None);
+    }
+
+    /// Starts a broker again, and waits until it serves.
+    pub fn revive(&self, node: usize) {
+        let node_id = node as i32;
+        let before = self.serving.borrow().get(&node_id).copied().unwrap_or_default();
+        self.restart(node);
+        self.await_start_of(node_id, before + 1);
+    }
+
+    /// Starts a node, and takes it down when its disk has begun or finished so many operations; at the
+    /// latest after a few seconds.
+    pub fn restart_until(&self, node: usize, operations: u64, kind: CrashKind) {
+        let id = self.nodes[node - 1];
+        let until = self.world.disk(id).operations() + operations;
+        self.world.crash_at_disk_operation(id, until, kind);
+        self.restart(node);
+        if !self.world.run_until(|world| !world.is_running(id), Duration::from_secs(3)) {
+            self.world.crash_at_disk_operation(id, u64::MAX, kind);
+            self.world.crash(id, kind);
+        }
+    }
+
+    /// Runs a client to its end.
+    pub fn client<F>(&self, body: impl Fn(ClusterClient) -> F + 'static)
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        let done = self.begin_client(body);
+        assert!(self.world.run_until(|_| done.get(), LIMIT), "a client waits for ever");
+    }
+
+    /// Starts a client that runs beside everything else; the flag says when it has finished.
+    pub fn begin_client<F>(&self, body: impl Fn(ClusterClient) -> F + 'static) -> Rc<Cell<bool>>
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        let (done, body) = (Rc::new(Cell::new(false)), Rc::new(body));
+        let addresses: Vec<IpAddr> =
+            self.nodes.iter().map(|node| self.world.address(*node)).collect();
+        let flag = done.clone();
+        self.world.add_node("client", 1, move |shard| {
+            let (flag, body, addresses) = (flag.clone(), body.clone(), addresses.clone());
+            async move {
+                body(ClusterClient { shard, addresses }).await;
+                flag.set(true);
+            }
+        });
+        done
+    }
+}
+
+async fn stand_alone(shard: &Shard, options: &Options) {
+    let data = shard.open_dir(&options.data_dir).await.expect("a folder");
+    let remains = bootstrap::Remains::read(shard, &data).await.expect("the data of a member");
+    if remains.survey.others.is_empty() {
+        return;
+    }
+    let own = options.cluster.as_ref().map(|cluster| &cluster.peers).expect("a member");
+    let own = own.iter().find(|peer| peer.node == options.settings.node()).expect("this node");
+    let log_options = |shards| options.wal_options(shards, wal::Flush::Fdatasync);
+    let done = remains.stand_alone(shard, &data, own, log_options).await;
+    done.expect("it can go on alone");
+}
+
+async fn broker(
+    shard: Shard,
+    node: usize,
+    options: Options,
+    (refusals, serving, ids, stops): (Refusals, Starts, Ids, Stops),
+) {
+    if shard.id() == ShardId(0) {
+        stops.borrow_mut().starting.insert(node as i32);
+    }
+    match bootstrap::start(&shard, &Arc::new(options), |_| {}).await {
+        Ok(broker) => {
+            if shard.id() == ShardId(0) {
+                stops.borrow_mut().starting.remove(&(node as i32));
+                ids.borrow_mut().insert(broker.image().cluster_id());
+                *serving.borrow_mut().entry(node as i32).or_default() += 1;
+            }
+            while !stops.borrow().given.contains(&(node as i32)) {
+                let pause = shard.sleep(Duration::from_millis(100));
+                if shard.id() != ShardId(0) {
+                    pause.await;
+                } else if let rt::Either::Left(reason) =
+                    rt::either(broker.controller().ended(), pause).await
+                {
+                    refusals.borrow_mut().push((node as i32, reason.to_string()));
+                    return shard.stop_node();
+                }
+            }
+            lifecycle::stop(broker, STOP_LIMIT).await;
+        }
+        Err(error) => {
+            refusals.borrow_mut().push((node as i32, error.to_string()));
+            shard.stop_node();
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Many partitions in which nothing happens: what they cost, and what wakes them.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::CreateTopicsRequest;
+use rt::sim::{for_seeds, CrashKind, World};
+
+use crate::cluster::client::{name, ClusterClient};
+use crate::cluster::ground::Cluster;
+use crate::cluster::write;
+
+const TOPICS: usize = 12;
+const PARTITIONS: usize = 10;
+/// The topics of a node whose disk is replaced; each has one partition.
+const EMPTY_TOPICS: usize = 400;
+const WINDOW: Duration = Duration::from_secs(20);
+/// Until all groups rest, however they were woken.
+const SETTLE: Duration = Duration::from_secs(4);
+
+fn topic(number: usize) -> String {
+    format!("idle-{number}")
+}
+
+/// How many steps the nodes take in a while.
+fn steps(world: &World) -> usize {
+    let (end, mut steps) = (world.now() + WINDOW, 0);
+    while world.now() < end && world.step() {
+        steps += 1;
+    }
+    steps
+}
+
+async fn create_all(client: &ClusterClient) {
+    for number in 0..TOPICS {
+        assert_eq!(client.create(1, &topic(number), PARTITIONS, 3).await, 0);
+    }
+}
+
+async fn all_in_sync(client: &ClusterClient, asked: usize) {
+    for number in 0..TOPICS {
+        client.in_sync(asked, &topic(number), &[1, 2, 3]).await;
+    }
+}
+
+async fn create_empty_topics(client: &ClusterClient) {
+    let one = CreatableTopic::default().with_num_partitions(1).with_replication_factor(3);
+    let topics = (0..EMPTY_TOPICS).map(|number| one.clone().with_name(name(&topic(number))));
+    let request =
+        CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(30_000);
+    assert!(client.call(1, &request, 5).await.topics.iter().all(|it| it.error_code == 0));
+}
+
+/// Waits until the empty topics and "spread" have three replicas in sync.
+async fn fully_replicated(client: &ClusterClient, asked: usize) {
+    loop {
+        let topics = client.metadata(asked).await.topics;
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        if partitions.filter(|it| it.isr_nodes.len() == 3).count() == EMPTY_TOPICS + 3 {
+            return;
+        }
+        client.shard.sleep(Duration::from_millis(200)).await;
+    }
+}
+
+fn settled(seed: u64) -> Cluster {
+    let cluster = Cluster::new(seed, 3);
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 3, 3).await, 0);
+        write(&client, 1, 0..4).await;
+    });
+    cluster.world.run_for(SETTLE);
+    cluster
+}
+
+/// Groups that rest exchange nothing, and have new leaders at once when a node dies.
+#[test]
+fn idle_partitions_cost_next_to_nothing() {
+    let cluster = settled(1);
+    let few = steps(&cluster.world);
+    cluster.client(|client| async move {
+        create_all(&client).await;
+        all_in_sync(&client, 1).await;
+    });
+    cluster.world.run_for(SETTLE);
+    let many = steps(&cluster.world);
+    assert!(many < few + few / 4, "{many} steps with many partitions, {few} with few");
+
+    cluster.crash(3, CrashKind::Kill);
+    cluster.client(|client| async move {
+        let since = client.shard.now();
+        for number in 0..TOPICS {
+            client.leaders_but(1, &topic(number), 3).await;
+        }
+        let took = client.shard.now() - since;
+        assert!(took < Duration::from_secs(1), "partitions had no leader for {took:?}");
+    });
+}
+
+/// A node loses its disk. Its successor gets all replicas back, also those without records.
+#[test]
+fn a_replaced_disk_is_filled_again() {
+    for_seeds("cluster::idle::a_replaced_disk", 2, |seed| {
+        let cluster = settled(seed);
+        let lost = 1 + seed as usize % 3;
+        let asked = lost % 3 + 1;
+        cluster.client(move |client| async move {
+            create_empty_topics(&client).await;
+            fully_replicated(&client, asked).await;
+        });
+        cluster.wipe(lost);
+        cluster.client(move |client| async move { client.unregister(asked, lost).await });
+        cluster.revive(lost);
+        cluster.client(move |client| async move {
+            let since = client.shard.now();
+            fully_replicated(&client, asked).await;
+            let took = client.shard.now() - since;
+            assert!(took < Duration::from_secs(15), "it took {took:?}");
+        });
+        // The new replicas have the records: one of the others is not needed any more.
+        cluster.crash(asked, CrashKind::Kill);
+        cluster.client(move |client| async move {
+            client.leaders_but(lost, "spread", asked).await;
+            write(&client, lost, 4..5).await;
+        });
+    });
+}

@@ -1,0 +1,149 @@
+//! Replicas are moved from node to node, also while nodes fail.
+
+use std::time::Duration;
+
+use rt::sim::{for_seeds, CrashKind, DiskFaults};
+
+use crate::cluster::client::ClusterClient;
+use crate::cluster::elections::with_records;
+use crate::cluster::ground::Cluster;
+use crate::cluster::write;
+
+const PAUSE: Duration = Duration::from_millis(50);
+
+impl ClusterClient {
+    /// Waits until partition 0 has exactly these replicas, all in sync, and the first one leads it.
+    async fn moved(&self, asked: usize, nodes: &[i32]) {
+        loop {
+            let topics = self.metadata(asked).await.topics;
+            let found =
+                topics.iter().find(|topic| &*topic.name.as_ref().expect("a name").0 == "spread");
+            let partition = &found.expect("the topic").partitions[0];
+            let mut in_sync: Vec<i32> = partition.isr_nodes.iter().map(|node| node.0).collect();
+            let replicas: Vec<i32> = partition.replica_nodes.iter().map(|node| node.0).collect();
+            in_sync.sort_by_key(|node| nodes.iter().position(|wanted| wanted == node));
+            if replicas == nodes && in_sync == nodes && partition.leader_id.0 == nodes[0] {
+                return;
+            }
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Each of four nodes has the partition for some time, and one dies during each move. All records stay.
+#[test]
+fn a_partition_moves_through_the_cluster_while_nodes_fail() {
+    for_seeds("cluster::moves", 4, |seed| {
+        let cluster = Cluster::new(seed, 4);
+        cluster.await_starts(1);
+        cluster.client(|client| async move {
+            assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+            write(&client, 1, 0..20).await;
+        });
+        let homes = [vec![1, 2, 3], vec![4, 2, 3], vec![4, 1, 2], vec![3]];
+        for (round, nodes) in homes.into_iter().enumerate() {
+            let wanted = nodes.clone();
+            cluster.client(move |client| {
+                let wanted = wanted.clone();
+                async move { client.assign(1 + seed as usize % 4, "spread", 0, &wanted).await }
+            });
+            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 800));
+            let dies = 1 + cluster.world.random() as usize % 4;
+            cluster.crash(dies, CrashKind::PowerCut);
+            cluster.world.run_for(Duration::from_millis(cluster.world.random() % 3000));
+            cluster.restart(dies);
+            cluster.client(move |client| {
+                let nodes = nodes.clone();
+                async move {
+                    client.moved(dies, &nodes).await;
+                    let first = 20 + 2 * round as i64;
+                    write(&client, dies, first..first + 2).await;
+                    let leader = nodes[0] as usize;
+                    let found = client.fetch(leader, "spread", 0, 0, 11).await;
+                    assert_eq!((found.code, found.records), (0, first as i32 + 2));
+                }
+            });
+        }
+        // Nothing is left of the replicas that have gone.
+        cluster.world.run_for(Duration::from_secs(2));
+        for node in 1..=4 {
+            let files = cluster.disk(node).files();
+            let segments = files.iter().filter(|file| file.to_string_lossy().contains("/topics/"));
+            assert!(node == 3 || segments.count() == 0, "node {node}: {files:?}");
+        }
+    });
+}
+
+/// A replica that is being added is not one of those that `min.insync.replicas` counts: producers go on while
+/// it gets its data, however long that takes.
+#[test]
+fn a_topic_with_one_replica_takes_records_while_it_moves() {
+    let cluster = Cluster::new(1, 3);
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+        client.set(1, "spread", "min.insync.replicas", "2").await;
+        write(&client, 1, 0..1).await;
+    });
+    // Nothing that it gets becomes durable.
+    let slow_by_ns = Duration::from_secs(600).as_nanos() as u64;
+    cluster.disk(2).set_faults(DiskFaults { slow_by_ns, ..DiskFaults::default() });
+    cluster.client(|client| async move {
+        client.assign(1, "spread", 0, &[2]).await;
+        for record in 1..20 {
+            write(&client, 1, record..record + 1).await;
+            client.shard.sleep(PAUSE).await;
+        }
+    });
+    cluster.disk(2).set_faults(DiskFaults::default());
+}
+
+/// A node that was cut off learns at once that its replica has gone and that it has a new one.
+#[test]
+fn a_replica_returns_to_a_node_that_did_not_see_it_go() {
+    for_seeds("cluster::returns", 3, |seed| {
+        let cluster = Cluster::new(seed, 4);
+        cluster.await_starts(1);
+        cluster.client(|client| async move {
+            assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+            client.assign(1, "spread", 0, &[1, 2, 4]).await;
+            client.moved(1, &[1, 2, 4]).await;
+            write(&client, 1, 0..5).await;
+        });
+        match seed {
+            0 => cluster.crash(4, CrashKind::Kill),
+            _ => cluster.isolate(4),
+        }
+        cluster.client(|client| async move {
+            client.assign(1, "spread", 0, &[1, 2, 3]).await;
+            client.moved(1, &[1, 2, 3]).await;
+            client.assign(1, "spread", 0, &[1, 2, 4]).await;
+            write(&client, 1, 5..8).await;
+        });
+        cluster.world.heal_all();
+        if seed == 0 {
+            cluster.restart(4);
+        }
+        cluster.client(|client| async move {
+            client.moved(4, &[1, 2, 4]).await;
+            while client.fetch(4, "spread", 0, 0, 11).await.records < 8 {
+                client.shard.sleep(PAUSE).await;
+            }
+        });
+    });
+}
+
+/// If the live follower went first, the leader would need the dead one for every further change.
+#[test]
+fn a_partition_that_shrinks_loses_its_dead_replica_first() {
+    for dead in [2, 3] {
+        let cluster = with_records(2, 3);
+        cluster.crash(dead, CrashKind::Kill);
+        cluster.world.run_for(Duration::from_secs(3));
+        cluster.client(|client| async move {
+            client.assign(1, "spread", 0, &[1]).await;
+            client.moved(1, &[1]).await;
+            assert_eq!(client.produce(1, "spread", 0, "more").await, (0, 3));
+        });
+    }
+}

@@ -1,0 +1,137 @@
+//! An upgrade while replicas move: every node stops in order and starts again, one after the other. Moves go on
+//! where they were, and no partition refuses records for long.
+
+use std::cell::RefCell;
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+use std::time::Duration;
+
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use net::builder::BatchBuilder;
+use rt::sim::for_seeds;
+use rt::Instant;
+
+use crate::cluster::client::{produce_request, ClusterClient};
+use crate::cluster::ground::{Cluster, LIMIT};
+
+const NODES: usize = 4;
+const PARTITIONS: usize = 20;
+/// Of each partition; all together 200.
+const MOVES: usize = 10;
+const GAP_MAX: Duration = Duration::from_secs(2);
+
+/// For each partition: when it has taken a record last, and the longest time without one.
+type Gaps = Rc<RefCell<Vec<(Instant, Duration)>>>;
+
+/// The replicas after a number of moves; each differs from the one before in one node at least.
+fn replicas(partition: usize, moves: usize) -> Vec<i32> {
+    (0..3).map(|place| 1 + ((partition + moves + place) % NODES) as i32).collect()
+}
+
+async fn probe(client: ClusterClient, gaps: Gaps) {
+    loop {
+        for partition in 0..PARTITIONS {
+            let asked = client.random_node();
+            let batch = BatchBuilder::new().record(0, None, Some(b"probe")).build();
+            let request = produce_request("moving", partition, batch.expect("a batch").bytes);
+            // Whoever is asked names the leader.
+            let mut next = Some(asked);
+            for _ in 0..2 {
+                let Some(node) = next.take() else { break };
+                let Ok(answer) = client.ask(node, &request, 10).await else { break };
+                let told = &answer.responses[0].partition_responses[0];
+                if told.error_code == 0 {
+                    let now = client.shard.now();
+                    let (last, longest) = &mut gaps.borrow_mut()[partition];
+                    *longest = (*longest).max(now.saturating_since(*last));
+                    *last = now;
+                }
+                let leader = usize::try_from(told.current_leader.leader_id.0).ok();
+                next = leader.filter(|_| told.error_code != 0);
+            }
+        }
+        client.shard.sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Asks for these rounds of moves, one after the other, without waiting for the last one.
+async fn move_all(client: ClusterClient, rounds: RangeInclusive<usize>) {
+    for moves in rounds {
+        for partition in 0..PARTITIONS {
+            let nodes = replicas(partition, moves);
+            while !client.try_assign(client.random_node(), "moving", partition as i32, &nodes).await
+            {
+                client.shard.sleep(Duration::from_millis(50)).await;
+            }
+        }
+        client.shard.sleep(Duration::from_millis(500)).await;
+    }
+}
+
+#[test]
+fn nodes_restart_in_turn_while_replicas_move() {
+    for_seeds("--test simulated cluster::rolling::", 1, |seed| {
+        let cluster = Cluster::new(seed, NODES);
+        cluster.await_starts(1);
+        cluster.client(|client| async move {
+            client.acquainted(NODES).await;
+            assert_eq!(client.create(1, "moving", PARTITIONS, 3).await, 0);
+            client.leaders(1, "moving").await;
+        });
+        let gaps = Gaps::new(RefCell::new(vec![(cluster.world.now(), Duration::ZERO); PARTITIONS]));
+        let probed = gaps.clone();
+        cluster.begin_client(move |client| probe(client, probed.clone()));
+        for node in 1..=NODES {
+            cluster.world.run_for(Duration::from_secs(2));
+            let rounds = (node - 1) * MOVES / NODES + 1..=node * MOVES / NODES;
+            let moved = cluster.begin_client(move |client| move_all(client, rounds.clone()));
+            let asked = node % NODES + 1;
+            // The node stops and starts again while partitions are moving.
+            cluster.client(move |client| async move { client.moves_under_way(asked).await });
+            cluster.stop(node);
+            cluster.client(move |client| async move { client.moves_under_way(asked).await });
+            cluster.revive(node);
+            assert!(cluster.world.run_until(|_| moved.get(), LIMIT), "moves are refused");
+        }
+        cluster.client(|client| async move {
+            for partition in 0..PARTITIONS {
+                let nodes = replicas(partition, MOVES);
+                client.arrived("moving", partition, &nodes).await;
+            }
+        });
+        // A partition that never takes a record again has one long gap at the end.
+        cluster.world.run_for(GAP_MAX);
+        let now = cluster.world.now();
+        let gap = |(last, longest): &(Instant, Duration)| now.saturating_since(*last).max(*longest);
+        let longest = gaps.borrow().iter().map(gap).max();
+        println!("seed {seed}: no partition took nothing for more than {longest:?}");
+        assert!(longest <= Some(GAP_MAX), "a partition took nothing for {longest:?}");
+    });
+}
+
+impl ClusterClient {
+    /// Waits until a node lists moves of at least a quarter of the partitions.
+    async fn moves_under_way(&self, asked: usize) {
+        let request = ListPartitionReassignmentsRequest::default().with_topics(None);
+        loop {
+            let topics = self.call(asked, &request, 0).await.topics;
+            if topics.iter().any(|topic| topic.partitions.len() >= PARTITIONS / 4) {
+                return;
+            }
+            self.shard.sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Waits until a partition has exactly these replicas, all in sync, and no move is under way.
+    async fn arrived(&self, topic: &str, partition: usize, nodes: &[i32]) {
+        loop {
+            let shown = self.partitions(self.random_node(), topic).await;
+            let Some(shown) = shown.get(partition) else { continue };
+            let replicas: Vec<i32> = shown.replica_nodes.iter().map(|node| node.0).collect();
+            if replicas == nodes && shown.isr_nodes.len() == nodes.len() {
+                return;
+            }
+            self.shard.sleep(Duration::from_millis(50)).await;
+        }
+    }
+}

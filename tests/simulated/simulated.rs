@@ -1,0 +1,8 @@
+//! Whole brokers in the simulator: virtual time, disks and networks, and one seed for each run.
+//!
+//! One program for all of them, so that the broker's generic code is compiled and linked once.
+
+mod cluster;
+mod disk;
+mod node;
+mod simulation;

@@ -1,0 +1,74 @@
+//! Deliberate faults of the broker are revealed, each by several seeds and by the rule that it breaks.
+//!
+//! One node with one voter cannot show every fault: votes need three (`raft/tests/cluster.rs`).
+
+use rt::sim::assert_revealed;
+use rt::Mutation;
+
+use crate::simulation::scenario::{self, Faults};
+
+/// Asserts that at least five of the first `seeds` seeds reveal a fault, and that every failure
+/// contains one of the `signs`.
+fn is_revealed(mutation: Mutation, faults: Faults, seeds: u64, signs: &[&str]) {
+    assert_revealed(mutation, seeds, signs, |seed| {
+        let outcome = scenario::run(seed, faults, Some(mutation));
+        outcome.map(drop).map_err(|violation| violation.to_string())
+    });
+}
+
+#[test]
+fn mutation_acknowledge_before_sync() {
+    let signs = ["WENTBACK: the high watermark", "LOST"];
+    is_revealed(Mutation::AcknowledgeBeforeSync, Faults::Acknowledgements, 20, &signs);
+}
+
+#[test]
+fn mutation_empty_ready_reported_early() {
+    let signs = ["WENTBACK: the high watermark", "LOST"];
+    is_revealed(Mutation::EmptyReadyReportedEarly, Faults::Acknowledgements, 20, &signs);
+}
+
+#[test]
+fn mutation_recover_without_sync() {
+    is_revealed(Mutation::RecoverWithoutSync, Faults::Acknowledgements, 60, &["LOST"]);
+}
+
+#[test]
+fn mutation_recycle_without_relocation() {
+    is_revealed(
+        Mutation::RecycleWithoutRelocation,
+        Faults::Crashes,
+        20,
+        &["LOST", "no live record"],
+    );
+}
+
+#[test]
+fn mutation_accept_stale_block() {
+    is_revealed(Mutation::AcceptStaleBlock, Faults::Crashes, 20, &["LOST", "no live record"]);
+}
+
+#[test]
+fn mutation_ignore_checksum() {
+    is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &["INVENTED", "LOST"]);
+}
+
+#[test]
+fn mutation_checkpoint_before_sync() {
+    // If the offsets of groups are lost, their coordinator is not available.
+    let signs = ["LOST", "refused: coordinator 15"];
+    is_revealed(Mutation::CheckpointBeforeSync, Faults::Crashes, 20, &signs);
+}
+
+#[test]
+fn mutation_dedupe_window_of_one() {
+    let signs = ["DIVERGED: producer"];
+    is_revealed(Mutation::DedupeWindowOfOne, Faults::Crashes, 100, &signs);
+}
+
+/// It takes ten seconds; the log has a test of its own for this fault (`shards/log/src/tests/power.rs`).
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_pointer_before_payload() {
+    is_revealed(Mutation::PointerBeforePayload, Faults::Acknowledgements, 100, &["LOST"]);
+}
