@@ -1,4 +1,4 @@
-//! A small Kafka client over `rt` streams, for the command line, tests, and forwarding.
+//! A small Kafka client over `rt` streams, for the command line and tests.
 //!
 //! Sends any request in a version that the caller chooses, one after another or pipelined, and
 //! checks that answers arrive in order. The caller handles retries, metadata and reconnecting.

@@ -4,7 +4,7 @@
 //! order. Reading and writing are two futures that the connection's only task polls together: first
 //! reading, then writing, and again as long as writing has made room for more reading. So the two
 //! need no wakers for each other; they share the [`Pipeline`]. Holds no borrow across an await.
-//! Connections are closed as in kafka.md section 1: an invalid request gets no answer.
+//! Connections are closed as in kafka-semantics.md section 1: an invalid request gets no answer.
 
 use std::cell::{Cell, RefCell};
 use std::future::{poll_fn, Future};

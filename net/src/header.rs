@@ -1,4 +1,4 @@
-//! Decodes request headers and encodes response headers (kafka.md section 1).
+//! Decodes request headers and encodes response headers (kafka-semantics.md section 1).
 //!
 //! A request header has version 1, or version 2 if the API's version is flexible. The client id has
 //! a 16-bit length in both. A response header is the correlation id, followed by an empty set of

@@ -3,7 +3,7 @@
 //! ApiVersions answers, the checks of request headers and the header formats all use this table.
 //! APIs that Kafka 4.4 has and this broker has not are in `refused.rs`. The ranges are those
 //! of Kafka 4.4.0. Golden files contain the table: `net/tests/golden/apis.txt`, and
-//! `CONFORMANCE.md` for users. Constant data, on every shard.
+//! `docs/reference/kafka-apis.md` for users. Constant data, on every shard.
 
 use kafka_protocol::messages::ApiKey;
 

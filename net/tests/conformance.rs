@@ -1,4 +1,4 @@
-//! Writes `CONFORMANCE.md`: the registry for users, with notes on each API.
+//! Writes `docs/reference/kafka-apis.md`: the registry for users, with notes on each API.
 //!
 //! Owns the notes: why an API is absent, and where answers differ from Kafka's on purpose.
 //! `tests/differential` compares answers with a running Kafka field by field, and lists every
@@ -11,7 +11,7 @@ use chronik_net::registry::APIS;
 use kafka_protocol::messages::ApiKey;
 
 const HEAD: &str = "\
-# Conformance with Kafka 4.4
+# Kafka APIs
 
 Every API of a Kafka 4.4.0 broker, the versions that Kafka advertises, and those that Chronik serves. A test writes this
 file from the table that the broker itself uses (`net/src/registry.rs`; `UPDATE_GOLDEN=1 cargo test -p chronik-net`).
@@ -19,8 +19,8 @@ Refused APIs are advertised and answered with error 35, as Kafka does for a feat
 error codes.
 
 `tests/broker/versions.rs` sends every served API to the real binary. `tests/differential` sends thousands
-of requests to Apache Kafka (4.1.1; 4.4.0 for transactions, compaction, KIP-848 and the newest versions) and to this broker, and compares the answers field by field; its `ACCEPTED.md` gives the
-reason for each remaining difference.
+of requests to Apache Kafka 4.4.0 and to this broker, and compares the answers field by field;
+[its table](../../tests/differential/ACCEPTED.md) gives the reason for each remaining difference.
 
 | key | API | Kafka 4.4.0 | served | note |
 |---|---|---|---|---|
@@ -45,7 +45,7 @@ fn note(key: ApiKey) -> &'static str {
              and is not stored, its next batch gets error 19 once; Kafka answers 45, or appends \
              it if the producer is new to the partition."
         }
-        K::Fetch => "Only complete batches are returned. A consumer that names its rack is sent to a follower there without any `replica.selector.class`.",
+        K::Fetch => "Only complete batches are returned. Followers serve consumers too, but no setting gives a node a rack, so none is sent to one.",
         K::Metadata => "A new topic exists when the answer is sent. A topic without name and id gets error 42, not -1.",
         K::OffsetCommit => "A group without a name is refused with error 24.",
         K::OffsetFetch => "A group without a name is refused with error 24. A partition that is named twice has one answer.",
@@ -115,10 +115,10 @@ fn the_table_for_users_is_up_to_date() {
     }
     let (served, all) = (APIS.len(), APIS.len() + REFUSED.len());
     writeln!(text, "\n{served} of {all} APIs are served.").expect("to a string");
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../CONFORMANCE.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/kafka-apis.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, &text).expect("the golden file is writable");
     }
     let golden = std::fs::read_to_string(path).expect("the golden file exists");
-    assert_eq!(golden, text, "CONFORMANCE.md is out of date: run with UPDATE_GOLDEN=1");
+    assert_eq!(golden, text, "kafka-apis.md is out of date: run with UPDATE_GOLDEN=1");
 }

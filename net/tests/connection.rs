@@ -118,7 +118,7 @@ fn acks_0_gets_no_answer_and_a_failed_one_closes() {
     });
 }
 
-/// kafka.md section 1: each of these frames closes the connection without an answer.
+/// kafka-semantics.md section 1: each of these frames closes the connection without an answer.
 #[test]
 fn bad_frames_close_without_an_answer() {
     let length = |length: i32| Bytes::copy_from_slice(&length.to_be_bytes());

@@ -1,8 +1,8 @@
 //! Memory in huge pages, for the buffers that carry records to the disk.
 //!
 //! For a direct write the kernel pins each page of the buffer and lists it for the device. With huge
-//! pages there is one instead of hundreds (perf/runs/2026-12-25-half-the-cost.md). The heap stays in
-//! small pages, because the first byte written to a huge page makes all of it resident.
+//! pages there is one instead of hundreds. The heap stays in small pages, because the first byte
+//! written to a huge page makes all of it resident: that would cost 30 to 50 MB.
 //!
 //! A block is a whole page or half of one. A few freed blocks are kept for reuse, behind a lock that
 //! any thread takes once for each megabyte. Without transparent huge pages, blocks have small ones.

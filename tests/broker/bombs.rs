@@ -13,7 +13,7 @@ use crate::support::wire::Wire;
 const DECOMPRESSED_BYTES: usize = 128 << 20;
 /// Of the topics: snappy makes 6 MiB of the above, the other codecs below one.
 const MESSAGE_MAX: &str = "8388608";
-/// What all of it together may cost the broker (scorecard R22).
+/// What all of it together may cost the broker.
 const MEMORY_BYTES: u64 = 64 << 20;
 
 /// A batch of one record without a key, whose value is zeros.

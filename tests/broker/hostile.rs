@@ -54,8 +54,8 @@ impl Scene {
 }
 
 impl Scene {
-    /// Prints what the neighbour waits for an acknowledged record, with whatever others do; the
-    /// figures of scorecard R23, judged by nobody here.
+    /// Prints what the neighbour waits for an acknowledged record, with whatever others do. No
+    /// test judges these figures.
     pub fn print_waits(&mut self, beside: &str) {
         let mut waits: Vec<Duration> = (0..300)
             .map(|_| {
@@ -66,7 +66,7 @@ impl Scene {
             .collect();
         waits.sort();
         let (median, p99) = (waits[waits.len() / 2], waits[waits.len() * 99 / 100]);
-        println!("R23 {beside}: a neighbour's produce p50 {median:.1?}, p99 {p99:.1?}");
+        println!("{beside}: a neighbour's produce p50 {median:.1?}, p99 {p99:.1?}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Record batches (magic 2): the 61-byte header, its checks and its rewriting.
 //!
 //! Owns everything about a batch that needs no broker state: parsing, the checks of a produced
-//! batch in Kafka's order (kafka.md section 5) with their error codes, the checksum, and the fields
+//! batch in Kafka's order (kafka-semantics.md section 5) with their error codes, the checksum, and the fields
 //! that a broker may rewrite. Assumes that a batch is in memory as one slice. Never decompresses or
 //! reads records: `records.rs` does. Pure; on any shard.
 //!

@@ -254,7 +254,7 @@ fn edited(edit: impl FnOnce(&mut BatchHeader)) -> Batch {
     crate::batch::records::seal(header, &batch.body())
 }
 
-/// kafka.md section 5, check 3, each case with its code.
+/// kafka-semantics.md section 5, check 3, each case with its code.
 #[test]
 fn structure_checks_of_a_produce() {
     let code = |bytes: &[u8], version| {

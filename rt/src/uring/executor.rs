@@ -32,6 +32,7 @@ use crate::{Instant, Shard, ShardId};
 /// How long tasks run before completions are checked.
 const SLICE: Duration = Duration::from_micros(300);
 /// How long they run after one of them has woken another shard or deferred a write to a socket.
+/// With 100 us, the same load takes 14% more processor time.
 const URGENT_DELAY: Duration = Duration::from_micros(50);
 /// Longer than any process runs, and far from overflow.
 const FAR: Duration = Duration::from_secs(3600 * 24 * 365);

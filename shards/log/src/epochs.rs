@@ -103,7 +103,7 @@ impl EpochList {
         self.starts.last().map(|entry| entry.epoch)
     }
 
-    /// OffsetForLeaderEpoch (kafka.md section 8): the epoch to answer, and where it ends.
+    /// OffsetForLeaderEpoch (kafka-semantics.md section 8): the epoch to answer, and where it ends.
     ///
     /// `current` is the leader's epoch. The current epoch ends at `log_end`; for an older one, the
     /// result is the largest epoch up to it that has records, and the start of the next one; for

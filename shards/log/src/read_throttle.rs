@@ -2,11 +2,11 @@
 //!
 //! A disk finishes operations that it has begun, and an I/O scheduler may prefer reads to writes.
 //! Behind reads of 2 MiB by two threads, a log write of 4 KiB took 80 ms on a disk that does it in
-//! 0.2 ms when left alone (mq-deadline over virtio, perf/runs/2026-11-22-reads.md); behind two
+//! 0.2 ms when left alone (mq-deadline over virtio); behind two
 //! reads of 512 KiB 2 ms, of 128 KiB 0.6 ms, at about the same bytes a second. So a shard reads
 //! segments in steps, one at a time. The steps are shorter while records are committed anywhere on
 //! the node; otherwise they are longer, to save system calls. The readers of a shard alternate
-//! after each step.
+//! after each step. The idle I/O class would help only with that scheduler.
 //!
 //! One per shard; the time of the last commit is shared by all shards of the node, as the disk is.
 

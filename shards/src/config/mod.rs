@@ -4,7 +4,7 @@
 //! metrics ([`client_metrics`]). Each has one table of [`Definition`]s; from it come validation,
 //! Describe's answers, the typed values that the broker works with ([`TopicConfig`],
 //! [`BrokerConfig`]), the options of the configuration file that are Kafka's ([`file_option()`]) and
-//! the reference in `reference.md`, a golden file that also says which configurations have no effect
+//! `docs/reference/kafka-configs.md`, a golden file that also says which configurations have no effect
 //! here. What was set lives in `__meta` ([`metadata`]); nothing here keeps state. Pure functions, any
 //! shard.
 

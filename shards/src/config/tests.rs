@@ -488,8 +488,8 @@ fn groups_and_client_metrics_have_rules_too() {
 
 fn reference() -> String {
     let mut text = String::from(
-        "# Kafka configurations: the reference\n\n\
-         Generated from the tables in this folder by the test `the_reference_is_current`; do not edit.\n\
+        "# Kafka configurations\n\n\
+         Generated from the tables in `shards/src/config` by the test `the_reference_is_current`; do not edit.\n\
          A key under \"no effect\" is accepted, checked, kept and described, and changes nothing here.\n",
     );
     let mut section = |title: &str, definitions: Vec<&'static Definition>| {
@@ -521,11 +521,11 @@ fn reference() -> String {
 /// Golden file; `UPDATE_GOLDEN=1 cargo test` rewrites it.
 #[test]
 fn the_reference_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/reference.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/kafka-configs.md");
     let expected = reference();
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, &expected).expect("the source folder is writable");
     }
-    let found = std::fs::read_to_string(path).expect("reference.md lies beside the tables");
-    assert!(found == expected, "config/reference.md is out of date: run with UPDATE_GOLDEN=1");
+    let found = std::fs::read_to_string(path).expect("the page exists");
+    assert!(found == expected, "kafka-configs.md is out of date: run with UPDATE_GOLDEN=1");
 }

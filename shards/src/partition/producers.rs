@@ -44,7 +44,7 @@ const _: () = assert!(MARKS_PER_EXPIRATION + 2 < TIME_MARKS_MAX as i64);
 
 /// The maximum number of producers of a partition. If there are more, the one that was inactive for
 /// the longest time is forgotten, as if it had expired. Without a limit, a client that invents
-/// producer ids could fill the memory: Kafka accepts ids that were never assigned (docs/kafka.md).
+/// producer ids could fill the memory: Kafka accepts ids that were never assigned (kafka-semantics.md).
 pub const PRODUCERS_MAX: usize = 65_536;
 
 /// The producer fields of a batch header.
@@ -279,7 +279,7 @@ impl ProducerStates {
     }
 
     /// Checks the next batch of a producer against the whole log, including uncommitted entries.
-    /// The rules are those of Kafka (docs/kafka.md).
+    /// The rules are those of Kafka (kafka-semantics.md).
     pub fn check(&self, info: &BatchInfo) -> Verdict {
         let Some(producer) = self.producers.get(&info.producer_id) else { return Verdict::Append };
         let epoch = producer.status().expect("a producer has a batch").epoch;

@@ -1,7 +1,7 @@
 //! Checks batches from clients and converts them to the form in which they are stored: everything
 //! in a Produce that depends on the topic's configuration but not on the partition's state.
 //!
-//! Pure. The order of the checks is Kafka's (docs/kafka.md), so that a batch with two faults gets
+//! Pure. The order of the checks is Kafka's (kafka-semantics.md), so that a batch with two faults gets
 //! the same error. The records of an uncompressed batch are checked: their number, offsets and
 //! times. Those of a compressed batch are decompressed only if the header is not enough: to find
 //! missing keys for a compacted topic, when the header's times are out of bounds, or to change the

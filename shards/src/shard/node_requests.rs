@@ -67,7 +67,7 @@ impl NodeRequests {
         let mut fields = Fields::new(body);
         let health = fields.u8().and_then(|is_full| {
             let wall_ms = fields.u64()?;
-            // Earlier builds tell none.
+            // A message without this field sets no limit.
             Ok((is_full == 1, wall_ms, fields.u64().unwrap_or(u64::MAX)))
         });
         match health {

@@ -1,4 +1,4 @@
-//! Transactions and compaction under the faults of `faults.rs`, on one node and on three (R18, R20).
+//! Transactions and compaction under the faults of `faults.rs`, on one node and on three.
 //!
 //! The clients are those of `workers.rs`. On every replica each transaction must be whole or
 //! absent, each committed input must be processed exactly once by each worker, and the table must

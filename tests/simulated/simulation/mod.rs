@@ -1,4 +1,4 @@
-//! The real broker under the simulator; what it is and how to use it stands in README.md here.
+//! The real broker under the simulator. `docs/internals/testing.md` explains it.
 
 mod admin;
 mod audit;

@@ -1,7 +1,7 @@
 //! Frees the space of replaced segments in steps, so that clients come first.
 //!
 //! A file system may discard the blocks of a removed file at once. For 32 MB that held up all writes
-//! to the disk for 18 ms (perf/runs/2026-12-25-exactly-once-security.md). A file that is still open
+//! to the disk for 18 ms, and steps of 256 KiB did not. A file that is still open
 //! keeps its blocks when its name is removed, and can then be shortened a little at a time.
 //! Belongs to one shard.
 

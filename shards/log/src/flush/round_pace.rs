@@ -2,13 +2,13 @@
 //!
 //! A frame of the log is durable only after the disk has finished what it was given before. The
 //! logs of a partition's replicas get a batch at the same time, so their rounds are due at the same
-//! time too. If the nodes share a disk, rounds at full speed delayed frames by 50 to 110 ms
-//! (perf/runs/2026-12-23-rounds.md).
+//! time too. If the nodes share a disk, rounds at full speed delayed frames by 50 to 110 ms. The
+//! amount that is written causes the delay, not the number of syncs.
 //!
 //! Nobody waits for most rounds. Such a round writes short pieces, one after the other, in three
-//! quarters of the time in which its data has arrived. It becomes faster if much more arrives
-//! meanwhile, and goes on at full speed when the log is short of space, when the broker stops, and
-//! when a partition is to be removed. One per shard.
+//! quarters of the time in which its data has arrived; half of that time is too fast. It becomes
+//! faster if much more arrives meanwhile, and goes on at full speed when the log is short of space,
+//! when the broker stops, and when a partition is to be removed. One per shard.
 
 use std::cell::Cell;
 use std::io;

@@ -38,7 +38,8 @@ use crate::syncs::{is_full, Since};
 use crate::types::{CommittedBatch, Local, Offset, PartitionIdentity, Payload, PlanInput};
 
 /// The number of partitions that a round processes concurrently. More of them would not make a
-/// round faster, but delay the writes of the log (perf/runs/2026-11-22-partitions.md).
+/// round faster, but delay the writes of the log: their p99 is 1 to 6 ms beside 4 files, and 8 to
+/// 73 ms beside 32. One `syncfs` for all files would also wait for the writes of other programs.
 const WIDTH: usize = 4;
 /// The number of partitions whose state is updated before other tasks run. Each takes some
 /// microseconds, because its memory is not in the processor's caches; thousands at once would delay

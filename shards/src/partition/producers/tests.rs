@@ -1,4 +1,4 @@
-//! The rules table of kafka.md section 6, row by row; then a property test that a state rolled
+//! The rules table of kafka-semantics.md section 6, row by row; then a property test that a state rolled
 //! back, snapshotted, restored and replayed equals one that only ever saw the surviving log.
 
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! kafka.md section 10: configurations described and altered.
+//! kafka-semantics.md section 10: configurations described and altered.
 
 use kafka_protocol::messages::alter_configs_request as replace;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -1,4 +1,4 @@
-//! kafka.md section 1: frames and headers, well-formed and not.
+//! kafka-semantics.md section 1: frames and headers, well-formed and not.
 
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

@@ -1,4 +1,4 @@
-//! kafka.md section 8: Fetch and its sessions.
+//! kafka-semantics.md section 8: Fetch and its sessions.
 
 use std::time::Duration;
 

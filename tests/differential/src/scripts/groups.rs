@@ -1,4 +1,4 @@
-//! kafka.md section 9: coordinators, committed offsets, and groups without members.
+//! kafka-semantics.md section 9: coordinators, committed offsets, and groups without members.
 
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

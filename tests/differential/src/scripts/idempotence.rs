@@ -1,4 +1,4 @@
-//! kafka.md section 6: InitProducerId, sequences, DescribeProducers.
+//! kafka-semantics.md section 6: InitProducerId, sequences, DescribeProducers.
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::{DescribeProducersRequest, InitProducerIdRequest};

@@ -1,4 +1,4 @@
-//! kafka.md section 9: joining, syncing, heartbeats and leaving; static members.
+//! kafka-semantics.md section 9: joining, syncing, heartbeats and leaving; static members.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! kafka.md section 3: Metadata, DescribeCluster, DescribeTopicPartitions.
+//! kafka-semantics.md section 3: Metadata, DescribeCluster, DescribeTopicPartitions.
 
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

@@ -1,4 +1,4 @@
-//! kafka.md section 8: ListOffsets and OffsetForLeaderEpoch.
+//! kafka-semantics.md section 8: ListOffsets and OffsetForLeaderEpoch.
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{

@@ -1,4 +1,4 @@
-//! kafka.md section 5: what Produce takes and refuses.
+//! kafka-semantics.md section 5: what Produce takes and refuses.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! kafka.md section 4: CreateTopics, CreatePartitions, DeleteTopics, DeleteRecords.
+//! kafka-semantics.md section 4: CreateTopics, CreatePartitions, DeleteTopics, DeleteRecords.
 
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,

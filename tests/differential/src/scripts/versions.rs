@@ -1,4 +1,4 @@
-//! kafka.md section 2: what is advertised, and how questions about it are answered.
+//! kafka-semantics.md section 2: what is advertised, and how questions about it are answered.
 
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
