@@ -20,9 +20,10 @@ cannot() {
 }
 
 [ "$(id -u)" = 0 ] || cannot "tests/disks.sh makes file systems: run it as root"
-for program in mkfs.ext4 mkfs.xfs mount losetup strace; do
-    command -v "$program" >/dev/null || fail "$program is missing: install e2fsprogs, xfsprogs, mount and strace"
-done
+need mkfs.ext4 e2fsprogs
+need mkfs.xfs xfsprogs
+need losetup mount
+need strace strace
 
 work=$(mktemp -d)
 zram=""
@@ -50,10 +51,10 @@ trap cleanup EXIT
 trap 'exit 130' INT TERM
 mkdir "$work/disk"
 
-# tests FILTER…: runs those of tests/broker.
+# tests PATTERN…: runs those of tests/broker.
 tests() {
     CHRONIK_TEST_DISK=$work/disk CHRONIK_TEST_ZRAM=zram$zram CHRONIK_TEST_FOLDER=$work timeout 900 \
-        cargo test --locked --workspace --test broker -- --ignored --test-threads 1 "$@"
+        tests/select.sh chronik-server --test broker -- --ignored --test-threads=1 "$@"
 }
 
 for kind in ext4 xfs; do
@@ -63,7 +64,7 @@ for kind in ext4 xfs; do
     truncate -s "$bytes" "$work/image"
     "mkfs.$kind" -q "$work/image" || fail "mkfs.$kind failed"
     mount -o loop "$work/image" "$work/disk" || cannot "no loop device can be mounted here"
-    tests disks::a_disk_at_its_reserve disks::a_full_disk cluster::disk::
+    tests ^disks:: ^cluster::disk:: --skip=disks::a_disk_that_fails
     # Operations of a killed broker may still be in flight.
     tries umount "$work/disk"
     rm "$work/image"
@@ -82,7 +83,7 @@ if zram=$(cat $control); then
     echo 400M >"/sys/block/zram$zram/disksize"
     mkfs.ext4 -q "/dev/zram$zram"
     mount "/dev/zram$zram" "$work/disk"
-    tests disks::a_disk_that_fails
+    tests ^disks::a_disk_that_fails
 else
     zram=""
     unchecked=77
@@ -91,6 +92,6 @@ fi
 
 echo "--- devices that lose their power, hold writes back and have bad sectors"
 [ -e /dev/fuse ] || modprobe fuse || cannot "this kernel has no FUSE (CONFIG_FUSE_FS), on which such devices are made"
-tests power::
+tests ^power::
 [ $unchecked = 0 ] && echo "disks: all passed, everything taken away again"
 exit $unchecked

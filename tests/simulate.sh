@@ -1,4 +1,4 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # The simulator, many seeds on all cores.
 #   tests/simulate.sh [SEEDS, 500] [FIRST, 0]               one broker
 #   tests/simulate.sh --cluster [SEEDS, 200] [FIRST, 0]     clusters of three and five brokers
@@ -9,68 +9,86 @@
 #                                                           each search, and random histories of 3, 5 and 7 nodes
 # `--seconds N` before SEEDS begins no seed after that time; SEEDS may be left out then, and FIRST is 1000.
 # Prints what fails with the command that replays it, and seeds per second; for one broker also what the seeds went through.
+# Fails if a test fails, if a program aborts, or if a pattern of the table below matches no test.
 # CHRONIK_THREADS limits the cores; CHRONIK_PROFILE names another cargo profile than dev.
 set -eu
 cd "$(dirname "$0")/.."
-if [ "${1:-}" = --founding ]; then
-    export CHRONIK_FOUNDING_STATES="${2:-200000}" CHRONIK_FOUNDING_RUNS="${3:-2000}"
-    cargo test --profile "${CHRONIK_PROFILE:-dev}" --workspace --lib -- --nocapture tests::search:: tests::simulation:: 2>&1 | awk '
-        / states, |histories, |after [0-9]+ events|panicked|^[^ ]*error|replays this/ { print; fflush() }
-        / states, / { sub(/ states, .*/, ""); sub(/.* /, ""); states += $0 }
-        /^test result: ok. [1-9]/ { good = 1 }
-        /^test result: FAILED/ { good = 0 }
-        END { printf "%d states%s\n", states, good ? ", no violation" : ": FAILED"; exit !good }'
-    exit
-fi
-# Test binaries, each with a part of the names of its tests; and what to build for them.
-runs=simulation:acknowledged targets="--test simulation" default=500 options=""
+
+# The tests of each mode, as arguments of tests/select.sh.
+table() {
+    cat <<END
+broker     chronik-simulated  --test simulated  -- ^simulation::acknowledged
+cluster    chronik-simulated  --test simulated  -- ^cluster::.*${cluster_test#cluster::}
+parts      chronik-wal        --test power_cut  -- .
+parts      chronik-wal        --test room       -- .
+parts      chronik-shards     --test replicas   -- .
+parts      chronik-log        --lib             -- ^tests::power::
+parts      chronik-simulated  --test simulated  -- ^disk::
+mutations  chronik-simulated  --test simulated  -- ^cluster::.*mutation_ ^simulation::.*mutation_ --ignored
+founding   chronik-founding   --lib             -- ^tests::search:: ^tests::simulation::
+END
+}
+
+# count NAME VALUE: exports a number of things to try. With none, or with one that they cannot read, the tests would pass.
+count() {
+    [[ $2 =~ ^[1-9][0-9]*$ ]] || { echo "error: expected a number above 0, but found '$2'" >&2; exit 2; }
+    export "$1=$2"
+}
+
+mode=broker default=500 first=0 cluster_test=survive_every_fault
 case ${1:-} in
---cluster*)
-    runs=cluster:survive_every_fault targets="--test cluster" default=200
-    [ "$1" = --cluster ] || runs=cluster:${1#--cluster=}
-    shift
-    ;;
+--cluster) mode=cluster default=200 ;;
+--cluster=*) mode=cluster default=200 cluster_test=${1#--cluster=} ;;
 --parts)
-    runs="power_cut: room: replicas: chronik_log:power:: disk:" default=30
-    targets="--lib --test power_cut --test room --test replicas --test disk"
+    mode=parts default=30
     export CHRONIK_DAMAGE=1 CHRONIK_POINTS=150 CHRONIK_REPAIRS=100
-    shift
     ;;
---mutations)
-    runs="cluster:mutation_ simulation:mutation_" options=--ignored
-    targets="--test cluster --test simulation"
-    ;;
+--mutations | --founding) mode=${1#--} ;;
 esac
+[ $mode = broker ] || shift
 export RUST_BACKTRACE=0 CHRONIK_THREADS="${CHRONIK_THREADS:-$(nproc)}"
-first=0
 if [ "${1:-}" = --seconds ]; then
-    export CHRONIK_SECONDS="${2:?--seconds needs a number}"
+    count CHRONIK_SECONDS "${2:-}"
     default=1000000 first=1000
     shift 2
 fi
-[ -n "$options" ] || export CHRONIK_SEEDS="${1:-$default}" CHRONIK_SEED="${2:-$first}"
-profile=${CHRONIK_PROFILE:-dev}
-programs=$(cargo test --profile "$profile" --workspace $targets --no-run 2>&1 |
-    sed -n 's,.*Executable .* (\(.*\)).*,\1,p')
-[ -n "$programs" ] || {
-    echo "it does not build: cargo test --profile $profile --workspace $targets"
-    exit 1
-}
-start=$(date +%s%N)
-for run in $runs; do
-    # raft has a test of the name `cluster` too.
-    for program in $(echo "$programs" | grep "/${run%%:*}-[0-9a-f]*$"); do
-        "$program" "${run#*:}" $options --nocapture --test-threads 1 2>&1 || true
-    done
-done |
-    awk -v start="$start" '
-        /^seed|^replay with|revealed by|^ +[0-9]+ / { print; fflush() }
-        / seeds(, [0-9]+ failed)?$/ { count += $1 }
-        /^test result: ok/ { good++ }
-        /^test result: FAILED/ { bad++ }
-        END {
-            "date +%s%N" | getline end
-            if (count) printf "%d seeds, %.1f seeds/s", count, count * 1e9 / (end - start)
-            print good && !bad ? "" : " FAILED"
-            exit !good || bad
-        }'
+# The seeds of one test use all cores. A search of the founding uses one.
+threads=1
+if [ $mode = founding ]; then
+    count CHRONIK_FOUNDING_STATES "${1:-200000}"
+    count CHRONIK_FOUNDING_RUNS "${2:-2000}"
+    threads=$CHRONIK_THREADS
+elif [ $mode != mutations ]; then
+    count CHRONIK_SEEDS "${1:-$default}"
+    export CHRONIK_SEED="${2:-$first}"
+    [ "$CHRONIK_SEED" = 0 ] || count CHRONIK_SEED "$CHRONIK_SEED"
+fi
+
+log=$(mktemp)
+trap 'rm -f "$log" "$log.all"' EXIT
+mapfile -t rows < <(table | sed -n "s/^$mode  *//p")
+failed=$((${#rows[@]} == 0))
+for row in "${rows[@]}"; do
+    read -r -a words <<<"$row"
+    tests/select.sh "${words[0]}" ${CHRONIK_PROFILE:+"--profile=$CHRONIK_PROFILE"} "${words[@]:1}" --nocapture "--test-threads=$threads" 2>&1 |
+        tee "$log" |
+        grep --line-buffered -E '^seed|^replay with|revealed by|^ +[0-9]+ | states, |histories, |after [0-9]+ events|replays this' |
+        cat
+    if [ "${PIPESTATUS[0]}" != 0 ]; then
+        failed=1
+        echo "---- the last lines of: tests/select.sh ${words[*]}"
+        tail -n 40 "$log"
+    fi
+    cat "$log" >>"$log.all"
+done
+awk -v failed=$failed '
+    / seeds(, [0-9]+ failed)?$/ && /^ +[0-9]/ { seeds += $1 }
+    /^test result: / { tests += $4 + $6; seconds += $NF }
+    / states, / { sub(/ states, .*/, ""); sub(/.* /, ""); states += $0 }
+    END {
+        if (states) printf "%d states%s", states, failed ? ":" : ", no violation"
+        else if (seeds) printf "%d seeds, %.1f seeds/s", seeds, seeds / (seconds + 0.001)
+        else printf "%d tests", tests
+        print failed ? " FAILED" : ""
+    }' "$log.all"
+exit $failed

@@ -8,12 +8,13 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 here=tests/clients
 . tests/clients/lib.sh
+[[ ${1:-3} =~ ^[1-9][0-9]*$ ]] || { echo "error: expected a number of rounds above 0, but found '$1'"; exit 2; }
 fetch_kafka
 
 disk=$(mktemp -d)
 trap 'rm -rf "$disk" "$out"' EXIT
 export CHRONIK_CLUSTER_ROUNDS=${1:-3} CHRONIK_TEST_KAFKA=$kafka_lib CHRONIK_TEST_DISK=$disk
-tests=(cargo test --workspace --locked --test broker -- --ignored --test-threads 1 --nocapture cluster::)
+tests=(tests/select.sh chronik-server --test broker -- --ignored --test-threads=1 --nocapture ^cluster::)
 # The broker writes past the page cache, which file systems in memory allow since Linux 6.6.
 small='mount -t tmpfs -o size=300M chronik "$CHRONIK_TEST_DISK" &&
     dd if=/dev/zero of="$CHRONIK_TEST_DISK/probe" bs=4096 count=1 oflag=direct status=none && rm "$CHRONIK_TEST_DISK/probe"'
@@ -24,6 +25,6 @@ for namespace in "unshare --mount" "unshare --user --map-root-user --mount"; do
     fi
 done
 cat "$out"
-"${tests[@]}" --skip cluster::disk::
+"${tests[@]}" --skip=cluster::disk::
 echo "NOT CHECKED: a node with a full disk. This machine makes no small file system: run this as root, on Linux 6.6 or newer"
 exit 77
