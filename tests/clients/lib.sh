@@ -4,6 +4,7 @@
 # kept, and shown only when something is wrong), and says what it expects with `prints`, `lacks`, `fails`.
 # `summary` prints the closing line and sets the exit status. Sourced by bash with `set -u`.
 
+# shellcheck source=tests/clients/install.sh
 . "$(dirname "${BASH_SOURCE[0]}")/install.sh"
 
 passed=0
@@ -36,6 +37,7 @@ check() {
 }
 
 wrong() {
+    [ -n "$current" ] || check "what stands outside of any check"
     if [ "$current_ok" = 1 ]; then
         echo "---- $current"
         echo "     command: $command_line"
@@ -53,7 +55,7 @@ run() {
     [ "$status" = 0 ] || wrong "exit status $status"
 }
 
-# fails COMMAND…: must end by itself with another status than 0.
+# fails COMMAND…: must end by itself with another status than 0. A crash is no refusal, nor is a program that is missing.
 fails() {
     command_line=$*
     status=0
@@ -61,6 +63,9 @@ fails() {
     case $status in
     0) wrong "succeeded, and should not have" ;;
     124 | 137) wrong "did not end within $COMMAND_SECONDS s" ;;
+    125 | 126 | 127) wrong "could not be run (exit status $status)" ;;
+    # A panic of Rust, and the signals.
+    101 | 129 | 1[3-5][0-9]) wrong "crashed (exit status $status)" ;;
     esac
 }
 
@@ -77,7 +82,13 @@ prints_count() {
 }
 
 lacks() {
-    if grep -Eq -- "$1" "$out"; then wrong "did not expect a line like: $1"; fi
+    local found=0
+    grep -Eq -- "$1" "$out" || found=$?
+    case $found in
+    0) wrong "did not expect a line like: $1" ;;
+    1) ;;
+    *) wrong "could not search for: $1" ;;
+    esac
 }
 
 # Go as go/go.mod asks for it. Go since 1.21 fetches the toolchain it needs by itself; an older one (Debian 12 has

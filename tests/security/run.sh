@@ -233,7 +233,10 @@ run "${produce[@]/shop-load/shop-slow}" --producer.config alice.java --num-recor
 prints 'produce-throttle-time-max.* 2[0-9]{3}\.'
 
 check "no secret is in a log or a data folder"
-fails grep -rlF -e confidential -e "$hmac" log-? data-?
+run ls -d log-{1..3} data-{1..3}
+# grep also fails if it finds a secret and a node removes some file meanwhile.
+fails grep -rlsF -e confidential -e "$hmac" log-? data-?
+lacks .
 
 check "users, ACLs and quotas survive kill -9 of all nodes, and can be removed"
 { kill -9 "${nodes[@]}" && wait "${nodes[@]}"; } 2>/dev/null
