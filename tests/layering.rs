@@ -3,10 +3,15 @@
 //! Which crate may depend on which; what the crates that run under the simulator must never touch
 //! (clocks, threads, files, sockets, random iteration, statics); how long files and functions may
 //! be. Reads the sources as text with comments and literals blanked, so words in prose do not count.
+//! Every rule holds for every file of the tree, so a new crate is checked from its first commit on.
 
-use std::collections::BTreeMap;
+#[path = "layering/text.rs"]
+mod text;
+
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use text::{code_only, functions, line_of, mentions, shipped};
 
 /// Each crate, and the crates of ours that it may name.
 const EDGES: &[(&str, &[&str])] = &[
@@ -44,6 +49,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("perf", &["net", "rt", "security"]),
     ("tests/differential", &[]),
+    ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "bootstrap"]),
     (
         "tests/simulated",
         &[
@@ -65,8 +71,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Crates that run whole under the seeded simulator.
-const SIMULATED: &[&str] = &["wal", "raft", "security", "net", "shards", "bootstrap"];
+/// The folders whose code does not run under the seeded simulator. Tests are exempt as well.
+const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "src/"];
 
 /// What the simulated crates must not name, and what they use instead.
 const BANNED: &[(&str, &str)] = &[
@@ -112,36 +118,43 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
-    let Ok(entries) = fs::read_dir(folder) else { return };
-    let mut entries: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-    entries.sort();
-    for path in entries {
-        let name = path.file_name().unwrap().to_string_lossy().to_string();
-        if path.is_dir() {
-            if name != "target" && !name.starts_with('.') {
-                rust_files(&path, found);
+/// The paths from the root of all files whose names end so.
+fn files(ending: &str) -> Vec<String> {
+    let (mut folders, mut found) = (vec![root()], Vec::new());
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(&folder).unwrap() {
+            let path = entry.unwrap().path();
+            let name = path.strip_prefix(root()).unwrap().display().to_string();
+            if !path.is_dir() {
+                found.extend(name.ends_with(ending).then_some(name));
+            } else if holds_sources(&path) {
+                folders.push(path);
             }
-        } else if name.ends_with(".rs") {
-            found.push(path);
         }
     }
+    assert!(!found.is_empty(), "no file ends with {ending}");
+    found.sort();
+    found
 }
 
-/// Every Rust file of the folders, with its path from the root.
-fn sources(folders: &[&str]) -> Vec<(String, String)> {
-    let mut files = Vec::new();
-    for folder in folders {
-        rust_files(&root().join(folder), &mut files);
-    }
-    assert!(!files.is_empty(), "no sources under {folders:?}");
-    files
-        .into_iter()
-        .map(|path| {
-            let name = path.strip_prefix(root()).unwrap().display().to_string();
-            (name, fs::read_to_string(&path).unwrap())
-        })
-        .collect()
+/// Not what cargo builds, nor the folders that the README's commands make.
+fn holds_sources(folder: &Path) -> bool {
+    let name = folder.file_name().unwrap().to_string_lossy();
+    let is_ignored = ["data", "certs"].iter().any(|ignored| folder == root().join(ignored));
+    !(is_ignored || name == "target" || name.starts_with('.') || is_cache(folder))
+}
+
+/// Cargo leaves this mark in a target folder of any name.
+fn is_cache(folder: &Path) -> bool {
+    folder.join("CACHEDIR.TAG").exists()
+}
+
+/// Every Rust file whose path from the root is `wanted`, with that path.
+fn sources(wanted: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+    let read = |name: String| (name.clone(), fs::read_to_string(root().join(name)).unwrap());
+    let found: Vec<_> = files(".rs").into_iter().filter(|name| wanted(name)).map(read).collect();
+    assert!(!found.is_empty(), "the rule applies to no file");
+    found
 }
 
 fn is_test_file(name: &str) -> bool {
@@ -151,124 +164,48 @@ fn is_test_file(name: &str) -> bool {
     name.ends_with("/tests.rs") || in_folder("tests") || in_folder("benches") || in_folder("fuzz")
 }
 
-/// The code of a file up to its test module, comments and literals blanked; lines are kept.
-fn shipped(source: &str) -> String {
-    let code = code_only(source);
-    match code.find("#[cfg(test)]\nmod ") {
-        Some(end) if code[end..].lines().nth(1).is_some_and(|line| line.ends_with('{')) => {
-            code[..end].to_string()
-        }
-        _ => code,
-    }
-}
-
-/// Blanks comments, strings and characters, so that what is left is code.
-fn code_only(source: &str) -> String {
-    let bytes = source.as_bytes();
-    let mut out = String::with_capacity(source.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let end = literal_or_comment(bytes, at);
-        if end == at {
-            let width = source[at..].chars().next().map_or(1, char::len_utf8);
-            out.push_str(&source[at..at + width]);
-            at += width;
-            continue;
-        }
-        let keep_quote = if bytes[at] == b'"' { "\"\"" } else { " " };
-        out.push_str(keep_quote);
-        out.extend(source[at..end].chars().filter(|c| *c == '\n'));
-        at = end;
-    }
-    out
-}
-
-/// The end of the comment or literal that starts at `at`; `at` itself where none does.
-fn literal_or_comment(bytes: &[u8], at: usize) -> usize {
-    let rest = &bytes[at..];
-    let before = at.checked_sub(1).map(|at| bytes[at]);
-    let in_word = before.is_some_and(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    if rest.starts_with(b"//") {
-        return at + rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
-    }
-    if rest.starts_with(b"/*") {
-        return at + find(&rest[2..], b"*/").map_or(rest.len(), |found| found + 4);
-    }
-    if rest[0] == b'r' && !in_word {
-        let hashes = rest[1..].iter().take_while(|byte| **byte == b'#').count();
-        if rest.get(1 + hashes) == Some(&b'"') {
-            let close = [b"\"".as_slice(), &vec![b'#'; hashes]].concat();
-            let body = 2 + hashes;
-            let length = find(&rest[body..], &close).map_or(rest.len(), |f| body + f + close.len());
-            return at + length;
-        }
-    }
-    if rest[0] == b'"' {
-        return at + quoted(rest, b'"');
-    }
-    // A character, and not a lifetime: the closing quote comes right after it.
-    let is_char = match rest {
-        [b'\'', b'\\', ..] => true,
-        [b'\'', first, ..] if first.is_ascii() => rest.get(2) == Some(&b'\''),
-        [b'\'', ..] => rest.iter().skip(2).take(4).any(|byte| *byte == b'\''),
-        _ => false,
-    };
-    if is_char {
-        return at + quoted(rest, b'\'');
-    }
-    at
-}
-
-fn quoted(rest: &[u8], quote: u8) -> usize {
-    let mut at = 1;
-    while at < rest.len() && rest[at] != quote {
-        at += if rest[at] == b'\\' { 2 } else { 1 };
-    }
-    (at + 1).min(rest.len())
-}
-
-fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes.windows(wanted.len()).position(|window| window == wanted)
-}
-
 fn report(problems: Vec<String>) {
     assert!(problems.is_empty(), "{} problems:\n{}", problems.len(), problems.join("\n"));
 }
 
-fn line_of(text: &str, position: usize) -> usize {
-    text[..position].matches('\n').count() + 1
+fn manifest(folder: &str) -> toml::Table {
+    fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap().parse().unwrap()
+}
+
+/// The packages that a crate depends on for any purpose and any target, under whatever name, each
+/// with whether it is one of ours.
+fn dependencies(folder: &str) -> Vec<(String, bool)> {
+    let (own, workspace) = (manifest(folder), manifest("."));
+    let targets = own.get("target").and_then(toml::Value::as_table).into_iter().flatten();
+    let tables = targets.filter_map(|(_, table)| table.as_table()).chain([&own]);
+    let lists = tables.flatten().filter(|(kind, _)| kind.ends_with("dependencies"));
+    let resolve = |(name, entry): (&String, &toml::Value)| {
+        let inherits = entry.get("workspace").is_some();
+        let entry = if inherits { &workspace["workspace"]["dependencies"][name] } else { entry };
+        let package = entry.get("package").and_then(toml::Value::as_str).unwrap_or(name);
+        (package.to_string(), entry.get("path").is_some())
+    };
+    lists.flat_map(|(_, list)| list.as_table().unwrap()).map(resolve).collect()
 }
 
 #[test]
 fn dependencies_go_one_way() {
-    let ours: Vec<&str> = EDGES[EDGES.len() - 1]
-        .1
-        .iter()
-        .copied()
-        .chain(["raft-proto", "metadata", "log", "coordinators"])
-        .collect();
     let mut problems = Vec::new();
-    for (folder, allowed) in EDGES {
-        let path = root().join(folder).join("Cargo.toml");
-        let manifest: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
-        for kind in ["dependencies", "build-dependencies", "dev-dependencies"] {
-            let Some(names) = manifest.get(kind).and_then(toml::Value::as_table) else { continue };
-            for name in names.keys() {
-                if ours.contains(&name.as_str()) && !allowed.contains(&name.as_str()) {
-                    problems.push(format!("{folder} must not depend on {name} ({kind})"));
-                }
-                if name == "glommio" && *folder != "rt" {
-                    problems.push(format!("{folder} must not depend on glommio: rt hides it"));
-                }
+    // A crate that a member names by its path is a member too, without being listed as one.
+    for path in files("Cargo.toml") {
+        let folder = path.strip_suffix("/Cargo.toml").unwrap_or(".");
+        let Some((_, allowed)) = EDGES.iter().find(|(listed, _)| *listed == folder) else {
+            problems.push(format!("{folder} is a crate without a place in the layers"));
+            continue;
+        };
+        for (package, is_ours) in dependencies(folder) {
+            let name = package.strip_prefix("chronik-").unwrap_or(&package);
+            if is_ours && !allowed.contains(&name) {
+                problems.push(format!("{folder} must not depend on {name}"));
             }
-        }
-    }
-    let members: toml::Table =
-        fs::read_to_string(root().join("Cargo.toml")).unwrap().parse().unwrap();
-    for member in members["workspace"]["members"].as_array().unwrap() {
-        let member = member.as_str().unwrap();
-        if !EDGES.iter().any(|(folder, _)| *folder == member) {
-            problems.push(format!("{member} is a crate without a place in the layers"));
+            if name == "glommio" && folder != "rt" {
+                problems.push(format!("{folder} must not depend on glommio: rt hides it"));
+            }
         }
     }
     report(problems);
@@ -291,10 +228,7 @@ const ROOMS: &[&str] = &[
 #[test]
 fn the_folders_of_the_broker_import_downwards() {
     let mut problems = Vec::new();
-    for (name, source) in sources(&["shards/src"]) {
-        if is_test_file(&name) {
-            continue;
-        }
+    for (name, source) in sources(|name| name.starts_with("shards/src/") && !is_test_file(name)) {
         let folder = name.split('/').nth(2).unwrap();
         let Some(place) = ROOMS.iter().position(|room| *room == folder) else {
             problems.push(format!("{name} is in none of the folders {ROOMS:?}"));
@@ -302,8 +236,7 @@ fn the_folders_of_the_broker_import_downwards() {
         };
         let code = shipped(&source);
         for above in &ROOMS[place + 1..] {
-            for (position, _) in code.match_indices(&format!("crate::{above}")) {
-                let line = line_of(&code, position);
+            for line in mentions(&code, &format!("crate::{above}")) {
                 problems.push(format!("{name}:{line}: `{above}` lies above `{folder}`"));
             }
         }
@@ -314,10 +247,7 @@ fn the_folders_of_the_broker_import_downwards() {
 #[test]
 fn the_executor_library_is_named_in_rt_only() {
     let mut problems = Vec::new();
-    let folders = ["wal", "raft", "net", "shards", "bootstrap", "src", "tests", "benches", "perf"];
-    let folders: Vec<_> =
-        folders.into_iter().filter(|folder| root().join(folder).is_dir()).collect();
-    for (name, source) in sources(&folders) {
+    for (name, source) in sources(|name| !name.starts_with("rt/")) {
         if code_only(&source).contains("glommio") {
             problems.push(format!("{name} names glommio"));
         }
@@ -328,17 +258,14 @@ fn the_executor_library_is_named_in_rt_only() {
 #[test]
 fn simulated_crates_touch_the_world_through_rt_only() {
     let mut problems = Vec::new();
-    for (name, source) in sources(SIMULATED) {
-        if is_test_file(&name) {
-            continue;
-        }
+    let is_simulated = |name: &str| !NOT_SIMULATED.iter().any(|folder| name.starts_with(folder));
+    for (name, source) in sources(|name| is_simulated(name) && !is_test_file(name)) {
         let code = shipped(&source);
         for (banned, instead) in BANNED {
             if EXCEPTIONS.contains(&(name.as_str(), *banned)) {
                 continue;
             }
-            for (position, _) in code.match_indices(banned) {
-                let line = line_of(&code, position);
+            for line in mentions(&code, banned) {
                 problems.push(format!("{name}:{line}: {banned}; use {instead}"));
             }
         }
@@ -349,15 +276,12 @@ fn simulated_crates_touch_the_world_through_rt_only() {
 #[test]
 fn unsafe_code_stays_in_rt() {
     let mut problems = Vec::new();
-    for (name, source) in sources(&["wal", "raft", "net", "shards", "bootstrap", "src"]) {
-        // An allocator that counts cannot be written without, and it is test code.
-        if is_test_file(&name) {
-            continue;
-        }
-        let code = code_only(&source);
-        let uses = ["unsafe {", "unsafe fn", "unsafe impl"];
-        if let Some(position) = uses.iter().find_map(|text| code.find(text)) {
-            problems.push(format!("{name}:{}: unsafe", line_of(&code, position)));
+    // An allocator that counts cannot be written without, and it is test code.
+    for (name, source) in sources(|name| !name.starts_with("rt/") && !is_test_file(name)) {
+        for (index, line) in code_only(&source).lines().enumerate() {
+            if line.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "unsafe") {
+                problems.push(format!("{name}:{}: unsafe", index + 1));
+            }
         }
     }
     report(problems);
@@ -366,9 +290,7 @@ fn unsafe_code_stays_in_rt() {
 #[test]
 fn nothing_is_left_unfinished() {
     let mut problems = Vec::new();
-    let folders =
-        ["rt", "wal", "raft", "net", "shards", "bootstrap", "perf", "benches", "src", "tests"];
-    for (name, source) in sources(&folders) {
+    for (name, source) in sources(|_| true) {
         let code = code_only(&source);
         for text in UNFINISHED {
             for (position, _) in code.match_indices(text) {
@@ -382,13 +304,11 @@ fn nothing_is_left_unfinished() {
 #[test]
 fn every_file_says_what_it_is_and_none_is_too_long() {
     let mut problems = Vec::new();
-    let folders =
-        ["rt", "wal", "raft", "net", "shards", "bootstrap", "perf", "benches", "src", "tests"];
-    for (name, source) in sources(&folders) {
+    for (name, source) in sources(|_| true) {
         if !source.starts_with("//!") {
             problems.push(format!("{name} does not open with `//!`"));
         }
-        let lines = shipped(&source).lines().count();
+        let lines = text::shipped_lines(&source);
         if lines > FILE_LINES_MAX && !is_test_file(&name) {
             problems
                 .push(format!("{name} has {lines} lines without tests; {FILE_LINES_MAX} at most"));
@@ -400,12 +320,7 @@ fn every_file_says_what_it_is_and_none_is_too_long() {
 #[test]
 fn functions_fit_on_a_page() {
     let mut problems = Vec::new();
-    for (name, source) in
-        sources(&["rt", "wal", "raft", "net", "shards", "bootstrap", "perf", "src"])
-    {
-        if is_test_file(&name) {
-            continue;
-        }
+    for (name, source) in sources(|name| !is_test_file(name)) {
         for (function, line, length) in functions(&shipped(&source)) {
             if length > FUNCTION_LINES_MAX {
                 problems.push(format!("{name}:{line}: fn {function} has {length} lines"));
@@ -413,54 +328,4 @@ fn functions_fit_on_a_page() {
         }
     }
     report(problems);
-}
-
-/// Every function with a body: its name, first line, and number of lines.
-fn functions(code: &str) -> Vec<(String, usize, usize)> {
-    let mut found = Vec::new();
-    for (position, _) in code.match_indices("fn ") {
-        let starts_word = !code[..position].ends_with(|c: char| c.is_alphanumeric() || c == '_');
-        let name: String =
-            code[position + 3..].chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-        if !starts_word || name.is_empty() {
-            continue;
-        }
-        let Some(open) = code[position..].find(['{', ';']).map(|open| position + open) else {
-            continue;
-        };
-        if code.as_bytes()[open] == b';' {
-            continue;
-        }
-        let mut depth = 0;
-        let close = code[open..].bytes().position(|byte| {
-            depth += i32::from(byte == b'{') - i32::from(byte == b'}');
-            depth == 0
-        });
-        let end = close.map_or(code.len(), |close| open + close);
-        let first = line_of(code, position);
-        found.push((name, first, line_of(code, end) - first + 1));
-    }
-    found
-}
-
-/// The checks must see code and overlook prose.
-#[test]
-fn blanking_keeps_code_and_drops_prose() {
-    let source = r##"
-// HashMap in prose
-let a = "HashMap \" {"; let b = r#"HashMap " "#; /* HashMap */ let c = '{';
-fn f<'a>(x: &'a str) -> char { '\'' }
-use std::collections::HashMap;
-"##;
-    let code = code_only(source);
-    assert_eq!(code.matches("HashMap").count(), 1, "{code}");
-    assert_eq!(line_of(&code, code.find("HashMap").unwrap()), 5);
-    assert_eq!(functions(&code), [("f".to_string(), 4, 1)]);
-    let with_tests = "fn a() {}\n#[cfg(test)]\nmod tests {\n    use std::fs;\n}\n";
-    assert!(!shipped(with_tests).contains("std::fs"));
-    let lengths: BTreeMap<_, _> = functions("fn one() {\n\n}\nfn two();\nfn three() {}")
-        .into_iter()
-        .map(|(name, _, lines)| (name, lines))
-        .collect();
-    assert_eq!(lengths, BTreeMap::from([("one".into(), 3), ("three".into(), 1)]));
 }
