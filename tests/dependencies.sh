@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Licences, sources and bans of all dependencies, as deny.toml has them; advisories where their database can be reached.
+# Licences, sources and bans of all dependencies, as deny.toml has them, and advisories. If the database of advisories cannot be
+# reached, the rest is checked, and the exit code is 77.
 #
 #   tests/dependencies.sh
 #
@@ -25,12 +26,16 @@ run cargo-deny --locked --manifest-path fuzz/Cargo.toml --config deny.toml check
 prints 'bans ok, licenses ok, sources ok'
 
 # The database is a git repository elsewhere: a machine without a way to it can say nothing about advisories.
+unchecked=0
 if timeout 60 cargo-deny fetch db >/dev/null 2>&1; then
     check "cargo deny: advisories"
     run cargo-deny --locked check advisories
     prints 'advisories ok'
 else
-    echo "--    cargo deny: advisories were NOT checked: their database cannot be reached from here"
+    finish_check
+    echo "NOT CHECKED: advisories. Their database cannot be reached from here"
+    unchecked=77
 fi
 
-summary dependencies
+summary dependencies || exit 1
+exit $unchecked

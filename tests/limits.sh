@@ -51,13 +51,14 @@ else
     parent=/sys/fs/cgroup/memory limit=memory.limit_in_bytes swap=memory.swappiness none=0
 fi
 group=$parent/chronik-test-$$
-if mkdir "$group" 2>/dev/null && { echo $memory_bytes >"$group/$limit"; } 2>/dev/null; then
+# Outside of a cgroup file system, writing the limit would make an ordinary file.
+if mkdir "$group" 2>/dev/null && [ -f "$group/$limit" ] && { echo $memory_bytes >"$group/$limit"; } 2>/dev/null; then
     { echo $none >"$group/$swap"; } 2>/dev/null || true
     echo "the broker in $((memory_bytes >> 20)) MiB ($group/$limit)"
     CHRONIK_TEST_CGROUP=$group run memory::many_clients_in_little_memory_are_slowed_down
     killed=$(cat "$group"/memory.events "$group"/memory.oom_control 2>/dev/null | sed -n 's/^oom_kill //p' || true)
-    if [ "${killed:-0}" != 0 ]; then
-        echo "FAILED: the kernel killed $killed processes of the group"
+    if [ "$killed" != 0 ]; then
+        echo "FAILED: the kernel killed ${killed:-an unknown number of} processes of the group"
         exit 1
     fi
 else

@@ -5,7 +5,7 @@
 #   tests/deploy/kubernetes.sh
 #
 # Installs, when missing: kubernetes-validate from PyPI, Debian's etcd-server, and kubernetes-server from conda-forge by micromamba.
-# Without micromamba the second half is left out, and the script says so.
+# Without micromamba the second half is left out, and the exit code is 77.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../clients/lib.sh"
@@ -30,6 +30,8 @@ if command -v micromamba >/dev/null; then
     check "a real cluster accepts it, and makes what brokers need of it"
     run "$venv/bin/python" "$here/kubernetes.py" "$servers/bin" "$manifest" "$(free_ports 3)"
 else
+    summary kubernetes || exit 1
     echo "no micromamba here: the manifest was NOT given to an API server"
+    exit 77
 fi
 summary kubernetes

@@ -25,7 +25,9 @@ check "alerts fire when they should, and only then"
 run promtool test rules "$here/alerts.yml"
 
 check "every alert is tested both ways"
-for alert in $(sed -n 's/^ *- alert: //p' "$rules"); do
+alerts=$(sed -n 's/^ *- alert: //p' "$rules")
+[ -n "$alerts" ] || wrong "found no alert in $rules"
+for alert in $alerts; do
     grep -q "alertname: $alert$" "$here/alerts.yml" || wrong "no test in which $alert fires"
     [ "$(grep -c "alertname: $alert, exp_alerts: \[\]" "$here/alerts.yml")" -ge 2 ] ||
         wrong "$alert needs two tests in which it does not fire: a healthy cluster, and a fault that is too short"
