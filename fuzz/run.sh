@@ -2,8 +2,9 @@
 # Every decoder of bytes from outside under libFuzzer, each for so many seconds, from the committed corpus.
 #
 #   fuzz/run.sh [SECONDS [TARGET…]]      20 s each; without targets all of them, two at once
-#   fuzz/run.sh --in SECONDS             all of them and their build within this time; each runs for an equal part of it, always
-#                                        with the same inputs, and not for more of them: CI judges changes, not luck
+#   fuzz/run.sh --short                  all of them for at most 5 s each, from a build with little optimisation; always with the
+#                                        same inputs, and not for more of them: CI judges changes, not luck
+#   fuzz/run.sh --in SECONDS             the same inputs; all targets and their build within this time, each for an equal part of it
 #
 # A target is one line of `DECODERS` in tests/decoders/entries.rs, which `cargo test --test decoders` drives with
 # mutations of the same corpus and without libFuzzer. Runs on the stable toolchain. Installs cargo-fuzz when it is
@@ -17,10 +18,15 @@ cd "$(dirname "$0")"
 limit=""
 # libFuzzer's options for new inputs in every run, and without end.
 inputs=(-seed=0 -runs=-1)
+same_inputs=(-seed=1 -runs=100000)
 if [ "${1:-}" = --in ]; then
     limit=${2:?--in needs a number of seconds}
-    inputs=(-seed=1 -runs=100000)
+    inputs=("${same_inputs[@]}")
     shift
+elif [ "${1:-}" = --short ]; then
+    inputs=("${same_inputs[@]}")
+    export CARGO_PROFILE_RELEASE_OPT_LEVEL=1
+    set -- 5 "${@:2}"
 fi
 seconds=${1:-20}
 shift || true
@@ -28,7 +34,7 @@ if ! cargo fuzz --version >/dev/null 2>&1; then
     root=$cache/cargo-fuzz-0.13.2
     if [ ! -x "$root/bin/cargo-fuzz" ]; then
         echo "installing cargo-fuzz into $root"
-        tries cargo install --quiet --locked cargo-fuzz --version 0.13.2 --root "$root" || true
+        tries cargo install --quiet --debug --locked cargo-fuzz --version 0.13.2 --root "$root" || true
     fi
     PATH=$PATH:$root/bin
     cargo fuzz --version || {
@@ -49,7 +55,7 @@ cargo fuzz build
 if [ -n "$limit" ]; then
     # Two at once; a tenth is left for their starts and ends.
     seconds=$(((limit - SECONDS) * 9 / 5 / ${#targets[@]}))
-    [ "$seconds" -ge 1 ] || { echo "no time was left after the build: no fuzzer ran"; exit 0; }
+    [ "$seconds" -ge 1 ] || { echo "error: no time was left after the build, so no fuzzer ran: allow more" >&2; exit 1; }
     [ "$seconds" -le 60 ] || seconds=60
 fi
 programs=target/$(rustc -vV | sed -n 's/^host: //p')/release
@@ -69,6 +75,10 @@ one() {
     fi
     local runs
     runs=$(sed -n 's/^stat::number_of_executed_units: *//p' "$logs/$1")
+    if [ "${runs:-0}" = 0 ]; then
+        echo "FAILED $1: it tried no input"
+        return 1
+    fi
     echo "ok     $1: $runs inputs in at most $seconds s"
 }
 
