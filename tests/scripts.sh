@@ -1,0 +1,251 @@
+#!/usr/bin/env bash
+# The checks themselves can fail: each script gets something that is broken on purpose, in a copy of the tree with fake programs.
+#
+#   tests/scripts.sh [PART…]        parts: readme steps select simulate unit words fuzz seccomp lint (default: all of these),
+#                                   and other_linters, which installs the tools for Go, Java and JavaScript
+set -u
+root=$(cd "$(dirname "$0")/.." && pwd)
+# shellcheck source=clients/lib.sh
+. "$root/tests/clients/lib.sh"
+[ $# -gt 0 ] || set -- readme steps select simulate unit words fuzz seccomp lint
+need python3 python3
+need pgrep procps
+need systemd-analyze systemd
+
+work=$(mktemp -d)
+trap 'rm -rf "$work" "$out"' EXIT
+
+main() {
+    local part
+    for part in "$@"; do
+        declare -F "part_$part" >/dev/null || { echo "error: there is no part '$part'" && exit 2; }
+        mkdir -p "$work/$part/bin"
+        cd "$work/$part" || exit 1
+        PATH=$PWD/bin:$PATH "part_$part"
+    done
+    summary scripts
+}
+
+# copy FILE…: from the real tree.
+copy() { tar -C "$root" -c "$@" | tar -x; }
+
+# program FILE: makes a bash script of the standard input.
+program() {
+    mkdir -p "$(dirname "$1")"
+    { echo '#!/usr/bin/env bash' && cat; } >"$1"
+    chmod +x "$1"
+}
+
+part_readme() {
+    local command
+    check "the step 'tests' of .ci/run is the README's test command"
+    command=$(sed -n '/^cargo test/{s/ *#.*//;p;q}' "$root/README.md")
+    run "$root/.ci/run" --list
+    [ "$(sed -n 's/^tests  *quick  *[0-9]* //p' "$out")" = "${command:-none}" ] || wrong "the README says: ${command:-nothing}"
+}
+
+part_steps() {
+    copy .ci/steps.sh
+    program ci <<'END'
+set -euo pipefail
+. .ci/steps.sh
+step programs quick 60 true
+step build    quick 60 true
+step skips    quick 60 sh -c 'exit 77'
+step uses     full  60 echo target/debug/program
+step hangs    full   1 sh -c 'trap "exit 0" TERM; timeout 200 sleep 200 & echo $! >child; wait'
+step breaks   full  60 sh -c 'exit 124'
+step waits    full 200 sleep 200
+run_steps "${LIMIT:-600}" "$@"
+END
+    check "a step that is stopped fails the run, even if it then exits with 0, and its processes end"
+    fails ./ci
+    prints '^hangs +[0-9]+ s  FAILED: stopped at its limit'
+    prints '^breaks .* not run$'
+    fails pgrep --runstates R,S,D --pidfile child
+    check "a step that fails, and the limit of the whole run, fail the run"
+    fails ./ci breaks
+    prints '^breaks .* FAILED: exit code 124$'
+    fails env LIMIT=1 ./ci waits
+    prints 'FAILED: stopped at the limit of the whole run'
+    check "steps are chosen by kind and by name, and a skip is reported"
+    run ./ci quick
+    prints '^skips .* SKIPPED'
+    lacks '^uses'
+    run ./ci uses
+    prints_count 3 '^(programs|build|uses) .* passed$'
+    lacks '^skips'
+    fails ./ci quick absent
+    prints "there is no step 'absent'"
+}
+
+# A cargo with the same real test program in each package. In the package that ABORTS names its tests abort, and in the one that
+# FAILS names they fail.
+fake_cargo() {
+    copy tests/select.sh
+    [ -x "$work/program" ] || rustc --test -o "$work/program" - <<'END' || exit 1
+fn body() {
+    let is_named = |variable| std::env::var(variable) == std::env::var("CARGO_PKG_NAME");
+    if is_named("ABORTS") { std::process::abort() }
+    assert!(!is_named("FAILS"), "on purpose");
+}
+macro_rules! case { ($name:ident $(, $mark:meta)?) => { #[test] $(#[$mark])? fn $name() { crate::body() } } }
+mod simulation { case!(acknowledged); case!(elsewhere); case!(mutation_a, ignore); }
+mod cluster { case!(survive_every_fault); case!(mutation_b, ignore); }
+mod disk { case!(damage); }
+mod tests { mod power { case!(cuts); } mod search { case!(orders); } mod simulation { case!(histories); } }
+END
+    ln -s "$work/program" program
+    program bin/cargo <<'END'
+while [ "$1" != -- ]; do shift; done
+for package in chronik-{wal,shards,log,simulated,founding}; do
+    CARGO_PKG_NAME=$package tests/select.sh --runner ./program "${@:2}" --quiet || exit 1
+done
+END
+}
+
+part_select() {
+    fake_cargo
+    check "tests/select.sh runs the chosen tests of one package"
+    run env FAILS=chronik-log tests/select.sh chronik-wal --lib -- ^simulation:: ^disk:: --skip=elsewhere
+    prints_count 2 '^test .* ok$'
+    run tests/select.sh chronik-wal --lib -- mutation --ignored
+    prints_count 2 '^test .*mutation.* ok$'
+    check "tests/select.sh fails if one pattern matches nothing or only ignored tests, or if the package is unknown"
+    fails tests/select.sh chronik-wal --lib -- ^disk:: ^renamed::
+    prints "'\^renamed::' matches no test"
+    fails tests/select.sh chronik-wal --lib -- mutation
+    prints 'matches no test'
+    fails tests/select.sh chronik-wal --lib -- ^disk:: --ignored
+    prints 'matches no test'
+    fails tests/select.sh renamed --lib
+    prints 'matches no test'
+}
+
+part_simulate() {
+    local mode
+    fake_cargo
+    copy tests/simulate.sh
+    check "tests/simulate.sh passes in every mode if the tests do"
+    for mode in 5 --cluster --parts --mutations --founding; do run tests/simulate.sh $mode; done
+    check "tests/simulate.sh fails if one of several programs aborts or fails"
+    fails env ABORTS=chronik-shards tests/simulate.sh --parts
+    prints ' FAILED$'
+    fails env FAILS=chronik-wal tests/simulate.sh --parts
+    prints 'on purpose'
+    fails env ABORTS=chronik-founding tests/simulate.sh --founding
+    check "tests/simulate.sh fails without a test or without a seed"
+    fails tests/simulate.sh --cluster=elsewhere
+    prints 'matches no test'
+    fails tests/simulate.sh 0
+    fails tests/simulate.sh --seconds 0
+    fails tests/simulate.sh --clutser
+    prints 'expected a number'
+}
+
+part_unit() {
+    copy tests/systemd-unit.sh deploy/chronik.service
+    check "tests/systemd-unit.sh fails without systemd-analyze, if that fails silently, and on an unknown key"
+    run tests/systemd-unit.sh
+    mkdir few
+    ln -s "$(command -v bash)" "$(command -v dirname)" few
+    fails env PATH="$PWD/few" tests/systemd-unit.sh
+    prints 'systemd-analyze is missing'
+    program silent/systemd-analyze <<<'exit 1'
+    fails env PATH="$PWD/silent:$PATH" tests/systemd-unit.sh
+    echo 'Mistyped=1' >>deploy/chronik.service
+    fails tests/systemd-unit.sh
+    prints Mistyped
+}
+
+part_words() {
+    local suite
+    copy tests/clients/{lib,install}.sh
+    check "a suite of tests/clients/lib.sh passes with a refusal"
+    run bash -c '. tests/clients/lib.sh; check a; fails false; lacks b; summary suite'
+    check "it fails with a crash, a missing program, a wrong pattern, a failure outside of a check, or no check"
+    for suite in 'check a; fails sh -c "kill -ABRT \$\$"' 'check a; fails ./absent' 'check a; lacks "("' 'run false; check a' :; do
+        fails bash -c "ulimit -c 0; . tests/clients/lib.sh; $suite; summary suite"
+        prints '^suite: '
+    done
+}
+
+part_fuzz() {
+    local fuzzer
+    fuzzer=fuzz/target/$(rustc -vV | sed -n 's/^host: //p')/release/only
+    copy fuzz/run.sh tests/clients/install.sh
+    mkdir tests/decoders
+    echo '    ("only", only),' >tests/decoders/entries.rs
+    program bin/cargo <<<'echo only'
+    check "fuzz/run.sh fails if no time is left for the fuzzers, or if one tries no input"
+    program "$fuzzer" <<<'echo stat::number_of_executed_units: 7'
+    run fuzz/run.sh --short
+    prints '^ok +only: 7 inputs in at most 5 s'
+    fails fuzz/run.sh --in 0
+    prints 'no fuzzer ran'
+    program "$fuzzer" <<<'exit 0'
+    fails fuzz/run.sh --short
+    prints 'tried no input'
+}
+
+part_seccomp() {
+    local probe='import ctypes
+libc = ctypes.CDLL(None, use_errno=True)
+for number in range(424, 429):
+    if libc.syscall(number, -1, 0, 0, 0, 0, 0) == -1 and ctypes.get_errno() == 1:
+        print("refused", number)'
+    check "tests/without-io-uring refuses the three calls of io_uring in a child, and passes the exit code on"
+    run "$root/tests/without-io-uring" timeout 60 python3 -c "$probe"
+    prints_count 3 '^refused 42[567]$'
+    lacks '^refused 424$'
+    fails "$root/tests/without-io-uring" false
+}
+
+# A tree with nothing to check.
+lint_tree() {
+    copy .ci/lint tests/clients/{lib,install}.sh
+    printf '%s\n' .ci/lint tests/clients/{lib,install}.sh >.ci/lint-exempt.txt
+}
+
+# lints FILE COMPLAINT GOOD BAD: the file passes with the first text, and gets the complaint with the second.
+lints() {
+    check ".ci/lint finds '$2' in $1"
+    mkdir -p "$(dirname "$1")"
+    printf '%b\n' "$3" >"$1"
+    [[ $3 != '#!'* ]] || chmod +x "$1"
+    run .ci/lint
+    printf '%b\n' "$4" >"$1"
+    fails .ci/lint
+    prints "$2"
+    rm "$1"
+}
+
+part_lint() {
+    lint_tree
+    lints tests/new SC2164 '#!/bin/sh\ncd a || exit' '#!/bin/sh\ncd a'
+    lints tests/new.py F401 'def untyped(a):\n    return a' 'import os'
+    lints deploy/new no-untyped-def '#!/usr/bin/env python3\ndef f() -> None: ...' '#!/usr/bin/env python3\ndef f(): ...'
+    check ".ci/lint leaves an exempt file alone, and notices that it has moved"
+    echo 'cd a' >old.sh
+    echo old.sh >>.ci/lint-exempt.txt
+    run .ci/lint
+    mv old.sh moved.sh
+    fails .ci/lint
+    prints 'old.sh is gone'
+}
+
+part_other_linters() {
+    local go='package main\n\nimport "fmt"\n\nfunc main() {'
+    lint_tree
+    lints a/main.go '^\+func main' "$go fmt.Println(1) }" "$go   fmt.Println(1) }"
+    printf 'module a\n\ngo 1.21\n' >a/go.mod
+    lints a/main.go 'wrong type' "$go fmt.Printf(\"%d\", 1) }" "$go fmt.Printf(\"%s\", 1) }"
+    lints tests/a/A.java rawtypes 'package a; class A { java.util.List<A> a; }' 'package a; class A { java.util.List a; }'
+    lints tests/a.js no-undef 'const fs = require("fs"); console.log((a) => a, fs);' 'console.log(absent);'
+    lints tests/a.ts no-explicit-any 'export const a: number = 1;' 'export const a: any = 1;'
+    lints src/a.ts TS2322 'export const a: number = 1;' 'export const a: string = 1;'
+    lints src/tool TS7006 '#!/usr/bin/env node\nconsole.log(process.argv);' '#!/usr/bin/env node\nconsole.log((a) => a);'
+    lints tests/tool no-undef '#!/usr/bin/env node\nconsole.log(1);' '#!/usr/bin/env node\nconsole.log(absent);'
+}
+
+main "$@"
