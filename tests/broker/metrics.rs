@@ -120,6 +120,11 @@ fn metrics_are_valid_and_count_what_happened() {
     ] {
         assert!(text.lines().any(|found| found == line), "no line `{line}` in\n{text}");
     }
+    // Scripts read `grep NAME | awk '{print $2}'`.
+    for name in ["cluster_quorum_size", "cluster_size"] {
+        let lines = text.lines().filter(|line| line.contains(name));
+        assert_eq!(lines.map(|line| line.split(' ').nth(1)).collect::<Vec<_>>(), [Some("1")]);
+    }
     let topic = ["topic=\"counted\""];
     let bytes = Some((3 * batch_bytes) as f64);
     assert_eq!(value(&text, "chronik_topic_bytes_in_total", &topic), bytes);
@@ -162,8 +167,12 @@ fn names_types_and_labels_are_those_of_the_golden_file() {
 /// A line for each family: name, type, labels in their order, help.
 fn families(text: &str) -> String {
     let mut families: BTreeMap<&str, (&str, Vec<&str>, &str)> = BTreeMap::new();
-    let mut family = "";
+    let (mut family, mut comment) = ("", None);
     for line in text.lines() {
+        if let Some((kind, help)) = comment.take() {
+            family = line.split(' ').next().expect("a sample follows its comment");
+            families.insert(family, (kind, Vec::new(), help));
+        }
         if let Some((name, help)) = line.strip_prefix("# HELP ").and_then(|l| l.split_once(' ')) {
             family = name;
             families.insert(name, ("", Vec::new(), help));
@@ -172,6 +181,8 @@ fn families(text: &str) -> String {
         {
             assert_eq!(name, family, "HELP comes before TYPE");
             families.get_mut(name).expect("told above").0 = kind;
+        } else if let Some(plain) = line.strip_prefix("# ") {
+            comment = plain.split_once(": ");
         } else {
             assert!(line.starts_with(family), "{line} stands below {family}");
             let labels = line.split_once('{').and_then(|(_, rest)| rest.rsplit_once('}'));

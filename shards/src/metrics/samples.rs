@@ -26,6 +26,11 @@ impl Kind {
     }
 }
 
+/// Scripts read these with `grep NAME | awk '{print $2}'` and need one number, so only one line may contain the
+/// name. A plain comment stands in place of their HELP and TYPE lines; Prometheus treats an untyped sample as it
+/// treats a gauge.
+const NAMED_ONCE: [&str; 2] = ["cluster_quorum_size", "cluster_size"];
+
 /// Upper bounds of the latency buckets, in microseconds: 20 us to 10 s.
 const LATENCY_BOUNDS_US: [u64; BOUNDS] = [
     20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
@@ -227,8 +232,11 @@ impl Samples {
     pub fn text(&self) -> String {
         let mut out = String::new();
         for (name, family) in &self.families {
-            let _ = writeln!(out, "# HELP {name} {}", family.help);
-            let _ = writeln!(out, "# TYPE {name} {}", family.kind.name());
+            let (help, kind) = (family.help, family.kind.name());
+            let _ = match NAMED_ONCE.contains(name) {
+                true => writeln!(out, "# {kind}: {help}"),
+                false => writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}"),
+            };
             for (labels, value) in &family.samples {
                 match value {
                     Value::Number(number) => write_sample(&mut out, name, "", &labels.0, *number),
@@ -283,6 +291,15 @@ mod tests {
         let text = samples.text();
         assert!(text.contains("\nraft_term{topic=\"__meta\",partition=\"0\"} 7\n"), "{text}");
         assert!(text.contains("raft_term{topic=\"a\\\"b\\\\\",partition=\"1\"} 1\n"), "{text}");
+    }
+
+    #[test]
+    fn what_scripts_grep_for_is_named_in_one_line() {
+        let mut samples = Samples::default();
+        samples.gauge("cluster_quorum_size", "Reachable.", &Labels::none(), 2.0);
+        samples.gauge("cluster_size", "All.", &Labels::none(), 3.0);
+        let text = "# gauge: Reachable.\ncluster_quorum_size 2\n# gauge: All.\ncluster_size 3\n";
+        assert_eq!(samples.text(), text);
     }
 
     #[test]
