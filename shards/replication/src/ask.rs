@@ -42,6 +42,17 @@ pub enum AskError {
     Lost(String),
 }
 
+impl AskError {
+    /// Whether the handshake has shown that the address is the Raft port of a node.
+    pub fn is_of_node(&self) -> bool {
+        match self {
+            AskError::Myself | AskError::Refused | AskError::Lost(_) => true,
+            AskError::Connect(error) => matches!(error, ConnectError::Refused { .. }),
+            AskError::Timeout(_) => false,
+        }
+    }
+}
+
 impl Network {
     /// Sends a request to the node at `HOST:PORT` and waits at most `patience` for the answer.
     ///

@@ -197,7 +197,7 @@ impl Inner {
 }
 
 /// The host and the port of `HOST:PORT`.
-fn split(address: &str) -> Result<(&str, u16), ConnectError> {
+pub(crate) fn split(address: &str) -> Result<(&str, u16), ConnectError> {
     let invalid = || ConnectError::Address(address.to_owned());
     let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
     let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);

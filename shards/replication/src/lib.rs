@@ -31,6 +31,7 @@ mod calls;
 mod config;
 mod connection;
 mod dial;
+mod foreign;
 pub mod frame;
 mod groups;
 mod handlers;
@@ -57,6 +58,7 @@ pub use config::{
     NOTICE_MAX_BYTES,
 };
 pub use dial::ConnectError;
+pub use foreign::Foreign;
 pub use handlers::{Founding, Handlers, LocalFuture, PeerChange, PeerEvent, RaftGroups};
 pub use hello::CLUSTER_NAME_MAX_BYTES;
 pub use ids::{ClusterId, Identity, NodeUuid};
