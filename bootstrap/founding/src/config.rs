@@ -20,6 +20,8 @@ pub enum Founders {
     /// This number of nodes, including this one. Only addresses are known beforehand, and they may be
     /// incomplete: all of the nodes must have found each other.
     Expected(u16),
+    /// All nodes that a directory names ([`crate::Founding::set_named`]). All of them must have the same view of it.
+    Named,
     /// Others: this node only joins a cluster that exists.
     Others,
 }

@@ -16,6 +16,7 @@ use crate::config::{Config, ConfigError, Founders};
 use crate::effects::{Decision, Effects};
 use crate::gate::Seen;
 use crate::message::{Body, Message, Sender};
+use crate::named::{Named, NAMED_MIN};
 use crate::peers::PeerSet;
 use crate::reports::{Reports, Trouble};
 use crate::stored::{Ballot, Stored};
@@ -39,12 +40,22 @@ pub(crate) struct Rules {
     pub hold: u8,
     /// The time limit of a node's own ballot; it is longer after failed ones.
     pub ballot: u8,
+    /// The fewest nodes that a directory must name.
+    pub named_min: u8,
     pub mutation: Option<Mutation>,
 }
 
 impl Rules {
-    const SHIPPED: Rules =
-        Rules { poll: 5, silence: 16, settle: 10, turn: 10, hold: 20, ballot: 10, mutation: None };
+    const SHIPPED: Rules = Rules {
+        poll: 5,
+        silence: 16,
+        settle: 10,
+        turn: 10,
+        hold: 20,
+        ballot: 10,
+        named_min: NAMED_MIN as u8,
+        mutation: None,
+    };
 }
 
 /// A node that is silent for so long is forgotten.
@@ -67,6 +78,12 @@ pub(crate) enum Mutation {
     PartialList,
     /// A node founds a cluster although nobody answers at an address.
     GapsIgnored,
+    /// A directory may name any number of nodes.
+    FewNamed,
+    /// A node votes although its view of the directory has just changed.
+    UnsteadyView,
+    /// A node that has voted drops nodes which the directory names no more.
+    ListShrinks,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -126,6 +143,7 @@ pub struct Founding {
     pub(crate) failed: u8,
     pub(crate) until_poll: u8,
     pub(crate) gaps: Gaps,
+    pub(crate) named: Named,
     pub(crate) reports: Reports,
     pub(crate) rules: Rules,
 }
@@ -193,7 +211,7 @@ impl Founding {
         check_stored(&config, &stored)?;
         let list = match config.founders {
             // The list with which this node has voted, if it has.
-            Founders::Expected(_) => stored.list,
+            Founders::Expected(_) | Founders::Named => stored.list,
             Founders::Listed | Founders::Others => config.list(),
         };
         let mut founding = Founding {
@@ -207,6 +225,7 @@ impl Founding {
             failed: 0,
             until_poll: rules.poll,
             gaps: config.gaps.clone(),
+            named: Named::default(),
             reports: Reports::default(),
             rules,
             config,
@@ -314,7 +333,7 @@ impl Founding {
     /// Whether there may be nodes that this one has not heard of.
     pub(crate) fn may_be_incomplete(&self) -> bool {
         let has_gaps = !self.gaps.unknown.is_empty() && !self.broken(Mutation::GapsIgnored);
-        self.is_guess() && has_gaps
+        self.is_guess() && (has_gaps || self.is_named() && !self.is_view_ready())
     }
 
     /// Whether this node waits for an operator. One that has voted knows that somebody was asked.

@@ -10,7 +10,7 @@
 //! a ballot begins only when all nodes of the list have the same one, and somebody has answered at every
 //! address. Whoever votes keeps its list for good. No cluster is proposed until *all* nodes of the list
 //! have promised: then none of them can found another one with nodes that this one has not heard of.
-//! From then on a majority is enough.
+//! From then on a majority is enough. `named.rs` has the rules for a list that a directory gives.
 
 use std::collections::BTreeMap;
 
@@ -84,8 +84,7 @@ impl Founding {
     /// How many nodes must take part before one of them begins a ballot, and promise before it proposes
     /// a cluster. A vote for a cluster shows that all nodes of the list have promised.
     pub(crate) fn needed(&self) -> usize {
-        let is_found = matches!(self.config.founders, Founders::Expected(_));
-        let needs_all = is_found && self.stored.accepted.is_none();
+        let needs_all = self.is_found() && self.stored.accepted.is_none();
         match needs_all && !self.broken(Mutation::PartialList) {
             true => self.founders(),
             false => self.majority(),
@@ -96,20 +95,28 @@ impl Founding {
     pub(crate) fn founders(&self) -> usize {
         match self.config.founders {
             Founders::Expected(count) => count.into(),
+            Founders::Named => self.named_founders(),
             Founders::Listed | Founders::Others => self.list.len(),
         }
+    }
+
+    /// Whether the founding members must find each other, because nobody lists them.
+    fn is_found(&self) -> bool {
+        matches!(self.config.founders, Founders::Expected(_) | Founders::Named)
     }
 
     /// Whether this node's list of peers is what it has heard of.
     pub(crate) fn is_guess(&self) -> bool {
         let has_voted = self.stored.promised != Ballot::default();
-        matches!(self.config.founders, Founders::Expected(_)) && !has_voted
+        self.is_found() && !has_voted
     }
 
-    /// Brings the list up to date if it is a guess. True if it has changed.
+    /// Brings the list up to date if it may still change. True if it has changed.
     pub(crate) fn look(&mut self) -> bool {
         let before = self.list;
-        if self.is_guess() {
+        if self.is_named() {
+            self.follow_view();
+        } else if self.is_guess() {
             let found: PeerSet = self.seen.keys().copied().chain([self.config.node]).collect();
             self.list = found.iter().take(self.founders()).collect();
         }
@@ -120,19 +127,25 @@ impl Founding {
     pub(crate) fn adopt_list(&mut self, from: &Sender) {
         let theirs = from.list;
         let is_complete = theirs.len() == self.founders() && theirs.len() == from.expected.into();
-        if self.is_guess() && is_complete && theirs.contains(self.config.node) {
+        let adopts = self.is_guess() && !self.is_named();
+        if adopts && is_complete && theirs.contains(self.config.node) {
             self.list = theirs;
         }
     }
 
-    fn compare(&self, seen: &Seen) -> Agreement {
+    fn compare(&self, node: NodeId, seen: &Seen) -> Agreement {
         let (ours, theirs, count) = (self.list, seen.list, self.founders());
         let is_complete = ours.len() == count || self.broken(Mutation::PartialList);
-        let is_found = matches!(self.config.founders, Founders::Expected(_));
+        let is_found = self.is_found();
         match is_found && !self.is_guess() {
             _ if self.broken(Mutation::AnyList) => Agreement::Same,
             _ if usize::from(seen.expected) != count => Agreement::Other,
             _ if ours == theirs && is_complete => Agreement::Same,
+            // A node outside of this view, with another one, may found a second cluster.
+            _ if self.is_named() && !ours.contains(node) && !theirs.is_subset(ours) => {
+                Agreement::Other
+            }
+            _ if self.is_named() => Agreement::NotYet,
             // It takes over the list of this node, unless it has voted with another one.
             true => Agreement::Same,
             false if is_found => Agreement::NotYet,
@@ -176,7 +189,7 @@ impl Founding {
             return PeerState::This;
         }
         let Some(seen) = self.seen.get(&node) else { return PeerState::Missing };
-        let agreement = self.compare(seen);
+        let agreement = self.compare(node, seen);
         if let Some(known) = self.other_uuid(node, seen.uuid) {
             PeerState::OtherUuid(known)
         } else if let Some(cluster) = seen.cluster {

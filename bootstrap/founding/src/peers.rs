@@ -47,6 +47,11 @@ impl PeerSet {
         self.len() == 0
     }
 
+    /// Whether `other` contains every node of this set.
+    pub fn is_subset(self, other: PeerSet) -> bool {
+        self.iter().all(|node| other.contains(node))
+    }
+
     /// The smallest number of nodes that is more than half of the set.
     pub fn majority(&self) -> usize {
         self.len() / 2 + 1

@@ -59,6 +59,16 @@ pub(crate) enum Trouble {
         theirs: u16,
         ours: usize,
     },
+    /// It counts or has found other nodes than the directory names here.
+    OtherView {
+        node: NodeId,
+        theirs: (u16, PeerSet),
+        ours: (usize, PeerSet),
+    },
+    /// A member of a cluster calls this node, and the directory does not name it.
+    UnnamedMember {
+        node: NodeId,
+    },
     Looking {
         node: NodeId,
         theirs: PeerSet,
@@ -116,9 +126,21 @@ impl fmt::Display for Trouble {
                 "node {node} expects {theirs} founding members, and this node {ours}: no cluster is \
                  founded until bootstrap_expect is the same on every node"
             ),
+            Trouble::OtherView { node, theirs, ours } => write!(
+                f,
+                "node {node} expects {} founding members and has found {}, and this node {} and {}: no cluster \
+                 is founded until all nodes read the same service records, or have the same bootstrap_expect",
+                theirs.0, theirs.1, ours.0, ours.1
+            ),
+            Trouble::UnnamedMember { node } => write!(
+                f,
+                "node {node} belongs to a cluster, so this node founds none: add a service record for node \
+                 {node}, through which this node can join"
+            ),
             Trouble::Looking { node, theirs, .. } if !theirs.contains(*node) => write!(
                 f,
-                "node {node} waits until somebody answers at every address that it has found"
+                "node {node} is not ready: it waits until somebody answers at every address that it has found, \
+                 or until its service records have stayed the same"
             ),
             Trouble::Looking { node, theirs, ours } => write!(
                 f,
@@ -188,7 +210,7 @@ impl Founding {
         let (found, is_guess) = (self.list, self.is_guess());
         let needs_all = !is_guess && self.needed() > self.majority();
         let delay = |node: NodeId| match self.peer_state(node) {
-            PeerState::Looking(theirs) if is_guess && theirs != found => {
+            PeerState::Looking(theirs) if (is_guess || self.is_named()) && theirs != found => {
                 Some(Trouble::Looking { node, theirs, ours: found })
             }
             PeerState::Missing | PeerState::OtherUuid(_) if needs_all => {
@@ -197,7 +219,17 @@ impl Founding {
             _ => None,
         };
         let gaps = self.gaps.unknown.iter().chain(&self.gaps.unlisted).cloned();
-        gaps.map(|text| Trouble::Gap { text }).chain(found.iter().filter_map(delay)).collect()
+        let of_view = |node: NodeId| match self.peer_state(node) {
+            PeerState::OtherList(list) => {
+                let theirs = (self.seen[&node].expected, list);
+                Some(Trouble::OtherView { node, theirs, ours: (self.founders(), found) })
+            }
+            PeerState::Member(_) if !found.contains(node) => Some(Trouble::UnnamedMember { node }),
+            _ => None,
+        };
+        let views = self.seen.keys().copied().filter(|_| self.is_named()).filter_map(of_view);
+        let delays = found.iter().filter_map(delay).chain(views);
+        gaps.map(|text| Trouble::Gap { text }).chain(delays).collect()
     }
 
     /// The problems that prevent this node, or another one, from taking part.
@@ -210,6 +242,8 @@ impl Founding {
             differs.then_some(Trouble::OtherCount { node, theirs, ours })
         };
         let of_peer = |node: NodeId| match self.peer_state(node) {
+            // Views differ for a moment whenever the directory changes: that is one of the delays.
+            PeerState::OtherList(_) if self.is_named() => None,
             PeerState::OtherList(_) if other_count(&node).is_some() => other_count(&node),
             PeerState::OtherList(theirs) => Some(Trouble::OtherList { node, theirs, ours }),
             PeerState::OtherUuid(_) => Some(Trouble::OtherUuid { node }),

@@ -9,11 +9,19 @@ use uuid::Uuid;
 use wal::NodeId;
 
 use crate::founding::Rules;
-use crate::{Address, Config, Founders, Gaps, Message, Peer, PeerSet};
+use crate::{Address, Config, Founders, Gaps, Message, Named, Peer, PeerSet, NAMED_MIN};
 
 /// Periods of one tick: the shortest way to every situation.
-const SHORTEST: Rules =
-    Rules { poll: 1, silence: 2, settle: 1, turn: 1, hold: 1, ballot: 1, mutation: None };
+const SHORTEST: Rules = Rules {
+    poll: 1,
+    silence: 2,
+    settle: 1,
+    turn: 1,
+    hold: 1,
+    ballot: 1,
+    named_min: NAMED_MIN as u8,
+    mutation: None,
+};
 
 /// The UUID of a node's data folder; a lost one is replaced by that of the next life.
 fn folder(node: NodeId, life: u8) -> Uuid {
@@ -44,6 +52,16 @@ fn config(node: i32, list: &[i32], life: u8, start: u8) -> Config {
 /// A node that knows only addresses, and how many founding members there are to be.
 fn guessing(node: i32, expected: u16, life: u8, start: u8) -> Config {
     Config { founders: Founders::Expected(expected), ..config(node, &[node], life, start) }
+}
+
+/// A node that takes the founding members from a directory.
+fn naming(node: i32, life: u8, start: u8) -> Config {
+    Config { founders: Founders::Named, ..config(node, &[node], life, start) }
+}
+
+/// A view of a directory in which all nodes have answered.
+fn view(nodes: &[i32], is_steady: bool) -> Named {
+    Named { nodes: set(nodes), count: nodes.len() as u16, is_steady }
 }
 
 /// A hello that a node sends to every address, as it arrives at each of the others.

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use wal::NodeId;
 
-use super::{config, folder, guessing, to_all};
+use super::{config, folder, guessing, naming, set, to_all, view};
 use crate::{
     check_peers, Body, Config, ConfigError, Decision, Effects, Founders, Founding, Gaps, Level,
-    Message, PeerState, Phase, Stored,
+    Message, Named, PeerState, Phase, Stored,
 };
 
 const LIST: &[i32] = &[1, 2, 3];
@@ -79,6 +79,21 @@ impl Room {
                 self.settle();
             }
         }
+    }
+
+    /// Gives these nodes a view of the directory.
+    fn show(&mut self, nodes: &[i32], named: Named) {
+        nodes.iter().for_each(|node| self.nodes.get_mut(node).unwrap().set_named(named));
+    }
+
+    /// The founding members of the one cluster that all nodes belong to or join.
+    fn founders(&self) -> Vec<i32> {
+        let cluster = |node| match &self.decisions[node] {
+            Decision::Found(cluster) | Decision::Join { cluster, .. } => cluster,
+        };
+        let clusters: Vec<_> = self.nodes.keys().map(cluster).collect();
+        assert!(clusters.iter().all(|cluster| *cluster == clusters[0]), "{clusters:?}");
+        clusters[0].nodes().iter().map(|node| node.0).collect()
     }
 
     fn says(&self, node: i32, text: &str) -> bool {
@@ -440,4 +455,77 @@ fn lists_that_cannot_work_are_refused() {
     assert!(port.to_string().starts_with("nodes 1 and 2 both use port 9093 of localhost"));
     let missing = check_peers(NodeId(4), &peers([(1, 9092), (2, 9094)])).unwrap_err();
     assert!(missing.to_string().starts_with("this node is node 4, and [[peers]] lists [1, 2]"));
+}
+
+#[test]
+fn named_nodes_need_a_steady_view_of_three_that_have_all_answered() {
+    let mut room = Room::new();
+    LIST.iter().for_each(|node| room.start(naming(*node, 0, 0)));
+    let one_is_silent = Named { nodes: set(LIST), count: 4, is_steady: true };
+    for named in [view(&[1, 2], true), view(LIST, false), one_is_silent] {
+        room.show(LIST, named);
+        room.ticks(50);
+        assert!(room.disks.is_empty(), "{named:?}");
+    }
+    room.show(&[1, 2], view(LIST, true));
+    room.ticks(50);
+    assert!(room.disks.is_empty(), "node 3 has another view");
+    assert!(room.nodes[&1].status().to_string().contains("node 3 expects 4 founding members"));
+    room.show(LIST, view(LIST, true));
+    room.ticks(5);
+    assert_eq!(room.founders(), LIST);
+}
+
+/// It has the lowest id, which would make it a founding member of three expected ones.
+#[test]
+fn a_node_that_is_not_named_only_joins() {
+    let mut room = Room::new();
+    (1..=4).for_each(|node| room.start(naming(node, 0, 0)));
+    room.show(&[1, 2, 3, 4], view(&[2, 3, 4], true));
+    room.ticks(20);
+    assert_eq!(room.founders(), [2, 3, 4]);
+}
+
+#[test]
+fn a_node_with_another_view_keeps_the_named_ones_from_founding() {
+    let mut room = Room::new();
+    (1..=4).for_each(|node| room.start(naming(node, 0, 0)));
+    room.show(&[4], view(&[4, 5, 6], true));
+    room.ticks(5);
+    room.show(LIST, view(LIST, true));
+    room.ticks(50);
+    assert!(room.disks.is_empty());
+    assert!(room.says(1, "has found [4, 5, 6]"), "{:?}", room.log[&1]);
+}
+
+#[test]
+fn named_and_expected_nodes_found_together_if_their_numbers_are_the_same() {
+    for (expected, founds) in [(3, true), (2, false)] {
+        let mut room = Room::new();
+        room.start(naming(1, 0, 0));
+        room.show(&[1], view(LIST, false));
+        [2, 3].into_iter().for_each(|node| room.start(guessing(node, expected, 0, 0)));
+        room.ticks(50);
+        assert!(room.disks.is_empty());
+        room.show(&[1], view(LIST, true));
+        room.ticks(50);
+        assert_eq!(room.decisions.len(), if founds { 3 } else { 0 });
+    }
+}
+
+/// Node 3 ends before the first ballot reaches it, and a fourth record appears before it is back.
+#[test]
+fn a_directory_that_grows_during_a_ballot_stops_nobody() {
+    let mut room = Room::new();
+    LIST.iter().for_each(|node| room.start(naming(*node, 0, 0)));
+    room.show(&[2, 3], view(LIST, true));
+    room.ticks(5);
+    room.nodes.remove(&3);
+    room.show(&[1], view(LIST, true));
+    room.ticks(5);
+    assert!(room.disks.contains_key(&2) && room.decisions.is_empty());
+    (2..=4).for_each(|node| room.start(naming(node, 0, 1)));
+    room.show(&[1, 2, 3, 4], view(&[1, 2, 3, 4], true));
+    room.ticks(100);
+    assert_eq!(room.founders(), [1, 2, 3, 4]);
 }

@@ -1,7 +1,8 @@
 //! Every order of events at two and three nodes, breadth first, until so many states are known.
 //!
-//! An event is a start, a tick, a crash with its restart, a lost disk, or the arrival of any message
-//! that was ever sent: a message may come late, again and again, out of order, or never. Equal
+//! An event is a start, a tick, a crash with its restart, a lost disk, another view of the directory that
+//! names the nodes, or the arrival of any message that was ever sent:
+//! a message may come late, again and again, out of order, or never. Equal
 //! situations are met once. `CHRONIK_FOUNDING_STATES` says how many states each search visits.
 //!
 //! A machine's step depends on the machine and the event only, so each is computed once, and a state
@@ -13,7 +14,7 @@ use std::rc::Rc;
 
 use wal::NodeId;
 
-use super::{config, folder, guessing, set, to_all, wanted, SHORTEST};
+use super::{config, folder, guessing, naming, set, to_all, view, wanted, SHORTEST};
 use crate::founding::{Founding, Mutation, Rules, Stage};
 use crate::{Ballot, Body, Cluster, Config, Effects, Message, PeerSet, Stored};
 
@@ -31,6 +32,8 @@ enum Event {
     Crash,
     /// The data folder is lost, and the process with it.
     Wipe,
+    /// The node gets this one of its views of the directory.
+    View(u8),
     Arrival(u32),
 }
 
@@ -44,6 +47,8 @@ struct Node {
     life: u8,
     /// An earlier life of the disk had votes on it.
     lost_votes: bool,
+    /// Its latest vote changed its list to one that no steady view gave.
+    hasty: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -56,6 +61,13 @@ struct State {
     ticks_left: [u8; 3],
     crashes_left: [u8; 3],
     wipes_left: u8,
+}
+
+impl Node {
+    fn new(index: usize) -> Node {
+        let (lost_votes, hasty) = (false, false);
+        Node { index, machine: None, disk: None, starts: 0, life: 0, lost_votes, hasty }
+    }
 }
 
 /// What a step of one node leads to.
@@ -133,6 +145,11 @@ struct Scene {
     lists: &'static [&'static [i32]],
     /// The nodes know only how many they are, and where to say hello.
     guess: bool,
+    /// If there are any, a directory gives the founding members. Each node starts with the first of its views, and
+    /// may get any of them at any time.
+    views: &'static [&'static [View]],
+    /// The fewest nodes that a view must name.
+    named_min: u8,
     /// How many of each node there are at most.
     ticks: [u8; 3],
     crashes: [u8; 3],
@@ -144,11 +161,16 @@ struct Scene {
     mutation: Option<Mutation>,
 }
 
+/// The nodes that a directory names, and whether that is steady.
+type View = (&'static [i32], bool);
+
 const TWO: &[&[i32]] = &[&[1, 2], &[1, 2]];
 const THREE: &[&[i32]] = &[&[1, 2, 3], &[1, 2, 3], &[1, 2, 3]];
 const SOUND: Scene = Scene {
     lists: THREE,
     guess: false,
+    views: &[],
+    named_min: SHORTEST.named_min,
     ticks: [100; 3],
     crashes: [1; 3],
     wipes: 0,
@@ -160,9 +182,25 @@ impl Scene {
     fn config(&self, index: usize, life: u8, start: u8) -> Config {
         let (node, count) = (id(index).0, self.lists.len() as u16);
         match self.guess {
+            _ if self.is_named() => naming(node, life, start),
             true => guessing(node, count, life, start),
             false => config(node, self.lists[index], life, start),
         }
+    }
+
+    fn is_named(&self) -> bool {
+        !self.views.is_empty()
+    }
+
+    fn start(&self, node: &Node) -> (Founding, Effects) {
+        let rules = Rules { mutation: self.mutation, named_min: self.named_min, ..SHORTEST };
+        let own = self.config(node.index, node.life, node.starts);
+        let (mut machine, effects) =
+            Founding::start_with(own, node.disk.clone(), rules).expect("a sound configuration");
+        if let Some([(nodes, is_steady), ..]) = self.views.get(node.index) {
+            machine.set_named(view(nodes, *is_steady));
+        }
+        (machine, effects)
     }
 }
 
@@ -190,14 +228,7 @@ struct Outcome {
 
 impl Search {
     fn new(scene: Scene) -> Search {
-        let unused = Node {
-            index: usize::MAX,
-            machine: None,
-            disk: None,
-            starts: 0,
-            life: 0,
-            lost_votes: false,
-        };
+        let unused = Node::new(usize::MAX);
         Search {
             scene,
             nodes: Numbers::new(unused),
@@ -220,9 +251,7 @@ impl Search {
             wipes_left: self.scene.wipes,
         };
         for index in 0..self.scene.lists.len() {
-            let node =
-                Node { index, machine: None, disk: None, starts: 0, life: 0, lost_votes: false };
-            state.nodes[index] = self.nodes.number(node);
+            state.nodes[index] = self.nodes.number(Node::new(index));
             if self.scene.acquainted {
                 state = self.apply(state, index, Event::Start);
             }
@@ -246,6 +275,8 @@ impl Search {
         if state.wipes_left > 0 && self.may_lose_disk(state, &node) {
             events.push(Event::Wipe);
         }
+        let views = self.scene.views.get(index).map_or(0, |views| views.len());
+        events.extend((0..views as u8).map(Event::View));
         for set in state.sent {
             let (sets, messages) = (&self.sets.values, &self.messages.values);
             let mail = self.mail.entry((set, index)).or_insert_with(|| {
@@ -321,6 +352,12 @@ impl Search {
                 node.life += 1;
                 Effects::default()
             }
+            Event::View(number) => {
+                let (nodes, is_steady) = self.scene.views[node.index][usize::from(number)];
+                let machine = node.machine.as_mut().expect("it runs");
+                machine.set_named(view(nodes, is_steady));
+                machine.look_again()
+            }
             Event::Tick => node.machine.as_mut().expect("it runs").tick(),
             Event::Arrival(number) => {
                 let message = self.messages.value(number).as_ref().clone().expect("a message");
@@ -338,17 +375,11 @@ impl Search {
     }
 
     fn start(&mut self, node: &mut Node) -> Effects {
-        let rules = Rules { mutation: self.scene.mutation, ..SHORTEST };
         node.starts += 1;
-        let own = self.scene.config(node.index, node.life, node.starts);
-        let (mut machine, mut effects) =
-            Founding::start_with(own, node.disk.clone(), rules).expect("a sound configuration");
+        let (mut machine, mut effects) = self.scene.start(node);
         if self.scene.acquainted {
             let others = |one: usize| (0..self.scene.lists.len()).filter(move |it| *it != one);
-            let fresh = |index: usize| {
-                let own = self.scene.config(index, 0, 1);
-                Founding::start_with(own, None, rules).expect("as sound").0
-            };
+            let fresh = |index: usize| self.scene.start(&Node { starts: 1, ..Node::new(index) }).0;
             for index in others(node.index) {
                 let mut peer = fresh(index);
                 for other in others(index).filter(|_| self.scene.guess) {
@@ -366,6 +397,11 @@ impl Search {
     /// Stores and sends; gives the set of what was sent.
     fn carry_out(&mut self, node: &mut Node, effects: Effects) -> u32 {
         if let Some(stored) = effects.persist {
+            let named = node.machine.as_ref().expect("it runs").named;
+            let voted = |disk: &Stored| (disk.promised != Ballot::default()).then_some(disk.list);
+            let is_new = voted(&stored) != node.disk.as_ref().and_then(voted);
+            let is_given = named.is_steady && named.nodes == stored.list;
+            node.hasty = self.scene.is_named() && is_new && !is_given;
             node.disk = Some(stored);
         }
         if let Some(machine) = &mut node.machine {
@@ -376,7 +412,13 @@ impl Search {
                 machine.seen.values_mut().for_each(|seen| seen.silent = 0);
             }
         }
-        let known = self.scene.acquainted && node.life == 0;
+        // Only hellos tell of a view that has changed.
+        let has_other_view = |machine: &Founding| {
+            let first = self.scene.views.get(node.index).map(|views| views[0]);
+            first.is_some_and(|(nodes, is_steady)| machine.named != view(nodes, is_steady))
+        };
+        let is_changed = node.machine.as_ref().is_some_and(has_other_view);
+        let known = self.scene.acquainted && node.life == 0 && !is_changed;
         let hellos = to_all(effects.hello, self.scene.lists.len());
         let messages = effects.reply.into_iter().chain(effects.send.into_iter().map(|(_, m)| m));
         let messages = messages.chain(hellos);
@@ -394,6 +436,13 @@ impl Search {
         let voted = node.disk.as_ref().filter(|disk| disk.promised != Ballot::default());
         if self.scene.guess && voted.is_some_and(|disk| disk.list.len() < self.scene.lists.len()) {
             return Some("a vote with a part of the nodes");
+        }
+        let is_few = |disk: &Stored| disk.list.len() < self.scene.named_min.into();
+        if self.scene.is_named() && voted.is_some_and(is_few) {
+            return Some("a vote with too few nodes");
+        }
+        if node.hasty {
+            return Some("a vote without a steady view");
         }
         if let Stage::Member { cluster, .. } | Stage::Joining(cluster) = &machine.stage {
             let founded = self.clusters.value(before.founded);
@@ -478,13 +527,16 @@ impl Search {
         let count = self.scene.lists.len();
         for index in 0..count {
             let node = self.nodes.value(state.nodes[index]);
-            let own = self.scene.config(index, node.life, node.starts + 1);
             machines.push(node.machine.clone().unwrap_or_else(|| {
-                let (machine, effects) = Founding::start_with(own, None, SHORTEST).expect("sound");
+                let (machine, effects) = self.scene.start(&Node { starts: 1, ..Node::new(index) });
                 under_way.extend(effects.send.into_iter().map(|(_, message)| message));
                 under_way.extend(to_all(effects.hello, count));
                 machine
             }));
+        }
+        for machine in machines.iter_mut().filter(|_| self.scene.is_named()) {
+            // At last the directory names all nodes.
+            machine.set_named(view(self.scene.lists[0], true));
         }
         for _ in 0..HEALED_TICKS {
             while let Some(message) = under_way.pop() {
@@ -584,6 +636,54 @@ fn nodes_that_are_not_listed_found_one_cluster_in_every_order_of_events() {
     holds("three nodes without a list", Scene { guess: true, ..SOUND }, 6);
     let rivals = Scene { guess: true, ticks: [0, 0, 2], crashes: [0; 3], ..SOUND };
     holds("ballots without a list", Scene { acquainted: true, ..rivals }, 15);
+}
+
+const ALL_STEADY: View = (&[1, 2, 3], true);
+const STEADY: &[View] = &[ALL_STEADY];
+/// Records appear, and each node sees that at another time.
+const APPEARING: &[View] = &[(&[1, 2], true), (&[1, 2, 3], false), ALL_STEADY];
+/// Three nodes can be two clusters only if two are enough. Node 2 is in both parts, one after the other.
+const OVERLAPPING: Scene = Scene {
+    views: &[&[(&[1, 2], true)], &[(&[1, 2], true), (&[2, 3], true)], &[(&[2, 3], true)]],
+    named_min: 2,
+    ticks: [0; 3],
+    crashes: [0; 3],
+    ..SOUND
+};
+
+#[test]
+fn nodes_that_a_directory_names_found_one_cluster_in_every_order_of_events() {
+    holds("a directory", Scene { views: &[STEADY; 3], ..SOUND }, 1);
+    holds("records that appear", Scene { views: &[APPEARING; 3], acquainted: true, ..SOUND }, 1);
+    const VANISHING: &[View] = &[ALL_STEADY, (&[1, 2], true)];
+    holds("records that vanish", Scene { views: &[VANISHING; 3], acquainted: true, ..SOUND }, 1);
+}
+
+#[test]
+fn views_that_change_during_a_ballot_lead_to_one_cluster() {
+    const GROWING: &[View] = &[(&[1, 2], true), ALL_STEADY];
+    let growing = Scene { views: &[GROWING; 3], named_min: 2, acquainted: true, ..SOUND };
+    holds("records that grow", growing, 1);
+    holds("views that overlap", OVERLAPPING, 1);
+}
+
+#[test]
+fn a_directory_with_too_few_nodes_is_found() {
+    let mutation = Some(Mutation::FewNamed);
+    let scene = Scene { views: &[APPEARING; 3], acquainted: true, mutation, ..SOUND };
+    finds(scene, "a vote with too few nodes");
+}
+
+#[test]
+fn a_view_that_is_not_steady_is_found() {
+    const CHANGING: &[View] = &[(&[1, 2, 3], false)];
+    let mutation = Some(Mutation::UnsteadyView);
+    finds(Scene { views: &[CHANGING; 3], mutation, ..SOUND }, "a vote without a steady view");
+}
+
+#[test]
+fn a_list_that_shrinks_after_a_vote_is_found() {
+    finds(Scene { mutation: Some(Mutation::ListShrinks), ..OVERLAPPING }, "two clusters");
 }
 
 #[test]
