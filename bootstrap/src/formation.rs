@@ -29,6 +29,7 @@ use thiserror::Error;
 use wal::NodeId;
 
 use crate::admission::{self, Admitted, Taken};
+use crate::census::{Census, Reading};
 use crate::places::Places;
 
 /// Name of the file within the data folder that holds what the node has promised.
@@ -104,6 +105,12 @@ pub enum Input {
     Member(NodeId),
     /// A node is at this address; `None` for this one.
     Heard(String, Option<(NodeId, NodeUuid)>),
+    /// A question to this address has failed.
+    Failed(String, AskError),
+    /// Gossip has answered at this address, and no Raft port.
+    Gossips(String),
+    /// DNS has answered, and the records say who founds the cluster.
+    Read(Reading),
     /// A method has found nodes at these addresses, and at no others.
     Found(&'static str, BTreeSet<String>),
     /// A method finds nothing, for this reason.
@@ -265,6 +272,8 @@ pub async fn form(
     contacts.add(addresses.values().cloned());
     let known = stored.as_ref().and_then(Stored::cluster);
     let joined = known.filter(|cluster| !cluster.names(own, uuid)).cloned();
+    let own_address = raft_address(&config.address().host, config.address().raft_port);
+    let census = Census::new((own, NodeUuid(uuid.into_bytes())), own_address);
     let (machine, effects) = Founding::start(config, stored)?;
     let question = machine.message(own, Body::Admit);
     let formed = |cluster: Cluster, admitted| {
@@ -280,6 +289,7 @@ pub async fn form(
         network: network.clone(),
         addresses,
         places,
+        census,
         hellos: Rc::default(),
         greeted: String::new(),
         until_look: 0,
@@ -337,6 +347,8 @@ pub struct Driver {
     addresses: BTreeMap<NodeId, String>,
     /// Of nodes that are not listed.
     pub places: Places,
+    /// Empty unless the service records say who founds the cluster.
+    census: Census,
     /// Each hello to a place holds a reference until it is answered.
     hellos: Rc<()>,
     /// Where the latest one went.
@@ -384,7 +396,7 @@ impl Driver {
                     }
                     self.tell_address(&machine);
                     self.look_for_members(&machine);
-                    machine.set_gaps(self.places.gaps(self.shard.now()));
+                    self.update(&mut machine);
                     machine.tick()
                 }
             };
@@ -419,13 +431,23 @@ impl Driver {
             Input::Taken | Input::Member(_) => {}
             Input::Order(order, sender) => return self.obey(order, machine, sender),
             Input::Heard(place, node) => {
+                self.census.answered(&place, node, self.shard.now());
                 self.places.answered(place, node, self.shard.now());
                 self.note_found();
+            }
+            Input::Failed(address, error) if self.decided.is_some() => {
+                self.places.faults.note(&self.shard, &self.network, &address, &error);
+            }
+            Input::Failed(..) => {}
+            Input::Gossips(address) => self.places.gossips(&address),
+            Input::Read(reading) => {
+                self.census.read(reading);
+                self.update(machine);
             }
             Input::Missed(method, reason) => self.places.missed(method, reason),
             Input::Found(method, addresses) => {
                 self.places.found(method, addresses);
-                machine.set_gaps(self.places.gaps(self.shard.now()));
+                self.update(machine);
                 return machine.look_again();
             }
             Input::Joined(sender) => {
@@ -438,6 +460,15 @@ impl Driver {
             }
         }
         Effects::default()
+    }
+
+    /// Tells the protocol what is known about the nodes, and what is not.
+    fn update(&self, machine: &mut Founding) {
+        let now = self.shard.now();
+        let (mut gaps, (named, reasons)) = (self.places.gaps(now), self.census.view(now));
+        gaps.unknown.extend(reasons);
+        machine.set_gaps(gaps);
+        machine.set_named(named);
     }
 
     /// The others look for this node where it has registered. If it has moved, the leader of the metadata must
@@ -505,7 +536,9 @@ impl Driver {
             }
         }
         if let Some(hello) = hello {
-            self.greet(self.places.others(), &hello.encode());
+            let mut places = self.places.others();
+            places.extend(self.census.former());
+            self.greet(places, &hello.encode());
         }
         for line in log {
             match line.level {
@@ -560,7 +593,11 @@ impl Driver {
                     Err(error) => tracing::warn!("{address} gave a malformed answer: {error}"),
                 },
                 Err(error) if admission::is_taken(&error) => drop(inbox.send_now(Input::Taken)),
-                Err(error) => tracing::debug!("{address} does not answer: {error}"),
+                Err(AskError::Myself) => {}
+                Err(error) => {
+                    tracing::debug!("{address} does not answer: {error}");
+                    let _ = inbox.send_now(Input::Failed(address, error));
+                }
             }
         }
     }

@@ -120,6 +120,11 @@ impl Identity {
         }
     }
 
+    /// The node id in the contents of the file, unless they are damaged.
+    pub fn node_id_in(bytes: &[u8]) -> Option<i32> {
+        Identity::parse(bytes).ok().map(|identity| identity.node_id)
+    }
+
     /// Replaces the file; durable when this returns.
     pub async fn store(&self, data: &Dir) -> Result<(), IdentityError> {
         data.replace(FILE, self.text().as_bytes()).await?;

@@ -9,7 +9,9 @@
 
 mod admission;
 mod alone;
+mod census;
 mod discovery;
+mod faults;
 mod formation;
 mod identity;
 mod membership;
@@ -39,7 +41,7 @@ use wal::{shard_of, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
 pub use alone::{AloneError, Remains};
 pub use discovery::check_provider;
 pub use formation::FormationError;
-pub use identity::{Identity, IdentityError};
+pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
 pub use membership::check_peers;
 
 /// Between two reports of a node that waits for others.

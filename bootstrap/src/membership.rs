@@ -119,7 +119,7 @@ async fn find(
     let network = open_network(shard, options, identity, cluster_id, Some(&inbox))?;
     let knowledge = Knowledge { config, stored, places, has_metadata: identity.founded };
     if let Some(finder) = finder {
-        shard.spawn(finder.watch(shard.clone(), inbox)).detach();
+        shard.spawn(finder.watch(shard.clone(), network.clone(), inbox)).detach();
     }
     let forming = Box::pin(formation::form(shard, data, &network, knowledge, channel, reason));
     let formed = forming.await?;
@@ -141,7 +141,12 @@ fn places(own: &Own<'_>, cluster: &ClusterOptions, finder: Option<&Finder>) -> P
     let mut places = Places::new(own.address());
     if !cluster.join.is_empty() {
         let addresses = cluster.join.iter().cloned().collect();
-        places.search(JOIN, Search { addresses, ..Search::default() });
+        // Nodes that found a cluster together must know where each of them is.
+        let is_shared = !matches!(founders_of(cluster, finder), Founders::Expected(2..));
+        places.search(
+            JOIN,
+            Search { addresses, is_shared, is_configured: true, ..Search::default() },
+        );
     }
     if let Some(finder) = finder {
         finder.announce(&mut places, own);

@@ -108,7 +108,11 @@ async fn invite(
              `join` and the address of a node of this cluster"
         )),
         Ok((node, Err(error))) => Err(format!("node {node} gave a malformed answer: {error}")),
-        Err(error) => Err(format!("{address}: {error}")),
+        Err(error) if error.is_of_node() => Err(format!("{address}: {error}")),
+        Err(error) => Err(match network.identify(&address).await {
+            Some(foreign) => format!("{address} {foreign}"),
+            None => format!("{address}: {error}"),
+        }),
     };
     let _ = sender.send(outcome);
 }

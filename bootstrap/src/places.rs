@@ -14,13 +14,14 @@ use rt::Instant;
 use shards::nodes::raft_address;
 use wal::NodeId;
 
+use crate::faults::Faults;
+
 /// Nobody is at an address if nothing has come from there for so long. Shorter than the time after which the
 /// protocol forgets a node, or two halves of a cut network could take themselves for the whole.
-const SILENCE: Duration = Duration::from_millis(1100);
+pub const SILENCE: Duration = Duration::from_millis(1100);
 const _: () = assert!(SILENCE.as_millis() < founding::MEMORY_MS);
 
-/// The addresses that a node is told to join. There may be several nodes behind one of them, as behind the name of
-/// a load balancer.
+/// The addresses that a node is told to join.
 pub const JOIN: &str = "`join`";
 
 /// Addresses at which a member of the cluster may be asked.
@@ -44,6 +45,10 @@ impl Contacts {
         self.0.borrow_mut().found.insert(method, addresses);
     }
 
+    fn is_known(&self, address: &str) -> bool {
+        self.0.borrow().known.contains(address)
+    }
+
     /// The most promising ones first.
     pub fn all(&self) -> Vec<String> {
         let Asked { known, found } = &*self.0.borrow();
@@ -60,6 +65,10 @@ pub struct Search {
     pub missing: Option<String>,
     /// What to say if none of the addresses leads to this node, where one should.
     pub without_this: Option<String>,
+    /// There may be several nodes behind one address, as behind the name of a load balancer.
+    pub is_shared: bool,
+    /// An operator has written the addresses, so some may be meant for gossip.
+    pub is_configured: bool,
 }
 
 pub struct Places {
@@ -71,6 +80,10 @@ pub struct Places {
     heard: BTreeMap<String, Instant>,
     /// Other addresses that lead to this node.
     of_this: BTreeSet<String>,
+    /// Configured addresses at which gossip may answer in place of a Raft port.
+    undecided: BTreeSet<String>,
+    /// What is at addresses where no node of this cluster answers.
+    pub faults: Faults,
     nodes: BTreeMap<NodeId, Known>,
     contacts: Contacts,
 }
@@ -89,6 +102,8 @@ impl Places {
             searches: BTreeMap::new(),
             heard: BTreeMap::new(),
             of_this: BTreeSet::new(),
+            undecided: BTreeSet::new(),
+            faults: Faults::default(),
             nodes: BTreeMap::new(),
             contacts: Contacts::default(),
         }
@@ -121,10 +136,30 @@ impl Places {
         }
     }
 
+    /// Gossip may answer at these addresses in place of a Raft port.
+    pub fn note_undecided(&mut self, addresses: impl IntoIterator<Item = String>) {
+        self.undecided.extend(addresses);
+    }
+
+    /// Gossip has answered at an address, and has named the Raft addresses of the nodes behind it.
+    pub fn gossips(&mut self, address: &str) {
+        self.faults.clear(address);
+        // A Raft port that was too slow for the first question has answered a hello.
+        if !self.undecided.remove(address) {
+            return;
+        }
+        for (method, search) in self.searches.iter_mut().filter(|(_, it)| it.is_configured) {
+            search.addresses.remove(address);
+            self.contacts.replace(method, search.addresses.clone());
+        }
+    }
+
     /// Somebody has answered at an address; `None` for this node itself.
     pub fn answered(&mut self, address: String, node: Option<(NodeId, NodeUuid)>, now: Instant) {
-        let exact = self.searches.iter().filter(|(method, _)| **method != JOIN);
-        let is_exact = exact.into_iter().any(|(_, search)| search.addresses.contains(&address));
+        self.faults.clear(&address);
+        self.undecided.remove(&address);
+        let mut exact = self.searches.values().filter(|search| !search.is_shared);
+        let is_exact = exact.any(|search| search.addresses.contains(&address));
         match node {
             Some((node, uuid)) if is_exact => {
                 self.nodes.insert(node, Known { uuid, address: address.clone(), at: now });
@@ -203,14 +238,19 @@ impl Places {
                 && heard(address).is_none_or(|at| now.saturating_since(at) >= SILENCE)
         };
         let is_own = |address: &String| *address == self.own || self.of_this.contains(address);
-        let mut gaps = Gaps::default();
+        let (mut gaps, mut faults) = (Gaps::default(), self.faults.texts());
         for (method, search) in &self.searches {
             let silent = search.addresses.iter().filter(is_silent);
-            gaps.unknown.extend(silent.map(|address| match self.of_this.contains(address) {
-                true => format!(
+            gaps.unknown.extend(silent.map(|address| match faults.remove(address) {
+                Some(fault) => format!("{address}, found by {method}, {fault}"),
+                None if self.of_this.contains(address) => format!(
                     "{address}, found by {method}, leads to this node itself: name the others there"
                 ),
-                false => format!(
+                None if self.undecided.contains(address) => format!(
+                    "neither gossip nor a Raft port answers at {address}, found by {method}: start the node \
+                     there and let UDP through to it, or name its Raft port if it does not gossip"
+                ),
+                None => format!(
                     "no node answers at {address}, found by {method}: start it, or correct the address there"
                 ),
             }));
@@ -218,6 +258,9 @@ impl Places {
             let leads_here = search.addresses.is_empty() || search.addresses.iter().any(is_own);
             gaps.unlisted.extend(search.without_this.clone().filter(|_| !leads_here));
         }
+        // Listed peers have no search.
+        let listed = faults.into_iter().filter(|(address, _)| self.contacts.is_known(address));
+        gaps.unlisted.extend(listed.map(|(address, fault)| format!("{address} {fault}")));
         gaps
     }
 }

@@ -51,7 +51,7 @@ pub struct View {
     pub silent: Vec<String>,
 }
 
-/// Reports every change of the view, for as long as the shard runs.
+/// Reports every change of the view, until the future is dropped.
 pub async fn run(
     shard: Shard,
     socket: DatagramSocket,
@@ -71,7 +71,8 @@ pub async fn run(
         lines: Cell::new((shard.now(), 0)),
         looked_up: RefCell::default(),
     });
-    shard.spawn(driver.clone().call(join)).detach();
+    // It ends with this future, and the socket is closed then.
+    let _calling = shard.spawn(driver.clone().call(join));
     let mut buffer = BytesMut::with_capacity(DATAGRAM_BYTES_MAX);
     loop {
         // Not only when nothing has arrived: in a flood there is always another datagram.

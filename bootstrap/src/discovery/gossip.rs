@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 
 use gossip::{Member, Options, View, NODES_MAX};
@@ -17,6 +18,7 @@ use crate::places::{Places, Search};
 /// this one does not know of may be behind those.
 const GOSSIP: &str = "gossip";
 const JOIN: &str = "gossip.join";
+const LIMIT: &str = "the limit of gossip";
 const TOO_MANY: &str =
     "gossip has named more nodes than a cluster can have: set the same gossip.key on every node, \
                         and start them again";
@@ -30,25 +32,16 @@ pub struct Talk {
 impl Talk {
     pub fn open(
         shard: &Shard,
-        options: &GossipOptions,
+        gossip: &GossipOptions,
         own: &Own<'_>,
     ) -> Result<Talk, FormationError> {
-        let GossipOptions { bind, join, key } = options;
-        // 0.0.0.0 includes IPv6 where the machine has it.
-        let any = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), bind.port());
-        let is_any = bind.ip().is_unspecified();
-        let both = if is_any { shard.datagrams(any).ok() } else { None };
-        let socket = both.map_or_else(|| shard.datagrams(*bind), Ok);
-        let socket = socket.map_err(|error| FormationError::GossipPort(*bind, error))?;
-        let life = u64::try_from(shard.wall_ms()).unwrap_or_default();
-        let ports = [socket.local_addr().port(), own.peer.raft_port];
-        let options = Options {
-            own: Member::new(own.peer.node, own.uuid, life, own.peer.host.clone(), ports),
-            cluster_name: own.cluster_name.to_owned(),
-            key: key.as_ref().map(|key| key.as_bytes().to_vec()),
-            join: join.iter().filter_map(|address| host_and_port(address)).collect(),
-        };
-        Ok(Talk { socket, options })
+        let unbound = |error| FormationError::GossipPort(gossip.bind, error);
+        Ok(Talk::new(bind(shard, gossip.bind).map_err(unbound)?, options(shard, gossip, own)))
+    }
+
+    pub fn new(socket: DatagramSocket, mut options: Options) -> Talk {
+        options.own.gossip_port = socket.local_addr().port();
+        Talk { socket, options }
     }
 
     /// Who answers at the configured addresses names all nodes that it knows, before it counts as an answer.
@@ -61,6 +54,22 @@ impl Talk {
     }
 
     pub async fn watch(self, shard: Shard, inbox: Inbox) {
+        let told = inbox.clone();
+        let note_silent = move |silent: Vec<String>| match silent.is_empty() {
+            true => told.look_at(JOIN, BTreeSet::new()),
+            false => told.look_in_vain(JOIN, missing(&silent)),
+        };
+        self.run(shard, inbox, note_silent).await;
+    }
+
+    /// Reports the nodes that gossip finds. After them, `note_silent` gets the configured addresses at which nobody
+    /// has answered.
+    pub async fn run(
+        self,
+        shard: Shard,
+        inbox: Inbox,
+        note_silent: impl Fn(Vec<String>) + 'static,
+    ) {
         let known = RefCell::new(BTreeMap::new());
         let report = move |View { members, silent }: View| {
             // A node that has moved is at its new address only.
@@ -78,15 +87,37 @@ impl Talk {
                 inbox.look_at(GOSSIP, known.values().cloned().collect());
             }
             if known.len() > NODES_MAX {
-                inbox.look_in_vain(JOIN, TOO_MANY.to_owned());
-            } else if !silent.is_empty() {
-                inbox.look_in_vain(JOIN, missing(&silent));
-            } else {
-                inbox.look_at(JOIN, BTreeSet::new());
+                inbox.look_in_vain(LIMIT, TOO_MANY.to_owned());
             }
+            note_silent(silent);
         };
         gossip::run(shard, self.socket, self.options, report).await;
     }
+}
+
+/// The settings of this node's gossip.
+pub fn options(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Options {
+    let GossipOptions { bind, join, key } = gossip;
+    let life = u64::try_from(shard.wall_ms()).unwrap_or_default();
+    let ports = [bind.port(), own.peer.raft_port];
+    Options {
+        own: Member::new(own.peer.node, own.uuid, life, own.peer.host.clone(), ports),
+        cluster_name: own.cluster_name.to_owned(),
+        key: key.as_ref().map(|key| key.as_bytes().to_vec()),
+        join: join.iter().filter_map(|address| host_and_port(address)).collect(),
+    }
+}
+
+pub fn bind(shard: &Shard, address: SocketAddr) -> io::Result<DatagramSocket> {
+    // 0.0.0.0 includes IPv6 where the machine has it.
+    let any = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), address.port());
+    let both = if address.ip().is_unspecified() { shard.datagrams(any).ok() } else { None };
+    both.map_or_else(|| shard.datagrams(address), Ok)
+}
+
+/// Whether two texts are the same address. Gossip writes IPv6 addresses without brackets.
+pub fn is_same(one: &str, other: &str) -> bool {
+    host_and_port(one) == host_and_port(other)
 }
 
 fn missing(silent: &[String]) -> String {

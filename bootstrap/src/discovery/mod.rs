@@ -6,12 +6,15 @@
 //! cluster: a node that is silent now may have founded one.
 
 mod dns;
+mod either;
 mod gossip;
 mod registries;
+mod steadiness;
 
 use std::time::Duration;
 
 use founding::Founders;
+use replication::Network;
 use rt::Shard;
 use shards::config::{DiscoveryOptions, Method, PeerOptions};
 use shards::connections::waiting::Reason;
@@ -29,14 +32,14 @@ const ADDRESSES: &str = "`retry_join`";
 /// A method that is ready to look.
 pub struct Finder {
     way: Way,
-    /// The number of founding members, if this node may be one of them.
-    founders: Option<u16>,
+    founders: Founders,
 }
 
 enum Way {
     Dns(dns::Records),
     Gossip(gossip::Talk),
-    Addresses(Vec<String>),
+    /// Raft addresses, of which some may turn out to be gossip addresses.
+    Addresses(Vec<String>, Option<either::Undecided>),
     Provider(registries::Watch),
     Enrolment(registries::Enrolled),
 }
@@ -64,20 +67,26 @@ impl Finder {
         own: &Own<'_>,
         reason: &Reason,
     ) -> Result<Finder, FormationError> {
-        let mut founders = options.founds.then_some(options.expected);
+        let mut founders = expected(options.founds, options.expected);
         let way = match &options.method {
             Method::Dns { srv, server } => {
-                Way::Dns(dns::Records::new(srv, *server, options.expected))
+                if options.founds && options.expected == 0 {
+                    founders = Founders::Named;
+                }
+                Way::Dns(dns::Records::new(srv, *server, founders, options.expected, own))
             }
             Method::Gossip(gossip) => Way::Gossip(gossip::Talk::open(shard, gossip, own)?),
-            Method::Addresses(addresses) => Way::Addresses(addresses.clone()),
+            Method::Addresses(addresses) => Way::Addresses(addresses.clone(), None),
+            Method::AddressesOrGossip { addresses, gossip } => {
+                Way::Addresses(addresses.clone(), Some(either::Undecided::new(shard, gossip, own)))
+            }
             Method::Provider { text, environment } => {
                 let provider = registries::Watch::new(text, environment, own.peer.raft_port);
                 Way::Provider(provider.map_err(FormationError::Provider)?)
             }
             Method::Enrolment(url) => {
                 let enrolled = registries::Enrolled::enter(shard, url, own, reason).await;
-                founders = enrolled.roll.is_first.then_some(enrolled.roll.size);
+                founders = expected(enrolled.roll.is_first, enrolled.roll.size);
                 Way::Enrolment(enrolled)
             }
         };
@@ -85,7 +94,7 @@ impl Finder {
     }
 
     pub fn founders(&self) -> Founders {
-        self.founders.map_or(Founders::Others, Founders::Expected)
+        self.founders
     }
 
     /// Says what is missing before anything is found. Until then this node founds nothing.
@@ -93,9 +102,13 @@ impl Finder {
         match &self.way {
             Way::Dns(records) => places.search(dns::DNS, records.search(&own.address())),
             Way::Gossip(talk) => talk.announce(places),
-            Way::Addresses(addresses) => {
+            Way::Addresses(addresses, undecided) => {
+                undecided.iter().for_each(|undecided| undecided.announce(places));
                 let addresses = addresses.iter().cloned().collect();
-                places.search(ADDRESSES, Search { addresses, ..Search::default() });
+                places.search(
+                    ADDRESSES,
+                    Search { addresses, is_configured: true, ..Search::default() },
+                );
             }
             Way::Provider(provider) => provider.announce(places),
             Way::Enrolment(enrolled) => enrolled.announce(places),
@@ -103,14 +116,23 @@ impl Finder {
     }
 
     /// Looks for as long as the shard runs.
-    pub async fn watch(self, shard: Shard, inbox: Inbox) {
+    pub async fn watch(self, shard: Shard, network: Network, inbox: Inbox) {
         match self.way {
             Way::Dns(records) => records.watch(shard, inbox).await,
             Way::Gossip(talk) => talk.watch(shard, inbox).await,
-            Way::Addresses(_) => {}
+            Way::Addresses(_, Some(undecided)) => undecided.watch(shard, network, inbox).await,
+            Way::Addresses(_, None) => {}
             Way::Provider(provider) => provider.watch(shard, inbox).await,
             Way::Enrolment(enrolled) => enrolled.watch(shard, inbox).await,
         }
+    }
+}
+
+/// So many nodes found the cluster; `founds` says whether this one may be among them.
+fn expected(founds: bool, count: u16) -> Founders {
+    match founds {
+        true => Founders::Expected(count),
+        false => Founders::Others,
     }
 }
 

@@ -60,8 +60,8 @@ pub struct ClusterOptions {
     /// All founding members, this node included, the same list on each. A node that joins needs to
     /// list only itself.
     pub peers: Vec<PeerOptions>,
-    /// Raft addresses, `HOST:PORT`, of nodes of a cluster that exists: this node joins it, and never
-    /// founds one. Empty for a founding member.
+    /// Raft addresses, `HOST:PORT`, of nodes of a cluster that exists: this node joins it. It founds
+    /// one only if `bootstrap` or `discovery` says so, and when all of them have answered.
     pub join: Vec<String>,
     pub bootstrap: Bootstrap,
     /// How this node finds founding members that it does not list.
@@ -74,7 +74,7 @@ pub struct ClusterOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiscoveryOptions {
     pub method: Method,
-    /// The number of founding members.
+    /// The number of founding members. With [`Method::Dns`], 0 stands for all nodes that the records name.
     pub expected: u16,
     /// Whether this node may be one of them. Otherwise it only joins.
     pub founds: bool,
@@ -92,6 +92,12 @@ pub enum Method {
     Gossip(GossipOptions),
     /// These are the Raft addresses, `HOST:PORT`.
     Addresses(Vec<String>),
+    /// As [`Method::Addresses`], but those that `gossip.join` repeats are gossip addresses unless a Raft port
+    /// answers there. It may repeat addresses of [`ClusterOptions::join`] too.
+    AddressesOrGossip {
+        addresses: Vec<String>,
+        gossip: GossipOptions,
+    },
     /// A cloud or Kubernetes.
     Provider {
         /// `provider=NAME KEY=VALUE …`
