@@ -13,6 +13,7 @@ mod doctor;
 mod group;
 mod inspect;
 mod options;
+mod order;
 mod output;
 mod produce;
 mod repair;
@@ -29,7 +30,9 @@ use crate::failure::{Exit, Failure, EXIT_CODES};
 
 /// Parses `arguments` (the program's name first) and runs the command.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
-    let matches = match command().try_get_matches_from(arguments) {
+    let program = command();
+    let arguments = order::command_first(&program, arguments.into_iter().collect())?;
+    let matches = match program.try_get_matches_from(arguments) {
         Ok(matches) => matches,
         Err(error) => return usage(error),
     };
@@ -87,14 +90,13 @@ fn not_yet(error: &clap::Error) -> Option<(&str, &'static str)> {
 }
 
 fn command() -> Command {
+    let start = "`chronik-server standalone` starts a broker on port 9092 with data in ./data. Its flags may \
+                 also stand before the word `standalone`, or without it.";
     Command::new("chronik-server")
         .version(env!("CARGO_PKG_VERSION"))
         .about("A Kafka-compatible broker: one shard per core, durable before acknowledged.")
-        .after_help("`chronik-server standalone` starts a broker on port 9092 with data in ./data.")
-        .after_long_help(format!(
-            "`chronik-server standalone` starts a broker on port 9092 with data in ./data.\n\n\
-             {EXIT_CODES}"
-        ))
+        .after_help(start)
+        .after_long_help(format!("{start}\n\n{EXIT_CODES}"))
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)

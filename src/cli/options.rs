@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::{value_parser, Arg, ArgMatches, Command};
+use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 
 use crate::config::{self, Config, Default, Key, Kind, Resolved, Sources, FILE_VARIABLES, KEYS};
 use crate::failure::{Exit, Failure};
@@ -55,15 +55,22 @@ fn flag(key: &'static Key) -> Arg {
         Kind::Choice(words) => words.contains(&"true"),
         _ => false,
     };
-    let argument = match is_switch {
-        true => Arg::new(key.name).num_args(0..=1).default_missing_value("true"),
-        false => Arg::new(key.name),
+    let alone = match key.name {
+        // The time after which the log reports that there is no quorum.
+        "bootstrap_timeout_ms" => Some("30s"),
+        _ => is_switch.then_some("true"),
     };
+    let argument = match alone {
+        Some(value) => Arg::new(key.name).num_args(0..=1).default_missing_value(value),
+        None => Arg::new(key.name),
+    };
+    let repeats = matches!(key.kind, Kind::Addresses(_) | Kind::Search);
     argument
+        .action(if repeats { ArgAction::Append } else { ArgAction::Set })
         .long(key.flag())
         .visible_aliases(key.aliases.iter().map(|name| name.replace(['_', '.'], "-")))
         .value_name(key.kind.placeholder())
-        .allow_hyphen_values(!is_switch)
+        .allow_hyphen_values(alone.is_none())
         .help_heading(key.section.title())
         .hide_short_help(!COMMON.contains(&key.name))
         .help(format!("{} {default}", key.summary()))
@@ -134,9 +141,9 @@ fn environment() -> BTreeMap<String, String> {
 
 /// The flags, the environment and the file name, as they were when the process started.
 pub fn sources(matches: &ArgMatches) -> Sources {
-    let flags = keys_with_flag().filter_map(|key| {
-        let text = matches.get_one::<String>(key.name)?;
-        Some((key.name.to_string(), text.clone()))
+    let flags = keys_with_flag().flat_map(|key| {
+        let texts = matches.get_many::<String>(key.name).into_iter().flatten();
+        texts.map(|text| (key.name.to_string(), text.clone()))
     });
     Sources {
         flags: flags.collect(),

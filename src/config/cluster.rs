@@ -34,9 +34,12 @@ impl Config {
             true => vec![self.unlisted_peer()],
             false => self.peers.clone(),
         };
-        // That it is missing is one of the contradictions.
-        let expected = self.bootstrap_expect.unwrap_or_default();
-        let founds = expected > 0 && (!self.is_pod || self.node_id <= expected.into());
+        let expected = self.bootstrap_expect.unwrap_or((bootstrap == Bootstrap::Alone).into());
+        let is_late_pod = self.is_pod && self.node_id > expected.into();
+        let founds = match self.bootstrap_expect {
+            Some(_) => !is_late_pod,
+            None => expected > 0 || self.discovery_srv.is_some(),
+        };
         let discovery = self.method().map(|method| DiscoveryOptions { method, expected, founds });
         let founding_limit = self.bootstrap_timeout_ms.map(Duration::from_millis);
         is_member.then_some(ClusterOptions {
@@ -51,6 +54,18 @@ impl Config {
 
     pub(super) fn has_gossip(&self) -> bool {
         self.gossip_bind.is_some() || !self.gossip_join.is_empty()
+    }
+
+    /// Whether the service records say how many nodes found the cluster.
+    pub fn counts_records(&self) -> bool {
+        self.discovery_srv.is_some()
+            && self.bootstrap_expect.is_none()
+            && self.enabled != Some(false)
+    }
+
+    /// Whether this node gossips, or will unless Raft ports answer.
+    fn may_gossip(&self) -> bool {
+        matches!(self.method(), Some(Method::Gossip(_) | Method::AddressesOrGossip { .. }))
     }
 
     pub(super) fn has_gossip_key(&self) -> bool {
@@ -82,9 +97,27 @@ impl Config {
                 let (text, environment) = (text.to_owned(), self.surroundings.clone());
                 Some(Method::Provider { text, environment })
             }
-            Some(text) => Some(Method::Addresses(text.split(',').map(str::to_owned).collect())),
-            None => self.discovery.clone().map(Method::Enrolment),
+            None if self.discovery.is_some() => self.discovery.clone().map(Method::Enrolment),
+            text => self.at_addresses(
+                text.iter().flat_map(|it| it.split(',')).map(str::to_owned).collect(),
+            ),
         }
+    }
+
+    /// The method for these addresses of `retry_join`, and for those of `join`.
+    fn at_addresses(&self, addresses: Vec<String>) -> Option<Method> {
+        let has_gossip_port = |address: &&String| {
+            address.rsplit_once(':').is_some_and(|(_, port)| port.trim().parse() == Ok(GOSSIP_PORT))
+        };
+        let join: Vec<_> =
+            addresses.iter().chain(&self.join).filter(has_gossip_port).cloned().collect();
+        if !join.is_empty() {
+            let bind = SocketAddr::new(self.bind_addr, GOSSIP_PORT);
+            let gossip = GossipOptions { bind, join, key: self.gossip_key.clone() };
+            return Some(Method::AddressesOrGossip { addresses, gossip });
+        }
+        let founds_at_join = !self.join.is_empty() && self.bootstrap_expect.is_some();
+        (founds_at_join || !addresses.is_empty()).then_some(Method::Addresses(addresses))
     }
 
     /// What `retry_join` names. With `true` it asks for what `join` does anyway.
@@ -212,17 +245,20 @@ fn contradictory_ways(config: &Config) -> Vec<String> {
                 .to_owned(),
         );
     }
-    let (needs_number, takes_number) =
-        (config.discovery_srv.is_some() || has_gossip, config.search().is_some());
+    let joins = !config.join.is_empty() && config.peers.is_empty() && !founds_alone;
+    // A node that is told to join needs no number.
+    let needs_number = has_gossip && !joins;
+    let takes_number =
+        has_gossip || joins || config.discovery_srv.is_some() || config.search().is_some();
     match config.bootstrap_expect {
         None if needs_number => found.push(format!(
             "{} is set, and bootstrap_expect is not\n  hint: set it to the number of nodes that found the \
              cluster, the same on every node",
             ways.join(" and ")
         )),
-        Some(_) if !needs_number && !takes_number => found.push(
-            "`bootstrap_expect` is set, and nodes are not looked for\n  hint: set discovery_srv, gossip.join or \
-             retry_join, or remove it"
+        Some(_) if !takes_number => found.push(
+            "`bootstrap_expect` is set, and nodes are not looked for\n  hint: set join, discovery_srv, gossip.join or \
+             retry_join in place of [[peers]] or bootstrap, or remove it"
                 .to_owned(),
         ),
         _ => {}
@@ -248,7 +284,7 @@ fn wrong_gossip_key(config: &Config) -> Option<String> {
         }
     };
     let hint = "hint: set gossip.join, or remove it";
-    (!config.has_gossip()).then(|| format!("`{name}` is set, and nodes do not gossip\n  {hint}"))
+    (!config.may_gossip()).then(|| format!("`{name}` is set, and nodes do not gossip\n  {hint}"))
 }
 
 /// What is wrong with the URL of `discovery`. It may have a password, and is not shown.
@@ -362,6 +398,10 @@ fn ports_of_this_node(config: &Config) -> Option<String> {
     })
 }
 
+/// For nodes that take the number of founding members from the service records.
+pub const EXPECT_ADVICE: &str =
+    "set --bootstrap-expect to the number of founding nodes, which is safer and faster";
+
 /// What works and is probably not what was meant.
 pub fn warnings(config: &Config) -> Vec<String> {
     let Some(ClusterOptions { peers, .. }) = config.cluster() else {
@@ -370,6 +410,12 @@ pub fn warnings(config: &Config) -> Vec<String> {
         return ignored.then(|| text.to_owned()).into_iter().collect();
     };
     let mut found = Vec::new();
+    if config.counts_records() {
+        found.push(format!(
+            "bootstrap_expect is not set, so a new cluster is founded by all nodes that the service records name, \
+             at least three, once the records have been the same for their TTL and ten seconds: {EXPECT_ADVICE}"
+        ));
+    }
     let nodes = peers.len();
     if nodes % 2 == 0 {
         let survived = (nodes - 1) / 2;
@@ -483,7 +529,54 @@ mod tests {
         let config = on("chronik-7", &chosen).unwrap().config;
         assert!(config.cluster().unwrap().discovery.unwrap().founds);
         let elsewhere = on("rack-2", &[("discovery_srv", "a.b"), ("bootstrap_expect", "3")]);
-        assert!(elsewhere.unwrap_err().contains("node_id is not"));
+        let elsewhere = elsewhere.unwrap().config;
+        assert!(elsewhere.lacks_node_id && !elsewhere.is_pod);
+    }
+
+    #[test]
+    fn the_records_give_the_number_of_founders_if_nobody_else_does() {
+        for host in ["node2", "chronik-4"] {
+            let resolved = on(host, &[("discovery_srv", "chronik.kafka.svc")]).unwrap();
+            let discovery = resolved.config.cluster().unwrap().discovery.unwrap();
+            assert_eq!((discovery.founds, discovery.expected), (true, 0));
+            assert!(resolved.warnings[0].contains("set --bootstrap-expect"));
+        }
+    }
+
+    #[test]
+    fn the_gossip_port_in_join_may_mean_gossip() {
+        let join = ("join", "a:7946,b");
+        for (flags, founders) in [
+            (vec![join], None),
+            (vec![join, ("gossip.key", "0123456789abcdef")], None),
+            (vec![join, ("peers", THREE)], None),
+            (vec![("retry_join", join.1)], None),
+            (vec![join, ("bootstrap_expect", "3")], Some(3)),
+            (vec![join, ("bootstrap", "true")], Some(1)),
+        ] {
+            let found = with(&flags).unwrap().config.cluster().unwrap().discovery.unwrap();
+            assert_eq!(found.founds.then_some(found.expected), founders, "{flags:?}");
+            let Method::AddressesOrGossip { gossip, .. } = found.method else {
+                panic!("{flags:?}")
+            };
+            assert_eq!(gossip.join, ["a:7946"]);
+        }
+        let discovery = |flags| with(flags).unwrap().config.cluster().unwrap().discovery;
+        assert_eq!(discovery(&[("join", "a:17946")]), None);
+        assert!(discovery(&[("join", "a"), ("bootstrap_expect", "3")]).unwrap().founds);
+        assert!(!discovery(&[("join", "a:7946"), ("gossip.bind", "0.0.0.0:7000")]).unwrap().founds);
+    }
+
+    #[test]
+    fn flags_with_addresses_can_be_repeated() {
+        let config = with(&[("join", "a"), ("join", "b:7000,c")]).unwrap().config;
+        assert_eq!(config.join, ["a:9093", "b:7000", "c:9093"]);
+        let retry = |texts: &[&str]| {
+            let flags: Vec<_> = texts.iter().map(|text| ("retry_join", *text)).collect();
+            with(&flags).map(|it| it.config.retry_join.unwrap())
+        };
+        assert_eq!(retry(&["true", "a", "true", "b"]).unwrap(), "a:9093,b:9093");
+        assert!(retry(&["provider=k8s label_selector=a=b", "c"]).unwrap_err().contains("keep one"));
     }
 
     #[test]
@@ -584,7 +677,11 @@ mod tests {
             (vec![("peers", THREE), own, ("kafka_port", "9093")], "this node's raft_port"),
             (vec![("peers", THREE), own, ("admin_port", "9093")], "this node's raft_port"),
             (vec![("peers", THREE), own, ("cluster_name", "a\tb")], "cluster_name"),
-            (vec![("join", "a:9093")], "set node_id to a number from 0 to 255"),
+            (vec![("gossip.join", "a")], "bootstrap_expect is not"),
+            (
+                vec![("join", "a"), ("bootstrap", "true"), ("bootstrap_expect", "3")],
+                "not looked for",
+            ),
             (vec![("join", "a:9093"), own, ("bootstrap", "manual")], "remove one of them"),
             (vec![("peers", THREE), own, ("bootstrap", "true")], "keep one of them"),
             (vec![own, ("retry_join", "true")], "nothing says where other nodes are"),

@@ -112,7 +112,10 @@ pub static KEYS: &[Key] = &[
          later start with another id is refused.",
         |config, value| config.node_id = value.number(),
     )
-    .in_cluster("the id of the peer whose address has the name of this machine"),
+    .in_cluster(
+        "the id of the peer whose address has the name of this machine; without a list, the pod's number + 1, the \
+         number that the advertised name ends with, or the last byte of the node's address",
+    ),
     key(
         Section::Node,
         "advertised_addr",
@@ -302,9 +305,9 @@ pub static KEYS: &[Key] = &[
         "join",
         Kind::Addresses(RAFT_PORT),
         Default::Unset("this node founds a cluster with its peers, or stands alone"),
-        "The Raft addresses of one or more nodes of a cluster: this node joins it, with a node_id of its \
-         own, and the other nodes need no change. It never founds a cluster. Leave it set for later \
-         starts.",
+        "The Raft addresses of one or more nodes of a cluster: this node joins it, and the other nodes \
+         need no change. Port 7946 means gossip unless a Raft port answers there. Without bootstrap_expect this \
+         node never founds a cluster. Leave it set for later starts. The flag can be repeated.",
         |config, value| config.join = value.text().split(',').map(str::to_owned).collect(),
     ),
     key(
@@ -314,7 +317,8 @@ pub static KEYS: &[Key] = &[
         Default::Unset("nodes are not looked for in DNS"),
         "A domain whose service records `_chronik-raft._tcp` (SRV) name the Raft port of each node. The \
          nodes found a cluster when bootstrap_expect of them have found each other, and later ones join \
-         it. A name that starts with an underscore is used as it is.",
+         it. `_raft._tcp` is tried if there are no such records. A name that starts with an underscore is used as \
+         it is.",
         |config, value| config.discovery_srv = Some(value.text()),
     ),
     key(
@@ -368,7 +372,8 @@ pub static KEYS: &[Key] = &[
         Default::Unset("nodes are not looked for elsewhere"),
         "Where other nodes are: their Raft addresses, or a provider that knows them, `provider=aws tag_key=KEY \
          tag_value=VALUE` or `provider=k8s label_selector=LABEL=VALUE`. With bootstrap_expect so many nodes found a \
-         cluster; without it this node only joins one. `true` keeps trying to `join`, which happens anyway.",
+         cluster; without it this node only joins one. `true` keeps trying to `join`, which happens anyway. \
+         Addresses are read as in `join`, and the flag can be repeated for them.",
         |config, value| config.retry_join = Some(value.text()),
     ),
     key(
@@ -384,7 +389,10 @@ pub static KEYS: &[Key] = &[
         Section::Cluster,
         "bootstrap_expect",
         Kind::Integer { min: 1, max: 255 },
-        Default::Unset("discovery_srv and gossip require it"),
+        Default::Unset(
+            "gossip.join requires it; with discovery_srv, all nodes of the records found the cluster, at least \
+             three, once the records have been the same for their TTL and ten seconds",
+        ),
         "How many nodes found the cluster, the same on every node. None is founded until all of them have \
          found each other.",
         |config, value| config.bootstrap_expect = Some(value.number()),
@@ -396,7 +404,7 @@ pub static KEYS: &[Key] = &[
             "bootstrap_timeout_ms",
             Kind::Millis { min: 1, max: LONG },
             Default::Unset("it waits for as long as it takes"),
-            "A node that belongs to no cluster after this time ends with exit code 5.",
+            "A node that belongs to no cluster after this time ends with exit code 5. The flag alone means 30s.",
             |config, value| config.bootstrap_timeout_ms = Some(value.number()),
         )
     },

@@ -8,6 +8,7 @@ mod cluster;
 mod file;
 mod keys;
 mod listeners;
+mod node_id;
 mod peers;
 mod reference;
 mod registry;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use shards::config::{Acknowledge, Bootstrap, FlushMode, PeerOptions, ReplicationOptions};
 use shards::metadata::NodeId;
 
+pub use cluster::EXPECT_ADVICE;
 pub use keys::KEYS;
 pub use listeners::Listener;
 pub use reference::{listing, reference};
@@ -81,6 +83,8 @@ pub struct Config {
     /// Whether the node id follows from the name of a pod in a StatefulSet. Then those with the lowest numbers
     /// found the cluster, and pods that are added later never do.
     pub is_pod: bool,
+    /// Whether `node_id` means nothing until [`Config::choose_node_id`] is called.
+    pub lacks_node_id: bool,
     pub data_dir: PathBuf,
     /// `None`: one per CPU of the affinity mask.
     pub shards: Option<u16>,
@@ -131,7 +135,8 @@ impl fmt::Display for Origin {
 /// What the three sources said, not yet checked.
 #[derive(Clone, Debug, std::default::Default)]
 pub struct Sources {
-    /// Flags that were given: the option's name in the registry, and the text.
+    /// Flags that were given: the option's name in the registry, and the text. Those that take addresses may be
+    /// repeated.
     pub flags: Vec<(String, String)>,
     /// The whole environment.
     pub environment: BTreeMap<String, String>,
@@ -222,6 +227,7 @@ struct Resolver {
     in_kubernetes: bool,
     surroundings: BTreeMap<String, String>,
     is_pod: bool,
+    lacks_node_id: bool,
 }
 
 impl Resolver {
@@ -328,7 +334,17 @@ impl Resolver {
     fn read_flags(&mut self, flags: &[(String, String)]) {
         for (name, text) in flags {
             let key = registry::find(name).expect("flags are made from the registry");
-            self.choose(key, text, Origin::Flag(key.flag()));
+            let origin = Origin::Flag(key.flag());
+            let is_list = matches!(key.kind, Kind::Addresses(_) | Kind::Search);
+            let earlier = self.chosen.get(key.name).filter(|(_, from)| is_list && *from == origin);
+            match earlier.map_or(Ok(text.clone()), |(value, _)| peers::both(&value.text(), text)) {
+                Ok(text) => self.choose(key, &text, origin),
+                Err(message) => self.mistakes.push(Mistake::Illegal {
+                    origin: origin.to_string(),
+                    name: key.name.into(),
+                    message: message.into(),
+                }),
+            }
         }
     }
 
@@ -392,12 +408,7 @@ impl Resolver {
         let in_kubernetes = self.in_kubernetes || cluster::is_service(&domain);
         let pod = in_kubernetes.then(|| cluster::of_pod(host, &domain)).flatten();
         let has_id = value("node_id").is_some();
-        if let Some(name) = others.filter(|_| !has_id && pod.is_none() && bootstrap != "true") {
-            return self.mistakes.push(Mistake::Contradiction(format!(
-                "`{name}` is set, and node_id is not\n  hint: set node_id to a number from 0 to 255 that \
-                 no other node of the cluster has"
-            )));
-        }
+        self.lacks_node_id = others.is_some() && !has_id && pod.is_none() && bootstrap != "true";
         self.is_pod = pod.is_some() && !has_id;
         let replicas = value("replication_factor").map(Value::number);
         let mut defaults = cluster::replicas(usize::MAX, replicas);
@@ -410,7 +421,8 @@ impl Resolver {
 
     fn finish(mut self, file: Option<PathBuf>) -> Result<Resolved, Vec<Mistake>> {
         let surroundings = std::mem::take(&mut self.surroundings);
-        let mut config = Config { is_pod: self.is_pod, surroundings, ..Config::unset() };
+        let (is_pod, lacks_node_id) = (self.is_pod, self.lacks_node_id);
+        let mut config = Config { is_pod, lacks_node_id, surroundings, ..Config::unset() };
         let mut values = Vec::with_capacity(KEYS.len());
         for key in KEYS {
             let (value, origin) = match self.chosen.remove(key.name) {
@@ -424,7 +436,8 @@ impl Resolver {
                 }
                 _ => {}
             }
-            values.push((key.name, value, origin));
+            let is_open = lacks_node_id && key.name == "node_id";
+            values.push((key.name, value.filter(|_| !is_open), origin));
         }
         if self.mistakes.is_empty() {
             let is_set = |name: &str| {
@@ -566,6 +579,7 @@ impl Config {
             bootstrap_expect: None,
             bootstrap_timeout_ms: None,
             is_pod: false,
+            lacks_node_id: false,
             data_dir: PathBuf::new(),
             shards: None,
             acknowledge: Acknowledge::Durable,

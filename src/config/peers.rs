@@ -59,6 +59,17 @@ pub fn addresses(text: &str, usual: u16) -> Option<String> {
     addresses.map(|addresses| addresses.join(","))
 }
 
+/// The value of a flag that is given twice: the addresses of both. `true`, the flag alone, adds nothing.
+pub fn both(first: &str, second: &str) -> Result<String, &'static str> {
+    match (first, second) {
+        ("true", other) | (other, "true") => Ok(other.to_owned()),
+        _ if first.contains('=') || second.contains('=') => Err(
+            "a provider cannot be combined with addresses or another provider; keep one of them",
+        ),
+        _ => Ok(format!("{first},{second}")),
+    }
+}
+
 /// What is wrong in a table of the file, and in which line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableError {

@@ -8,6 +8,7 @@ mod cli;
 mod clients;
 mod cluster;
 mod disks;
+mod guides;
 mod hostile;
 mod http;
 mod kill;

@@ -77,6 +77,12 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let (mut security, reloader) = secrets::load(&mut config)?;
     preflight()?;
     let _folder = DataFolder::claim(&config.data_dir)?;
+    // If the file is missing the folder is new, and the start reports a damaged one.
+    let identity =
+        std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
+    if let Some(text) = config.choose_node_id(bootstrap::Identity::node_id_in(&identity)) {
+        tracing::info!("{text}");
+    }
     if config.force_bootstrap {
         force::run(&config)?;
     }
@@ -105,6 +111,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         connections_max: descriptors.connections,
         http_on_kafka_port: config.http_on_kafka_port,
         raft_port,
+        counts_records: config.counts_records(),
         listeners: bound_listeners(&config, &options.security.listeners),
         access: config.access(),
         relaxed: options.acknowledge == Acknowledge::Relaxed,

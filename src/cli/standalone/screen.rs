@@ -25,6 +25,8 @@ pub struct Screen {
     pub relaxed: bool,
     /// `None`: the node stands alone.
     pub raft_port: Option<u16>,
+    /// The service records give the number of founding members.
+    pub counts_records: bool,
     pub http_on_kafka_port: bool,
     /// Empty unless `listeners` is set.
     pub listeners: String,
@@ -61,6 +63,9 @@ impl Screen {
         }
         if let Some(port) = self.raft_port {
             line("raft", format!("{}, for the other nodes", SocketAddr::new(self.bind.ip(), port)));
+        }
+        if self.counts_records {
+            line("discovery", format!("DNS alone; {}", crate::config::EXPECT_ADVICE));
         }
         let told = self.advertised.clone();
         line("advertised", told.unwrap_or("the address to which each client connected".into()));

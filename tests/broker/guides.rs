@@ -1,0 +1,229 @@
+//! The command lines of operators' guides, word for word. Each node has a loopback address of its own, so that it
+//! can use the usual ports; what a guide leaves to the machine is set in the environment.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::process::Child;
+use std::thread;
+
+use crate::support::{chronik, eventually, ports, run, Broker, PATIENCE};
+
+/// Loopback addresses that no other test uses.
+struct Hosts(u16);
+
+struct Node {
+    child: Child,
+    folder: tempfile::TempDir,
+    host: String,
+    line: String,
+}
+
+impl Hosts {
+    fn new() -> Hosts {
+        Hosts(ports::reserve())
+    }
+
+    fn host(&self, number: u8) -> String {
+        format!("127.{}.{}.{number}", self.0 >> 8, self.0 & 0xff)
+    }
+
+    /// Runs a command line on one of the hosts. In the line, `node2` stands for host 2.
+    fn start(&self, number: u8, line: &str) -> Node {
+        let named = |line: String, other| line.replace(&format!("node{other}"), &self.host(other));
+        let (line, host) = ((1..=9).fold(line.to_owned(), named), self.host(number));
+        let folder = tempfile::tempdir().unwrap();
+        Node { child: spawn(&folder, &host, &line), folder, host, line }
+    }
+}
+
+fn spawn(folder: &tempfile::TempDir, host: &str, line: &str) -> Child {
+    let log = File::create(folder.path().join("log")).unwrap();
+    let mut command = chronik();
+    command.envs([("CHRONIK_BIND_ADDR", host), ("CHRONIK_ADVERTISED_ADDR", host)]);
+    command.envs([("CHRONIK_SHARDS", "1"), ("CHRONIK_WAL_BUDGET_BYTES", "64MiB")]);
+    command.env("CHRONIK_DISK_RESERVE_BYTES", "0").env_remove("KUBERNETES_SERVICE_HOST");
+    command.args(line.split(' ')).current_dir(folder);
+    command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+}
+
+impl Node {
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.folder.path().join("log")).unwrap()
+    }
+
+    fn says(&self, text: &str) {
+        eventually(text, || self.log().contains(text));
+    }
+
+    /// Waits until it serves with this id, and gives the id of its cluster.
+    fn cluster(&self, id: u8) -> String {
+        self.says("Chronik server ready");
+        let log = self.log();
+        let (_, rest) = log.split_once(&format!(" {id}, cluster ")).expect("the start screen");
+        rest[..22].to_owned()
+    }
+
+    fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    fn restart(&mut self) {
+        self.kill();
+        self.child = spawn(&self.folder, &self.host, &self.line);
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.kill();
+        if thread::panicking() {
+            eprintln!("---- log of {} ----\n{}", self.host, self.log());
+        }
+    }
+}
+
+#[test]
+fn flags_stand_before_standalone_or_without_it() {
+    let hosts = Hosts::new();
+    for (number, line, id) in [
+        (1, "--advertised-addr localhost standalone", 1),
+        (2, "--advertised-addr localhost", 1),
+        (
+            3,
+            "--advertised-addr localhost --bootstrap standalone --node-id 7 --bootstrap-timeout",
+            7,
+        ),
+    ] {
+        let node = hosts.start(number, line);
+        node.cluster(id);
+        node.says("(advertised: localhost:9092)");
+    }
+}
+
+#[test]
+fn other_command_lines_start_no_broker() {
+    for (arguments, said) in [
+        (&[][..], "Usage: chronik-server"),
+        (&["standalon"], "a similar subcommand exists: 'standalone'"),
+        (&["--node-id", "1", "standalon"], "a similar subcommand exists: 'standalone'"),
+        (&["--node-id", "1", "--advertized-addr", "a"], "'--advertised-addr'"),
+        (&["--node-id", "1", "standalone", "--node-id", "2"], "cannot be used multiple times"),
+        (&["--node-id", "1", "topic", "list"], "`--node-id` stands before `topic`"),
+    ] {
+        let output = run(arguments);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
+        assert!(errors.contains(said), "{arguments:?}: {errors}");
+    }
+}
+
+#[test]
+fn nodes_without_ids_found_and_join_through_the_gossip_port() {
+    let hosts = Hosts::new();
+    let mut nodes = [
+        hosts.start(1, "--bootstrap-expect 3 --join node2:7946,node3:7946"),
+        hosts.start(2, "--bootstrap-expect 3 --join node1:7946 --join node3:7946"),
+        hosts.start(3, "--bootstrap-expect 3 --retry-join node1:7946 --retry-join node2:7946"),
+        hosts.start(4, "--join node1:7946"),
+    ];
+    let cluster = nodes[0].cluster(1);
+    (1..).zip(&nodes).for_each(|(id, node)| assert_eq!(node.cluster(id), cluster));
+    nodes[0].says("Bootstrapped __meta partition with cluster [1, 2, 3]");
+    // The data folder keeps the id of a node that moves.
+    nodes[3].host = hosts.host(9);
+    nodes[3].restart();
+    assert_eq!(nodes[3].cluster(4), cluster);
+}
+
+#[test]
+fn a_raft_port_7946_is_joined_without_gossip() {
+    let hosts = Hosts::new();
+    let early = hosts.start(2, "standalone --node-id 2 --join node1:7946");
+    early.says("neither gossip nor a Raft port answers at");
+    let first = hosts.start(1, "standalone --node-id 1 --bootstrap --kafka-port 7945");
+    assert_eq!(early.cluster(2), first.cluster(1));
+    eventually("the gossip port is free", || UdpSocket::bind((hosts.host(2), 7946)).is_ok());
+}
+
+#[test]
+fn other_protocols_at_an_address_are_named() {
+    let (hosts, kafka) = (Hosts::new(), Broker::start());
+    // Each server reads a request, and answers it or closes the connection.
+    let serve = |answer: fn(&[u8]) -> &'static [u8]| {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let reply = move |mut stream: TcpStream| {
+            let mut request = [0; 1024];
+            stream.set_read_timeout(Some(PATIENCE))?;
+            let length = stream.read(&mut request)?;
+            stream.write_all(answer(&request[..length]))
+        };
+        thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(reply(stream))));
+        address
+    };
+    let servers = [
+        (kafka.address(), "is the Kafka port"),
+        (
+            serve(|it| if it.starts_with(b"\0") { b"\0\0\0\x06PING\0\0" } else { b"" }),
+            "is a Kafka port",
+        ),
+        (
+            serve(|it| if it.starts_with(b"GET") { b"HTTP/1.1 404 \r\n\r\n" } else { b"" }),
+            "speaks HTTP",
+        ),
+        (
+            serve(|it| if it.starts_with(b"\x16") { b"\x15\x03\x03\0\x02\x02\x28" } else { b"" }),
+            "speaks TLS",
+        ),
+        (serve(|_| b"SSH-2.0-Server\r\n"), "speaks SSH"),
+        (serve(|_| b"-ERR unknown command\r\n"), "speaks another protocol"),
+    ];
+    let flags: Vec<_> = servers.iter().map(|(address, _)| format!("--join {address}")).collect();
+    let node = hosts.start(1, &flags.join(" "));
+    for (address, what) in servers {
+        node.says(&format!("{address}, found by `join`, {what}"));
+    }
+}
+
+/// A DNS server that has service records `_raft._tcp` with a TTL of 1 s for these hosts, and nothing else.
+fn dns_server(hosts: [String; 3]) -> String {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut question = [0; 512];
+    thread::spawn(move || {
+        while let Ok((_, asker)) = socket.recv_from(&mut question) {
+            let end = 12 + question[12..].iter().position(|byte| *byte == 0).unwrap() + 5;
+            let named = if question[12..].starts_with(b"\x05_raft") { &hosts[..] } else { &[] };
+            let mut answer = question[..end].to_vec();
+            answer[2..12].copy_from_slice(&[0x85, 0x80, 0, 1, 0, named.len() as u8, 0, 0, 0, 0]);
+            for host in named {
+                // The name of the question, SRV, IN, the TTL, the length; priority, weight, port, target.
+                answer.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 1, 0, host.len() as u8 + 8]);
+                answer.extend([0, 0, 9093].map(u16::to_be_bytes).concat());
+                for label in host.split('.').chain([""]) {
+                    answer.push(label.len() as u8);
+                    answer.extend(label.bytes());
+                }
+            }
+            socket.send_to(&answer, asker).unwrap();
+        }
+    });
+    address
+}
+
+#[test]
+fn service_records_alone_found_a_cluster() {
+    let hosts = Hosts::new();
+    let server = dns_server([1, 2, 3].map(|number| hosts.host(number)));
+    let line = format!("standalone --discovery-srv chronik.local --dns-server {server}");
+    let nodes = [1, 2, 3].map(|number| hosts.start(number, &line));
+    let cluster = nodes[0].cluster(1);
+    for (id, node) in (1..).zip(&nodes) {
+        assert_eq!(node.cluster(id), cluster);
+        node.says("the service records must stay the same for");
+        node.says("DNS alone; set --bootstrap-expect");
+    }
+}
