@@ -2,8 +2,8 @@
 //!
 //! This is the only crate that uses glommio, reads a clock, draws a random number, opens a file or
 //! a socket, or starts a thread. Everything above it does so through a [`Shard`]. One set of
-//! concrete types has two backends: io_uring ([`uring`]) and a seeded simulator ([`sim`]). Every
-//! build contains both. The backend is chosen when a shard is created, and costs the production
+//! concrete types has two backends: Linux ([`uring`], on io_uring or on epoll) and a seeded simulator
+//! ([`sim`]). Every build contains both. The backend is chosen when a shard is created, and costs the production
 //! path one predictable branch per operation. Tasks, timers, channels, rings and futures are the
 //! same code in both.
 //!
@@ -14,6 +14,7 @@ mod allocator;
 mod buf;
 mod checksum;
 mod datagrams;
+mod epoll;
 mod error;
 mod fs;
 mod huge_pages;
@@ -58,3 +59,4 @@ pub use shard::{Shard, ShardId, ShardStats};
 pub use short_bytes::short_lived_copy;
 pub use task::Task;
 pub use time::{Instant, Sleep};
+pub use uring::IoBackend;

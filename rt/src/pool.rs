@@ -1,4 +1,4 @@
-//! Plain threads for work that may block; io_uring backend only.
+//! Plain threads for work that may block; not in the simulator.
 //!
 //! A thread starts when there is work and no idle thread, up to a limit, and ends after ten idle
 //! seconds. Every closure runs under `catch_unwind`, so a panic becomes an error for the caller.
@@ -10,6 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::error::BlockingError;
+use crate::linux::cpus;
 use crate::thread_channel;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -43,6 +44,13 @@ impl Pool {
         Pool { shared: Arc::new(Shared { state, work, threads_max, begin }) }
     }
 
+    /// A pool whose threads may use all CPUs that this thread may use now, even if a shard that is
+    /// bound to one CPU starts them.
+    pub(crate) fn unbound(threads_max: usize) -> Pool {
+        let everywhere = cpus::allowed();
+        Pool::new(threads_max, Box::new(move || cpus::allow(&everywhere)))
+    }
+
     /// Starts `work` at once. The future resolves to its result.
     pub(crate) fn run<T: Send + 'static>(
         &self,
@@ -55,7 +63,7 @@ impl Pool {
             // If the caller no longer waits, the result is dropped.
             let _ = sender.send(result);
         });
-        let started = self.push(job);
+        let started = self.start(job);
         async move {
             started?;
             let lost = || Err(BlockingError::NotRun("its thread ended".to_owned()));
@@ -78,10 +86,13 @@ impl Pool {
         }
     }
 
-    fn push(&self, job: Job) -> Result<(), BlockingError> {
+    /// Has a thread run the job. After an error the job does not run.
+    pub(crate) fn start(&self, job: Job) -> Result<(), BlockingError> {
         let mut state = self.shared.lock();
         state.jobs.push_back(job);
         if state.idle >= state.jobs.len() || state.threads >= self.shared.threads_max {
+            // Otherwise the thread would wake only to wait for the lock.
+            drop(state);
             self.shared.work.notify_one();
             return Ok(());
         }

@@ -1,17 +1,14 @@
-//! Checks whether the machine allows shards to start, and tells the operator what to change.
+//! Checks how well the machine suits shards, and tells the operator what to change.
 //!
-//! Runs on a plain thread before any shard exists. The checks change nothing. [`raise_open_files`]
-//! raises this process's limit to the maximum; [`keep_freed_memory`] changes how
-//! it gets its memory.
+//! Runs on a plain thread before any shard exists. The checks change nothing, except that they raise
+//! this process's limit of locked memory to the maximum, as a start does. [`raise_open_files`] does
+//! the same for open files; [`keep_freed_memory`] changes how the process gets its memory.
 
 use std::io;
 
-use crate::uring::Options;
+use crate::linux::limits::{self, limit};
+use crate::uring::{self, Options};
 
-/// With less lockable memory, glommio refuses to create an executor.
-const MEMLOCK_MIN_BYTES: u64 = 512 * 1024;
-/// The memory that an executor registers: 1 MiB, pinned once for each of its three rings.
-const MEMLOCK_PER_SHARD_BYTES: u64 = 3 << 20;
 /// With a lower limit of open files, a broker with a few hundred connections and partitions may
 /// reach it.
 const OPEN_FILES_ADVISED: u64 = 65_536;
@@ -41,31 +38,26 @@ pub struct Finding {
 
 /// Checks io_uring, locked memory, open files and CPUs.
 pub fn preflight() -> Vec<Finding> {
-    let shards = Options::default().shard_count();
-    let may_lock = may_lock_without_limit();
-    let memlock = limit(libc::RLIMIT_MEMLOCK).map(|limit| limit.soft);
-    let files = limit(libc::RLIMIT_NOFILE).map(|limit| (limit.soft, limit.hard));
-    let findings = [
-        io_uring(probe_io_uring(), &io_uring_disabled()),
-        memlock.ok().and_then(|bytes| locked_memory(bytes, may_lock, shards)),
-        files.ok().and_then(|(soft, hard)| open_files(soft, hard)),
-        Some(cpus(&Options::default().cpu_list())),
-    ];
-    findings.into_iter().flatten().collect()
+    io_uring_obstacle().into_iter().chain(limits_and_cpus()).collect()
+}
+
+/// The findings of [`preflight`] that do not concern io_uring. This makes none of its system calls,
+/// for which some seccomp profiles kill the process.
+pub fn limits_and_cpus() -> Vec<Finding> {
+    let files = limit(libc::RLIMIT_NOFILE).ok();
+    let files = files.and_then(|limit| open_files(limit.soft, limit.hard));
+    files.into_iter().chain([cpus(&Options::default().cpu_list())]).collect()
+}
+
+/// Why shards cannot run on io_uring here, and how to change that; `None` if they can.
+pub fn io_uring_obstacle() -> Option<Finding> {
+    limits::raise_locked_memory();
+    io_uring(uring::probe(), &io_uring_disabled())
 }
 
 /// Raises the limit of open files to the hard limit. Returns the new limit.
 pub fn raise_open_files() -> io::Result<u64> {
-    let Limit { soft, hard } = limit(libc::RLIMIT_NOFILE)?;
-    if soft >= hard {
-        return Ok(soft);
-    }
-    let wanted = libc::rlimit { rlim_cur: hard, rlim_max: hard };
-    // SAFETY: `wanted` is valid for the call.
-    if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &wanted) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(hard)
+    limits::raise(libc::RLIMIT_NOFILE)
 }
 
 /// The soft limit of open files.
@@ -84,34 +76,6 @@ pub fn keep_freed_memory() {
     unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, 10_000) };
 }
 
-struct Limit {
-    soft: u64,
-    hard: u64,
-}
-
-fn limit(resource: libc::__rlimit_resource_t) -> io::Result<Limit> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: `limit` is valid for writes.
-    if unsafe { libc::getrlimit(resource, &mut limit) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(Limit { soft: limit.rlim_cur, hard: limit.rlim_max })
-}
-
-/// Creates a small ring and closes it again.
-fn probe_io_uring() -> io::Result<()> {
-    // struct io_uring_params is 120 bytes, all zero for the defaults.
-    let mut params = [0_u64; 15];
-    // SAFETY: the structure is as large as the kernel expects and valid for writes.
-    let fd = unsafe { libc::syscall(libc::SYS_io_uring_setup, 2, params.as_mut_ptr()) };
-    if fd < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: freshly made and owned by nobody else.
-    unsafe { libc::close(fd as i32) };
-    Ok(())
-}
-
 /// The value of `kernel.io_uring_disabled`, empty if the kernel does not have it.
 fn io_uring_disabled() -> String {
     let text = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled");
@@ -128,9 +92,9 @@ fn io_uring(probe: io::Result<()>, disabled: &str) -> Option<Finding> {
         ),
         (Some(libc::EPERM | libc::EACCES), _) => (
             "io_uring is not permitted for this process".to_owned(),
-            "a seccomp profile or security module blocks it; for Docker use \
-             `--security-opt seccomp=unconfined` or a profile that allows io_uring_setup, \
-             io_uring_enter and io_uring_register"
+            "a seccomp profile or security module blocks it; use a profile that allows \
+             io_uring_setup, io_uring_enter and io_uring_register (for Docker: \
+             `--security-opt seccomp=FILE`)"
                 .to_owned(),
         ),
         (Some(libc::ENOSYS), _) => (
@@ -145,47 +109,13 @@ fn io_uring(probe: io::Result<()>, disabled: &str) -> Option<Finding> {
              `ulimit -l unlimited` in a shell, `--ulimit memlock=-1` for Docker"
                 .to_owned(),
         ),
+        (None, _) => (error.to_string(), "Linux 5.15 or newer has all that is needed".to_owned()),
         _ => (
             format!("io_uring_setup fails: {error}"),
             "check the kernel's version and the container's seccomp profile".to_owned(),
         ),
     };
-    Some(Finding { what: "io_uring", severity: Severity::Error, detail, hint })
-}
-
-/// Whether the process has CAP_IPC_LOCK, which exempts it from the limit of locked memory.
-fn may_lock_without_limit() -> bool {
-    const CAP_IPC_LOCK: u64 = 1 << 14;
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-    let caps = line.and_then(|caps| u64::from_str_radix(caps.trim(), 16).ok());
-    caps.is_some_and(|caps| caps & CAP_IPC_LOCK != 0)
-}
-
-fn locked_memory(bytes: u64, may_lock: bool, shards: u16) -> Option<Finding> {
-    let hint = || {
-        "raise the limit of locked memory: LimitMEMLOCK=infinity in the systemd unit, \
-         `ulimit -l unlimited` in a shell, `--ulimit memlock=-1` for Docker"
-            .to_owned()
-    };
-    let advised = MEMLOCK_PER_SHARD_BYTES * u64::from(shards);
-    let kib = bytes / 1024;
-    if bytes < MEMLOCK_MIN_BYTES {
-        // glommio checks the limit itself and ignores capabilities.
-        let detail = format!("only {kib} KiB may be locked in memory; 512 KiB are needed");
-        let severity = Severity::Error;
-        return Some(Finding { what: "memlock", severity, detail, hint: hint() });
-    }
-    if bytes < advised && !may_lock {
-        let detail = format!(
-            "{kib} KiB may be locked in memory; {} KiB let {shards} shards register all of their \
-             buffers",
-            advised / 1024
-        );
-        let severity = Severity::Warning;
-        return Some(Finding { what: "memlock", severity, detail, hint: hint() });
-    }
-    None
+    Some(Finding { what: "io_uring", severity: Severity::Warning, detail, hint })
 }
 
 fn open_files(soft: u64, hard: u64) -> Option<Finding> {
@@ -236,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn every_error_says_what_to_change() {
+    fn every_obstacle_to_io_uring_says_what_to_change() {
         let failed = |code| Err(io::Error::from_raw_os_error(code));
         for (code, disabled, says) in [
             (libc::EPERM, "2", "sysctl"),
@@ -247,19 +177,10 @@ mod tests {
             (libc::EINVAL, "0", "kernel"),
         ] {
             let finding = io_uring(failed(code), disabled).expect("a finding");
-            assert_eq!(finding.severity, Severity::Error);
+            assert_eq!(finding.severity, Severity::Warning);
             assert!(finding.hint.contains(says), "{code}: {}", finding.hint);
         }
         assert_eq!(io_uring(Ok(()), "2"), None);
-    }
-
-    #[test]
-    fn little_locked_memory_is_an_error_or_a_warning() {
-        let severity = |bytes, may, shards| locked_memory(bytes, may, shards).map(|f| f.severity);
-        assert_eq!(severity(64 * 1024, true, 1), Some(Severity::Error));
-        assert_eq!(severity(8 << 20, false, 2), None);
-        assert_eq!(severity(8 << 20, false, 4), Some(Severity::Warning));
-        assert_eq!(severity(8 << 20, true, 64), None);
     }
 
     #[test]

@@ -200,6 +200,14 @@ impl Shard {
         }
     }
 
+    /// How this shard reaches the kernel; `None` in the simulator.
+    pub fn io_backend(&self) -> Option<crate::IoBackend> {
+        match &self.0.backend {
+            Backend::Uring(host) => Some(host.io_backend()),
+            Backend::Sim(_) => None,
+        }
+    }
+
     /// Whether this deliberate fault is active. Always false on io_uring.
     pub fn broken(&self, mutation: Mutation) -> bool {
         match &self.0.backend {

@@ -1,5 +1,6 @@
 //! Checks the promises of both backends: every case runs in the simulator with a few seeds, and on
-//! io_uring with a temporary directory and the loopback interface.
+//! Linux with a temporary directory and the loopback interface: on epoll, and on io_uring where the
+//! machine allows it.
 
 use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
@@ -12,7 +13,7 @@ use chronik_rt::{
     either, join_all, Either, FileOptions, ListenOptions, Semaphore, Shard, Stream, BLOCK_BYTES,
 };
 
-/// Runs a case on both backends.
+/// Runs a case on every backend.
 macro_rules! conform {
     ($($case:ident),* $(,)?) => {
         mod simulated {
@@ -23,17 +24,40 @@ macro_rules! conform {
                 }
             })*
         }
-        mod io_uring {
+        mod preferred {
             $(#[test]
             fn $case() {
-                // Not on tmpfs, which does not support direct I/O.
-                let root = env!("CARGO_TARGET_TMPDIR");
-                let dir = tempfile::Builder::new().tempdir_in(root).expect("temporary directory");
+                let dir = super::folder();
                 let path = dir.path().to_owned();
                 chronik_rt::uring::run_one(move |shard| super::$case(shard, path));
             })*
         }
+        mod epoll {
+            $(#[test]
+            fn $case() {
+                let dir = super::folder();
+                let (epoll, path) = (chronik_rt::IoBackend::Epoll, dir.path().to_owned());
+                chronik_rt::uring::run_one_on(epoll, move |shard| super::$case(shard, path));
+            })*
+        }
     };
+}
+
+/// Not on tmpfs, which does not support direct I/O.
+fn folder() -> tempfile::TempDir {
+    tempfile::Builder::new().tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("temporary directory")
+}
+
+#[test]
+fn io_uring_is_preferred_and_epoll_is_the_fallback() {
+    use chronik_rt::uring::{launch_on, run_one, Options};
+    use chronik_rt::IoBackend;
+
+    let obstacle = chronik_rt::preflight::io_uring_obstacle();
+    let expected = if obstacle.is_some() { IoBackend::Epoll } else { IoBackend::IoUring };
+    assert_eq!(run_one(|shard| async move { shard.io_backend() }), Some(expected));
+    let forced = launch_on(IoBackend::IoUring, Options::default(), |_| async {});
+    assert_eq!(forced.and_then(|running| running.join()).is_err(), obstacle.is_some());
 }
 
 conform!(

@@ -291,6 +291,15 @@ fn a_written_buffer_can_be_used_again_and_grow() {
 
 /// If its CPU does not exist, a shard runs unbound.
 #[test]
+fn shards_are_bound_only_if_they_get_all_cpus_or_the_caller_names_them() {
+    let all = Options::default().shard_count();
+    let binds = |shards, cpus| Options { shards: Some(shards), cpus }.binds();
+    assert!(binds(all, None) && !binds(all + 1, None));
+    assert_eq!(binds(1, None), all == 1);
+    assert!(binds(1, Some(vec![0, 1])) && !binds(3, Some(vec![0, 1])));
+}
+
+#[test]
 fn shards_run_without_their_cpu() {
     let options = Options { shards: Some(1), cpus: Some(vec![4000]) };
     let running = launch(options, |shard| async move { shard.yield_now().await });

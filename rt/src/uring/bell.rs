@@ -30,7 +30,8 @@ pub(super) struct Bell {
     /// The shard's ring polls it.
     event: OwnedFd,
     /// This does not keep the ring open, because a ring keeps its sockets open. After the shard's end
-    /// a message fails, or at worst wakes another ring that has got the number.
+    /// a message fails, or at worst wakes another ring that has got the number. With epoll there is no
+    /// such ring, and no shard sends a message.
     pub(super) ring_fd: RawFd,
 }
 

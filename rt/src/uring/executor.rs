@@ -1,8 +1,8 @@
-//! The executor of a shard. It runs inside a single glommio task that never ends.
+//! The executor of a shard. On io_uring it runs inside a single glommio task that never ends
+//! ([`super::glommio_executor`]); control never returns to glommio.
 //!
-//! glommio creates the thread's executor and binds it to a CPU; control never returns to glommio.
-//! The thread sleeps in the shard's own ring ([`super::ring`]): one system call submits new
-//! operations, and waits for completions, other threads or the next timer.
+//! The thread sleeps in the shard's own ring ([`super::ring`]), which submits new operations, and
+//! waits for completions, other threads or the next timer.
 //!
 //! A time slice limits how long tasks run before completions are checked. It ends early if a
 //! wake-up or a deferred write has waited for [`URGENT_DELAY`]. Before the thread sleeps, it
@@ -12,17 +12,17 @@
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{mpsc, Arc};
 use std::time::Duration;
 
-use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
-
 use super::bell::{self, Bell};
+use super::queues::Size;
 use super::ring::Ring;
-use super::{Host, LaunchError, Node};
+use super::{glommio_executor, Host, IoBackend, LaunchError, Node};
 use crate::linux::background::Background;
-use crate::linux::clock;
+use crate::linux::{clock, cpus};
 use crate::pool::panic_text;
 use crate::shard::{Backend, Common, Core};
 use crate::task::{Queue, Remote};
@@ -46,55 +46,38 @@ pub(super) struct Spec {
     pub(super) id: u16,
     pub(super) count: u16,
     pub(super) cpu: Option<usize>,
+    pub(super) backend: IoBackend,
+    pub(super) size: Size,
     pub(super) node: Arc<Node>,
     pub(super) common: Common,
-    pub(super) started: mpsc::Sender<(u16, Result<(), String>)>,
+    /// Gets one report: whether the shard has its ring.
+    pub(super) prepared: mpsc::Sender<Result<(), String>>,
+    /// Gets a value when all shards have their rings. Closed if one of them has failed.
+    pub(super) go: mpsc::Receiver<()>,
+    /// Closed when the shard has started.
+    pub(super) started: mpsc::Sender<()>,
 }
+
+/// Creates the main future of a shard. It is boxed so that the executor is compiled only once.
+pub(super) type Main = Box<dyn FnOnce(Shard) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
 /// The body of a shard's thread.
-pub(super) fn run<M, F>(spec: Spec, main: M)
-where
-    M: FnOnce(Shard) -> F,
-    F: Future<Output = ()> + 'static,
-{
-    let id = spec.id;
-    let report = spec.started.clone();
-    let made = executor(spec.cpu)
-        .and_then(|executor| Ok((executor, Ring::new().map_err(|error| error.to_string())?)));
-    let (executor, (ring, bell)) = match made {
-        Ok(made) => made,
-        Err(reason) => {
-            // The launcher waits for all reports, so the receiver exists.
-            let _ = report.send((id, Err(reason)));
-            return;
-        }
-    };
-    drop(report);
-    executor.run(async move { shard(spec, ring, bell, main) });
-}
-
-fn executor(cpu: Option<usize>) -> Result<LocalExecutor, String> {
-    let make = |placement| {
-        LocalExecutorBuilder::new(placement)
-            .name("shard")
-            .io_memory(1 << 20)
-            .ring_depth(512)
-            .preempt_timer(Duration::from_secs(3600))
-            .make()
-    };
-    let bound = cpu.map(|cpu| make(Placement::Fixed(cpu)));
-    match bound {
-        Some(Ok(executor)) => Ok(executor),
-        // The CPU may be outside of the cpuset or offline. An unbound shard is slower but works.
-        Some(Err(_)) | None => make(Placement::Unbound).map_err(|error| error.to_string()),
+pub(super) fn run(spec: Spec, main: Main) {
+    let made = Ring::new(spec.backend, spec.size);
+    // The launcher waits for this report, so the receiver exists.
+    let _ = spec.prepared.send(made.as_ref().map(drop).map_err(ToString::to_string));
+    let (Ok((ring, bell)), Ok(())) = (made, spec.go.recv()) else { return };
+    // The CPU may be outside of the cpuset or offline. An unbound shard is slower but works.
+    if let Some(cpu) = spec.cpu {
+        cpus::allow(&[cpu]);
+    }
+    match (spec.backend == IoBackend::IoUring).then(glommio_executor::create).flatten() {
+        Some(executor) => executor.run(async move { shard(spec, ring, bell, main) }),
+        None => shard(spec, ring, bell, main),
     }
 }
 
-fn shard<M, F>(spec: Spec, ring: Rc<Ring>, bell: Arc<Bell>, main: M)
-where
-    M: FnOnce(Shard) -> F,
-    F: Future<Output = ()> + 'static,
-{
+fn shard(spec: Spec, ring: Rc<Ring>, bell: Arc<Bell>, main: Main) {
     let core = core(&spec, Rc::clone(&ring), bell);
     // This thread runs only this shard, and completions wake tasks outside of its polls.
     let entered = core.queue.enter();
@@ -109,8 +92,6 @@ where
         }
         Err(panic) => fail(&spec.node, spec.id, &*panic),
     }
-    // The launcher waits for all reports, so the receiver exists.
-    let _ = spec.started.send((spec.id, Ok(())));
     drop(spec.started);
     let Backend::Uring(host) = &core.backend else { unreachable!("it was made above") };
     let turns = Loop {

@@ -14,9 +14,10 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::ring::{FileHold, FILE_MODE};
+use super::operations::FileHold;
 use super::Host;
 use crate::buf::BLOCK_BYTES;
+use crate::linux::file_call::FILE_MODE;
 use crate::local::oneshot::Receiver;
 use crate::shard::Backend;
 use crate::{Buf, DirEntry, FileOptions, Shard, Space};

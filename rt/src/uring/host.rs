@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::ring::Ring;
-use super::Node;
+use super::{IoBackend, Node};
 use crate::error::BlockingError;
 use crate::linux::background::Background;
 use crate::linux::{clock, services};
@@ -30,6 +30,10 @@ impl Host {
 
     pub(super) fn ring(&self) -> &Rc<Ring> {
         &self.ring
+    }
+
+    pub(crate) fn io_backend(&self) -> IoBackend {
+        self.ring.backend()
     }
 
     /// How often the shard's loop has checked for completions.

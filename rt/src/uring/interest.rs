@@ -9,7 +9,8 @@ use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::task::{ready, Context, Poll, Waker};
 
-use super::ring::{FileHold, Ring};
+use super::operations::FileHold;
+use super::ring::Ring;
 
 /// One direction of a socket: whether a system call is likely to succeed.
 pub(super) struct Interest {

@@ -1,8 +1,8 @@
-//! The io_uring backend: one thread per shard. Each has a glommio executor, whose only task is the
-//! shard's own executor.
+//! The backend for Linux: one thread per shard, each with its own executor and its own ring, on
+//! io_uring or on epoll.
 //!
-//! [`launch`] creates the threads, and binds them to the CPUs of the affinity mask if there are
-//! enough. A panic in any task stops all shards of the process, and [`Running::join`] reports it.
+//! [`launch`] creates the threads, and binds them to the CPUs of the affinity mask if they get all of
+//! those. A panic in any task stops all shards of the process, and [`Running::join`] reports it.
 //! The broker's panic hook aborts the process before that.
 
 mod bell;
@@ -10,9 +10,12 @@ pub(crate) mod datagrams;
 mod deferred;
 mod executor;
 pub(crate) mod fs;
+mod glommio_executor;
 mod host;
 mod interest;
 pub(crate) mod net;
+mod operations;
+mod queues;
 mod ring;
 
 use std::future::Future;
@@ -23,19 +26,37 @@ use std::thread::JoinHandle;
 pub use crate::linux::last_writes::wait_for_writes_below;
 pub use fs::create_dir;
 pub(crate) use host::Host;
+pub(crate) use queues::probe;
 
-use crate::linux::{clock, cpus};
+use crate::linux::{clock, cpus, limits};
 use crate::pool::Pool;
 use crate::task::Remote;
 use crate::Shard;
+
+/// How shards reach the kernel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IoBackend {
+    /// Each shard has an io_uring for its files and sockets.
+    IoUring,
+    /// epoll for sockets, and plain threads for files. It is slower, but every Linux has it.
+    Epoll,
+}
+
+impl IoBackend {
+    pub fn name(self) -> &'static str {
+        match self {
+            IoBackend::IoUring => "io_uring",
+            IoBackend::Epoll => "epoll",
+        }
+    }
+}
 
 /// How to start the shards of this process.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// The number of shards. By default one per CPU of the affinity mask.
     pub shards: Option<u16>,
-    /// The CPUs to bind shards to. By default those of the affinity mask. If there are more shards
-    /// than CPUs, no shard is bound.
+    /// The CPUs to bind shards to. By default those of the affinity mask; see [`Options::binds`].
     pub cpus: Option<Vec<usize>>,
 }
 
@@ -49,6 +70,14 @@ impl Options {
     /// The CPUs that shards may run on, in the order in which shards take them.
     pub fn cpu_list(&self) -> Vec<usize> {
         self.cpus.clone().unwrap_or_else(cpus::allowed)
+    }
+
+    /// Whether each shard is bound to a CPU. No shard is if there are more shards than CPUs. With
+    /// fewer shards than the affinity mask has CPUs, none is either: every broker on the machine would
+    /// take the same first ones.
+    pub fn binds(&self) -> bool {
+        let (shards, cpus) = (usize::from(self.shard_count()), self.cpu_list().len());
+        shards == cpus || (shards < cpus && self.cpus.is_some())
     }
 }
 
@@ -121,56 +150,52 @@ impl Running {
 
 /// Starts the shards and runs `main` on each. Returns when all of them have started. A shard ends
 /// when its main future returns, which drops its other tasks.
+///
+/// The shards use io_uring if all of them can, and epoll otherwise.
 pub fn launch<M, F>(options: Options, main: M) -> Result<Running, LaunchError>
 where
     M: Fn(Shard) -> F + Send + Clone + 'static,
     F: Future<Output = ()> + 'static,
 {
+    launch_first(&PREFERENCE, &options, &|| boxed(main.clone()))
+}
+
+/// The same as [`launch`], but only on this backend.
+pub fn launch_on<M, F>(
+    backend: IoBackend,
+    options: Options,
+    main: M,
+) -> Result<Running, LaunchError>
+where
+    M: Fn(Shard) -> F + Send + Clone + 'static,
+    F: Future<Output = ()> + 'static,
+{
+    launch_first(&[backend], &options, &|| boxed(main.clone()))
+}
+
+fn boxed<F>(main: impl FnOnce(Shard) -> F + Send + 'static) -> executor::Main
+where
+    F: Future<Output = ()> + 'static,
+{
+    Box::new(move |shard| Box::pin(main(shard)))
+}
+
+/// Starts the shards on the first of the backends on which all of them get a ring.
+fn launch_first(
+    backends: &[IoBackend],
+    options: &Options,
+    main: &dyn Fn() -> executor::Main,
+) -> Result<Running, LaunchError> {
     clock::calibrate();
-    let count = options.shard_count();
-    let cpus = options.cpu_list();
-    let bind = usize::from(count) <= cpus.len();
-    let pool = |threads_max| {
-        let everywhere = cpus::allowed();
-        Pool::new(threads_max, Box::new(move || cpus::allow(&everywhere)))
+    let (running, start) = match backends {
+        [] => unreachable!("the last backend returns its own error"),
+        [last] => prepare(*last, options, main)?,
+        [first, others @ ..] => match prepare(*first, options, main) {
+            Ok(prepared) => prepared,
+            Err(_) => return launch_first(others, options, main),
+        },
     };
-    let node = Arc::new(Node {
-        pool: pool(POOL_THREADS_MAX),
-        names: pool(NAMES_THREADS_MAX),
-        stop: AtomicBool::new(false),
-        remotes: Mutex::default(),
-        failure: Mutex::default(),
-    });
-    let common = crate::shard::Common::default();
-    let (started, start) = mpsc::channel();
-    let mut threads = Vec::new();
-    for id in 0..count {
-        let spec = executor::Spec {
-            id,
-            count,
-            cpu: bind.then(|| cpus[usize::from(id)]),
-            node: Arc::clone(&node),
-            common: Arc::clone(&common),
-            started: started.clone(),
-        };
-        let main = main.clone();
-        let thread = std::thread::Builder::new().name(format!("shard-{id}"));
-        match thread.spawn(move || executor::run(spec, main)) {
-            Ok(handle) => threads.push(handle),
-            Err(error) => {
-                let reason = error.to_string();
-                node.fail(LaunchError::Start { shard: id, reason });
-                break;
-            }
-        }
-    }
-    drop(started);
-    for (shard, result) in start.iter() {
-        if let Err(reason) = result {
-            node.fail(LaunchError::Start { shard, reason });
-        }
-    }
-    let running = Running { threads, node };
+    start();
     let failed = running.node.failure.lock().unwrap_or_else(|p| p.into_inner()).is_some();
     if failed {
         running.join()?;
@@ -179,6 +204,48 @@ where
     Ok(running)
 }
 
+/// Creates the threads and their rings. No shard runs its main future before the returned function
+/// is called, so a failure here has had no effect.
+fn prepare(
+    backend: IoBackend,
+    options: &Options,
+    main: &dyn Fn() -> executor::Main,
+) -> Result<(Running, impl FnOnce()), LaunchError> {
+    let (count, cpus, binds) = (options.shard_count(), options.cpu_list(), options.binds());
+    let size = queues::Size::within(limits::raise_locked_memory(), count);
+    let node = Arc::new(Node {
+        pool: Pool::unbound(POOL_THREADS_MAX),
+        names: Pool::unbound(NAMES_THREADS_MAX),
+        stop: AtomicBool::new(false),
+        remotes: Mutex::default(),
+        failure: Mutex::default(),
+    });
+    let common = crate::shard::Common::default();
+    let (started, all_started) = mpsc::channel();
+    let (mut threads, mut signals) = (Vec::new(), Vec::new());
+    for id in 0..count {
+        let ((prepared, report), (signal, go)) = (mpsc::channel(), mpsc::channel());
+        let (node, common, started) = (Arc::clone(&node), Arc::clone(&common), started.clone());
+        let cpu = binds.then(|| cpus[usize::from(id)]);
+        let spec =
+            executor::Spec { id, count, cpu, backend, size, node, common, prepared, go, started };
+        let (thread, main) = (std::thread::Builder::new().name(format!("shard-{id}")), main());
+        let failed = |reason| LaunchError::Start { shard: id, reason };
+        let spawned = thread.spawn(move || executor::run(spec, main));
+        threads.push(spawned.map_err(|error| failed(error.to_string()))?);
+        report.recv().unwrap_or_else(|_| Err("its thread ended".to_owned())).map_err(failed)?;
+        signals.push(signal);
+    }
+    let start = move || {
+        // A shard that has ended meanwhile reports that when it is joined.
+        signals.into_iter().for_each(|signal| signal.send(()).unwrap_or_default());
+        all_started.iter().for_each(drop);
+    };
+    Ok((Running { threads, node }, start))
+}
+
+/// The backends in the order in which they are tried.
+const PREFERENCE: [IoBackend; 2] = [IoBackend::IoUring, IoBackend::Epoll];
 /// The maximum number of threads for blocking work of all shards.
 const POOL_THREADS_MAX: usize = 16;
 /// The maximum number of host names that are resolved at the same time.
@@ -195,27 +262,51 @@ where
     F: Future<Output = T> + 'static,
     T: Send + 'static,
 {
-    let main = Arc::new(Mutex::new(Some(main)));
+    run_one_on_first(&PREFERENCE, main)
+}
+
+/// The same as [`run_one`], but only on this backend.
+pub fn run_one_on<M, F, T>(backend: IoBackend, main: M) -> T
+where
+    M: FnOnce(Shard) -> F + Send + 'static,
+    F: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
+    run_one_on_first(&[backend], main)
+}
+
+fn run_one_on_first<M, F, T>(backends: &[IoBackend], main: M) -> T
+where
+    M: FnOnce(Shard) -> F + Send + 'static,
+    F: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
     let output = Arc::new(Mutex::new(None));
     let slot = Arc::clone(&output);
-    let options = Options { shards: Some(1), cpus: Some(Vec::new()) };
-    let running = launch(options, move |shard| {
-        let main = main.lock().unwrap_or_else(|p| p.into_inner()).take();
-        let body = main.map(|main| main(shard));
-        let slot = Arc::clone(&slot);
-        async move {
-            if let Some(body) = body {
-                let value = body.await;
-                *slot.lock().unwrap_or_else(|p| p.into_inner()) = Some(value);
-            }
-        }
+    let main = boxed(move |shard| async move {
+        let value = main(shard).await;
+        *slot.lock().unwrap_or_else(|p| p.into_inner()) = Some(value);
     });
-    if let Err(error) = running.and_then(Running::join) {
-        panic!("{error}");
-    }
+    run_to_end(backends, main);
     let value = output.lock().unwrap_or_else(|p| p.into_inner()).take();
     match value {
         Some(value) => value,
         None => panic!("the shard was stopped before its main future ended"),
+    }
+}
+
+fn run_to_end(backends: &[IoBackend], main: executor::Main) {
+    // Each backend that is tried gets a way to `main`, and only one of them uses it.
+    let main = Arc::new(Mutex::new(Some(main)));
+    let shared = || -> executor::Main {
+        let main = Arc::clone(&main);
+        Box::new(move |shard| {
+            let main = main.lock().unwrap_or_else(|p| p.into_inner()).take();
+            main.expect("only one shard runs")(shard)
+        })
+    };
+    let options = Options { shards: Some(1), cpus: Some(Vec::new()) };
+    if let Err(error) = launch_first(backends, &options, &shared).and_then(Running::join) {
+        panic!("{error}");
     }
 }

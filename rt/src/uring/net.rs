@@ -19,7 +19,8 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use super::deferred::Deferred;
 use super::interest::Interest;
-use super::ring::{Received, Ring, RECEIVE_MAX_BYTES};
+use super::operations::{Received, RECEIVE_MAX_BYTES};
+use super::ring::Ring;
 use crate::local::oneshot::Receiver;
 use crate::shard::Backend;
 use crate::{ListenOptions, Shard};
