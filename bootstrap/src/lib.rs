@@ -21,6 +21,8 @@ mod removal;
 
 use std::convert::Infallible;
 use std::io;
+use std::future::Future;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,6 +125,24 @@ pub async fn start(
     shard: &Shard,
     options: &Arc<Options>,
     on_ready: impl FnOnce(Ready),
+) -> Result<Broker, StartError> {
+    boxed_start(shard, options, Box::new(on_ready)).await
+}
+
+/// A future's code is compiled in the crate that boxes or spawns it. Without this box, every program that starts a
+/// node would compile the whole start again.
+fn boxed_start<'a>(
+    shard: &'a Shard,
+    options: &'a Arc<Options>,
+    on_ready: Box<dyn FnOnce(Ready) + 'a>,
+) -> Pin<Box<dyn Future<Output = Result<Broker, StartError>> + 'a>> {
+    Box::pin(start_in_steps(shard, options, on_ready))
+}
+
+async fn start_in_steps(
+    shard: &Shard,
+    options: &Arc<Options>,
+    on_ready: Box<dyn FnOnce(Ready) + '_>,
 ) -> Result<Broker, StartError> {
     let data = shard.create_dir(&options.data_dir).await?;
     let mesh = shard.common(|| Mesh::<Prepared>::new(shard.count(), 1));

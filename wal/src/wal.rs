@@ -1,6 +1,8 @@
 //! The handle of a shard's log: append, wait, read, stop. The documentation of the crate shows how
 //! to use it. One log per shard; the handle is cheap to clone and belongs to its shard.
 
+use std::future::Future;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -41,15 +43,19 @@ pub struct Wal {
     pub(crate) unreadable: Rc<[String]>,
 }
 
+type Opening<'a> = Pin<Box<dyn Future<Output = Result<(Wal, Recovered), WalError>> + 'a>>;
+
 impl Wal {
     /// Recovers the log in `dir` and opens it. Everything that it returns is durable.
-    pub async fn open(
+    ///
+    /// The future is boxed, so that recovery is compiled here, and not in each crate that calls it.
+    pub fn open(
         shard: &Shard,
         dir: Dir,
         options: WalOptions,
         identity: Identity,
-    ) -> Result<(Wal, Recovered), WalError> {
-        recover::open(shard, dir, options, identity).await
+    ) -> Opening<'_> {
+        Box::pin(recover::open(shard, dir, options, identity))
     }
 
     pub(crate) fn new(core: Rc<Core>, unreadable: Vec<String>) -> Wal {
