@@ -380,7 +380,10 @@ impl Driver {
                 // What cannot be remembered must not be promised: the node takes part no more.
                 match self.decided.take() {
                     Some(decided) => drop(decided.send(Err(error.into()))),
-                    None => panic!("the file `{FILE}` cannot be written: {error}"),
+                    None => {
+                        let message = format!("the file `{FILE}` cannot be written: {error}");
+                        shards::disk_failure::stop(&message, error.kind())
+                    }
                 }
                 return;
             }

@@ -20,8 +20,8 @@ mod places;
 mod removal;
 
 use std::convert::Infallible;
-use std::io;
 use std::future::Future;
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -82,12 +82,16 @@ impl StartError {
     /// Whether the reason is that the disk has no space for the files that a start must write.
     pub fn is_no_space(&self) -> bool {
         match self {
-            StartError::Folder(error) => error.kind() == io::ErrorKind::StorageFull,
-            StartError::Layout(LayoutError::Disk(error))
-            | StartError::Wal(WalError::Disk(error) | WalError::Poisoned(error)) => {
-                error.is_no_space()
+            StartError::Folder(error) | StartError::Identity(IdentityError::Io(error)) => {
+                matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
             }
-            StartError::Wal(WalError::NoRoom { .. }) => true,
+            StartError::Layout(LayoutError::Disk(error)) => error.is_no_space(),
+            StartError::Wal(error) | StartError::Layout(LayoutError::Wal { error, .. }) => {
+                match error {
+                    WalError::Disk(error) | WalError::Poisoned(error) => error.is_no_space(),
+                    other => matches!(other, WalError::NoRoom { .. }),
+                }
+            }
             _ => false,
         }
     }

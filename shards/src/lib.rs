@@ -17,5 +17,6 @@ pub use shard::controller::End;
 pub use shard::membership::removal;
 pub use shard::nodes::orders;
 pub use shard::replicas::storage;
+pub use shard::disk_failure;
 pub use shard::{lifecycle, nodes, Broker, META_SHARD};
 pub use {coordinators, log, metadata};

@@ -29,7 +29,7 @@ use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
 use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::router::{Message, Router};
-use crate::shard::{Broker, META_SHARD};
+use crate::shard::{disk_failure, Broker, META_SHARD};
 
 pub use crate::shard::start_error::StartError;
 
@@ -154,11 +154,12 @@ async fn stop_on_failure(broker: Broker) {
         tracing::warn!("requests that arrived after the log had stopped were dropped: {reason}");
         return;
     }
-    fail_stop(&reason)
+    fail_stop(&reason, broker.wal())
 }
 
-fn fail_stop(reason: &dyn std::fmt::Display) -> ! {
-    panic!("the write-ahead log has failed and the broker stops: {reason}");
+fn fail_stop(reason: &dyn std::fmt::Display, wal: &Wal) -> ! {
+    let message = format!("the write-ahead log has failed and the broker stops: {reason}");
+    disk_failure::stop_with_log(&message, wal)
 }
 
 async fn open_metadata(
@@ -236,6 +237,6 @@ pub async fn stop(broker: Broker, limit: Duration) {
     broker.wal().stop().await;
     // When the stop is reported, everything must be durable.
     if let Some(error) = broker.wal().poisoned() {
-        fail_stop(&error);
+        fail_stop(&error, broker.wal());
     }
 }

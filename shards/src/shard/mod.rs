@@ -7,6 +7,7 @@
 pub mod broker;
 pub mod controller;
 pub(crate) mod coordination;
+pub mod disk_failure;
 pub(crate) mod leaders;
 pub mod lifecycle;
 pub(crate) mod membership;

@@ -28,6 +28,7 @@ use crate::config::Options;
 use crate::partition::log_archive::changes;
 use crate::partition::producers::PIECE_MIN_BYTES;
 use crate::partition::PartitionRef;
+use crate::shard::disk_failure;
 
 /// The index with which every replica of a new group starts. It is not 0, so that an empty replica
 /// cannot be mistaken for one of the group.
@@ -132,7 +133,11 @@ async fn run(flusher: Flusher, wal: Wal) {
         tracing::warn!("a flush round did not finish before the log was stopped: {error}");
         return;
     }
-    panic!("cannot write segments: {error}");
+    let message = format!("cannot write segments: {error}");
+    match error {
+        FlushError::Poisoned(error) => disk_failure::stop(&message, error.kind()),
+        _ => disk_failure::stop_with_log(&message, &wal),
+    }
 }
 
 /// Starts a flush round when the write-ahead log is short of space: at once when it begins a file

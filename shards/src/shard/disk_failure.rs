@@ -1,0 +1,78 @@
+//! Ends the process after a write or a sync has failed, and says what the operator can do.
+//!
+//! After such a failure the state of the disk is unknown, so nothing more may be acknowledged. The
+//! stop is a panic, which the simulator catches and the broker's panic hook turns into an abort. Its
+//! message carries a hint, by which the hook tells it from a bug. Pure, on any shard.
+
+use std::fmt::Display;
+use std::io::ErrorKind;
+
+use wal::{Wal, WalError};
+
+const HINT: &str = "\n  hint: ";
+
+/// Panics with `message` and the hint for an error of this kind.
+pub fn stop(message: &dyn Display, kind: ErrorKind) -> ! {
+    panic!("{message}{HINT}{}", hint(kind));
+}
+
+/// Panics with `message`: as [`stop`] does if the log has failed on its disk, and else as for a bug.
+pub(crate) fn stop_with_log(message: &dyn Display, wal: &Wal) -> ! {
+    match wal.poisoned() {
+        Some(WalError::Poisoned(error)) => stop(message, error.kind()),
+        _ => panic!("{message}"),
+    }
+}
+
+/// The message and the hint, if this is the text of a panic of [`stop`].
+pub fn explained(panic: &str) -> Option<(&str, &str)> {
+    panic.rsplit_once(HINT).filter(|(_, found)| HINTS.contains(found))
+}
+
+/// What to do about an error of this kind in the data folder.
+pub fn hint(kind: ErrorKind) -> &'static str {
+    match kind {
+        ErrorKind::StorageFull => FULL,
+        ErrorKind::QuotaExceeded => QUOTA,
+        ErrorKind::ReadOnlyFilesystem => READ_ONLY,
+        _ => BROKEN,
+    }
+}
+
+const HINTS: [&str; 4] = [FULL, QUOTA, READ_ONLY, BROKEN];
+const FULL: &str = "the disk of the data folder is full. The log's files are allocated in advance, but \
+    btrfs, ZFS and thin volumes need free space even to overwrite them. Free some space (snapshots \
+    hold it too) or enlarge the disk, and start the broker again. Delete nothing in the data folder. \
+    A higher disk_reserve_bytes makes the broker refuse records before the disk is full";
+const QUOTA: &str =
+    "the disk quota of the data folder is used up. Raise the quota, or delete other \
+    files that count towards it, and start the broker again. Delete nothing in the data folder";
+const READ_ONLY: &str =
+    "the file system of the data folder has become read-only, as it does after an \
+    error of its device, and btrfs also when it is full. `dmesg` shows the reason. Correct that, \
+    mount the file system for writing, and start the broker again";
+const BROKEN: &str = "the disk or the file system of the data folder has failed. `dmesg` shows the \
+    reason. Repair or replace it, check the folder with `chronik-server doctor`, and start the broker \
+    again";
+
+#[cfg(test)]
+mod tests {
+    use std::io::Error;
+
+    use super::*;
+
+    #[test]
+    fn each_failure_of_a_disk_is_told_from_a_bug_and_has_its_own_hint() {
+        // ENOSPC, EDQUOT, EROFS and EIO.
+        for (code, says) in [(28, "is full"), (122, "quota"), (30, "read-only"), (5, "has failed")]
+        {
+            let kind = Error::from_raw_os_error(code).kind();
+            let panic = std::panic::catch_unwind(|| stop(&"cannot write", kind)).unwrap_err();
+            let (message, hint) = explained(panic.downcast_ref::<String>().unwrap()).unwrap();
+            assert_eq!(message, "cannot write");
+            assert!(hint.contains(says), "{code}: {hint}");
+        }
+        assert_eq!(explained("index out of bounds"), None);
+        assert_eq!(explained("no such option\n  hint: did you mean another one?"), None);
+    }
+}
