@@ -29,7 +29,7 @@ Exit codes:
     3  this machine cannot run the broker as asked (io_uring, limits, a port in use)
     4  the data folder cannot be used (in use, not writable, damaged, of a newer format)
     5  the node belonged to no cluster within bootstrap_timeout_ms
-  134  abort: a bug, or a disk that failed under the write-ahead log";
+  134  abort: a bug, or a write that failed because the disk is broken, read-only or full";
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> ExitCode {

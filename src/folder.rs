@@ -8,7 +8,7 @@
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::mpsc;
@@ -49,7 +49,7 @@ impl DataFolder {
                 Exit::DataFolder,
                 format!("data folder {}: {what}: {error}", path.display()),
             )
-            .hint("--data-dir names the folder; it must be writable by this user")
+            .hint(remedy(path, error.kind(), crate::host::is_systemd_service()))
         };
         uring::create_dir(path).map_err(|error| unusable(("cannot be created", error)))?;
         let begin = Instant::now();
@@ -101,6 +101,21 @@ impl DataFolder {
             .and_then(|()| text.write_all(Owner::this().as_bytes()))
             .map_err(|error| ("the lock file cannot be written", error))?;
         Ok(Some(DataFolder { _folder: folder, _file: file }))
+    }
+}
+
+/// What to do about a folder that cannot be claimed after an error of this kind.
+fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
+    let path = path.display();
+    match kind {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => shards::disk_failure::hint(kind).into(),
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem if is_service => format!(
+            "give the folder to the user of the service: `install -d -m 700 -o chronik -g chronik \
+             {path}`. The unit also hides /home and protects /usr and /etc; for a folder there, run \
+             `systemctl edit chronik` and add `ProtectHome=read-only` and `ReadWritePaths={path}` \
+             below [Service]"
+        ),
+        _ => "--data-dir names the folder; it must be writable by this user".into(),
     }
 }
 

@@ -9,13 +9,16 @@ mod cli;
 mod config;
 mod failure;
 mod folder;
+mod host;
 mod logging;
 mod secrets;
 
 use std::process::ExitCode;
 
+use failure::{Exit, Failure};
+
 #[cfg(not(target_os = "linux"))]
-compile_error!("chronik-server runs on Linux only: it needs io_uring (kernel 5.15 or newer)");
+compile_error!("chronik-server runs on Linux only");
 
 #[global_allocator]
 static ALLOCATOR: rt::Allocator = rt::Allocator;
@@ -33,18 +36,28 @@ fn main() -> ExitCode {
     }
 }
 
-/// Reports the first panic and ends the process. A panic is always a bug, and without one of its
-/// shards the broker would not work: the other shards would wait for it for ever. All acknowledged
-/// records are on disk.
+/// Reports the first panic and ends the process: without one of its shards the broker would not work,
+/// because the others would wait for it for ever. A panic is a bug, unless it says that the disk has
+/// failed.
 fn abort_on_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
-        report(info);
-        eprintln!(
-            "chronik-server {} stops: this is a bug. Nothing acknowledged is lost; please report \
-             the lines above.",
-            env!("CARGO_PKG_VERSION")
-        );
+        let text = info.payload().downcast_ref::<String>();
+        if let Some((message, hint)) = text.and_then(|text| shards::disk_failure::explained(text)) {
+            let stop =
+                "the broker stops at once, so that it acknowledges nothing that the disk lacks";
+            let failure = Failure::new(Exit::DataFolder, message).detail(stop).hint(hint);
+            // In one write, because several shards may meet the failure together.
+            let text = failure.to_string();
+            eprint!("{text}");
+        } else {
+            report(info);
+            eprintln!(
+                "chronik-server {} stops: this is a bug. Nothing acknowledged is lost; please \
+                 report the lines above.",
+                env!("CARGO_PKG_VERSION")
+            );
+        }
         std::process::abort();
     }));
 }

@@ -16,6 +16,8 @@ use shards::config::{ListenerOptions, SecurityOptions};
 
 use crate::config::{Config, Listener};
 use crate::failure::{Exit, Failure};
+use crate::host::is_systemd_service;
+use crate::host::mounts::Mount;
 
 const RELOAD_EVERY: Duration = Duration::from_secs(60);
 /// Nothing slows down the guessing of a token.
@@ -195,12 +197,40 @@ pub fn parsed<T>(path: &Path, parse: impl FnOnce(&[u8]) -> io::Result<T>) -> Res
 }
 
 fn check_private(path: &Path) -> Result<(), String> {
-    match path.metadata().map_err(|error| at(path, error))?.permissions().mode() & 0o006 {
+    let mode = path.metadata().map_err(|error| at(path, error))?.permissions().mode();
+    let is_mounted = || Mount::of(path).is_some_and(|it| is_for_secrets(&it, is_systemd_service()));
+    match mode & 0o006 {
         0 => Ok(()),
+        0o004 if is_mounted() => Ok(()),
         _ => Err(at(path, "all users have access to this secret; run `chmod o-rw` on it")),
     }
 }
 
+/// Kubernetes and Docker mount secrets read-only and readable by all users of the container, and
+/// `chmod` cannot change that. `ProtectSystem` makes a service's view of the system's folders
+/// read-only too, but every user of the machine can read those.
+fn is_for_secrets(mount: &Mount, is_service: bool) -> bool {
+    let is_of_system = ["/", "/etc", "/usr"].iter().any(|it| mount.point == Path::new(it));
+    mount.has_option("ro") && !(is_service && is_of_system)
+}
+
 fn at(path: &Path, reason: impl std::fmt::Display) -> String {
     format!("{}: {reason}", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_only_mount_excuses_the_mode_of_a_secret_unless_it_is_that_of_protect_system() {
+        let excuses = |point: &str, option: &str, is_service| {
+            let options = vec![option.to_owned()];
+            is_for_secrets(&Mount { point: point.into(), options, ..Mount::default() }, is_service)
+        };
+        assert!(excuses("/etc/chronik/secrets", "ro", false));
+        assert!(excuses("/run/credentials/chronik.service", "ro", true));
+        assert!(!excuses("/etc/chronik/secrets", "rw", false));
+        assert!(!excuses("/etc", "ro", true));
+    }
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Real disks that fill up, fail and lose their power, under the real binary: tests/disks.sh (as root, four minutes).
 #
-# Makes file systems of some 200 MB: ext4 and xfs on loop devices, which fill up, and ext4 on a zram device, which with
+# Makes file systems of some 200 MB: ext4, xfs and btrfs on loop devices, which fill up, and ext4 on a zram device, which with
 # a limit of memory fails every write with EIO; runs the tests of tests/broker/disks.rs on them. Those of
 # tests/broker/power.rs bring their own devices. Takes all of it away again, whatever happened. Where this machine
 # cannot make them it says so, NOT CHECKED, and exits with 77.
@@ -22,6 +22,7 @@ cannot() {
 [ "$(id -u)" = 0 ] || cannot "tests/disks.sh makes file systems: run it as root"
 need mkfs.ext4 e2fsprogs
 need mkfs.xfs xfsprogs
+need mkfs.btrfs btrfs-progs
 need losetup mount
 need strace strace
 
@@ -64,11 +65,23 @@ for kind in ext4 xfs; do
     truncate -s "$bytes" "$work/image"
     "mkfs.$kind" -q "$work/image" || fail "mkfs.$kind failed"
     mount -o loop "$work/image" "$work/disk" || cannot "no loop device can be mounted here"
-    tests ^disks:: ^cluster::disk:: --skip=disks::a_disk_that_fails
+    tests ^disks:: ^cluster::disk:: --skip=disks::a_disk_that_fails --skip=disks::copy_on_write
     # Operations of a killed broker may still be in flight.
     tries umount "$work/disk"
     rm "$work/image"
 done
+
+echo "--- a small btrfs"
+truncate -s 300M "$work/image"
+mkfs.btrfs -q "$work/image" >/dev/null || fail "mkfs.btrfs failed"
+if mount -o loop "$work/image" "$work/disk"; then
+    tests ^disks::copy_on_write
+    tries umount "$work/disk"
+else
+    unchecked=77
+    echo "NOT CHECKED: a full disk that copies on write. This kernel has no btrfs (CONFIG_BTRFS_FS)"
+fi
+rm "$work/image"
 
 echo "--- a device that fails"
 # Reading hot_add makes a device. Some machines forbid that even to root.

@@ -24,7 +24,7 @@ use crate::clients::read_all;
 use crate::hostile::{batch, create, name, produce_request};
 use crate::load::Load;
 use crate::support::wire::{Wire, TIMEOUT_MS};
-use crate::support::{eventually, Broker};
+use crate::support::{eventually, run, Broker};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
@@ -277,6 +277,35 @@ fn a_full_disk_is_served_from_started_on_and_healed() {
     broker.assert_alive();
 }
 
+#[test]
+#[ignore = "needs root and a small btrfs: run tests/disks.sh"]
+fn copy_on_write_without_space_stops_the_broker_which_says_why() {
+    let mut broker = start("0");
+    let mut kept = Topic::create(&broker, "kept", &[]);
+    for _ in 0..4 {
+        kept.produce(&broker).unwrap();
+    }
+    let foreign = Foreign::fill();
+    // Each new topic is a write to the log. The file system may find a few more blocks meanwhile.
+    let mut topics = 0;
+    eventually("the broker stops", || {
+        foreign.fill_up();
+        topics += 1;
+        run(&["topic", "create", &format!("t{topics}"), "-b", &broker.address()]);
+        broker.log().contains("hint: the disk of the data folder is full")
+    });
+    let status = broker.wait_for_end();
+    assert_eq!(status.signal(), Some(rustix::process::Signal::ABORT.as_raw()), "{status}");
+    let log = broker.log();
+    assert!(log.contains("No space left on device (os error 28)"), "{log}");
+    assert!(!log.contains("this is a bug") && !log.contains("panicked"), "{log}");
+    drop(foreign);
+    assert!(Command::new("sync").arg("--file-system").arg(disk()).status().unwrap().success());
+    broker.restart();
+    kept.heals(&broker);
+    kept.check(&broker);
+}
+
 /// The zram device below the disk, which fails and is mended.
 struct Zram {
     name: String,
@@ -319,6 +348,8 @@ fn a_disk_that_fails_stops_the_broker_and_loses_nothing() {
             assert_eq!(status.signal(), Some(rustix::process::Signal::ABORT.as_raw()), "{status}");
             broker.wait_for_line("the write-ahead log has failed and the broker stops");
             broker.wait_for_line("Input/output error (os error 5)");
+            broker.wait_for_line("`dmesg` shows the reason");
+            assert!(!broker.log().contains("this is a bug"));
             zram.mend();
             broker.restart();
         }

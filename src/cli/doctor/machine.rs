@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use super::check::{Check, Verdict};
+use crate::host::mounts::Mount;
 
-const KERNEL_MIN: (u32, u32) = (5, 15);
 const NO_OVERCOMMIT: &str = "2";
 /// File systems that lose all data when the machine restarts.
 const VOLATILE: [&str; 2] = ["tmpfs", "ramfs"];
@@ -18,8 +18,10 @@ const REMOTE: [&str; 9] =
 const FAST_CLOCKS: [&str; 5] =
     ["tsc", "kvm-clock", "arch_sys_counter", "xen", "hyperv_clocksource_tsc_page"];
 
+/// The release is only shown. Distributions add features to old kernels and switch them off in new
+/// ones, so the other checks probe what the broker needs.
 pub fn kernel() -> Check {
-    judge_kernel(&text_of("/proc/sys/kernel/osrelease"))
+    Check::ok("kernel", format!("Linux {}", text_of("/proc/sys/kernel/osrelease")))
 }
 
 /// Settings with which the broker runs, but which could be better.
@@ -36,9 +38,7 @@ pub fn checks() -> Vec<Check> {
 
 /// The file system that a folder is on.
 pub fn file_system(folder: &Path) -> Check {
-    let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_path_buf());
-    let mounts = text_of("/proc/self/mountinfo");
-    judge_file_system(mount_of(&mounts, &folder).unwrap_or_default())
+    judge_file_system(&Mount::of(folder).unwrap_or_default())
 }
 
 /// The warning that a broker logs about the file system of its data folder, if there is one.
@@ -50,22 +50,6 @@ pub fn file_system_warning(folder: &Path) -> Option<String> {
 
 fn text_of(file: &str) -> String {
     std::fs::read_to_string(file).map(|text| text.trim().to_owned()).unwrap_or_default()
-}
-
-fn judge_kernel(release: &str) -> Check {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
-    let (Some(Ok(major)), Some(Ok(minor))) = (numbers.next(), numbers.next()) else {
-        return Check::ok("kernel", format!("unknown release `{release}`"));
-    };
-    match (major, minor) >= KERNEL_MIN {
-        true => Check::ok("kernel", format!("Linux {release}")),
-        false => Check::bad(
-            "kernel",
-            Verdict::Fail,
-            format!("Linux {release}"),
-            "Linux 5.15 or newer is needed for its io_uring",
-        ),
-    }
 }
 
 fn overcommit(mode: &str) -> Check {
@@ -123,24 +107,16 @@ fn cpu_governor(name: &str) -> Check {
     }
 }
 
-/// Type and options of the mount that holds `folder` (proc_pid_mountinfo(5)): the last one with the
-/// longest mount point.
-fn mount_of<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
-    let holds = |line: &'a str| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        // Blanks in it are written as \\040, which no data folder should need.
-        let point = Path::new(mount.split(' ').nth(4)?);
-        let kind = file_system.split(' ').next()?;
-        folder.starts_with(point).then(|| (point.components().count(), kind))
-    };
-    mounts.lines().filter_map(holds).max_by_key(|(depth, _)| *depth).map(|(_, kind)| kind)
-}
-
-fn judge_file_system(kind: &str) -> Check {
+fn judge_file_system(mount: &Mount) -> Check {
+    let kind = mount.kind.as_str();
     let family = kind.split('.').next().unwrap_or(kind);
     let bad = |found: String, change: &str| Check::bad("file system", Verdict::Warn, found, change);
     match kind {
         "" => Check::ok("file system", "unknown"),
+        _ if mount.root.to_string_lossy().contains("/systemd-private-") => bad(
+            "a private /tmp, which systemd deletes when the service stops".into(),
+            "name a folder outside /tmp and /var/tmp with data_dir",
+        ),
         _ if VOLATILE.contains(&kind) => bad(
             format!("{kind}: all data is lost when the machine restarts"),
             "name a folder on a disk with --data-dir",
@@ -155,7 +131,8 @@ fn judge_file_system(kind: &str) -> Check {
         ),
         "btrfs" | "zfs" | "bcachefs" => bad(
             format!("{kind}: every write goes to new blocks, which makes durable writes expensive"),
-            "use ext4 or xfs",
+            "use ext4 or xfs; on this file system a full disk also stops the broker, so keep \
+             disk_reserve_bytes well above what other programs and snapshots may take",
         ),
         kind => Check::ok("file system", kind),
     }
@@ -164,19 +141,6 @@ fn judge_file_system(kind: &str) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_old_kernel_fails_and_a_new_one_does_not() {
-        for (release, verdict) in [
-            ("5.15.0-91-generic", Verdict::Ok),
-            ("6.1.0", Verdict::Ok),
-            ("5.4.0-150", Verdict::Fail),
-            ("4.19", Verdict::Fail),
-            ("strange", Verdict::Ok),
-        ] {
-            assert_eq!(judge_kernel(release).verdict, verdict, "{release}");
-        }
-    }
 
     #[test]
     fn slow_settings_cause_a_warning() {
@@ -196,19 +160,6 @@ mod tests {
     }
 
     #[test]
-    fn the_mount_with_the_longest_point_holds_the_folder() {
-        let mounts = "27 1 8:1 / / rw,relatime shared:1 - ext4 /dev/vda1 rw\n\
-                      40 27 0:30 / /srv rw - xfs /dev/vdb rw\n\
-                      41 40 0:31 / /srv/cache rw shared:2 master:3 - tmpfs tmpfs rw\n";
-        let kind = |folder: &str| mount_of(mounts, Path::new(folder));
-        assert_eq!(kind("/var/lib/chronik"), Some("ext4"));
-        assert_eq!(kind("/srv/chronik"), Some("xfs"));
-        assert_eq!(kind("/srv/cache/chronik"), Some("tmpfs"));
-        assert_eq!(kind("/srvother"), Some("ext4"));
-        assert_eq!(mount_of("", Path::new("/")), None);
-    }
-
-    #[test]
     fn file_systems_that_lose_data_cause_a_warning() {
         for (kind, verdict) in [
             ("ext4", Verdict::Ok),
@@ -219,7 +170,11 @@ mod tests {
             ("overlay", Verdict::Warn),
             ("", Verdict::Ok),
         ] {
-            assert_eq!(judge_file_system(kind).verdict, verdict, "{kind}");
+            let mount = Mount { kind: kind.into(), ..Mount::default() };
+            assert_eq!(judge_file_system(&mount).verdict, verdict, "{kind}");
         }
+        let root = "/var/tmp/systemd-private-1f-chronik.service-a/tmp".into();
+        let private = Mount { root, kind: "ext4".into(), ..Mount::default() };
+        assert_eq!(judge_file_system(&private).verdict, Verdict::Warn);
     }
 }

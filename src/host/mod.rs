@@ -1,0 +1,12 @@
+//! What the machine or container gives this process: its mounts, the limits of its control group,
+//! and a way to do I/O.
+//!
+//! Only reads, on the main thread. What cannot be read counts as absent, because sandboxes hide
+//! much of /proc and /sys.
+
+pub mod mounts;
+
+/// Whether systemd has started this process, or one of its ancestors, for a unit.
+pub fn is_systemd_service() -> bool {
+    std::env::var_os("INVOCATION_ID").is_some()
+}
