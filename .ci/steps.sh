@@ -66,8 +66,10 @@ run_step() {
     # background ignore SIGINT and SIGQUIT, which a user's terminal does not.
     setsid env --default-signal=INT,QUIT bash -c "exec${commands[$name]}" &
     session=$!
-    while kill -0 "$session" 2>/dev/null && [ "$SECONDS" -le "$deadline" ]; do sleep 0.1; done
-    durations[$name]=$((SECONDS - begin))
+    while kill -0 "$session" 2>/dev/null && [ "$SECONDS" -le "$deadline" ]; do
+        sleep 0.1
+        durations[$name]=$((SECONDS - begin))
+    done
     if kill -0 "$session" 2>/dev/null; then
         results[$name]="FAILED: stopped at $limit"
         exit 1

@@ -52,12 +52,9 @@ if [ "${1:-}" = --seconds ]; then
     default=1000000 first=1000
     shift 2
 fi
-# The seeds of one test use all cores. A search of the founding uses one.
-threads=1
 if [ $mode = founding ]; then
     count CHRONIK_FOUNDING_STATES "${1:-200000}"
     count CHRONIK_FOUNDING_RUNS "${2:-2000}"
-    threads=$CHRONIK_THREADS
 elif [ $mode != mutations ]; then
     count CHRONIK_SEEDS "${1:-$default}"
     export CHRONIK_SEED="${2:-$first}"
@@ -70,7 +67,8 @@ mapfile -t rows < <(table | sed -n "s/^$mode  *//p")
 failed=$((${#rows[@]} == 0))
 for row in "${rows[@]}"; do
     read -r -a words <<<"$row"
-    tests/select.sh "${words[0]}" ${CHRONIK_PROFILE:+"--profile=$CHRONIK_PROFILE"} "${words[@]:1}" --nocapture "--test-threads=$threads" 2>&1 |
+    tests/select.sh "${words[0]}" ${CHRONIK_PROFILE:+"--profile=$CHRONIK_PROFILE"} "${words[@]:1}" \
+        --nocapture "--test-threads=$CHRONIK_THREADS" 2>&1 |
         tee "$log" |
         grep --line-buffered -E '^seed|^replay with|revealed by|^ +[0-9]+ | states, |histories, |after [0-9]+ events|replays this' |
         cat
