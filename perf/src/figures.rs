@@ -13,6 +13,7 @@ use crate::error::PerfError;
 use crate::load::topics;
 use crate::runs::lab::{number, Tools, Turn};
 use crate::runs::rows::idle::cpu_percent;
+use crate::runs::stage::Stage;
 use crate::runs::subject::{Brokers, Running, Subject, REST_AFTER_LOAD};
 use crate::single;
 
@@ -21,7 +22,8 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 
 /// Measures all of them, for so many times the usual time, and prints a line for each.
 pub fn print(tools: &Tools, scale: f64) -> Result<(), PerfError> {
-    let mut turn = Turn { tools, subject: Subject::Chronik, scale, commands: Vec::new() };
+    let stage = &mut Stage::default();
+    let mut turn = Turn { tools, stage, subject: Subject::Chronik, scale, commands: Vec::new() };
     start_and_idle(&turn)?;
     stall(&mut turn)
 }

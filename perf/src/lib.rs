@@ -1,8 +1,8 @@
 //! Measures a whole broker from outside, over sockets and /proc, as an operator would see it.
 //!
-//! Owns the null broker, the load generator, and the runs behind the tables of `perf/runs`. It
-//! shares the codecs of `net` with the broker and nothing else: plain threads, blocking sockets, no
-//! knowledge of what happens behind the port. Not part of the product.
+//! Owns the null broker, the load generator, and the runs behind the tables of
+//! `docs/performance.md`. It shares the codecs of `net` with the broker and nothing else: plain
+//! threads, blocking sockets, no knowledge of what happens behind the port. Not part of the product.
 
 pub mod connection;
 pub mod error;

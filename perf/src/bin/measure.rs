@@ -1,15 +1,16 @@
-//! `measure`: rows of the scorecard against the null broker, Chronik and Apache Kafka; tables; the
-//! figures of one broker alone. `perf/run` builds everything and calls it.
+//! `measure`: runs rows against the null broker, Chronik and Apache Kafka, writes tables, and prints
+//! the figures of one broker alone. `perf/run` builds everything and calls it.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use chronik_perf::runs::kernel_setting::KernelSetting;
 use chronik_perf::runs::lab::{Tools, Turn};
 use chronik_perf::runs::machine::{commit, Machine};
 use chronik_perf::runs::record::{self, Record};
 use chronik_perf::runs::rows::{self, Row, ELSEWHERE, ROWS};
+use chronik_perf::runs::stage::{Setup, Stage};
 use chronik_perf::runs::subject::Subject;
 use chronik_perf::runs::table;
 use chronik_perf::{figures, PerfError};
@@ -25,11 +26,12 @@ fn main() -> ExitCode {
             figures::print(&tools, scale(matches))
         }),
         _ => {
-            for Row { name, title, how, target, .. } in ROWS {
-                println!("{name:<5} {title}\n      {how}\n      target: {target}");
+            for Row { name, alias, title, how, target, .. } in ROWS {
+                let alias = alias.map(|alias| format!(" (also {alias})")).unwrap_or_default();
+                println!("{name}{alias}: {title}\n      {how}\n      target: {target}");
             }
             for (name, why) in ELSEWHERE {
-                println!("{name:<5} not a row of its own: {why}");
+                println!("{name}: not a row of its own: {why}");
             }
             Ok(())
         }
@@ -52,13 +54,19 @@ fn command() -> Command {
         .default_value("1")
         .value_parser(value_parser!(f64))
         .help("Part of the full amount of records and seconds");
+    let warm_up = Arg::new("warm-up")
+        .long("warm-up")
+        .value_name("SECONDS")
+        .value_parser(value_parser!(u64))
+        .help("How long Kafka and its producer work before they count; default: 60 times --scale");
     let places = [
         folder("server", "The broker's binary; default: beside this one"),
+        folder("other-server", "The binary of the subject chronik-other"),
         folder("kafka-lib", "The folder of Apache Kafka's jars"),
         folder("work", "Where the data folders are made; default: perf-data beside the binaries"),
     ];
     Command::new("measure")
-        .about("Runs rows of the scorecard and writes tables of what they gave.")
+        .about("Measures brokers and writes tables of the results.")
         .subcommand_required(true)
         .max_term_width(100)
         .subcommand(Command::new("rows").about("Lists the rows"))
@@ -77,8 +85,12 @@ fn command() -> Command {
                         .long("subjects")
                         .value_delimiter(',')
                         .action(ArgAction::Append)
-                        .help("Only these: null, null-durable, chronik, chronik-relaxed, kafka, kafka-flush"),
+                        .help(format!(
+                            "Only these: {}",
+                            Subject::ALL.map(Subject::name).join(", ")
+                        )),
                 )
+                .arg(warm_up)
                 .arg(folder("out", "Where results are appended").required(true))
                 .arg(scale.clone())
                 .args(places.clone()),
@@ -110,7 +122,8 @@ fn tools(matches: &ArgMatches) -> Result<Tools, PerfError> {
     let work = work.unwrap_or_else(|| program.with_file_name("perf-data"));
     std::fs::create_dir_all(&work).map_err(PerfError::io(work.display().to_string()))?;
     let (server, lib) = (path(matches, "server").cloned(), path(matches, "kafka-lib").cloned());
-    Ok(Tools::beside(&program, server, lib, work))
+    let other_server = path(matches, "other-server").cloned();
+    Ok(Tools { other_server, ..Tools::beside(&program, server, lib, work) })
 }
 
 fn steady() -> Result<KernelSetting, PerfError> {
@@ -119,11 +132,15 @@ fn steady() -> Result<KernelSetting, PerfError> {
 
 fn run(matches: &ArgMatches) -> Result<(), PerfError> {
     let tools = tools(matches)?;
-    let mut chosen: Vec<&Row> = Vec::new();
+    // Results are stored under the name by which their row was asked for.
+    let mut chosen: Vec<(&Row, &str)> = Vec::new();
     for name in matches.get_many::<String>("row").into_iter().flatten() {
         match name.as_str() {
-            "all" => chosen.extend(ROWS),
-            name => chosen.push(rows::row(name)?),
+            "all" => chosen.extend(ROWS.iter().map(|row| (row, row.name))),
+            name => {
+                let row = rows::row(name)?;
+                chosen.push((row, row.spelling(name).expect("it was found by this name")));
+            }
         }
     }
     let mut subjects = Vec::new();
@@ -131,8 +148,10 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
         let subject = Subject::named(name);
         subjects.push(subject.ok_or_else(|| PerfError::Unfit(format!("no subject {name}")))?);
     }
+    subjects.iter().try_for_each(|subject| tools.server_of(*subject).map(drop))?;
+    let warm_up = matches.get_one("warm-up").copied().unwrap_or((60.0 * scale(matches)) as u64);
     let congestion = steady()?;
-    let session = Session {
+    let mut session = Session {
         out: path(matches, "out").expect("it is required"),
         scale: scale(matches),
         rounds: *matches.get_one("rounds").expect("it has a default"),
@@ -140,16 +159,22 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
         commit: commit(),
         congestion: congestion.in_force(),
         tools: &tools,
+        stage: Stage::new(Duration::from_secs(warm_up)),
     };
-    for row in chosen {
-        let wanted = |s: &Subject| subjects.is_empty() || subjects.contains(s);
-        let asked: Vec<_> = row.subjects.iter().copied().filter(wanted).collect();
+    for (row, name) in chosen {
+        let wanted = |subject: &Subject| match subjects.is_empty() {
+            true => row.subjects.contains(subject),
+            false => subjects.contains(subject) && row.suits(*subject),
+        };
+        let asked: Vec<_> = Subject::ALL.into_iter().filter(wanted).collect();
         if asked.is_empty() {
             println!("{}: not a question to any of these", row.name);
         }
+        session.warm_up(row, &asked)?;
         for round in 1..=session.rounds {
             for subject in &asked {
-                session.ask(row, *subject, round)?;
+                let record = session.ask(row, *subject, &format!("round {round}"))?;
+                record::append(session.out, &Record { row: name.to_owned(), ..record })?;
             }
         }
     }
@@ -159,6 +184,7 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
 /// What all runs of one call have in common.
 struct Session<'a> {
     tools: &'a Tools,
+    stage: Stage,
     out: &'a Path,
     scale: f64,
     rounds: u32,
@@ -168,12 +194,32 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Runs a row on a subject once, prints what it gave and appends it to the results.
-    fn ask(&self, row: &Row, subject: Subject, round: u32) -> Result<(), PerfError> {
+    /// Gives the brokers that stay running a turn that does not count, and Kafka as many as it needs.
+    fn warm_up(&mut self, row: &Row, subjects: &[Subject]) -> Result<(), PerfError> {
+        self.stage.begin_row(row.setup);
+        if row.setup == Setup::Fresh {
+            return Ok(());
+        }
+        // Kafka is last in a round. Here it is first, so that it warms up together with its producer.
+        for &subject in subjects.iter().rev() {
+            self.stage.prepare(subject, self.tools)?;
+            self.ask(row, subject, "warm-up")?;
+            while self.stage.is_cold(subject) {
+                self.ask(row, subject, "warm-up")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a row on a subject once, and prints the result.
+    fn ask(&mut self, row: &Row, subject: Subject, when: &str) -> Result<Record, PerfError> {
         let Session { tools, scale, .. } = *self;
         let started_ms = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
-        let mut turn = Turn { tools, subject, scale, commands: Vec::new() };
+        let begin = Instant::now();
+        let mut turn = Turn { tools, stage: &mut self.stage, subject, scale, commands: Vec::new() };
         let figures = (row.run)(&mut turn)?;
+        let commands = turn.commands;
+        self.stage.end_turn(subject, begin.elapsed())?;
         let shown: Vec<String> = row
             .figures
             .iter()
@@ -182,8 +228,8 @@ impl Session<'_> {
                 Some(format!("{} {value:.*}", figure.title, figure.decimals))
             })
             .collect();
-        println!("{} round {round} {subject}: {}", row.name, shown.join(", "));
-        let record = Record {
+        println!("{} {when} {subject}: {}", row.name, shown.join(", "));
+        Ok(Record {
             row: row.name.to_owned(),
             subject: subject.name().to_owned(),
             started_ms,
@@ -191,9 +237,8 @@ impl Session<'_> {
             congestion: self.congestion.to_owned(),
             scale,
             machine: self.machine.clone(),
-            commands: turn.commands,
+            commands,
             figures,
-        };
-        record::append(self.out, &record)
+        })
     }
 }

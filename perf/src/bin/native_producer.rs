@@ -1,4 +1,4 @@
-//! `native-producer`: librdkafka's producer, as fast as it goes (row P4).
+//! `native-producer`: librdkafka's producer, as fast as it goes (row `librdkafka`).
 //!
 //! Sends records of one size with acks=-1, waits for every delivery report, and prints the rate as
 //! JSON. A record that was not delivered ends it with an error.

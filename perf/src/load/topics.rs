@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, InitProducerIdRequest, ListOffsetsRequest, TopicName,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdRequest, ListOffsetsRequest,
+    MetadataRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use net::ErrorCode;
@@ -17,6 +18,8 @@ use crate::connection::Connection;
 use crate::error::PerfError;
 
 const CREATE_TOPICS_VERSION: i16 = 5;
+const DELETE_TOPICS_VERSION: i16 = 5;
+const METADATA_VERSION: i16 = 9;
 const LIST_OFFSETS_VERSION: i16 = 6;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 
@@ -84,6 +87,22 @@ pub fn create(
         }
     }
     Ok(leaders)
+}
+
+/// Deletes all topics but the internal ones.
+pub fn delete_all(broker: &str) -> Result<(), PerfError> {
+    let mut connection = Connection::open(broker)?;
+    let all = connection.call(&MetadataRequest::default().with_topics(None), METADATA_VERSION)?;
+    let names = all.topics.into_iter().filter(|it| !it.is_internal).filter_map(|it| it.name);
+    let request =
+        DeleteTopicsRequest::default().with_topic_names(names.collect()).with_timeout_ms(60_000);
+    for topic in connection.call(&request, DELETE_TOPICS_VERSION)?.responses {
+        let code = code_of(topic.error_code);
+        if code != ErrorCode::None {
+            return Err(PerfError::Refused { what: "deleting the topics of a turn".into(), code });
+        }
+    }
+    Ok(())
 }
 
 fn wait_for_leaders(

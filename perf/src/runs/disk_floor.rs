@@ -1,4 +1,5 @@
-//! The latency of three replicas on one disk without any broker or network: a lower bound for P18b.
+//! The latency of three replicas on one disk without any broker or network: a lower bound for the
+//! row `replicated-latency`.
 //!
 //! There is a thread for each shard of each node. It writes the records that are due to a log of its
 //! own, with group commit. A record counts as acknowledged when two nodes have written it.

@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use super::lab::{run, Tools};
 use super::seat::Seat;
@@ -13,7 +13,7 @@ use crate::error::PerfError;
 
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-fn java(tools: &Tools, flags: &[&str]) -> Result<Command, PerfError> {
+pub(super) fn java(tools: &Tools, flags: &[&str]) -> Result<Command, PerfError> {
     let lib = tools.kafka_lib.as_ref().ok_or_else(|| {
         PerfError::Unfit("Kafka's jars are needed (--kafka-lib): perf/run fetches them".to_owned())
     })?;
@@ -23,6 +23,7 @@ fn java(tools: &Tools, flags: &[&str]) -> Result<Command, PerfError> {
 }
 
 /// Writes the configuration of a node that is broker and controller, and formats its log folder.
+/// The node removes the files of a deleted topic at once, and not during another subject's turn.
 pub fn format(tools: &Tools, folder: &Path, seat: &Seat, flush: bool) -> Result<(), PerfError> {
     let (port, controller, data) = (seat.port(), seat.peer_port(), folder.join("data"));
     let replicas = seat.nodes().min(3);
@@ -41,6 +42,8 @@ pub fn format(tools: &Tools, folder: &Path, seat: &Seat, flush: bool) -> Result<
          transaction.state.log.replication.factor={replicas}\n\
          transaction.state.log.min.isr={in_sync}\n\
          group.initial.rebalance.delay.ms=0\n\
+         log.initial.task.delay.ms=1000\n\
+         log.segment.delete.delay.ms=100\n\
          num.partitions=6\n",
         seat.node(),
         seat.voters(),
@@ -81,35 +84,9 @@ pub struct ProducerResult {
     pub p99_ms: f64,
 }
 
-/// Runs `kafka-producer-perf-test` once for each list of arguments, all at the same time.
-pub fn producers(
-    tools: &Tools,
-    arguments: &[Vec<String>],
-) -> Result<Vec<ProducerResult>, PerfError> {
-    let children: Vec<Child> = arguments
-        .iter()
-        .map(|arguments| {
-            let mut command = java(tools, &["-Xmx512M"])?;
-            command.arg("org.apache.kafka.tools.ProducerPerformance").args(arguments);
-            command.stdout(Stdio::piped()).stderr(Stdio::null());
-            command.spawn().map_err(PerfError::io("starting kafka-producer-perf-test"))
-        })
-        .collect::<Result<_, _>>()?;
-    let mut results = Vec::new();
-    for child in children {
-        let output = child.wait_with_output().map_err(PerfError::io("kafka-producer-perf-test"))?;
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let result = text.lines().rev().find_map(producer_result);
-        results.push(result.ok_or_else(|| {
-            PerfError::Codec(format!("kafka-producer-perf-test printed no result:\n{text}"))
-        })?);
-    }
-    Ok(results)
-}
-
 /// `1000000 records sent, 99 records/sec (9.9 MB/sec), 1.0 ms avg latency, … 2 ms 50th, … 9 ms
 /// 99th, …`: only the closing line has percentiles.
-fn producer_result(line: &str) -> Option<ProducerResult> {
+pub(super) fn producer_result(line: &str) -> Option<ProducerResult> {
     let part = |end: &str| {
         let part = line.split(", ").find_map(|part| part.strip_suffix(end))?;
         part.rsplit([' ', '(']).next()?.parse::<f64>().ok()

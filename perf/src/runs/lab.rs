@@ -2,16 +2,21 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::subject::Subject;
+use super::cluster::Cluster;
+use super::stage::Stage;
+use super::subject::{Running, Subject};
 use crate::error::PerfError;
 
 /// Programs and folders. Those of this crate lie beside the running one.
 #[derive(Debug, Clone)]
 pub struct Tools {
     pub server: PathBuf,
+    /// The binary of [`Subject::ChronikOther`].
+    pub other_server: Option<PathBuf>,
     /// A program with its arguments that starts our broker; empty if it starts directly.
     pub server_prefix: Vec<String>,
     pub null_broker: PathBuf,
@@ -33,6 +38,7 @@ impl Tools {
         let beside = |name: &str| program.with_file_name(name);
         Tools {
             server: server.unwrap_or_else(|| beside("chronik-server")),
+            other_server: None,
             server_prefix: Vec::new(),
             null_broker: beside("null-broker"),
             loadgen: beside("loadgen"),
@@ -41,11 +47,23 @@ impl Tools {
             work,
         }
     }
+
+    /// The binary of a subject that is Chronik.
+    pub fn server_of(&self, subject: Subject) -> Result<&Path, PerfError> {
+        match (subject, &self.other_server) {
+            (Subject::ChronikOther, Some(other)) => Ok(other),
+            (Subject::ChronikOther, None) => Err(PerfError::Unfit(format!(
+                "{subject} needs a binary: name it with --other-server"
+            ))),
+            _ => Ok(&self.server),
+        }
+    }
 }
 
 /// One subject's turn in a round: what a row's function is given.
 pub struct Turn<'a> {
     pub tools: &'a Tools,
+    pub stage: &'a mut Stage,
     pub subject: Subject,
     /// How much of the full amount of records or seconds to run; 1 is the real thing.
     pub scale: f64,
@@ -54,6 +72,16 @@ pub struct Turn<'a> {
 }
 
 impl Turn<'_> {
+    /// The subject's broker, which stays running for its next turn.
+    pub fn node(&mut self) -> Result<Arc<Running>, PerfError> {
+        self.stage.node(self.subject, self.tools)
+    }
+
+    /// The subject's cluster, which stays running for its next turn.
+    pub fn cluster(&mut self) -> Result<Arc<Cluster>, PerfError> {
+        self.stage.cluster(self.subject, self.tools)
+    }
+
     /// So many of something, scaled, at least one.
     pub fn scaled(&self, amount: u64) -> u64 {
         ((amount as f64 * self.scale) as u64).max(1)

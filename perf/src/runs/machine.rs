@@ -63,8 +63,7 @@ pub fn commit() -> String {
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
     let Some(commit) = git(&["rev-parse", "--short=7", "HEAD"]) else { return "unknown".into() };
-    // Results of earlier rounds may lie in the tree already.
-    match git(&["status", "--porcelain", "-uno", "--", ".", ":!perf/runs"]).as_deref() {
+    match git(&["status", "--porcelain", "-uno"]).as_deref() {
         Some("") => commit,
         _ => format!("{commit}-changed"),
     }

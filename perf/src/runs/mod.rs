@@ -1,13 +1,14 @@
 //! The rows of the table: which broker is measured how, and what becomes of the figures.
 //!
 //! A *subject* is a broker, or a cluster of three, under measurement, a *row* is one question to it, a *round* asks every
-//! subject of a row once, one after the other. Every run gets a new data folder and a new process,
-//! and warms up before it counts. Raw results are appended to a folder as they come, so a table
-//! can be made from rounds that were run hours apart.
+//! subject of a row once, one after the other. `stage` keeps brokers and clients running
+//! between turns, so that they are warm. Raw results are appended to a folder as they come, so a
+//! table can be made from rounds that were run hours apart.
 
 pub mod cluster;
 pub mod counters;
 pub mod disk_floor;
+pub mod java_producer;
 pub mod kafka;
 pub mod kernel_setting;
 pub mod lab;
@@ -17,5 +18,6 @@ pub mod plot;
 pub mod record;
 pub mod rows;
 pub mod seat;
+pub mod stage;
 pub mod subject;
 pub mod table;

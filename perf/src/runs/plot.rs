@@ -23,7 +23,8 @@ pub fn row(row: &Row, records: &[Record]) -> String {
         .map(|figure| (figure, bars(row, figure, records)))
         .filter(|(_, bars)| !bars.is_empty())
         .collect();
-    let panel_height = TITLE_HEIGHT + row.subjects.len() * BAR_STEP + 14;
+    let most_bars = panels.iter().map(|(_, bars)| bars.len()).max().unwrap_or(0);
+    let panel_height = TITLE_HEIGHT + most_bars * BAR_STEP + 14;
     let width = PANEL_WIDTH * COLUMNS.min(panels.len()).max(1);
     let height = TITLE_HEIGHT + panels.len().div_ceil(COLUMNS) * panel_height;
     let mut out = format!(
@@ -47,7 +48,7 @@ fn bars(row: &Row, figure: &Figure, records: &[Record]) -> Vec<(Subject, Spread)
         let spread = record::spread(records, row.name, subject.name(), figure.name)?;
         Some((*subject, spread))
     };
-    row.subjects.iter().filter_map(spread).collect()
+    Subject::ALL.iter().filter_map(spread).collect()
 }
 
 fn panel(out: &mut String, (x, y): (usize, usize), figure: &Figure, bars: &[(Subject, Spread)]) {
@@ -90,6 +91,8 @@ fn colour(subject: Subject) -> &'static str {
         Subject::NullDurable => "#8c8c8c",
         Subject::Chronik => "#2166ac",
         Subject::ChronikRelaxed => "#92c5de",
+        Subject::ChronikEpoll => "#4393c3",
+        Subject::ChronikOther => "#5aae61",
         Subject::Kafka => "#f4a582",
         Subject::KafkaFlush => "#b2182b",
     }
@@ -110,7 +113,7 @@ mod tests {
     #[test]
     fn the_longest_bar_fills_the_panel_and_the_others_keep_their_share() {
         let record = |subject: &str, mb_s: f64| Record {
-            row: "P2".to_owned(),
+            row: "defaults".to_owned(),
             subject: subject.to_owned(),
             started_ms: 1,
             commit: String::new(),
@@ -120,7 +123,8 @@ mod tests {
             commands: Vec::new(),
             figures: Figures::from([("mb_s".to_owned(), mb_s)]),
         };
-        let svg = row(rows::row("P2").unwrap(), &[record("null", 200.0), record("chronik", 50.0)]);
+        let svg =
+            row(rows::row("defaults").unwrap(), &[record("null", 200.0), record("chronik", 50.0)]);
         assert!(svg.contains("width=\"260.0\" height=\"18\" fill=\"#b8b8b8\""), "{svg}");
         assert!(svg.contains("width=\"65.0\" height=\"18\" fill=\"#2166ac\""), "{svg}");
         assert_eq!(svg.matches("<rect").count(), 3, "{svg}");

@@ -40,6 +40,10 @@ pub enum Subject {
     Chronik,
     /// `flush=relaxed`.
     ChronikRelaxed,
+    /// With `CHRONIK_IO_BACKEND=epoll`.
+    ChronikEpoll,
+    /// Another binary of Chronik, such as the last release.
+    ChronikOther,
     /// As it comes: no fsync.
     Kafka,
     /// `log.flush.interval.messages=1`.
@@ -47,14 +51,22 @@ pub enum Subject {
 }
 
 impl Subject {
-    pub const ALL: [Subject; 6] = [
+    pub const ALL: [Subject; 8] = [
         Subject::Null,
         Subject::NullDurable,
         Subject::Chronik,
         Subject::ChronikRelaxed,
+        Subject::ChronikEpoll,
+        Subject::ChronikOther,
         Subject::Kafka,
         Subject::KafkaFlush,
     ];
+    /// These are measured only if they are named.
+    pub const VARIANTS: [Subject; 2] = [Subject::ChronikEpoll, Subject::ChronikOther];
+
+    pub fn is_kafka(self) -> bool {
+        matches!(self, Subject::Kafka | Subject::KafkaFlush)
+    }
 
     pub fn name(self) -> &'static str {
         match self {
@@ -62,6 +74,8 @@ impl Subject {
             Subject::NullDurable => "null-durable",
             Subject::Chronik => "chronik",
             Subject::ChronikRelaxed => "chronik-relaxed",
+            Subject::ChronikEpoll => "chronik-epoll",
+            Subject::ChronikOther => "chronik-other",
             Subject::Kafka => "kafka",
             Subject::KafkaFlush => "kafka-flush",
         }
@@ -74,6 +88,8 @@ impl Subject {
             Subject::NullDurable => "null broker, durable",
             Subject::Chronik => "Chronik",
             Subject::ChronikRelaxed => "Chronik relaxed",
+            Subject::ChronikEpoll => "Chronik on epoll",
+            Subject::ChronikOther => "Chronik, other binary",
             Subject::Kafka => "Kafka, no fsync",
             Subject::KafkaFlush => "Kafka, flush.messages=1",
         }
@@ -151,7 +167,7 @@ impl Running {
         remove(&folder)?;
         fs::create_dir_all(&folder).map_err(PerfError::io(folder.display().to_string()))?;
         let extra: Vec<String> = extra.iter().map(|text| text.to_string()).collect();
-        if matches!(subject, Subject::Kafka | Subject::KafkaFlush) {
+        if subject.is_kafka() {
             kafka::format(tools, &folder, &seat, subject == Subject::KafkaFlush)?;
         }
         let child = spawn(subject, tools, &folder, &seat, &extra)?;
@@ -261,8 +277,12 @@ fn spawn(
             }
             command
         }
-        Subject::Chronik | Subject::ChronikRelaxed => {
-            let mut words = tools.server_prefix.iter().map(Path::new).chain([&*tools.server]);
+        Subject::Chronik
+        | Subject::ChronikRelaxed
+        | Subject::ChronikEpoll
+        | Subject::ChronikOther => {
+            let server = tools.server_of(subject)?;
+            let mut words = tools.server_prefix.iter().map(Path::new).chain([server]);
             let mut command = Command::new(words.next().expect("the server is among them"));
             command.args(words);
             command.arg("standalone").arg("--data-dir").arg(folder.join("data"));
@@ -279,6 +299,9 @@ fn spawn(
             }
             if subject == Subject::ChronikRelaxed {
                 command.args(["--flush", "relaxed"]);
+            }
+            if subject == Subject::ChronikEpoll {
+                command.env("CHRONIK_IO_BACKEND", "epoll");
             }
             command.args(extra);
             command

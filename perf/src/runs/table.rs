@@ -6,13 +6,19 @@ use std::path::Path;
 
 use super::plot;
 use super::record::{self, Record, Spread};
-use super::rows::{Figure, Row, ROWS};
+use super::rows::{self, Figure, Row, ROWS};
 use super::subject::Subject;
 use crate::error::PerfError;
 
 /// Writes `README.md` and a plot per row beside the raw results.
 pub fn write(folder: &Path) -> Result<(), PerfError> {
-    let records = record::load(folder)?;
+    let mut records = record::load(folder)?;
+    // Raw results have the name by which their row was asked for, which may be its alias.
+    for record in &mut records {
+        if let Ok(row) = rows::row(&record.row) {
+            record.row = row.name.to_owned();
+        }
+    }
     let write = |name: &str, text: &str| {
         let path = folder.join(name);
         fs::write(&path, text).map_err(PerfError::io(path.display().to_string()))
@@ -30,8 +36,8 @@ fn measured(row: &Row, records: &[Record]) -> bool {
 fn page(records: &[Record]) -> String {
     let mut out = String::from(
         "# Results\n\n\
-         Medians with (smallest to largest) of the runs. Subjects of a row took turns; every run \
-         had a new process and an\nempty data folder, and warmed up first. MB and GB are 2^20 and \
+         Medians with (smallest to largest) of the runs. Subjects of a row took turns, and \
+         warmed up first\n(docs/performance.md has the method). MB and GB are 2^20 and \
          2^30 bytes of record values. Client and broker share\nthe cores. Raw results with the \
          commands: the `.jsonl` files beside this page, made by `perf/run`.\n",
     );
@@ -74,8 +80,8 @@ fn section(out: &mut String, row: &Row, records: &[Record]) {
         let _ = write!(out, " {title} |");
     }
     let _ = write!(out, " runs |\n|---|{}---:|\n", "---:|".repeat(row.figures.len()));
-    for subject in row.subjects {
-        line(out, row, *subject, records);
+    for subject in Subject::ALL {
+        line(out, row, subject, records);
     }
     for other in Subject::ALL.into_iter().filter(|other| *other != Subject::Chronik) {
         ratio(out, row, other, records);
@@ -140,7 +146,7 @@ mod tests {
 
     fn record(subject: &str, mb_s: f64) -> Record {
         Record {
-            row: "P2".to_owned(),
+            row: "defaults".to_owned(),
             subject: subject.to_owned(),
             started_ms: 1,
             commit: "abc1234".to_owned(),
@@ -159,7 +165,20 @@ mod tests {
         assert!(page.contains("| Chronik | 170 (160 to 180) |"), "{page}");
         assert!(page.contains("| null broker | 200 |"), "{page}");
         assert!(page.contains("| Chronik / null broker | 0.85 |"), "{page}");
-        assert!(page.contains("Commit abc1234, congestion control cubic; `perf/run P2`"), "{page}");
+        let origin = "Commit abc1234, congestion control cubic; `perf/run defaults`";
+        assert!(page.contains(origin), "{page}");
         assert!(!page.contains("Kafka, no fsync"), "{page}");
+    }
+
+    #[test]
+    fn results_under_an_alias_and_of_variants_are_in_the_table_of_their_row() {
+        let folder = tempfile::tempdir().unwrap();
+        let by_alias = Record { row: "P2".to_owned(), ..record("chronik-epoll", 50.0) };
+        for record in [by_alias, record("chronik", 100.0)] {
+            record::append(folder.path(), &record).unwrap();
+        }
+        write(folder.path()).unwrap();
+        let page = fs::read_to_string(folder.path().join("README.md")).unwrap();
+        assert!(page.contains("| Chronik / Chronik on epoll | 2.00 |"), "{page}");
     }
 }

@@ -1,4 +1,4 @@
-//! P18 and P19: three brokers on this machine, three replicas of everything.
+//! Three brokers on this machine, three replicas of everything.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use crate::runs::cluster::{Cluster, NODES};
 use crate::runs::disk_floor;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::{Figures, Spread};
-use crate::runs::subject::{Brokers, Subject, REST_AFTER_LOAD};
+use crate::runs::subject::{Brokers, REST_AFTER_LOAD};
 
 pub const THROUGHPUT_FIGURES: &[Figure] = &[
     figure("big_mb_s", "1 MB batches, MB/s", 0),
@@ -53,21 +53,21 @@ pub const FAILOVER_FIGURES: &[Figure] = &[
 
 const MB: f64 = (1u64 << 20) as f64;
 const REPLICAS: i16 = NODES as i16;
+const LARGE: Load = Load { records: 1_000_000, replicas: REPLICAS, ..peak::BIG };
 
 /// Each load with three replicas and with one, on the same cluster.
 pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let cluster = Cluster::settled(turn, &[])?;
-    let big = Load { records: 1_000_000, ..peak::BIG };
+    let cluster = turn.cluster()?;
     let default = Load { records: 500_000, ..peak::DEFAULTS };
     let mut figures = Figures::new();
     for (name, topic, replicas, load) in [
-        ("big", "big", REPLICAS, big),
-        ("big_one", "big-one", 1, big),
+        ("big", "big", REPLICAS, LARGE),
+        ("big_one", "big-one", 1, LARGE),
         ("default", "default", REPLICAS, default),
         ("default_one", "default-one", 1, default),
     ] {
         let load = Load { topic, replicas, ..load };
-        let found = peak::measure_on(turn, &load, &cluster)?;
+        let found = peak::measure_on(turn, &load, &*cluster)?;
         figures
             .extend(found.into_iter().map(|(figure, value)| (format!("{name}_{figure}"), value)));
         cluster.rest(Duration::from_secs(1))?;
@@ -75,12 +75,17 @@ pub fn throughput(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     Ok(figures)
 }
 
+pub fn large_batches(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let cluster = turn.cluster()?;
+    peak::measure_on(turn, &LARGE, &*cluster)
+}
+
 /// A fixed rate, then a quarter of what the load generator reaches.
 pub fn latency(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     let (records, interval) = (turn.scaled(20_000) as u32, Duration::from_micros(500));
     let floor = disk_floor::latencies(&turn.tools.work, records, interval);
     let floor = floor.map_err(PerfError::io("writing to the disk without a broker"))?;
-    let cluster = Cluster::settled(turn, &[])?;
+    let cluster = turn.cluster()?;
     let (warm_up, duration) = (turn.scaled_seconds(3.0), turn.scaled_seconds(10.0));
     let common = ["--replicas", "3", "--warm-up", &*warm_up, "--duration", &*duration];
     let mut load =
@@ -119,7 +124,7 @@ pub fn failover(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     const PARTITIONS: usize = 12;
     let mut cluster = Cluster::settled(turn, &[])?;
     // Kafka is silent for 10 s and more each time.
-    let kills = turn.scaled(if turn.subject == Subject::Chronik { 100 } else { 10 });
+    let kills = turn.scaled(if turn.subject.is_kafka() { 10 } else { 100 });
     topics::create(&cluster.address(), &[TOPIC.to_owned()], PARTITIONS, REPLICAS, &[])?;
     turn.note("kill", &["-9", "the busiest of three nodes under 1,000 records/s, in turns"]);
     let stream = Stream::start(cluster.addresses(), TOPIC, PARTITIONS, 1_000.0)?;

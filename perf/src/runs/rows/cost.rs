@@ -1,4 +1,4 @@
-//! P11: what one request costs the broker, in counts that depend little on the machine.
+//! What one request costs the broker, in counts that depend little on the machine.
 //!
 //! Each row runs its load twice: at full speed for the kernel's counters and the processor time, and
 //! under callgrind for instructions and allocations. All figures are divided by the Produce requests.

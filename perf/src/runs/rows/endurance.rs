@@ -1,6 +1,7 @@
-//! P18d and P18e: a cluster under a long load, and while a node catches up.
+//! A cluster under a long load, and while a node catches up.
 //!
-//! Both rows write many gigabytes. P18d deletes them as it goes; P18e needs 40 GB of free space.
+//! Both rows write many gigabytes. `long-load` deletes them as it goes; `catch-up` needs 40 GB of
+//! free space.
 
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,7 @@ pub const RETURN_FIGURES: &[Figure] = &[
 ];
 
 const PARTITIONS: usize = 6;
-/// How often each of the two loads of P18e runs, before the node stops and after it has returned.
+/// How often each of the two loads of `catch-up` runs, before the node stops and after its return.
 const SAMPLES: usize = 4;
 const LOADS_MAX: usize = 40;
 

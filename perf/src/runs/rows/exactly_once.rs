@@ -1,4 +1,4 @@
-//! P22 and P22b: what transactions cost, how fast compaction is, and how much it disturbs a producer.
+//! What transactions cost, how fast compaction is, and how much it disturbs a producer.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! P10 and half of P17: what a broker costs that has nothing to do.
+//! What a broker costs that has nothing to do.
 
 use std::thread;
 use std::time::{Duration, Instant};

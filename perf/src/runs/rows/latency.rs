@@ -1,4 +1,4 @@
-//! P6 and P7: how long a record takes, counted from when it was due.
+//! Latency: how long a record takes, counted from when it was due.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use crate::error::PerfError;
 use crate::runs::kafka;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
-use crate::runs::subject::{Brokers, Running};
+use crate::runs::subject::Brokers;
 
 pub const FIGURES: &[Figure] = &[
     figure("2k_p50_us", "2k/s p50 us", 0),
@@ -56,7 +56,7 @@ pub fn percentiles(
 }
 
 pub fn fixed_rates(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     let (warm_up, duration) = (turn.scaled_seconds(3.0), turn.scaled_seconds(6.0));
     let mut figures = Figures::new();
     for (rate, prefix) in [("2000", "2k_"), ("20000", "20k_")] {
@@ -68,7 +68,7 @@ pub fn fixed_rates(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 pub fn parts_of_peak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     let (warm_up, duration) = (turn.scaled_seconds(2.0), turn.scaled_seconds(5.0));
     let common = ["--warm-up", &*warm_up, "--duration", &*duration];
     let report = turn.loadgen(&broker.address(), &common)?;
@@ -84,7 +84,7 @@ pub fn parts_of_peak(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 pub fn end_to_end(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     let records = turn.scaled(10_000);
     turn.note("kafka-e2e-latency", &["e2e", &records.to_string(), "all", "1024"]);
     let tool = kafka::end_to_end(turn.tools, &broker.address(), "e2e", records, 1_024)?;

@@ -1,4 +1,4 @@
-//! P1 to P5: how much goes in, and what it costs the broker.
+//! Throughput: how much goes in, and what it costs the broker.
 
 use std::fs::{self, File};
 use std::hint::black_box;
@@ -12,7 +12,7 @@ use crate::load::topics;
 use crate::runs::kafka;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
-use crate::runs::subject::{Brokers, Running};
+use crate::runs::subject::Brokers;
 
 const PARTITIONS: usize = 6;
 const MB: f64 = (1u64 << 20) as f64;
@@ -31,7 +31,7 @@ pub const NATIVE_FIGURES: &[Figure] =
     &[figure("mb_s", "MB/s", 0), figure("cpu_s_per_gb", "broker CPU-s/GB", 2)];
 
 pub const DURABILITY_FIGURES: &[Figure] = &[
-    figure("mb_s", "P3 MB/s", 0),
+    figure("mb_s", "large batches, MB/s", 0),
     figure("cpu_s_per_gb", "broker CPU-s/GB", 2),
     figure("rate_p50_us", "10k/s p50 us", 0),
     figure("rate_p99_us", "10k/s p99 us", 0),
@@ -79,9 +79,9 @@ pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 pub fn defaults_with_neighbour(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     thread::scope(|scope| {
-        let load = scope.spawn(|| measure_on(turn, &DEFAULTS, &broker));
+        let load = scope.spawn(|| measure_on(turn, &DEFAULTS, &*broker));
         let mut cache_lines = vec![[0u64; 8]; (8 << 20) / 64];
         while !load.is_finished() {
             black_box(&mut cache_lines).iter_mut().for_each(|line| line[0] += 1);
@@ -99,11 +99,12 @@ pub fn big_by_three(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 fn measure(turn: &mut Turn<'_>, load: &Load) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
-    measure_on(turn, load, &broker)
+    let broker = turn.node()?;
+    measure_on(turn, load, &*broker)
 }
 
-/// A fifth of the load to warm up, into the same topic, then the load itself.
+/// Sends a fifth of the load into the same topic, again and again if the client is not warm yet.
+/// Then it measures the load itself.
 pub fn measure_on(
     turn: &mut Turn<'_>,
     load: &Load,
@@ -112,7 +113,12 @@ pub fn measure_on(
     let (topic, replicas) = (load.topic.to_owned(), load.replicas);
     topics::create(&broker.address(), &[topic], PARTITIONS, replicas, &[])?;
     let records = turn.scaled(load.records) / load.processes;
-    run(turn, load, broker, (records / 5).max(1))?;
+    loop {
+        run(turn, load, broker, (records / 5).max(1))?;
+        if turn.stage.are_producers_warm(load.processes as usize) {
+            break;
+        }
+    }
     let before = broker.usage()?;
     let results = run(turn, load, broker, records)?;
     let after = broker.usage()?;
@@ -163,7 +169,7 @@ fn run(
         None => arguments.push(format!("bootstrap.servers={}", broker.address())),
     }
     turn.note(&format!("{} x kafka-producer-perf-test", load.processes), &arguments);
-    kafka::producers(turn.tools, &vec![arguments; load.processes as usize])
+    turn.stage.produce(turn.tools, &arguments, load.processes as usize)
 }
 
 /// Lines of 1,024 bytes that do not compress: making records in Java would cost the client more
@@ -193,7 +199,7 @@ fn payload_file(turn: &Turn<'_>) -> Result<PathBuf, PerfError> {
 }
 
 pub fn native(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     topics::create(&broker.address(), &["perf".to_owned()], PARTITIONS, 1, &[])?;
     let records = turn.scaled(3_000_000);
     let flags = |records: u64| format!("--topic perf --record-size 1024 --records {records}");
@@ -214,8 +220,8 @@ pub fn native(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 pub fn durability(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
-    let mut figures = measure_on(turn, &BIG, &broker)?;
+    let broker = turn.node()?;
+    let mut figures = measure_on(turn, &BIG, &*broker)?;
     let duration = turn.scaled_seconds(5.0);
     let flags = ["--rate", "10000", "--duration", &duration];
     let report = turn.loadgen(&broker.address(), &flags)?;

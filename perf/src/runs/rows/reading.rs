@@ -1,4 +1,4 @@
-//! P12, P13 and P14: readers at the tail, readers of what has long left memory, and readers that
+//! Readers at the tail, readers of what has long left memory, and readers that
 //! have fallen behind.
 
 use std::fs::{self, File};
@@ -51,7 +51,7 @@ fn wanted(report: &serde_json::Value, path: &str) -> Result<f64, PerfError> {
 
 /// What readers add to the broker's CPU time at the same rate of produce.
 pub fn fan_out(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     let (pid, duration) = (broker.pid().to_string(), turn.scaled_seconds(6.0));
     let common = "--rate 40000 --linger-ms 5 --batch-size 65536 --warm-up 2 --duration";
     let mut load = |more: &[&str]| {
@@ -108,7 +108,7 @@ fn ratio(figures: &mut Figures, name: &str, gb: f64, cpu_s: f64) {
 }
 
 pub fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     let records = turn.scaled(8 << 20).to_string();
     let fill = "--topic cold --producers 2 --batch-size 1000000 --warm-up 0 --duration 600";
     let fill: Vec<&str> = fill.split(' ').chain(["--records", &records]).collect();
@@ -136,7 +136,7 @@ pub fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 /// A reader comes back to a backlog of five minutes and reads it while the load goes on.
 pub fn backlog(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     let address = broker.address();
     let partitions = BACKLOG_PARTITIONS.to_string();
     let produce = "--topic backlog --rate 40000 --linger-ms 5 --batch-size 65536 --warm-up 0";

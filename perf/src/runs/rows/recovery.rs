@@ -1,4 +1,4 @@
-//! P20: how long a broker is away when its process is killed.
+//! How long a broker is away when its process is killed.
 
 use std::time::Duration;
 

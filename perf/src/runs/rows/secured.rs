@@ -1,4 +1,4 @@
-//! P21: what TLS costs, and how much a storm of logins disturbs a producer.
+//! What TLS costs, and how much a storm of logins disturbs a producer.
 
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;

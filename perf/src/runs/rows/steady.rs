@@ -1,5 +1,4 @@
-//! P8, P9, P15 and P16: a fixed rate, and what changes with producers, partitions, time and batch
-//! size.
+//! A fixed rate, and what changes with producers, partitions, time and batch size.
 
 use super::{figure, Figure};
 use crate::error::PerfError;
@@ -50,7 +49,7 @@ fn over(
     counts: &[&str],
     rest: &str,
 ) -> Result<Figures, PerfError> {
-    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let broker = turn.node()?;
     let (warm_up, duration) = (turn.scaled_seconds(2.0), turn.scaled_seconds(5.0));
     let mut figures = Figures::new();
     for count in counts {
