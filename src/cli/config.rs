@@ -46,7 +46,7 @@ fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let mut resolved = options::resolve(&options::sources(matches))?;
     logging::check(&resolved.config.log_filter)?;
     crate::secrets::load(&mut resolved.config)?;
-    for warning in &resolved.warnings {
+    for warning in resolved.warnings.iter().chain(resolved.sizing.warnings()) {
         eprintln!("warning: {warning}");
     }
     let file = resolved.file.as_ref().map(|path| format!("file {}, ", path.display()));

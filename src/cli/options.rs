@@ -2,13 +2,16 @@
 //! flags.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 
-use crate::config::{self, Config, Default, Key, Kind, Resolved, Sources, FILE_VARIABLES, KEYS};
+use crate::config::{
+    self, data_dir, sizing, Config, Default, Key, Kind, Resolved, Sources, FILE_VARIABLES, KEYS,
+};
 use crate::failure::{Exit, Failure};
 use crate::folder::host_name;
+use crate::host::cgroup;
 
 /// The options that `-h` shows; `--help` shows all.
 const COMMON: &[&str] = &[
@@ -82,8 +85,19 @@ fn flag(key: &'static Key) -> Arg {
         ))
 }
 
-/// Resolves the configuration; the mistakes of all sources become one failure.
+/// Resolves the configuration, and fits its defaults to this host.
 pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
+    let mut resolved = check(sources)?;
+    let warning = data_dir::choose(&mut resolved, &sources.environment);
+    resolved.warnings.extend(warning);
+    let root = sources.environment.get(cgroup::ROOT_VARIABLE).filter(|root| !root.is_empty());
+    let limits = cgroup::Limits::read(root.map_or(Path::new("/"), Path::new));
+    sizing::fit(&mut resolved, limits, rt::uring::Options::default().shard_count());
+    Ok(resolved)
+}
+
+/// The mistakes of all sources become one failure.
+fn check(sources: &Sources) -> Result<Resolved, Failure> {
     config::resolve(sources).map_err(|mistakes| {
         let message = match mistakes.len() {
             1 => "the configuration has a mistake".to_string(),
@@ -122,7 +136,11 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
         file: matches.get_one::<PathBuf>("config").cloned(),
         host: host_name(),
     };
-    let config = resolve(&sources)?.config;
+    let mut resolved = check(&sources)?;
+    if let Some(warning) = data_dir::choose(&mut resolved, &sources.environment) {
+        eprintln!("warning: {warning}");
+    }
+    let config = resolved.config;
     match config.data_dir.is_dir() {
         true => Ok(config),
         false => {

@@ -1,5 +1,6 @@
 //! The table of all options, in the order of the reference.
 
+use rt::IoBackend;
 use shards::config::{
     file_option, Acknowledge, Bootstrap, Definition, FileOption, FlushMode, Rule, Type,
 };
@@ -15,6 +16,8 @@ const ACKNOWLEDGE: [(&str, Acknowledge); 2] =
     [("always", Acknowledge::Durable), ("relaxed", Acknowledge::Relaxed)];
 const WAL_FLUSH: [(&str, FlushMode); 3] =
     [("auto", FlushMode::Probed), ("dsync", FlushMode::Dsync), ("fdatasync", FlushMode::Fdatasync)];
+const IO_BACKEND: [(&str, Option<IoBackend>); 3] =
+    [("auto", None), ("io_uring", Some(IoBackend::IoUring)), ("epoll", Some(IoBackend::Epoll))];
 
 const MIB: i64 = 1 << 20;
 const LONG: i64 = i64::MAX;
@@ -188,17 +191,28 @@ pub static KEYS: &[Key] = &[
         "data_dir",
         Kind::Path,
         Default::Is("./data"),
-        "The folder for all data of this broker. Only one process can use it at a time.",
+        "The folder for all data of this broker. Only one process can use it at a time. \
+         CHRONIK_DEFAULT_DATA_DIR replaces the default: the systemd unit sets it to /var/lib/chronik, and \
+         the image to /data. A node whose records are in that folder stays there until they are moved.",
         |config, value| config.data_dir = value.text().into(),
     ),
     key(
         Section::Node,
         "shards",
         Kind::Integer { min: 1, max: 1_024 },
-        Default::Unset("one per CPU that this process may use"),
+        Default::Unset("one per CPU that this process may use, at most its CPU quota rounded up"),
         "How many shards to run. Each shard is one thread with its own log and listener. The \
          number may change between starts.",
         |config, value| config.shards = Some(value.number()),
+    ),
+    key(
+        Section::Node,
+        "io_backend",
+        Kind::Choice(&["auto", "io_uring", "epoll"]),
+        Default::Is("auto"),
+        "How shards use sockets and files. `auto` takes io_uring where it works, and epoll elsewhere. \
+         With `io_uring` the broker does not start without it. Both give the same durability.",
+        |config, value| config.io_backend = value.word(&IO_BACKEND),
     ),
     key(
         Section::Cluster,
@@ -503,7 +517,7 @@ pub static KEYS: &[Key] = &[
         Kind::Bytes { min: 16 * MIB, max: LONG },
         Default::Is("134217728"),
         "Memory of all shards together for recent records: those not yet in segment files, and \
-         those cached for consumers.",
+         those cached for consumers. Under a memory limit the default is at most an eighth of it.",
         |config, value| config.cache_memory_bytes = value.number(),
     ),
     key(
@@ -512,7 +526,8 @@ pub static KEYS: &[Key] = &[
         Kind::Bytes { min: 16 * MIB, max: LONG },
         Default::Is("536870912"),
         "Memory of all shards together for requests and their answers. When it is used up, the \
-         broker stops reading from its clients until some is free.",
+         broker stops reading from its clients until some is free. Under a memory limit the default is \
+         at most a quarter of it.",
         |config, value| config.request_memory_bytes = value.number(),
     ),
     kafka(Section::Limits, "max_connections"),

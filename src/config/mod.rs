@@ -5,14 +5,17 @@
 //! shard exists; the result is immutable.
 
 mod cluster;
+pub mod data_dir;
 mod file;
 mod keys;
 mod listeners;
 mod node_id;
+mod overruled;
 mod peers;
 mod reference;
 mod registry;
 mod security;
+pub mod sizing;
 mod value;
 
 use std::collections::BTreeMap;
@@ -21,6 +24,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use rt::IoBackend;
 use shards::config::{Acknowledge, Bootstrap, FlushMode, PeerOptions, ReplicationOptions};
 use shards::metadata::NodeId;
 
@@ -29,6 +33,7 @@ pub use keys::KEYS;
 pub use listeners::Listener;
 pub use reference::{listing, reference};
 pub use registry::{nearest_of, not_yet, Default, Key, Target};
+pub use sizing::Sizing;
 pub use value::{Kind, Value};
 
 /// Environment variables that name the configuration file, the strongest first.
@@ -36,6 +41,9 @@ pub const FILE_VARIABLES: [&str; 2] = ["CHRONIK_CONFIG", "CHRONIK_CLUSTER_CONFIG
 
 /// Variables with our prefix that belong to the commands that talk to a broker.
 pub const TOOL_VARIABLES: [&str; 2] = ["CHRONIK_BOOTSTRAP_SERVER", "CHRONIK_COMMAND_CONFIG"];
+
+/// Variables with our prefix that describe the installation, and are no options.
+const HOST_VARIABLES: [&str; 2] = [data_dir::DEFAULT_VARIABLE, crate::host::cgroup::ROOT_VARIABLE];
 
 /// Everything that can be set, checked. Fields are named as in the file; units end their names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +96,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// `None`: one per CPU of the affinity mask.
     pub shards: Option<u16>,
+    /// `None`: io_uring where it works, and epoll elsewhere.
+    pub io_backend: Option<IoBackend>,
     pub acknowledge: Acknowledge,
     pub wal_flush: FlushMode,
     pub wal_budget_bytes: u64,
@@ -111,6 +121,8 @@ pub enum Origin {
     Peers,
     /// It follows from the way in which this node finds others.
     Member,
+    /// It follows from the machine or the installation; the text says from what.
+    Host(String),
     File {
         path: PathBuf,
         line: usize,
@@ -125,6 +137,7 @@ impl fmt::Display for Origin {
             Origin::Default => f.write_str("default"),
             Origin::Peers => f.write_str("from the list of peers"),
             Origin::Member => f.write_str("default in a cluster"),
+            Origin::Host(why) => f.write_str(why),
             Origin::File { path, line } => write!(f, "{}:{line}", path.display()),
             Origin::Environment(name) => write!(f, "environment {name}"),
             Origin::Flag(name) => write!(f, "flag --{name}"),
@@ -155,6 +168,33 @@ pub struct Resolved {
     pub values: Vec<(&'static str, Option<Value>, Origin)>,
     /// Things that work but are probably not what was meant.
     pub warnings: Vec<String>,
+    /// Empty until [`sizing::fit`] has run.
+    pub sizing: Sizing,
+}
+
+impl Resolved {
+    fn place(&self, name: &str) -> usize {
+        let place = self.values.iter().position(|(key, ..)| *key == name);
+        place.unwrap_or_else(|| unreachable!("{name} is no option"))
+    }
+
+    fn value(&self, name: &str) -> Option<&Value> {
+        self.values[self.place(name)].1.as_ref()
+    }
+
+    fn origin(&self, name: &str) -> &Origin {
+        &self.values[self.place(name)].2
+    }
+
+    /// Replaces the value of an option by one that follows from the host.
+    fn derive(&mut self, name: &str, value: Value, why: &str) {
+        let place = self.place(name);
+        match KEYS[place].target {
+            Target::Field(set) => set(&mut self.config, &value),
+            Target::Kafka(name) => drop(self.config.kafka.insert(name, value.to_string())),
+        }
+        self.values[place] = (KEYS[place].name, Some(value), Origin::Host(why.to_owned()));
+    }
 }
 
 /// An operator's mistake: the broker does not start.
@@ -206,9 +246,11 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     if let Some(path) = &file {
         resolver.read_file(path);
     }
+    let in_file = resolver.chosen.clone();
     resolver.read_environment(&sources.environment);
     resolver.check_object_store(&sources.environment);
     resolver.read_flags(&sources.flags);
+    resolver.warnings.extend(overruled::warnings(&in_file, &resolver.chosen));
     resolver.derive_from_peers(&sources.host);
     resolver.finish(file)
 }
@@ -307,6 +349,7 @@ impl Resolver {
         for name in environment.keys().filter(|name| name.starts_with("CHRONIK_")) {
             let known = FILE_VARIABLES.contains(&name.as_str())
                 || TOOL_VARIABLES.contains(&name.as_str())
+                || HOST_VARIABLES.contains(&name.as_str())
                 || KEYS.iter().any(|key| key.variables().contains(name));
             let name_of_option = name["CHRONIK_".len()..].to_ascii_lowercase();
             if !known && registry::not_yet(&name_of_option).is_some() {
@@ -456,7 +499,7 @@ impl Resolver {
         }
         self.warnings.extend(cluster::warnings(&config));
         self.warnings.extend(security::warnings(&config));
-        Ok(Resolved { config, file, values, warnings: self.warnings })
+        Ok(Resolved { config, file, values, warnings: self.warnings, sizing: Sizing::default() })
     }
 }
 
@@ -582,6 +625,7 @@ impl Config {
             lacks_node_id: false,
             data_dir: PathBuf::new(),
             shards: None,
+            io_backend: None,
             acknowledge: Acknowledge::Durable,
             wal_flush: FlushMode::Probed,
             wal_budget_bytes: 0,

@@ -4,6 +4,8 @@
 //! Only reads, on the main thread. What cannot be read counts as absent, because sandboxes hide
 //! much of /proc and /sys.
 
+pub mod backend;
+pub mod cgroup;
 pub mod mounts;
 
 /// Whether systemd has started this process, or one of its ancestors, for a unit.

@@ -206,6 +206,8 @@ pub struct Options {
     pub disk_reserve_bytes: u64,
     /// The maximum number of consumer lag series in the metrics.
     pub consumer_lag_series_max: u32,
+    /// Why the shards run on their I/O backend, as a word for the metrics.
+    pub io_backend_reason: &'static str,
 }
 
 impl Options {
@@ -266,6 +268,7 @@ impl Options {
             open_segments_max: 512,
             disk_reserve_bytes: 1 << 30,
             consumer_lag_series_max: 10_000,
+            io_backend_reason: "configured",
         }
     }
 }

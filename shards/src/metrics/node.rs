@@ -3,7 +3,7 @@
 //! Collected on the shard that answers the scrape. The process's own figures have the names that
 //! Prometheus client libraries give them.
 
-use rt::{ProcessUsage, Space};
+use rt::{IoBackend, ProcessUsage, Space};
 
 use crate::config::Acknowledge;
 use crate::metrics::{Kind, Labels, Samples};
@@ -22,6 +22,8 @@ pub struct Node {
     reachable: usize,
     topics: usize,
     acknowledge: Acknowledge,
+    /// With the reason for it. A simulated node has none.
+    io_backend: Option<(IoBackend, &'static str)>,
     disk_full: bool,
     /// Omitted if the file system does not report it.
     space: Option<Space>,
@@ -43,6 +45,10 @@ impl Node {
             reachable,
             topics: broker.image().topics().len(),
             acknowledge: broker.options().acknowledge,
+            io_backend: broker
+                .shard()
+                .io_backend()
+                .map(|it| (it, broker.options().io_backend_reason)),
             disk_full: broker.is_disk_full(),
             space: broker.space().await.ok(),
             usage: broker.shard().process_usage().await,
@@ -76,6 +82,11 @@ impl Node {
         };
         let help = "When producers are answered: always (what they sent is on disk) or relaxed.";
         samples.gauge("chronik_flush_info", help, &Labels::of(&[("flush", mode)]), 1.0);
+        if let Some((backend, reason)) = self.io_backend {
+            let help = "Whether shards use io_uring or epoll, and why; `chronik-server doctor` says how to get io_uring.";
+            let labels = Labels::of(&[("backend", backend.name()), ("reason", reason)]);
+            samples.gauge("chronik_io_backend", help, &labels, 1.0);
+        }
         if let Some(usage) = &self.usage {
             process(samples, usage);
         }

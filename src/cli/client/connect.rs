@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Request;
 use net::client::{Client, ClientError};
 use net::{ErrorCode, StrBytes};
-use rt::{uring, Shard};
+use rt::{uring, IoBackend, Shard};
 
 use super::credentials;
 use crate::failure::{Exit, Failure};
@@ -61,8 +61,19 @@ pub fn bootstrap(matches: &ArgMatches) -> String {
     named.or_else(|| std::env::var(VARIABLE).ok()).unwrap_or_else(|| DEFAULT_BOOTSTRAP.into())
 }
 
-/// Runs a command's body on one shard, on its own thread, and returns its result.
+/// Runs a command's body on one shard, on its own thread, and returns its result. The shard uses
+/// epoll, which every host allows and which locks no memory.
 pub fn on_shard<M, F, T>(body: M) -> Result<T, Failure>
+where
+    M: FnOnce(Shard) -> F + Send + 'static,
+    F: Future<Output = Result<T, Failure>> + 'static,
+    T: Send + 'static,
+{
+    on_shard_of(IoBackend::Epoll, body)
+}
+
+/// The same on this backend.
+pub fn on_shard_of<M, F, T>(backend: IoBackend, body: M) -> Result<T, Failure>
 where
     M: FnOnce(Shard) -> F + Send + 'static,
     F: Future<Output = Result<T, Failure>> + 'static,
@@ -87,7 +98,7 @@ where
         Failure::new(Exit::Machine, error.to_string())
             .hint("`chronik-server doctor` shows what to change on this machine")
     };
-    uring::launch(options, main).map_err(unable)?.join().map_err(unable)?;
+    uring::launch_on(backend, options, main).map_err(unable)?.join().map_err(unable)?;
     let result = output.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).take();
     result.unwrap_or_else(|| Err(Failure::new(Exit::Failed, "the command was stopped")))
 }

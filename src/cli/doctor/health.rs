@@ -4,9 +4,8 @@
 //! everything is opened as a start would, which changes nothing. Damage in closed segments is found when
 //! somebody reads them, or by `repair`.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use bootstrap::Identity;
 use rt::Shard;
@@ -14,11 +13,10 @@ use shards::metadata::NodeId;
 use shards::repair::{OfflinePartition, RepairError, Site};
 
 use super::check::{Check, Verdict};
+use super::ready;
 use crate::cli::client::connect::on_shard;
-use crate::cli::client::http;
 use crate::cli::inspect::NODE_FILE;
 use crate::config::Config;
-use crate::failure::{Exit, Failure};
 use crate::folder::DataFolder;
 
 const WHAT: &str = "partitions";
@@ -27,7 +25,6 @@ const REPAIR: &str =
                       changes anything";
 /// So many are named.
 const SHOWN_MAX: usize = 5;
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// Checks an existing folder.
 pub fn partitions(config: &Config, folder: &Path) -> Check {
@@ -99,13 +96,8 @@ fn judge(problems: Vec<String>, otherwise: &str) -> Check {
 
 /// The broker that uses the folder; `in_use` says that there is one.
 fn ask_broker(config: &Config, in_use: &str) -> Check {
-    let port = config.admin_port.or(config.http_on_kafka_port.then_some(config.kafka_port));
-    let ip = match config.bind_addr {
-        ip if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        ip => ip,
-    };
-    let answer = match port.filter(|port| *port > 0) {
-        Some(port) => health(SocketAddr::new(ip, port)),
+    let answer = match ready::http_address(config) {
+        Some(address) => health(address),
         None => Err("its port is not configured".to_owned()),
     };
     match answer {
@@ -119,16 +111,7 @@ fn ask_broker(config: &Config, in_use: &str) -> Check {
 
 /// The problems that a broker names.
 fn health(address: SocketAddr) -> Result<Vec<String>, String> {
-    let answer = on_shard(move |shard| async move {
-        match shard
-            .timeout(ANSWER_LIMIT, http::request(&shard, address, "GET", "/health/ready"))
-            .await
-        {
-            Ok(answer) => answer.map_err(|error| Failure::new(Exit::Failed, error.to_string())),
-            Err(_) => Err(Failure::new(Exit::Failed, format!("{address} does not answer"))),
-        }
-    });
-    let body = answer.map_err(|failure| failure.message)?.body;
+    let body = ready::ask(address).map_err(|failure| failure.message)?.body;
     let problems = body.lines().filter_map(|line| line.strip_prefix("degraded: "));
     // The others are those of other checks.
     Ok(problems.filter(|problem| problem.contains("partition")).map(str::to_owned).collect())

@@ -7,24 +7,28 @@
 mod check;
 mod health;
 pub(super) mod machine;
+mod ready;
 
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Command};
 use rt::preflight::{Finding, Severity};
+use rt::IoBackend;
 use wal::probe::Probe;
 use wal::Flush;
 
-use super::client::connect::on_shard;
+use super::client::connect::on_shard_of;
 use super::options;
 use super::output::{print, Table};
 use crate::batches::Batches;
-use crate::config::Config;
+use crate::config::sizing::Fit;
+use crate::config::{Config, Resolved};
 use crate::failure::{Exit, Failure};
+use crate::host::backend::{self, Backend};
 use check::{Check, Verdict};
 
 /// The names of the checks in `rt`, in the order of the table.
-const PREFLIGHT: [&str; 4] = ["io_uring", "memlock", "open files", "cpus"];
+const PREFLIGHT: [&str; 3] = ["memlock", "open files", "cpus"];
 /// A durable write that takes longer makes every acknowledgement slow.
 const SLOW_WRITE_MICROS: u128 = 10_000;
 
@@ -35,17 +39,26 @@ pub fn command() -> Command {
             "Check this machine and the data folder, and say what to change. Options are read as \
              `standalone` reads them. Exits with 0 when nothing fails; warnings are no failure.",
         );
-    options::with_options(command)
+    options::with_options(ready::with_flags(command))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let config = options::resolve(&options::sources(matches))?.config;
-    let mut checks = vec![machine::kernel()];
-    checks.extend(preflight(rt::preflight()));
+    if matches.get_flag("ready") {
+        return ready::run(matches);
+    }
+    let Resolved { config, warnings, sizing, .. } = options::resolve(&options::sources(matches))?;
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
+    let (backend, limits) = (Backend::choose(config.io_backend), Batches::of(&config));
+    let mut checks = vec![machine::kernel(), io_uring(&backend)];
+    checks.extend(preflight(rt::preflight::limits_and_cpus()));
+    let text = format!("{} ({})", limits.shards, sizing.shards.text);
+    checks.extend([fit("shards", Fit { text, ..sizing.shards }), fit("memory", sizing.memory)]);
     checks.extend(machine::checks());
-    checks.push(batches(&Batches::of(&config)));
+    checks.push(batches(&limits));
     let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
-    checks.extend(folder(&config, can_run));
+    checks.extend(folder(&config, backend.ok().filter(|_| can_run).map(|it| it.kind())));
     print(&table(&checks));
     let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
     let checks = match failed {
@@ -87,6 +100,29 @@ fn preflight(findings: Vec<Finding>) -> Vec<Check> {
     PREFLIGHT.map(line).into()
 }
 
+/// Which backend the shards would use, and why.
+fn io_uring(backend: &Result<Backend, Finding>) -> Check {
+    const WHAT: &str = "io_uring";
+    match backend {
+        Ok(it @ Backend::Unavailable(obstacle)) => {
+            Check::bad(WHAT, Verdict::Warn, it.text(), &obstacle.hint)
+        }
+        Ok(it) => Check::ok(WHAT, it.text()),
+        Err(obstacle) => {
+            let Failure { message, hint, .. } = backend::refusal(obstacle);
+            Check::bad(WHAT, Verdict::Fail, message, hint.unwrap_or_default())
+        }
+    }
+}
+
+/// Whether the shards or the budgets fit the limits of the control group.
+fn fit(what: &'static str, Fit { text, warning }: Fit) -> Check {
+    match warning {
+        None => Check::ok(what, text),
+        Some(warning) => Check::bad(what, Verdict::Warn, text, warning),
+    }
+}
+
 /// Whether the log takes the batches that the configuration allows.
 fn batches(batches: &Batches) -> Check {
     match batches.fit() {
@@ -96,19 +132,19 @@ fn batches(batches: &Batches) -> Check {
 }
 
 /// The checks of the data folder: whether it can be written, how fast, how much fits, and whether its
-/// partitions are served.
-fn folder(config: &Config, can_run: bool) -> Vec<Check> {
+/// partitions are served. `backend` is `None` if the broker cannot start.
+fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
     let data = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
     let place = existing(&data);
     let at = match place == data {
         true => format!("{}", data.display()),
         false => format!("{} (does not exist yet)", data.display()),
     };
-    if !can_run {
+    let Some(backend) = backend else {
         let found = "not checked, because no shard can run on this machine";
         return vec![Check::ok("data folder", at), Check::bad("disk", Verdict::Warn, found, "")];
-    }
-    match measure(place.clone()) {
+    };
+    match measure(backend, place.clone()) {
         Ok((probe, space)) => {
             let is_new = place != data;
             let needed = if is_new { config.wal_budget_bytes } else { 0 };
@@ -136,8 +172,8 @@ fn existing(path: &Path) -> PathBuf {
     found.unwrap_or(Path::new("/")).to_path_buf()
 }
 
-fn measure(place: PathBuf) -> Result<(Probe, rt::Space), Failure> {
-    on_shard(move |shard| async move {
+fn measure(backend: IoBackend, place: PathBuf) -> Result<(Probe, rt::Space), Failure> {
+    on_shard_of(backend, move |shard| async move {
         let failed = |error: std::io::Error| Failure::new(Exit::DataFolder, error.to_string());
         let above = shard.open_dir(&place).await.map_err(failed)?;
         let space = above.space().await.map_err(failed)?;
@@ -192,18 +228,18 @@ mod tests {
     #[test]
     fn checks_that_rt_does_not_report_are_ok() {
         let finding = Finding {
-            what: "memlock",
+            what: "open files",
             severity: Severity::Error,
-            detail: "only 64 KiB".into(),
+            detail: "only 64".into(),
             hint: "raise it".into(),
         };
         let checks = preflight(vec![finding]);
         let verdicts: Vec<_> = checks.iter().map(|check| check.verdict).collect();
-        assert_eq!(verdicts, [Verdict::Ok, Verdict::Fail, Verdict::Ok, Verdict::Ok]);
+        assert_eq!(verdicts, [Verdict::Ok, Verdict::Fail, Verdict::Ok]);
         assert_eq!(
             table(&checks[..2]),
-            "CHECK     VERDICT  FOUND\nio_uring  ok       enough\nmemlock   FAIL     only 64 \
-             KiB\n\nchanges needed:\n  memlock: raise it\n"
+            "CHECK       VERDICT  FOUND\nmemlock     ok       enough\nopen files  FAIL     only \
+             64\n\nchanges needed:\n  open files: raise it\n"
         );
     }
 

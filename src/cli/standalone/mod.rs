@@ -1,5 +1,6 @@
 //! `chronik-server standalone`: a broker in the foreground.
 
+mod attempt;
 mod force;
 mod port;
 mod run;

@@ -1,6 +1,6 @@
 //! `standalone`: runs a broker with a checked configuration until it is stopped.
 //!
-//! Prepares the process (signals, open files, data folder, port), starts a shard per CPU, and
+//! Prepares the process (signals, open files, data folder, port), starts the shards, and
 //! waits. The first signal stops every shard in order. A later signal ends the process at once,
 //! like a crash: nothing durable is lost. `shards` and `bootstrap` contain the broker itself.
 
@@ -14,11 +14,12 @@ use bootstrap::{FormationError, Ready, StartError};
 use rt::preflight::Severity;
 use rt::signals::Signal;
 use rt::thread_channel::{channel, ThreadReceiver, ThreadSender};
-use rt::{uring, Shard};
+use rt::{uring, IoBackend, Shard};
 use shards::config::{Acknowledge, ListenerOptions, Options, SecurityOptions, Settings};
 use shards::metadata::NodeId;
 use shards::META_SHARD;
 
+use super::attempt::{Attempt, Setback};
 use super::force;
 use super::port::{PortClaim, Use};
 use super::screen::Screen;
@@ -27,6 +28,7 @@ use crate::cli::doctor::machine::file_system_warning;
 use crate::config::{self, Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
+use crate::host::backend::{self, Backend};
 use crate::logging::Logging;
 use crate::secrets;
 
@@ -50,13 +52,13 @@ const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 512..=8192;
 
 /// Runs a broker until it is told to stop.
 pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
-    let Resolved { mut config, file, warnings, .. } = resolved;
+    let Resolved { mut config, file, warnings, sizing, .. } = resolved;
     rt::signals::block().map_err(|error| machine("signals cannot be blocked", &error))?;
     let logging = Logging::start(&config.log_filter)?;
     if let Some(file) = &file {
         tracing::info!("configuration read from {}", file.display());
     }
-    for warning in warnings {
+    for warning in warnings.iter().chain(sizing.warnings()) {
         tracing::warn!("{warning}");
     }
     if config.acknowledge == Acknowledge::Relaxed {
@@ -75,6 +77,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Usage, batches.text()).hint(batches.change()));
     }
     let (mut security, reloader) = secrets::load(&mut config)?;
+    let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
     let _folder = DataFolder::claim(&config.data_dir)?;
     // If the file is missing the folder is new, and the start reports a damaged one.
@@ -94,31 +97,52 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
     let claim = |port| PortClaim::new(config.bind_addr, port, Use::Raft);
     let raft_claim = raft_port.map(claim).transpose()?;
-    let launch = uring::Options { shards: config.shards, ..uring::Options::default() };
-    let descriptors = Descriptors::share(open_files, launch.shard_count());
-    let options = Arc::new(broker_options(&config, security, port.address(), descriptors)?);
-    warn_of_unknown_name(options.advertised_addr.clone(), port.address().port());
+    let bound = port.address();
+    warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 
     let stop = StopSwitch::default();
     deliver_signals(stop.clone(), logging, sources, reloader)?;
-    let screen = Screen {
+    let ports = [Some(port), raft_claim].into_iter().flatten().chain(others).collect();
+    let ports = Arc::new(Mutex::new(ports));
+    let mut attempt = Attempt { config, sizing, backend };
+    loop {
+        let launch = uring::Options { shards: attempt.config.shards, ..uring::Options::default() };
+        let descriptors = Descriptors::share(open_files, launch.shard_count());
+        let options = Arc::new(broker_options(&attempt, security.clone(), bound, descriptors)?);
+        let screen = screen(&attempt, &launch, &options, bound);
+        let start = Start { options, stop: stop.clone(), screen, ports: ports.clone() };
+        match serve(attempt.backend.kind(), launch, start) {
+            Ok(()) => return Ok(()),
+            Err(setback) => attempt.retreat(setback)?,
+        }
+    }
+}
+
+fn screen(
+    attempt: &Attempt,
+    launch: &uring::Options,
+    options: &Options,
+    bound: SocketAddr,
+) -> Screen {
+    let config = &attempt.config;
+    Screen {
         shards: launch.shard_count(),
         cpus: launch.cpu_list(),
+        is_pinned: launch.binds(),
+        sizing: attempt.sizing.clone(),
+        backend: attempt.backend.clone(),
         data_dir: absolute(&config.data_dir),
-        bind: SocketAddr::new(config.bind_addr, port.address().port()),
-        dual_stack: config.bind_addr.is_unspecified() && port.address().is_ipv6(),
-        advertised: advertised(&options, port.address().port()),
-        connections_max: descriptors.connections,
+        bind: SocketAddr::new(config.bind_addr, bound.port()),
+        dual_stack: config.bind_addr.is_unspecified() && bound.is_ipv6(),
+        advertised: advertised(options, bound.port()),
+        connections_max: options.connections_ceiling,
         http_on_kafka_port: config.http_on_kafka_port,
-        raft_port,
+        raft_port: config.own_peer().map(|peer| peer.raft_port),
         counts_records: config.counts_records(),
-        listeners: bound_listeners(&config, &options.security.listeners),
+        listeners: bound_listeners(config, &options.security.listeners),
         access: config.access(),
         relaxed: options.acknowledge == Acknowledge::Relaxed,
-    };
-    let ports = [Some(port), raft_claim].into_iter().flatten().chain(others).collect();
-    let start = Start { options, stop, screen, ports: Arc::new(Mutex::new(ports)) };
-    serve(launch, start)
+    }
 }
 
 /// Reserves the ports of the listeners after the first one, and gives all their bound addresses.
@@ -175,7 +199,7 @@ struct Start {
     ports: Arc<Mutex<Vec<PortClaim>>>,
 }
 
-fn serve(launch: uring::Options, start: Start) -> Result<(), Failure> {
+fn serve(backend: IoBackend, launch: uring::Options, start: Start) -> Result<(), Setback> {
     let (ended, outcomes) = mpsc::channel();
     let main = move |shard: Shard| {
         let (start, ended) = (start.clone(), ended.clone());
@@ -184,21 +208,27 @@ fn serve(launch: uring::Options, start: Start) -> Result<(), Failure> {
             let _ = ended.send(shard_main(shard, start).await);
         }
     };
-    let running = uring::launch(launch, main).map_err(|error| {
-        Failure::new(Exit::Machine, error.to_string())
-            .hint("`chronik-server doctor` shows what to change on this machine")
-    })?;
+    let running = uring::launch_on(backend, launch, main).map_err(Setback::Launch)?;
     // Each shard has a copy of `main`, and drops its sender with its last future.
-    for outcome in outcomes {
-        outcome?;
-    }
-    running.join().map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+    let setback = match outcomes.iter().find_map(Result::err) {
+        Some(setback @ Setback::Move(_)) => {
+            // The other shards wait for the first one, and have opened nothing.
+            running.stop();
+            Some(setback)
+        }
+        Some(setback) => return Err(setback),
+        None => None,
+    };
+    running
+        .join()
+        .map_err(|error| Setback::Final(Failure::new(Exit::Failed, error.to_string())))?;
+    setback.map_or(Ok(()), Err)?;
     tracing::info!("stopped");
     Ok(())
 }
 
 /// Runs one shard from its start to its stop.
-async fn shard_main(shard: Shard, start: Start) -> Result<(), Failure> {
+async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let stop = start.stop.subscribe();
     let Start { options, screen, ports, stop: all } = start;
     let on_ready = move |ready: Ready| {
@@ -207,7 +237,9 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Failure> {
     };
     let started = bootstrap::start(&shard, &options, on_ready);
     let broker = match rt::either(started, stop.recv()).await {
-        rt::Either::Left(broker) => broker.map_err(|error| refused(&options, &error))?,
+        rt::Either::Left(broker) => {
+            broker.map_err(|error| Setback::of_start(&error, refused(&options, &error)))?
+        }
         rt::Either::Right(_) => return Ok(()),
     };
     let ended = async {
@@ -226,7 +258,7 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Failure> {
     shards::lifecycle::stop(broker, FLUSH_LIMIT).await;
     let failure =
         |reason| Failure::new(Exit::DataFolder, format!("the broker has stopped: {reason}"));
-    reason.map_or(Ok(()), |reason| Err(failure(reason)))
+    reason.map_or(Ok(()), |reason| Err(Setback::Final(failure(reason))))
 }
 
 /// Tells every shard when to stop.
@@ -350,11 +382,12 @@ fn http_hosts(config: &Config) -> Vec<String> {
 /// Converts the configuration to the broker's options. `bound` is the address on which the shards
 /// listen.
 fn broker_options(
-    config: &Config,
+    attempt: &Attempt,
     security: SecurityOptions,
     bound: SocketAddr,
     descriptors: Descriptors,
 ) -> Result<Options, Failure> {
+    let config = &attempt.config;
     let node = NodeId(config.node_id);
     let mut settings = Settings::new(node);
     let advertised = config.advertised_addr.as_ref().map(|host| {
@@ -396,6 +429,7 @@ fn broker_options(
         open_segments_max: descriptors.segments as usize,
         disk_reserve_bytes: config.disk_reserve_bytes,
         consumer_lag_series_max: config.consumer_lag_series_max,
+        io_backend_reason: attempt.backend.reason(),
         ..Options::new(node, config.data_dir.clone())
     })
 }
@@ -419,7 +453,7 @@ fn absolute(path: &std::path::Path) -> PathBuf {
 /// Refuses to start if shards cannot run on this machine. The error lists all reasons.
 fn preflight() -> Result<(), Failure> {
     let mut failure = Failure::new(Exit::Machine, "this machine cannot run the broker");
-    for finding in rt::preflight() {
+    for finding in rt::preflight::limits_and_cpus() {
         let text = format!("{}: {}", finding.what, finding.detail);
         match finding.severity {
             Severity::Error => failure = failure.detail(format!("{text}; {}", finding.hint)),

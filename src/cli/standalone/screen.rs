@@ -9,11 +9,18 @@ use std::path::PathBuf;
 use bootstrap::Ready;
 use wal::Flush;
 
+use crate::config::Sizing;
+use crate::host::backend::Backend;
+
 /// The facts that are known before the broker starts. [`Ready`] contains the others.
 #[derive(Clone, Debug)]
 pub struct Screen {
     pub shards: u16,
     pub cpus: Vec<usize>,
+    /// Each shard has one of the CPUs to itself.
+    pub is_pinned: bool,
+    pub sizing: Sizing,
+    pub backend: Backend,
     pub data_dir: PathBuf,
     /// As configured, with the port that was bound.
     pub bind: SocketAddr,
@@ -53,7 +60,15 @@ impl Screen {
         };
         let new = if ready.newly_founded { ", new" } else { "" };
         line("node", format!("{}, cluster {}{new}", ready.node_id, ready.cluster_id));
-        line("shards", format!("{}, {}", self.shards, self.placement()));
+        line(
+            "shards",
+            format!("{}, {} ({})", self.shards, self.placement(), self.sizing.shards.text),
+        );
+        line("memory", self.sizing.memory.text.clone());
+        line("I/O", self.backend.text());
+        if let Some(way) = self.backend.way_to_io_uring() {
+            line("io_uring", way.to_owned());
+        }
         line("data", self.data_dir.display().to_string());
         line("durability", self.durability(ready));
         let both = if self.dual_stack { " (IPv4 and IPv6)" } else { "" };
@@ -76,7 +91,7 @@ impl Screen {
     }
 
     fn placement(&self) -> String {
-        if usize::from(self.shards) > self.cpus.len() {
+        if !self.is_pinned {
             return format!("sharing {} CPUs unbound", self.cpus.len());
         }
         let cpus: Vec<_> =

@@ -1,0 +1,126 @@
+//! `chronik-server doctor --ready`: asks the broker of this machine or container whether it serves.
+//!
+//! It is the health check of the image, which has no HTTP client. The options say where the broker
+//! listens. It opens one connection, and never touches the data folder.
+
+use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::ffi::OsStringExt;
+use std::path::Path;
+use std::time::Duration;
+
+use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+
+use crate::cli::client::connect::on_shard;
+use crate::cli::client::http::{self, Answer};
+use crate::cli::options;
+use crate::cli::output::print;
+use crate::config::Config;
+use crate::failure::{Exit, Failure};
+
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+
+pub fn with_flags(command: Command) -> Command {
+    let ready = Arg::new("ready")
+        .long("ready")
+        .action(ArgAction::SetTrue)
+        .help("Only ask the broker on this machine whether it is ready; exit with 1 if it is not");
+    let flags_of = Arg::new("flags-of")
+        .long("flags-of")
+        .value_name("PID")
+        .value_parser(value_parser!(u32))
+        .requires("ready")
+        .help("Take the flags from this process, if it runs the broker; in a container that is 1");
+    command.arg(ready).arg(flags_of)
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let of_process = matches
+        .get_one::<u32>("flags-of")
+        .and_then(|process| broker_flags(&std::fs::read(format!("/proc/{process}/cmdline")).ok()?));
+    let config =
+        options::resolve(&options::sources(of_process.as_ref().unwrap_or(matches)))?.config;
+    let Some(address) = http_address(&config) else { return connect(&config) };
+    let Answer { status, body } = ask(address)?;
+    if status != 200 {
+        return Err(Failure::new(Exit::Failed, format!("{address}: {}", body.trim_end())));
+    }
+    print(&body);
+    Ok(())
+}
+
+/// Where the broker with this configuration answers HTTP, if it does so on a known port.
+pub fn http_address(config: &Config) -> Option<SocketAddr> {
+    let ports = [config.admin_port, config.http_on_kafka_port.then_some(config.kafka_port)];
+    ports.into_iter().flatten().find(|port| *port > 0).map(|port| local(config, port))
+}
+
+/// `GET /health/ready`.
+pub fn ask(address: SocketAddr) -> Result<Answer, Failure> {
+    on_shard(move |shard| async move {
+        let request = http::request(&shard, address, "GET", "/health/ready");
+        answered(address, shard.timeout(ANSWER_LIMIT, request).await)
+    })
+}
+
+/// With TLS or SASL and no admin port, an open Kafka port is all that can be seen without a login.
+fn connect(config: &Config) -> Result<(), Failure> {
+    let address = local(config, config.kafka_port);
+    on_shard(move |shard| async move {
+        answered(address, shard.timeout(ANSWER_LIMIT, shard.connect(address)).await).map(drop)
+    })?;
+    print(&format!("{address} accepts connections; set admin_port to check more than that\n"));
+    Ok(())
+}
+
+fn answered<T>(
+    address: SocketAddr,
+    outcome: Result<std::io::Result<T>, rt::Elapsed>,
+) -> Result<T, Failure> {
+    let reason = match outcome {
+        Ok(Ok(answer)) => return Ok(answer),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("{address} does not answer"),
+    };
+    Err(Failure::new(Exit::Failed, reason))
+}
+
+fn local(config: &Config, port: u16) -> SocketAddr {
+    match config.bind_addr {
+        ip if ip.is_unspecified() => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port),
+        ip => SocketAddr::new(ip, port),
+    }
+}
+
+/// The flags in a command line that runs the broker, directly or below an init program.
+fn broker_flags(command_line: &[u8]) -> Option<ArgMatches> {
+    let words = command_line.strip_suffix(b"\0")?.split(|byte| *byte == 0);
+    let words = words.map(|word| OsString::from_vec(word.to_vec()));
+    let words = words.skip_while(|word| !Path::new(word).ends_with("chronik-server"));
+    let command = Command::new("broker").arg(Arg::new("command").value_parser(["standalone"]));
+    let words: Vec<_> = words.collect();
+    words.first()?;
+    options::with_options(command).try_get_matches_from(words).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_are_found_below_an_init_program_and_on_both_sides_of_the_command() {
+        let port = |line: &str| {
+            let matches = broker_flags(format!("{}\0", line.replace(' ', "\0")).as_bytes())?;
+            Some(matches.get_one::<String>("kafka_port").cloned().unwrap_or_default())
+        };
+        for line in [
+            "chronik-server standalone --kafka-port 7",
+            "/sbin/docker-init -- /usr/local/bin/chronik-server --kafka-port=7 standalone",
+            "chronik-server --kafka-port 7",
+        ] {
+            assert_eq!(port(line).as_deref(), Some("7"), "{line}");
+        }
+        assert_eq!(port("sh start.sh --kafka-port 7"), None);
+        assert_eq!(port("chronik-server topic list"), None);
+    }
+}

@@ -1,0 +1,174 @@
+//! Fits the number of shards and the memory budgets to the limits of the control group.
+//!
+//! Only defaults change, and only downwards. A value that the operator has set stays, with a warning
+//! if it does not fit. Reads nothing: the limits are arguments.
+
+use super::{Origin, Resolved, Value};
+use crate::host::cgroup::{Limits, Quota};
+
+/// Each budget: its option, its use, and the divisor of the memory limit that gives its default.
+/// Together they take 7/16. The rest is for connections, partitions, and the kernel's page cache,
+/// which counts towards the limit too.
+const BUDGETS: [(&str, &str, u64); 3] = [
+    ("request_memory_bytes", "requests", 4),
+    ("cache_memory_bytes", "the cache", 8),
+    ("log_cleaner_dedupe_buffer_size", "compaction", 16),
+];
+/// The lowest value that the options of requests and of the cache accept.
+const BUDGET_MIN_MIB: u64 = 16;
+
+/// What the start screen and `doctor` say about shards and memory.
+#[derive(Clone, Debug, Default)]
+pub struct Sizing {
+    /// Why there are so many shards.
+    pub shards: Fit,
+    /// The budgets, and where they come from.
+    pub memory: Fit,
+    /// The CPU quota has lowered the number of shards.
+    pub follows_quota: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Fit {
+    pub text: String,
+    /// What does not fit, and what to change.
+    pub warning: Option<String>,
+}
+
+impl Sizing {
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.shards.warning.iter().chain(&self.memory.warning)
+    }
+}
+
+/// `cpus` is the number of CPUs in the affinity mask.
+pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16) {
+    let shards = shards(resolved, limits.cpu, cpus);
+    let follows_quota = matches!(resolved.origin("shards"), Origin::Host(_));
+    let memory = memory(resolved, limits.memory_bytes);
+    resolved.sizing = Sizing { shards, memory, follows_quota };
+}
+
+fn shards(resolved: &mut Resolved, quota: Option<Quota>, cpus: u16) -> Fit {
+    let below = |count: u16| quota.filter(|quota| quota.threads() < u64::from(count));
+    if let Some(count) = resolved.config.shards {
+        let warning = below(count).map(|quota| {
+            format!(
+                "shards is {count}, but the CPU quota is {quota}: under load the kernel pauses all \
+                 shards together; remove the option, or raise the quota"
+            )
+        });
+        return Fit { text: format!("set by {}", resolved.origin("shards")), warning };
+    }
+    let Some(quota) = below(cpus) else {
+        return Fit { text: "one per CPU".to_owned(), warning: None };
+    };
+    let text = format!("from the CPU quota of {quota}");
+    resolved.derive("shards", Value::Integer(quota.threads() as i64), &text);
+    Fit { text, warning: None }
+}
+
+fn memory(resolved: &mut Resolved, limit_bytes: Option<u64>) -> Fit {
+    let limit =
+        limit_bytes.map(|bytes| (bytes >> 20, format!("memory limit of {} MiB", bytes >> 20)));
+    let (mut parts, mut total_mib) = (Vec::new(), 0);
+    for (name, purpose, divisor) in BUDGETS {
+        let mut mib = resolved.value(name).map_or(0, Value::number::<i64>).max(0) as u64 >> 20;
+        let mut from = String::new();
+        if let Some((limit_mib, limit)) = &limit {
+            let share_mib = (limit_mib / divisor).max(BUDGET_MIN_MIB);
+            if *resolved.origin(name) != Origin::Default {
+                from = " (as set)".to_owned();
+            } else if share_mib < mib {
+                mib = share_mib;
+                resolved.derive(
+                    name,
+                    Value::Integer(mib as i64 * (1 << 20)),
+                    &format!("from the {limit}"),
+                );
+            }
+        }
+        parts.push(format!("{mib} MiB for {purpose}{from}"));
+        total_mib += mib;
+    }
+    let text = parts.join(", ");
+    let Some((limit_mib, limit)) = limit else { return Fit { text, warning: None } };
+    let warning = (4 * total_mib > 3 * limit_mib).then(|| {
+        format!(
+            "the memory budgets add up to {total_mib} MiB, more than three quarters of the {limit}: \
+             under load the kernel may kill the broker; raise the limit, or lower {}",
+            BUDGETS.map(|(name, ..)| name).join(", ")
+        )
+    });
+    let is_derived =
+        BUDGETS.iter().any(|(name, ..)| matches!(resolved.origin(name), Origin::Host(_)));
+    Fit {
+        text: format!("{text} ({} {limit})", if is_derived { "from the" } else { "with a" }),
+        warning,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{resolve, Sources};
+
+    /// On a machine with 16 CPUs.
+    fn fitted(flags: &[(&str, &str)], quota: Option<u64>, memory_mib: Option<u64>) -> Resolved {
+        let flags = flags.iter().map(|(name, text)| (name.to_string(), text.to_string()));
+        let mut resolved =
+            resolve(&Sources { flags: flags.collect(), ..Sources::default() }).unwrap();
+        let limits =
+            Limits { cpu: quota.map(Quota), memory_bytes: memory_mib.map(|mib| mib << 20) };
+        fit(&mut resolved, limits, 16);
+        resolved
+    }
+
+    fn budgets_mib(resolved: &Resolved) -> (u64, u64, Option<u64>) {
+        let config = &resolved.config;
+        let cleaner = config.kafka.get("log.cleaner.dedupe.buffer.size");
+        let cleaner = cleaner.map(|bytes| bytes.parse::<u64>().unwrap() >> 20);
+        (config.request_memory_bytes >> 20, config.cache_memory_bytes >> 20, cleaner)
+    }
+
+    #[test]
+    fn shards_follow_the_quota_rounded_up_and_never_exceed_the_cpus() {
+        for (quota, shards) in
+            [(10, Some(1)), (1500, Some(2)), (2000, Some(2)), (15_001, None), (64_000, None)]
+        {
+            let resolved = fitted(&[], Some(quota), None);
+            assert_eq!(resolved.config.shards, shards, "{quota}");
+            assert_eq!(resolved.sizing.follows_quota, shards.is_some());
+            assert_eq!(resolved.sizing.warnings().count(), 0);
+        }
+        assert_eq!(fitted(&[], Some(1500), None).sizing.shards.text, "from the CPU quota of 1.5");
+    }
+
+    #[test]
+    fn budgets_shrink_with_the_limit_and_never_grow() {
+        for (limit, budgets, warnings) in [
+            (None, (512, 128, None), 0),
+            (Some(65_536), (512, 128, None), 0),
+            (Some(2048), (512, 128, None), 0),
+            (Some(1024), (256, 128, Some(64)), 0),
+            (Some(256), (64, 32, Some(16)), 0),
+            (Some(40), (16, 16, Some(16)), 1),
+        ] {
+            let resolved = fitted(&[], None, limit);
+            assert_eq!(budgets_mib(&resolved), budgets, "{limit:?}");
+            assert_eq!(resolved.sizing.warnings().count(), warnings, "{limit:?}");
+        }
+    }
+
+    #[test]
+    fn settings_win_and_cause_a_warning_if_they_do_not_fit() {
+        let flags = [("shards", "4"), ("cache_memory_bytes", "1GiB")];
+        let resolved = fitted(&flags, Some(2000), Some(1024));
+        assert_eq!(resolved.config.shards, Some(4));
+        assert_eq!(budgets_mib(&resolved), (256, 1024, Some(64)));
+        let warnings = Vec::from_iter(resolved.sizing.warnings());
+        assert!(warnings[0].starts_with("shards is 4, but the CPU quota is 2:"), "{warnings:?}");
+        assert!(warnings[1].contains("add up to 1344 MiB"), "{warnings:?}");
+        assert_eq!(fitted(&flags, Some(4000), Some(4096)).sizing.warnings().count(), 0);
+    }
+}
