@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{FIRST_TERM, META_GROUP};
+use net::LocalFuture;
 use raft::driver::{DriverOptions, OpenError, Opened};
 use raft::{Groups, GroupsOptions};
 use rt::{Dir, Mesh, Shard};
@@ -54,7 +55,14 @@ pub struct Start {
 }
 
 /// Starts this shard's log, groups and partitions; on shard 0 also the metadata.
-pub async fn start(start: Start) -> Result<Broker, StartError> {
+///
+/// A future's code is compiled in the crate that boxes or spawns it. This box keeps the broker's
+/// tasks in this crate, which is optimised, instead of in each caller.
+pub fn start(start: Start) -> LocalFuture<Result<Broker, StartError>> {
+    Box::pin(start_parts(start))
+}
+
+async fn start_parts(start: Start) -> Result<Broker, StartError> {
     let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication));
@@ -215,7 +223,11 @@ async fn open_metadata(
 ///
 /// # Panics
 /// If the log fails during the stop.
-pub async fn stop(broker: Broker, limit: Duration) {
+pub fn stop(broker: Broker, limit: Duration) -> LocalFuture<()> {
+    Box::pin(stop_parts(broker, limit))
+}
+
+async fn stop_parts(broker: Broker, limit: Duration) {
     let started = broker.shard().now();
     hand_over(&broker).await;
     broker.set_stopping();
