@@ -57,8 +57,11 @@ spec:
         runAsGroup: 10001
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
-        # The usual profile forbids io_uring.
-        seccompProfile: {type: Unconfined}
+        # The pod is admitted at the pod security level `restricted`. The default profile of containerd 2 and CRI-O forbids
+        # io_uring, so the broker runs on epoll there. To get io_uring at the same level, copy deploy/seccomp.json to
+        # /var/lib/kubelet/seccomp/chronik.json on every machine, and replace the next line with
+        #   seccompProfile: {type: Localhost, localhostProfile: chronik.json}
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

@@ -48,7 +48,7 @@ run "${images[@]}" from --name base scratch
 run "${images[@]}" add -q base "$work/base" /
 run "${images[@]}" commit -q base docker.io/library/debian:bookworm-slim
 # The folder takes the place of the stage that compiles.
-run "${images[@]}" build --isolation chroot --pull-never --build-context "build=$work/build" -t chronik \
+run "${images[@]}" build --format docker --isolation chroot --pull-never --build-context "build=$work/build" -t chronik \
     -f "$here/../../deploy/Containerfile" "$work/build"
 run "${images[@]}" inspect --type image --format '{{.OCIv1.Config.Entrypoint}} {{.OCIv1.Config.Cmd}}' chronik
 prints '^\[chronik-server\] \[standalone\]'
@@ -57,6 +57,12 @@ check "its user can run the broker"
 port=$(free_ports 1)
 run "${images[@]}" from --name broker --pull-never --security-opt seccomp=unconfined \
     --ulimit "nofile=$(ulimit -Hn)" chronik
+run "${images[@]}" inspect --type image --format '{{range .Docker.Config.Healthcheck.Test}}{{.}} {{end}}' chronik
+prints '^CMD chronik-server '
+read -ra health <"$out"
+health=("${images[@]}" run --isolation chroot -e "CHRONIK_KAFKA_PORT=$port" broker -- "${health[@]:1}")
+fails "${health[@]}"
+prints 'Connection refused'
 "${images[@]}" run --isolation chroot -e CHRONIK_KAFKA_PORT=$port -e CHRONIK_WAL_BUDGET_BYTES=67108864 broker -- \
     chronik-server standalone >"$work/log" 2>&1 &
 broker=$!
@@ -65,5 +71,21 @@ for _ in $(seq 1200); do
     sleep 0.1
 done
 prints '^ready$'
+grep -Eq '^  data +/data$' "$work/log" || wrong "its data folder is not the volume"
 [ "$current_ok" = 1 ] || cat "$work/log"
+
+check "its health check sees that"
+run "${health[@]}"
+prints '^ready$'
+
+check "a secret that all users can read is accepted on a read-only mount, and only there"
+install -D -m 644 /dev/stdin "$work/secrets/token" <<<0123456789abcdef
+with_secrets=(broker -- chronik-server config check --admin-token-file /secrets/token)
+run "${images[@]}" run --isolation chroot -v "$work/secrets:/secrets:ro" "${with_secrets[@]}"
+fails "${images[@]}" run --isolation chroot -v "$work/secrets:/secrets:rw" "${with_secrets[@]}"
+prints 'all users have access to this secret'
+
+check "the stage that compiles, which does not run here, strips the binary"
+run grep -A 1 '^RUN cargo build' "$here/../../deploy/Containerfile"
+prints '^ +strip target/release/chronik-server$'
 summary "container image"

@@ -8,6 +8,7 @@ There are no machines, so no container runs: this program reports the states of 
 
 import glob
 import json
+import re
 import ssl
 import subprocess
 import sys
@@ -114,9 +115,31 @@ def report(pod, number, is_ready):
     call("PATCH", path, {"status": status}, "application/merge-patch+json")
 
 
+def check_restricted(template):
+    """The namespace enforces the level `restricted`, also for the seccomp profile that the manifest's comment offers."""
+    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    wait_for("the namespace", lambda: call("PATCH", CORE, {"metadata": {"labels": labels}}, "application/merge-patch+json"))
+
+    def refusal(profile):
+        spec = {**template["spec"], "volumes": [{"name": "data", "emptyDir": {}}]}
+        spec["securityContext"] = {**spec["securityContext"], "seccompProfile": profile}
+        try:
+            call("POST", f"{CORE}/pods?dryRun=All", {"metadata": {"name": "trial"}, "spec": spec})
+        except OSError as error:
+            return str(error)
+        return ""
+
+    wait_for("the refusal of an unconfined pod", lambda: "violates PodSecurity" in refusal({"type": "Unconfined"}))
+    with open(MANIFEST) as file:
+        offered = yaml.safe_load(re.search(r"# +seccompProfile: (.*)", file.read())[1])
+    for profile in [template["spec"]["securityContext"]["seccompProfile"], offered]:
+        assert not refusal(profile), refusal(profile)
+
+
 def check_manifest():
     with open(MANIFEST) as file:
         parts = list(yaml.safe_load_all(file))
+    check_restricted(next(part for part in parts if part["kind"] == "StatefulSet")["spec"]["template"])
     for part in parts:
         name = part["metadata"]["name"]
         # Unknown fields are errors, as with `kubectl apply --validate=strict`.

@@ -51,13 +51,49 @@ inside() {
     run chronik-server consume orders --from-beginning --until-end
     prints '^a record$'
 
+    check "data_dir in the file: the node stays with its records until they are moved, and so do the commands"
+    local file=/etc/chronik/chronik.toml
+    run chronik-server config check --config $file
+    prints '^data_dir = "/var/lib/chronik"'
+    run install -d -m 700 -o chronik -g chronik /nvme/chronik
+    echo 'data_dir = "/nvme/chronik"' >>$file
+    run chronik-rolling-restart 'systemctl restart chronik' localhost:9092
+    run journalctl -u chronik
+    prints 'keeps using /var/lib/chronik'
+    run systemctl stop chronik
+    run chronik-server inspect --config $file
+    prints '^orders '
+    run cp -a /var/lib/chronik/. /nvme/chronik/
+    run find /var/lib/chronik -mindepth 1 -delete
+    run systemctl start chronik
+    serves
+    run chronik-server produce orders <<<"another record"
+    run chronik-server consume orders --from-beginning --until-end
+    prints_count 2 ' record$'
+    [ ! -e /var/lib/chronik/wal ] || wrong "the old folder is in use again"
+
+    check "for a folder that the unit hides, the broker names the lines that help"
+    run systemctl stop chronik
+    run mv /nvme/chronik /home/records
+    sed -i 's|/nvme/chronik|/home/records|' $file
+    run systemctl start chronik
+    run sh -c 'until systemctl is-failed chronik; do sleep 0.1; done; journalctl --sync; journalctl -u chronik'
+    mkdir /etc/systemd/system/chronik.service.d
+    { echo '[Service]'; grep -Eo '(ProtectHome|ReadWritePaths)=[^`]*' "$out"; } >/etc/systemd/system/chronik.service.d/home.conf
+    run systemctl daemon-reload
+    run systemctl start chronik
+    serves
+    run chronik-server consume orders --from-beginning --until-end
+    prints_count 2 ' record$'
+    before=$(pid)
+
     check "removing stops the broker; purging deletes the configuration, and no record"
     run dpkg -r chronik
     [ ! -e "/proc/$before" ] && ! pgrep -x chronik-server >"$out" || wrong "the broker runs on"
     [ -s /etc/chronik/chronik.toml ] || wrong "the configuration is gone"
     run dpkg -P chronik
     [ ! -e /etc/chronik ] || wrong "/etc/chronik is still there"
-    [ -d /var/lib/chronik/wal ] || wrong "the records are gone: $(ls /var/lib/chronik)"
+    [ -d /home/records/wal ] && [ -d /var/lib/chronik ] || wrong "the records are gone"
     summary "Debian package"
 }
 

@@ -1,0 +1,108 @@
+"""Runs services of the compose file as a container engine would, and uses them.
+
+    compose.py BINARY PROFILE "SERVICE…" <MODEL     MODEL is the output of `docker compose config --format json`
+
+It must run as root, in namespaces of its own for network, mounts and process ids: it changes all three.
+"""
+
+import ctypes
+import json
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+import seccomp  # type: ignore[import-not-found]
+
+LIMIT_SECONDS = 120
+BINARY, PROFILE, NAMES = sys.argv[1], Path(sys.argv[2]), sys.argv[3].split()
+SERVICES = json.load(sys.stdin)["services"]
+
+
+def confine() -> None:
+    """Loads the profile. A call that it does not list kills the process here, so that no omission stays unnoticed."""
+    rules = seccomp.SyscallFilter(seccomp.KILL_PROCESS)
+    profile = json.loads(PROFILE.read_text())
+    # Its flags cannot be filtered. After this error the C library uses clone.
+    rules.add_rule(seccomp.ERRNO(profile["defaultErrnoRet"]), "clone3")
+    for rule in profile["syscalls"]:
+        assert rule["action"] == "SCMP_ACT_ALLOW", rule
+        arguments = [
+            seccomp.Arg(it["index"], getattr(seccomp, it["op"].removeprefix("SCMP_CMP_")), it["value"], it["valueTwo"])
+            for it in rule.get("args", [])
+        ]
+        for name in rule["names"]:
+            rules.add_rule(seccomp.ALLOW, name, *arguments)
+    rules.load()
+
+
+def ip(command: str) -> None:
+    subprocess.run(["ip", *command.split()], check=True)
+
+
+def connect(folder: Path) -> None:
+    """Gives each service a network namespace, an address, a name, and its published ports."""
+    subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
+    for command in ["link set lo up", "link add hub type bridge", "address add 10.9.0.1/24 dev hub", "link set hub up"]:
+        ip(command)
+    hosts = "127.0.0.1 localhost\n"
+    for number, name in enumerate(NAMES, 2):
+        address = f"10.9.0.{number}"
+        hosts += f"{address} {name}\n"
+        ip(f"netns add {name}")
+        ip(f"link add {name} master hub up type veth peer name eth0 netns {name}")
+        for command in ["link set lo up", f"address add {address}/24 dev eth0", "link set eth0 up"]:
+            ip(f"-n {name} {command}")
+        for port in SERVICES[name]["ports"]:
+            listen = f"TCP-LISTEN:{port['published']},bind={port['host_ip']},fork"
+            subprocess.Popen(["socat", listen, f"TCP:{address}:{port['target']}"])
+    (folder / "hosts").write_text(hosts)
+    subprocess.run(["mount", "--bind", folder / "hosts", "/etc/hosts"], check=True)
+
+
+def inside(folder: Path, name: str) -> dict[str, Any]:
+    """The arguments of `subprocess` for a process in the container of a service."""
+
+    def enter() -> None:
+        with open(f"/run/netns/{name}") as namespace:
+            assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
+        confine()
+
+    small = {"CHRONIK_WAL_BUDGET_BYTES": "64MiB", "CHRONIK_DISK_RESERVE_BYTES": "0"}
+    image = {"CHRONIK_DEFAULT_DATA_DIR": str(folder / name)}
+    return {"env": small | image | SERVICES[name]["environment"], "preexec_fn": enter}
+
+
+def client(command: str, records: str = "", **place: Any) -> str:
+    words = [BINARY, *command.split()]
+    return subprocess.run(words, input=records, stdout=subprocess.PIPE, text=True, check=True, **place).stdout
+
+
+def main(folder: Path) -> None:
+    connect(folder)
+    brokers = [subprocess.Popen([BINARY, "standalone"], **inside(folder, name)) for name in NAMES]
+    until = time.monotonic() + LIMIT_SECONDS
+    for name in NAMES:
+        while subprocess.run([BINARY, "doctor", "--ready"], capture_output=True, check=False, **inside(folder, name)).returncode:
+            ended = [broker.poll() for broker in brokers]
+            assert time.monotonic() < until and ended == [None] * len(NAMES), f"{name} is not healthy: {ended}"
+            time.sleep(0.2)
+
+    # Each node leads a partition, so the clients need the advertised address of each.
+    published = f"-b localhost:{SERVICES[NAMES[0]]['ports'][0]['published']}"
+    client(f"topic create orders --partitions {len(NAMES)} {published}")
+    for partition in range(len(NAMES)):
+        client(f"produce orders --partition {partition} {published}", f"{partition}\n")
+    consume = "consume orders --from-beginning --until-end"
+    for read in [client(f"{consume} {published}"), client(f"{consume} -b {NAMES[0]}:9094", **inside(folder, NAMES[-1]))]:
+        assert sorted(read.split()) == [str(number) for number in range(len(NAMES))], read
+    for broker in brokers:
+        broker.terminate()
+        assert broker.wait(LIMIT_SECONDS) == 0
+    print("every client has read the records")
+
+
+with tempfile.TemporaryDirectory() as temporary:
+    main(Path(temporary))
