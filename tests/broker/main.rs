@@ -13,6 +13,7 @@ mod hostile;
 mod http;
 mod kill;
 mod load;
+mod manual;
 mod memory;
 mod metrics;
 mod mutations;

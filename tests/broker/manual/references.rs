@@ -1,0 +1,133 @@
+//! Generates the references of commands, settings and metrics from what the binary prints.
+//!
+//! The references of Kafka's APIs and configurations are written by tests of the crates that have
+//! their tables.
+
+use std::fmt::Write;
+
+use super::{read, root};
+use crate::support::{chronik, output};
+
+const GENERATED: &str = "A test generates this page; do not edit it.";
+
+fn assert_current(page: &str, expected: &str) {
+    let path = format!("docs/reference/{page}");
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        std::fs::write(root().join(&path), expected).unwrap();
+    }
+    let hint = "run `UPDATE_GOLDEN=1 cargo test --test broker manual::`";
+    assert!(read(&path) == expected, "{path} is out of date: {hint}");
+}
+
+fn printed(arguments: &[&str]) -> String {
+    // The help is as wide as the terminal, up to 100 columns.
+    let ended = output(chronik().args(arguments).env("COLUMNS", "100"));
+    assert!(ended.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&ended.stderr));
+    String::from_utf8(ended.stdout).unwrap()
+}
+
+/// Text for a cell of a table, in which `|` and `<` have a meaning.
+fn cell(text: &str) -> String {
+    text.replace('|', "\\|").replace('<', "&lt;")
+}
+
+#[test]
+fn commands_are_current() {
+    let mut page = format!(
+        "# Commands\n\nThis is the `--help` of every command; the first one has the exit codes. \
+         {GENERATED}\n"
+    );
+    let settings = printed(&["config", "reference"]);
+    let headings: Vec<&str> = settings.lines().filter_map(section_title).collect();
+    describe_command(&mut page, &[], &headings);
+    assert!(page.contains("\n### chronik-server topic create\n"), "subcommands are not found");
+    assert_current("commands.md", &page);
+}
+
+/// Appends a command's help, without the flags below the `headings` of settings, and then the help
+/// of its subcommands.
+fn describe_command(page: &mut String, words: &[&str], headings: &[&str]) {
+    let help = printed(&[words, &["--help"]].concat());
+    let (mut kept, mut subcommands, mut heading) = (String::new(), Vec::new(), "");
+    let mut has_settings = false;
+    for line in help.lines().map(str::trim_end) {
+        if !line.is_empty() && !line.starts_with(' ') {
+            heading = line.trim_end_matches(':');
+        }
+        has_settings |= headings.contains(&heading);
+        if !headings.contains(&heading) {
+            writeln!(kept, "{line}").unwrap();
+        }
+        let name = line.strip_prefix("  ").and_then(|rest| rest.split(' ').next());
+        subcommands.extend(name.filter(|name| heading == "Commands" && !name.is_empty()));
+    }
+    let level = if words.len() < 2 { "##" } else { "###" };
+    let title = [&["chronik-server"], words].concat().join(" ");
+    write!(page, "\n{level} {title}\n\n```text\n{}\n```\n", kept.trim_end()).unwrap();
+    if has_settings {
+        page.push_str("\nIt also takes the flags of the [settings](settings.md).\n");
+    }
+    for name in subcommands {
+        describe_command(page, &[words, &[name]].concat(), headings);
+    }
+}
+
+fn section_title(line: &str) -> Option<&str> {
+    line.strip_prefix("# ---- ")?.strip_suffix(" ----")
+}
+
+#[test]
+fn settings_are_current() {
+    let mut page = format!(
+        "# Settings\n\nThe flag of a setting is its name with dashes (`--kafka-port`), and its \
+         variable is `CHRONIK_` and its name in capitals (`CHRONIK_KAFKA_PORT`).\n\
+         [Configuration](../configuration.md) explains the sources. `chronik-server config \
+         reference` prints the same as a TOML file.\n{GENERATED}\n"
+    );
+    let reference = printed(&["config", "reference"]);
+    for paragraph in reference.split("\n\n").skip(1).map(str::trim_end) {
+        match section_title(paragraph) {
+            Some(title) => {
+                write!(page, "\n## {title}\n\n| setting | default | meaning |\n|---|---|---|\n")
+            }
+            None => writeln!(page, "{}", setting_row(paragraph)),
+        }
+        .unwrap();
+    }
+    assert!(page.contains("\n| `kafka_port` | `9092` | The port"), "settings are not found");
+    assert_current("settings.md", &page);
+}
+
+/// A setting is a comment whose last line is `name = default`, or which ends with a TOML table.
+fn setting_row(paragraph: &str) -> String {
+    let lines: Vec<&str> = paragraph.lines().map(|line| line[1..].trim()).collect();
+    let table = lines.iter().position(|line| line.starts_with("[["));
+    let at = table.unwrap_or(lines.len() - 1);
+    let (name, default) = match table {
+        Some(_) => (lines[at].trim_matches(['[', ']']), ""),
+        None => lines[at].split_once(" =").unwrap_or_else(|| panic!("no setting: {paragraph}")),
+    };
+    let default = match default.trim() {
+        "" => "unset".to_owned(),
+        value => format!("`{value}`"),
+    };
+    format!("| `{name}` | {default} | {} |", cell(lines[..at].join(" ").trim()))
+}
+
+/// `metrics.rs` holds the golden file to what a running broker shows.
+#[test]
+fn metrics_are_current() {
+    let mut page = format!(
+        "# Metrics\n\n`GET /metrics` shows these families; [Monitoring](../monitoring.md) has the \
+         alerts and dashboards. A node with certificates also has the gauge\n\
+         `chronik_certificate_expiry_time_seconds`: when the first of them expires, in seconds \
+         since 1970. {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
+    );
+    for line in read("tests/golden/metrics.txt").lines() {
+        let fields: Vec<&str> = line.splitn(4, ' ').collect();
+        let [name, kind, labels, help] = fields[..] else { panic!("no metric: {line}") };
+        let labels = labels.trim_matches(['{', '}']).replace(',', ", ");
+        writeln!(page, "| `{name}` | {kind} | {labels} | {} |", cell(help)).unwrap();
+    }
+    assert_current("metrics.md", &page);
+}
