@@ -10,6 +10,7 @@ mod cluster;
 mod disks;
 mod guides;
 mod hostile;
+mod hosts;
 mod http;
 mod kill;
 mod load;

@@ -3,6 +3,7 @@
 //!
 //! Everything is bounded in time. A test that fails prints the broker's log.
 
+pub mod confined;
 pub mod device;
 pub mod http;
 pub mod memory;
@@ -80,12 +81,16 @@ pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
+/// Changes the command of a broker before each start, as the host that runs it would.
+type Host = Box<dyn Fn(&mut Command) + Send + Sync>;
+
 /// A running broker. Dropping it kills the process and removes the folder.
 pub struct Broker {
     child: Child,
     /// Gets the port once this process is ready.
     heard: Receiver<u16>,
     folder: tempfile::TempDir,
+    host: Host,
     arguments: Vec<String>,
     port: u16,
     lines: Arc<Mutex<Vec<String>>>,
@@ -102,6 +107,17 @@ impl Broker {
         Broker::start_in(&std::env::temp_dir(), arguments)
     }
 
+    /// As [`Broker::start_with`], with a command that `host` has changed. If that names a
+    /// configuration file in `CHRONIK_CONFIG`, no flag names the data folder.
+    pub fn start_on(
+        host: impl Fn(&mut Command) + Send + Sync + 'static,
+        arguments: &[&str],
+    ) -> Broker {
+        let mut broker = Broker::begin(Box::new(host), &std::env::temp_dir(), arguments);
+        broker.wait_until_ready();
+        broker
+    }
+
     /// As [`Broker::start_with`], with its folder in this one.
     pub fn start_in(parent: &Path, arguments: &[&str]) -> Broker {
         let mut broker = Broker::begin_in(parent, arguments);
@@ -112,12 +128,16 @@ impl Broker {
     /// As [`Broker::start_in`], without waiting until it is ready: a member of a cluster may need others
     /// for that.
     pub fn begin_in(parent: &Path, arguments: &[&str]) -> Broker {
+        Broker::begin(Box::new(|_| {}), parent, arguments)
+    }
+
+    fn begin(host: Host, parent: &Path, arguments: &[&str]) -> Broker {
         let folder = tempfile::Builder::new().prefix("chronik-test-").tempdir_in(parent).unwrap();
         let arguments: Vec<_> = arguments.iter().map(|argument| argument.to_string()).collect();
         let lines = Arc::new(Mutex::new(Vec::new()));
         let port = ports::reserve();
-        let (child, heard) = spawn(folder.path(), port, &arguments, &lines);
-        Broker { child, heard, folder, arguments, port, lines }
+        let (child, heard) = spawn(&host, folder.path(), port, &arguments, &lines);
+        Broker { child, heard, folder, host, arguments, port, lines }
     }
 
     /// Waits until the process that was begun serves clients.
@@ -197,7 +217,7 @@ impl Broker {
     pub fn begin_again(&mut self) {
         assert!(self.child.try_wait().unwrap().is_some(), "restart of a broker that runs");
         let (folder, port) = (self.folder.path(), self.port);
-        (self.child, self.heard) = spawn(folder, port, &self.arguments, &self.lines);
+        (self.child, self.heard) = spawn(&self.host, folder, port, &self.arguments, &self.lines);
     }
 
     /// As [`Broker::restart`]; how the process ended, if it did so instead of serving.
@@ -247,13 +267,17 @@ fn data_dir(folder: &Path) -> PathBuf {
 
 /// The process, and where its port will be heard once it is ready.
 fn spawn(
+    host: &Host,
     folder: &Path,
     port: u16,
     arguments: &[String],
     lines: &Arc<Mutex<Vec<String>>>,
 ) -> (Child, Receiver<u16>) {
     let mut command = chronik();
-    command.arg("standalone").arg("--data-dir").arg(data_dir(folder));
+    host(command.arg("standalone"));
+    if !command.get_envs().any(|(name, value)| name == "CHRONIK_CONFIG" && value.is_some()) {
+        command.arg("--data-dir").arg(data_dir(folder));
+    }
     let set = |flag: &str| arguments.iter().any(|argument| argument.starts_with(flag));
     let port = port.to_string();
     let defaults = [

@@ -1,0 +1,154 @@
+//! The broker in a container: the limits of its control group, from copies of the group's files, and
+//! the health check of the image.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use super::{assert_records, cpus, line, run_on, screen, succeeds, write_records};
+use crate::support::confined::allow_cpus;
+use crate::support::http::get;
+use crate::support::Broker;
+
+/// A container of version 2 on a machine with two CPUs.
+struct Container(tempfile::TempDir);
+
+impl Container {
+    fn new() -> Container {
+        let container = Container(tempfile::tempdir().unwrap());
+        container.write("proc/self/cgroup", "0::/pod/broker\n");
+        container.write("proc/self/mountinfo", "9 1 0:2 / /sys/fs/cgroup ro - cgroup2 none rw\n");
+        container.write("sys/fs/cgroup/pod/broker/cpu.max", "max 100000\n");
+        container
+    }
+
+    /// Half a CPU and 512 MiB, in the group above the broker's.
+    fn limit(&self) {
+        self.write("sys/fs/cgroup/pod/cpu.max", "50000 100000\n");
+        self.write("sys/fs/cgroup/pod/memory.max", "536870912\n");
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.0.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    fn host(&self) -> impl Fn(&mut Command) + Send + Sync + 'static {
+        let root = self.0.path().to_owned();
+        move |command| allow_cpus(command.env("CHRONIK_CGROUP_ROOT", &root), &cpus())
+    }
+}
+
+fn stored_shards(data: &Path) -> usize {
+    let layout = fs::read_to_string(data.join("layout")).unwrap();
+    layout.lines().find_map(|line| line.strip_prefix("shards ")).unwrap().parse().unwrap()
+}
+
+#[test]
+fn shards_and_budgets_follow_the_limits_and_the_operator_is_told() {
+    let container = Container::new();
+    container.limit();
+    let broker = Broker::start_on(container.host(), &[]);
+    assert_eq!(stored_shards(&broker.data_dir()), 1);
+    let metrics = get(broker.port(), "/metrics").body;
+    let budget = format!("chronik_request_memory_limit_bytes{{shard=\"0\"}} {}\n", 128 << 20);
+    assert!(metrics.contains(&budget), "{metrics}");
+
+    let data = broker.data_dir().display().to_string();
+    let doctor = ["doctor", "--disk-reserve-bytes", "0", "--data-dir", &data];
+    let budgets = "128 MiB for requests, 64 MiB for the cache, 32 MiB for compaction (from the \
+                   memory limit of 512 MiB)";
+    for text in [screen(&broker), succeeds(container.host(), &doctor)] {
+        assert!(line(&text, "memory").ends_with(budgets), "{text}");
+        let has_more_cpus = cpus().len() > 1;
+        assert_eq!(
+            line(&text, "shards").contains("from the CPU quota of 0.5"),
+            has_more_cpus,
+            "{text}"
+        );
+    }
+    let listed = succeeds(container.host(), &["config", "check"]);
+    let cache = listed.lines().find(|it| it.starts_with("cache_memory_bytes = 67108864 "));
+    assert!(cache.is_some_and(|it| it.ends_with("# from the memory limit of 512 MiB")), "{listed}");
+}
+
+#[test]
+fn settings_win_over_the_limits_with_a_warning() {
+    let container = Container::new();
+    container.limit();
+    let flags = ["--shards", "3", "--request-memory-bytes", "1GiB"];
+    let broker = Broker::start_on(container.host(), &flags);
+    assert_eq!(stored_shards(&broker.data_dir()), 3);
+    assert!(line(&screen(&broker), "memory").contains("1024 MiB for requests (as set)"));
+    broker.wait_for_line("shards is 3, but the CPU quota is 0.5");
+    broker.wait_for_line("more than three quarters of the memory limit of 512 MiB");
+}
+
+/// A killed broker that has run with 16 shards under the quota, and has records in its logs.
+fn killed_with_many_shards(container: &Container) -> Broker {
+    container.limit();
+    let mut broker = Broker::start_on(container.host(), &["--shards", "16"]);
+    write_records(|_| {}, &broker);
+    broker.kill();
+    broker
+}
+
+#[test]
+fn a_folder_of_more_shards_than_the_quota_opens_whole() {
+    let container = Container::new();
+    let mut broker = killed_with_many_shards(&container);
+    broker.restart_with(&[]);
+    assert_eq!(stored_shards(&broker.data_dir()), 1);
+    assert_records(|_| {}, &broker);
+}
+
+#[test]
+fn a_folder_whose_logs_cannot_be_moved_keeps_its_shards() {
+    let container = Container::new();
+    let mut broker = killed_with_many_shards(&container);
+    broker.restart();
+    assert!(broker.terminate().success());
+    // Every frame of one log is lost, and with it the knowledge of which partitions it had.
+    for file in broker.data_dir().join("wal/1/15").read_dir().unwrap() {
+        let path = file.unwrap().path();
+        if path.extension().is_some_and(|it| it == "wal") {
+            let mut bytes = fs::read(&path).unwrap();
+            bytes[4096..].fill(0);
+            fs::write(&path, bytes).unwrap();
+        }
+    }
+    if cpus().len() == 1 {
+        // The quota changes nothing, and the operator is asked to start as before.
+        return;
+    }
+    broker.restart_with(&[]);
+    broker.wait_for_line("the node keeps its 16 shards");
+    assert_eq!(stored_shards(&broker.data_dir()), 16);
+    succeeds(|_| {}, &["topic", "describe", "kept", "-b", &broker.address()]);
+}
+
+#[test]
+fn the_health_check_finds_the_port_in_the_flags_of_the_broker() {
+    let check = |broker: &Broker| {
+        run_on(|_| {}, &["doctor", "--ready", "--flags-of", &broker.process().to_string()])
+    };
+    let mut broker = Broker::start();
+    assert_eq!(check(&broker), (Some(0), "ready\n".to_owned()));
+    broker.kill();
+    let port = broker.port().to_string();
+    assert_eq!(run_on(|_| {}, &["doctor", "--ready", "--kafka-port", &port]).0, Some(1));
+
+    let mut broker = Broker::start_with(&["--http-on-kafka-port", "false"]);
+    let (code, said) = check(&broker);
+    assert!(code == Some(0) && said.contains("accepts connections"), "{said}");
+    broker.kill();
+
+    let [kafka, raft, absent] = [(); 3].map(|()| crate::support::ports::reserve());
+    let peers = format!("1@127.0.0.1:{kafka}:{raft},2@127.0.0.2:{kafka}:{absent}");
+    let flags = ["--node-id", "1", "--peers", &peers, "--kafka-port", &kafka.to_string()];
+    let waiting = Broker::begin_in(&std::env::temp_dir(), &flags);
+    waiting.wait_for_line("Waiting for quorum");
+    let (code, said) = check(&waiting);
+    assert!(code == Some(1) && said.contains("does not serve yet"), "{said}");
+}
