@@ -6,6 +6,7 @@
 # Installs, when missing: what tests/clients/lib.sh says (a Java runtime, Maven, Apache Kafka from Maven Central).
 # Both brokers end with the script; a whole run takes about three minutes. Kafka shows some changes only a while after it has
 # acknowledged them, and on a busy machine a test may ask too early. So differences count if a second run finds some too.
+# A broker of ours that ends, does not start or hangs gets no second run.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 binary=${1:?usage: run.sh BINARY PROGRAM [SECTION…]}
@@ -33,7 +34,7 @@ options=("${settings[@]//./-}")
 kafka() { java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" "$@"; }
 ready() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# compare [SECTION…]: with two new brokers, in a process of its own.
+# compare [SECTION…]: with two new brokers, in a process of its own. Status 2 says that a second run cannot excuse the failure.
 compare() (
     folder=$(mktemp -d)
     pids=()
@@ -77,11 +78,21 @@ P
     if [ -z "$ours" ] || ! ready "$port"; then
         tail -20 "$folder/here.log" "$folder/kafka.log"
         echo "error: one of the brokers was not ready within four minutes"
+        [ -n "$ours" ] || exit 2
         exit 1
     fi
-    timeout 1200 "$program" "$port" "$ours" "$@"
+    status=0
+    timeout 1200 "$program" "$port" "$ours" "$@" || status=$?
+    if ! kill -0 "${pids[1]}" 2>/dev/null; then
+        tail -20 "$folder/here.log"
+        echo "error: our broker ended"
+        exit 2
+    fi
+    [ $status != 124 ] || { echo "error: the comparison did not end within 20 minutes"; exit 2; }
+    exit $status
 )
 
 compare "$@" && exit
+[ $? != 2 ] || exit 1
 echo "---- once more"
 compare "$@"

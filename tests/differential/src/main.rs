@@ -43,6 +43,12 @@ fn main() -> ExitCode {
         }
     };
     let wanted = &arguments[2..];
+    let sections: Vec<&str> =
+        scripts::ALL.iter().chain(scripts::SLOW).map(|(name, _)| *name).collect();
+    if let Some(unknown) = wanted.iter().find(|section| !sections.contains(&section.as_str())) {
+        eprintln!("there is no section {unknown}; the sections are: {}", sections.join(" "));
+        return ExitCode::FAILURE;
+    }
     let mut pair = Pair::new([kafka, here]);
     let slow = if wanted.is_empty() { &[] } else { scripts::SLOW };
     let (mut found, mut bad) = (0, 0);
