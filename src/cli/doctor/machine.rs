@@ -24,6 +24,16 @@ pub fn kernel() -> Check {
     Check::ok("kernel", format!("Linux {}", text_of("/proc/sys/kernel/osrelease")))
 }
 
+/// The limit is only shown: epoll locks no memory, and the check of io_uring tries whether it gets
+/// enough.
+pub fn locked_memory() -> Check {
+    let limits = text_of("/proc/self/limits");
+    let line = limits.lines().find_map(|line| line.strip_prefix("Max locked memory"));
+    let hard = line.and_then(|line| line.split_whitespace().nth(1)).unwrap_or("unknown");
+    let found = hard.parse::<u64>().map_or(hard.into(), |bytes| format!("{} KiB", bytes >> 10));
+    Check::ok("memlock", format!("{found}; the broker starts with any limit"))
+}
+
 /// Settings with which the broker runs, but which could be better.
 pub fn checks() -> Vec<Check> {
     let clocks = "/sys/devices/system/clocksource/clocksource0/current_clocksource";

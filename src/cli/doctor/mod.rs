@@ -28,7 +28,7 @@ use crate::host::backend::{self, Backend};
 use check::{Check, Verdict};
 
 /// The names of the checks in `rt`, in the order of the table.
-const PREFLIGHT: [&str; 3] = ["memlock", "open files", "cpus"];
+const PREFLIGHT: [&str; 2] = ["open files", "cpus"];
 /// A durable write that takes longer makes every acknowledgement slow.
 const SLOW_WRITE_MICROS: u128 = 10_000;
 
@@ -51,7 +51,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         eprintln!("warning: {warning}");
     }
     let (backend, limits) = (Backend::choose(config.io_backend), Batches::of(&config));
-    let mut checks = vec![machine::kernel(), io_uring(&backend)];
+    let mut checks = vec![machine::kernel(), io_uring(&backend), machine::locked_memory()];
     checks.extend(preflight(rt::preflight::limits_and_cpus()));
     let text = format!("{} ({})", limits.shards, sizing.shards.text);
     checks.extend([fit("shards", Fit { text, ..sizing.shards }), fit("memory", sizing.memory)]);
@@ -235,11 +235,11 @@ mod tests {
         };
         let checks = preflight(vec![finding]);
         let verdicts: Vec<_> = checks.iter().map(|check| check.verdict).collect();
-        assert_eq!(verdicts, [Verdict::Ok, Verdict::Fail, Verdict::Ok]);
+        assert_eq!(verdicts, [Verdict::Fail, Verdict::Ok]);
         assert_eq!(
-            table(&checks[..2]),
-            "CHECK       VERDICT  FOUND\nmemlock     ok       enough\nopen files  FAIL     only \
-             64\n\nchanges needed:\n  open files: raise it\n"
+            table(&checks),
+            "CHECK       VERDICT  FOUND\nopen files  FAIL     only 64\ncpus        ok       \
+             enough\n\nchanges needed:\n  open files: raise it\n"
         );
     }
 
