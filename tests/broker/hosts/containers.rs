@@ -105,22 +105,21 @@ fn a_folder_of_more_shards_than_the_quota_opens_whole() {
 
 #[test]
 fn a_folder_whose_logs_cannot_be_moved_keeps_its_shards() {
+    if cpus().len() == 1 {
+        return eprintln!("NOT CHECKED: no quota lowers the number of shards on a single CPU");
+    }
     let container = Container::new();
     let mut broker = killed_with_many_shards(&container);
     broker.restart();
     assert!(broker.terminate().success());
-    // Every frame of one log is lost, and with it the knowledge of which partitions it had.
-    for file in broker.data_dir().join("wal/1/15").read_dir().unwrap() {
+    // Every frame of a log that has a partition is lost.
+    for file in broker.data_dir().join("wal/1/1").read_dir().unwrap() {
         let path = file.unwrap().path();
         if path.extension().is_some_and(|it| it == "wal") {
             let mut bytes = fs::read(&path).unwrap();
             bytes[4096..].fill(0);
             fs::write(&path, bytes).unwrap();
         }
-    }
-    if cpus().len() == 1 {
-        // The quota changes nothing, and the operator is asked to start as before.
-        return;
     }
     broker.restart_with(&[]);
     broker.wait_for_line("the node keeps its 16 shards");
