@@ -13,8 +13,8 @@ use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 
 use crate::cli::client::connect::on_shard;
 use crate::cli::client::http::{self, Answer};
-use crate::cli::options;
 use crate::cli::output::print;
+use crate::cli::{self, options, order};
 use crate::config::Config;
 use crate::failure::{Exit, Failure};
 
@@ -97,10 +97,10 @@ fn broker_flags(command_line: &[u8]) -> Option<ArgMatches> {
     let words = command_line.strip_suffix(b"\0")?.split(|byte| *byte == 0);
     let words = words.map(|word| OsString::from_vec(word.to_vec()));
     let words = words.skip_while(|word| !Path::new(word).ends_with("chronik-server"));
-    let command = Command::new("broker").arg(Arg::new("command").value_parser(["standalone"]));
-    let words: Vec<_> = words.collect();
-    words.first()?;
-    options::with_options(command).try_get_matches_from(words).ok()
+    let program = cli::command();
+    let words = order::command_first(&program, words.collect()).ok()?;
+    let (command, flags) = program.try_get_matches_from(words).ok()?.remove_subcommand()?;
+    (command == "standalone").then_some(flags)
 }
 
 #[cfg(test)]
@@ -117,6 +117,7 @@ mod tests {
             "chronik-server standalone --kafka-port 7",
             "/sbin/docker-init -- /usr/local/bin/chronik-server --kafka-port=7 standalone",
             "chronik-server --kafka-port 7",
+            "chronik-server --kafka-port 7 --bootstrap standalone",
         ] {
             assert_eq!(port(line).as_deref(), Some("7"), "{line}");
         }
