@@ -10,6 +10,7 @@
 
 use crate::config::Founders;
 use crate::founding::{Founding, Mutation, Stage};
+use crate::gate::PeerState;
 use crate::peers::PeerSet;
 
 /// Fewer nodes in a directory are more likely the first part of a cluster than all of it.
@@ -57,6 +58,26 @@ impl Founding {
             true => self.named.count.max(self.rules.named_min.into()).into(),
             false => self.list.len(),
         }
+    }
+
+    /// The nodes that do not fit this node's view, as sentences for operators.
+    pub(crate) fn other_views(&self) -> Vec<String> {
+        let (count, ours) = (self.founders(), self.list);
+        let seen = self.seen.iter().filter(|_| self.is_named());
+        let texts = seen.filter_map(|(node, seen)| match self.peer_state(*node) {
+            PeerState::OtherList(theirs) => Some(format!(
+                "node {node} expects {} founding members and has found {theirs}, and this node {count} and \
+                 {ours}: no cluster is founded until all nodes read the same service records, or have the same \
+                 bootstrap_expect",
+                seen.expected
+            )),
+            PeerState::Member(_) if !ours.contains(*node) => Some(format!(
+                "node {node} belongs to a cluster, so this node founds none: add a service record for node \
+                 {node}, through which this node can join"
+            )),
+            _ => None,
+        });
+        texts.collect()
     }
 
     /// Brings the list up to date with the view.

@@ -59,16 +59,6 @@ pub(crate) enum Trouble {
         theirs: u16,
         ours: usize,
     },
-    /// It counts or has found other nodes than the directory names here.
-    OtherView {
-        node: NodeId,
-        theirs: (u16, PeerSet),
-        ours: (usize, PeerSet),
-    },
-    /// A member of a cluster calls this node, and the directory does not name it.
-    UnnamedMember {
-        node: NodeId,
-    },
     Looking {
         node: NodeId,
         theirs: PeerSet,
@@ -77,7 +67,7 @@ pub(crate) enum Trouble {
     Needed {
         node: NodeId,
     },
-    /// One of [`Gaps`](crate::Gaps).
+    /// One of [`Gaps`](crate::Gaps), or a view of the directory that differs.
     Gap {
         text: String,
     },
@@ -125,17 +115,6 @@ impl fmt::Display for Trouble {
                 f,
                 "node {node} expects {theirs} founding members, and this node {ours}: no cluster is \
                  founded until bootstrap_expect is the same on every node"
-            ),
-            Trouble::OtherView { node, theirs, ours } => write!(
-                f,
-                "node {node} expects {} founding members and has found {}, and this node {} and {}: no cluster \
-                 is founded until all nodes read the same service records, or have the same bootstrap_expect",
-                theirs.0, theirs.1, ours.0, ours.1
-            ),
-            Trouble::UnnamedMember { node } => write!(
-                f,
-                "node {node} belongs to a cluster, so this node founds none: add a service record for node \
-                 {node}, through which this node can join"
             ),
             Trouble::Looking { node, theirs, .. } if !theirs.contains(*node) => write!(
                 f,
@@ -219,17 +198,8 @@ impl Founding {
             _ => None,
         };
         let gaps = self.gaps.unknown.iter().chain(&self.gaps.unlisted).cloned();
-        let of_view = |node: NodeId| match self.peer_state(node) {
-            PeerState::OtherList(list) => {
-                let theirs = (self.seen[&node].expected, list);
-                Some(Trouble::OtherView { node, theirs, ours: (self.founders(), found) })
-            }
-            PeerState::Member(_) if !found.contains(node) => Some(Trouble::UnnamedMember { node }),
-            _ => None,
-        };
-        let views = self.seen.keys().copied().filter(|_| self.is_named()).filter_map(of_view);
-        let delays = found.iter().filter_map(delay).chain(views);
-        gaps.map(|text| Trouble::Gap { text }).chain(delays).collect()
+        let gaps = gaps.chain(self.other_views());
+        gaps.map(|text| Trouble::Gap { text }).chain(found.iter().filter_map(delay)).collect()
     }
 
     /// The problems that prevent this node, or another one, from taking part.

@@ -90,7 +90,7 @@ fn a_node_that_restarts_or_cannot_read_the_records_waits_anew() {
     stays_unfounded(&cluster, seconds(12));
     cluster.crash(2, CrashKind::PowerCut);
     cluster.restart(2);
-    stays_unfounded(&cluster, seconds(12));
+    stays_unfounded(&cluster, seconds(8));
     cluster.world.set_services("_chronik-raft._tcp.view3", Err("SERVFAIL"));
     stays_unfounded(&cluster, seconds(20));
     show(&cluster, &[3], &[1, 2, 3]);

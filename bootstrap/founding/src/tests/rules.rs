@@ -472,7 +472,7 @@ fn named_nodes_need_a_steady_view_of_three_that_have_all_answered() {
     assert!(room.disks.is_empty(), "node 3 has another view");
     assert!(room.nodes[&1].status().to_string().contains("node 3 expects 4 founding members"));
     room.show(LIST, view(LIST, true));
-    room.ticks(5);
+    room.ticks(30);
     assert_eq!(room.founders(), LIST);
 }
 

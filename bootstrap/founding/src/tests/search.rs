@@ -404,20 +404,20 @@ impl Search {
             node.hasty = self.scene.is_named() && is_new && !is_given;
             node.disk = Some(stored);
         }
-        if let Some(machine) = &mut node.machine {
-            // What has no influence must not tell states apart.
-            machine.reports = Default::default();
-            machine.failed = 0;
-            if self.scene.acquainted {
-                machine.seen.values_mut().for_each(|seen| seen.silent = 0);
-            }
-        }
-        // Only hellos tell of a view that has changed.
+        // A node whose view has changed must say so in hellos, and may lose touch with the others.
         let has_other_view = |machine: &Founding| {
             let first = self.scene.views.get(node.index).map(|views| views[0]);
             first.is_some_and(|(nodes, is_steady)| machine.named != view(nodes, is_steady))
         };
         let is_changed = node.machine.as_ref().is_some_and(has_other_view);
+        if let Some(machine) = &mut node.machine {
+            // What has no influence must not tell states apart.
+            machine.reports = Default::default();
+            machine.failed = 0;
+            if self.scene.acquainted && !is_changed {
+                machine.seen.values_mut().for_each(|seen| seen.silent = 0);
+            }
+        }
         let known = self.scene.acquainted && node.life == 0 && !is_changed;
         let hellos = to_all(effects.hello, self.scene.lists.len());
         let messages = effects.reply.into_iter().chain(effects.send.into_iter().map(|(_, m)| m));
@@ -651,20 +651,31 @@ const OVERLAPPING: Scene = Scene {
     ..SOUND
 };
 
+/// The others can found a cluster with the promise of node 3, which then sees only itself.
+const SHRINKING: Scene = Scene {
+    views: &[STEADY, STEADY, &[ALL_STEADY, (&[3], true)]],
+    named_min: 1,
+    acquainted: true,
+    ticks: [0, 0, 2],
+    crashes: [0; 3],
+    ..SOUND
+};
+
 #[test]
 fn nodes_that_a_directory_names_found_one_cluster_in_every_order_of_events() {
-    holds("a directory", Scene { views: &[STEADY; 3], ..SOUND }, 1);
-    holds("records that appear", Scene { views: &[APPEARING; 3], acquainted: true, ..SOUND }, 1);
+    holds("a directory", Scene { views: &[STEADY; 3], ..SOUND }, 7);
+    holds("records that appear", Scene { views: &[APPEARING; 3], acquainted: true, ..SOUND }, 5);
     const VANISHING: &[View] = &[ALL_STEADY, (&[1, 2], true)];
-    holds("records that vanish", Scene { views: &[VANISHING; 3], acquainted: true, ..SOUND }, 1);
+    holds("records that vanish", Scene { views: &[VANISHING; 3], acquainted: true, ..SOUND }, 4);
 }
 
 #[test]
 fn views_that_change_during_a_ballot_lead_to_one_cluster() {
     const GROWING: &[View] = &[(&[1, 2], true), ALL_STEADY];
     let growing = Scene { views: &[GROWING; 3], named_min: 2, acquainted: true, ..SOUND };
-    holds("records that grow", growing, 1);
-    holds("views that overlap", OVERLAPPING, 1);
+    holds("records that grow", growing, 5);
+    holds("views that overlap", OVERLAPPING, 9);
+    holds("records that shrink", SHRINKING, 9);
 }
 
 #[test]
@@ -683,7 +694,7 @@ fn a_view_that_is_not_steady_is_found() {
 
 #[test]
 fn a_list_that_shrinks_after_a_vote_is_found() {
-    finds(Scene { mutation: Some(Mutation::ListShrinks), ..OVERLAPPING }, "two clusters");
+    finds(Scene { mutation: Some(Mutation::ListShrinks), ..SHRINKING }, "two clusters");
 }
 
 #[test]
