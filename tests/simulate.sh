@@ -85,7 +85,7 @@ awk -v failed=$failed '
     / states, / { sub(/ states, .*/, ""); sub(/.* /, ""); states += $0 }
     END {
         if (states) printf "%d states%s", states, failed ? ":" : ", no violation"
-        else if (seeds) printf "%d seeds, %.1f seeds/s", seeds, seeds / (seconds + 0.001)
+        else if (seeds) printf "%d seeds, %.2f seeds/s", seeds, seeds / (seconds + 0.001)
         else printf "%d tests", tests
         print failed ? " FAILED" : ""
     }' "$log.all"
