@@ -272,8 +272,7 @@ pub async fn form(
     contacts.add(addresses.values().cloned());
     let known = stored.as_ref().and_then(Stored::cluster);
     let joined = known.filter(|cluster| !cluster.names(own, uuid)).cloned();
-    let own_address = raft_address(&config.address().host, config.address().raft_port);
-    let census = Census::new((own, NodeUuid(uuid.into_bytes())), own_address);
+    let census = Census::new((own, NodeUuid(uuid.into_bytes())), places.own().to_owned());
     let (machine, effects) = Founding::start(config, stored)?;
     let question = machine.message(own, Body::Admit);
     let formed = |cluster: Cluster, admitted| {
@@ -450,6 +449,8 @@ impl Driver {
             Input::Missed(method, reason) => self.places.missed(method, reason),
             Input::Found(method, addresses) => {
                 self.places.found(method, addresses);
+                // The former address of a node that has moved would overrule its registration.
+                self.note_found();
                 self.update(machine);
                 return machine.look_again();
             }

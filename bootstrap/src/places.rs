@@ -109,6 +109,11 @@ impl Places {
         }
     }
 
+    /// The address that this node tells the others.
+    pub fn own(&self) -> &str {
+        &self.own
+    }
+
     /// Adds a method. As long as it has found nothing, this node founds no cluster.
     pub fn search(&mut self, method: &'static str, search: Search) {
         self.contacts.replace(method, search.addresses.clone());

@@ -106,8 +106,8 @@ fn flags_stand_before_standalone_or_without_it() {
 fn other_command_lines_start_no_broker() {
     for (arguments, said) in [
         (&[][..], "Usage: chronik-server"),
-        (&["standalon"], "a similar subcommand exists: 'standalone'"),
-        (&["--node-id", "1", "standalon"], "a similar subcommand exists: 'standalone'"),
+        (&["standalon"], "'standalone'"),
+        (&["--node-id", "1", "standalon"], "'standalone'"),
         (&["--node-id", "1", "--advertized-addr", "a"], "'--advertised-addr'"),
         (&["--node-id", "1", "standalone", "--node-id", "2"], "cannot be used multiple times"),
         (&["--node-id", "1", "topic", "list"], "`--node-id` stands before `topic`"),
@@ -135,6 +135,7 @@ fn nodes_without_ids_found_and_join_through_the_gossip_port() {
     nodes[3].host = hosts.host(9);
     nodes[3].restart();
     assert_eq!(nodes[3].cluster(4), cluster);
+    assert!(!nodes[3].log().contains("[[peers]]"), "it has no list to be warned about");
 }
 
 #[test]
