@@ -3,56 +3,72 @@
 //! machine allows it.
 
 use std::cell::{Cell, RefCell};
+use std::future::Future;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use chronik_rt::uring::{launch_on, run_one, run_one_on, Options};
 use chronik_rt::{
-    either, join_all, Either, FileOptions, ListenOptions, Semaphore, Shard, Stream, BLOCK_BYTES,
+    either, join_all, Either, FileOptions, IoBackend, ListenOptions, Semaphore, Shard, Stream,
+    BLOCK_BYTES,
 };
 
 /// Runs a case on every backend.
 macro_rules! conform {
     ($($case:ident),* $(,)?) => {
+        /// Boxed, so that each case is compiled once.
+        mod cases {
+            $(pub const fn $case() -> super::Case {
+                |shard, path| Box::pin(super::$case(shard, path))
+            })*
+        }
         mod simulated {
             $(#[test]
             fn $case() {
-                for seed in 0..10 {
-                    chronik_rt::sim::run(seed, |shard| super::$case(shard, "/data".into()));
-                }
+                super::simulate(super::cases::$case());
             })*
         }
         mod preferred {
             $(#[test]
             fn $case() {
-                let dir = super::folder();
-                let path = dir.path().to_owned();
-                chronik_rt::uring::run_one(move |shard| super::$case(shard, path));
+                super::on_linux(None, super::cases::$case());
             })*
         }
         mod epoll {
             $(#[test]
             fn $case() {
-                let dir = super::folder();
-                let (epoll, path) = (chronik_rt::IoBackend::Epoll, dir.path().to_owned());
-                chronik_rt::uring::run_one_on(epoll, move |shard| super::$case(shard, path));
+                super::on_linux(Some(super::IoBackend::Epoll), super::cases::$case());
             })*
         }
     };
 }
 
-/// Not on tmpfs, which does not support direct I/O.
-fn folder() -> tempfile::TempDir {
-    tempfile::Builder::new().tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("temporary directory")
+type Case = fn(Shard, PathBuf) -> Pin<Box<dyn Future<Output = ()>>>;
+
+fn simulate(case: Case) {
+    for seed in 0..10 {
+        chronik_rt::sim::run(seed, move |shard| case(shard, "/data".into()));
+    }
+}
+
+fn on_linux(backend: Option<IoBackend>, case: Case) {
+    // Not on tmpfs, which does not support direct I/O.
+    let root = env!("CARGO_TARGET_TMPDIR");
+    let dir = tempfile::Builder::new().tempdir_in(root).expect("temporary directory");
+    let path = dir.path().to_owned();
+    let main = move |shard| case(shard, path);
+    match backend {
+        Some(backend) => run_one_on(backend, main),
+        None => run_one(main),
+    }
 }
 
 #[test]
 fn io_uring_is_preferred_and_epoll_is_the_fallback() {
-    use chronik_rt::uring::{launch_on, run_one, Options};
-    use chronik_rt::IoBackend;
-
     let obstacle = chronik_rt::preflight::io_uring_obstacle();
     let expected = if obstacle.is_some() { IoBackend::Epoll } else { IoBackend::IoUring };
     assert_eq!(run_one(|shard| async move { shard.io_backend() }), Some(expected));

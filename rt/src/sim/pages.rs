@@ -66,7 +66,7 @@ impl Pages {
             let take = (PAGE_BYTES as usize - within).min(bytes.len() - done);
             let part = &bytes[done..done + take];
             let zero = &self.zero;
-            if take == PAGE_BYTES as usize && part.iter().all(|byte| *byte == 0) {
+            if part == &zero[..] {
                 self.pages.insert(page, Rc::clone(zero));
             } else {
                 let slot = self.pages.entry(page).or_insert_with(|| Rc::clone(zero));
