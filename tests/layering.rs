@@ -15,7 +15,8 @@ use text::{code_only, functions, line_of, mentions, shipped};
 
 /// Each crate, and the crates of ours that it may name.
 const EDGES: &[(&str, &[&str])] = &[
-    ("rt", &[]),
+    ("rt/dns", &[]),
+    ("rt", &["dns"]),
     ("wal", &["rt"]),
     ("raft/proto", &[]),
     ("raft", &["rt", "wal", "raft-proto"]),

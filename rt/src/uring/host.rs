@@ -12,7 +12,7 @@ use super::ring::Ring;
 use super::{IoBackend, Node};
 use crate::error::BlockingError;
 use crate::linux::background::Background;
-use crate::linux::{clock, services};
+use crate::linux::clock;
 use crate::services::Services;
 use crate::Instant;
 
@@ -96,8 +96,9 @@ impl Host {
         server: Option<SocketAddr>,
     ) -> io::Result<Services> {
         let name = name.to_owned();
-        let found = self.node.names.run_if_awaited(move || services::look_up(&name, server)).await;
-        found.unwrap_or_else(|error| Err(io::Error::other(error)))
+        let found = self.node.names.run_if_awaited(move || dns::look_up(&name, server)).await;
+        let (found, ttl) = found.map_err(io::Error::other)??;
+        Ok(Services::new(found, ttl))
     }
 
     pub(crate) fn stop_node(&self) {

@@ -1,5 +1,7 @@
 //! Looks up service records with hickory-resolver, on a thread that may block. Nothing is cached here: whoever
 //! asks decides when to ask again.
+//!
+//! This is a crate of its own so that the resolver's generic code is compiled without the optimisation of `rt`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,15 +13,16 @@ use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::rr::RData;
 use hickory_resolver::TokioResolver;
 
-use crate::services::Services;
-
 /// How long missing records are taken to be missing if the server does not say.
 const MISSING: Duration = Duration::from_secs(1);
 /// A server that does not answer in time is asked again, or another one.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
+/// The host and the port of each record, and for how long the answer holds.
+pub type Records = (Vec<(String, u16)>, Duration);
+
 /// Asks `server`, or those in /etc/resolv.conf.
-pub(crate) fn look_up(name: &str, server: Option<SocketAddr>) -> io::Result<Services> {
+pub fn look_up(name: &str, server: Option<SocketAddr>) -> io::Result<Records> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let resolver = resolver(server).map_err(io::Error::other)?;
@@ -27,7 +30,7 @@ pub(crate) fn look_up(name: &str, server: Option<SocketAddr>) -> io::Result<Serv
             Ok(lookup) => lookup,
             Err(NetError::Dns(DnsError::NoRecordsFound(missing))) => {
                 let ttl = missing.negative_ttl.map(|secs| Duration::from_secs(secs.into()));
-                return Ok(Services::new([], ttl.unwrap_or(MISSING)));
+                return Ok((Vec::new(), ttl.unwrap_or(MISSING)));
             }
             Err(error) => return Err(io::Error::other(error)),
         };
@@ -44,7 +47,7 @@ pub(crate) fn look_up(name: &str, server: Option<SocketAddr>) -> io::Result<Serv
             services.push((host, service.port));
         }
         let ttl = lookup.valid_until().saturating_duration_since(Instant::now());
-        Ok(Services::new(services, ttl))
+        Ok((services, ttl))
     })
 }
 
