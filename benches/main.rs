@@ -1,4 +1,4 @@
-//! Microbenchmarks: one file, one question about one part. `cargo bench` measures, `cargo test`
+//! Microbenchmarks: one file, one question about one part. `cargo bench` measures, and CI
 //! runs each once, so that none rots. A name behind `--` picks: `cargo bench --bench parts -- batch`.
 //!
 //! What runs on a shard is timed inside it. Whole brokers are measured from outside, by `perf`.
