@@ -23,6 +23,13 @@ const DEVICE_BYTES: usize = 2 << 30;
 const FRAME_MAGIC: &[u8] = b"CFRM";
 const INDEX_MAGIC: &[u8] = b"CKIX";
 const FLAGS: [&str; 4] = ["--shards", "2", "--num-partitions", "4"];
+/// Each way in which a frame becomes durable.
+const WAYS: [[&str; 4]; 4] = [
+    ["--io-backend", "auto", "--wal-sync", "dsync"],
+    ["--io-backend", "auto", "--wal-sync", "fdatasync"],
+    ["--io-backend", "epoll", "--wal-sync", "dsync"],
+    ["--io-backend", "epoll", "--wal-sync", "fdatasync"],
+];
 
 fn device(kind: &str) -> Device {
     let folder = std::env::var("CHRONIK_TEST_FOLDER");
@@ -65,9 +72,9 @@ fn power_takes_what_was_not_synced() {
 #[ignore = "needs root and devices of its own: run tests/disks.sh"]
 fn what_was_acknowledged_survives_lost_power() {
     for (seed, kind) in (0..).zip(["ext4", "xfs"]) {
-        for sync in ["dsync", "fdatasync"] {
+        for way in WAYS {
             let mut device = device(kind);
-            let mut broker = Broker::start_in(&device.disk(), &flags(&["--wal-sync", sync]));
+            let mut broker = Broker::start_in(&device.disk(), &flags(&way));
             let mut first = Topic::create(&broker, "first", &[]);
             first.produce(&broker).unwrap();
             device.cut_power();
@@ -97,9 +104,9 @@ fn what_was_acknowledged_survives_lost_power() {
 #[test]
 #[ignore = "needs root and devices of its own: run tests/disks.sh"]
 fn a_start_waits_for_the_last_write_of_a_killed_process() {
-    for sync in ["dsync", "fdatasync"] {
+    for way in WAYS {
         let device = device("ext4");
-        let mut broker = Broker::start_in(&device.disk(), &flags(&["--wal-sync", sync]));
+        let mut broker = Broker::start_in(&device.disk(), &flags(&way));
         let mut topic = Topic::create(&broker, "kept", &[]);
         topic.produce(&broker).unwrap();
         device.hold_a_write(FRAME_MAGIC);
@@ -110,7 +117,6 @@ fn a_start_waits_for_the_last_write_of_a_killed_process() {
         let mut unanswered = unanswered.unwrap();
         unanswered.stdin.take().unwrap().write_all(b"never acknowledged\n").unwrap();
         eventually("a write is under way", || device.holds());
-        broker.kill();
         unanswered.kill().unwrap();
         unanswered.wait().unwrap();
         let (released, ready) = thread::scope(|scope| {
@@ -120,12 +126,16 @@ fn a_start_waits_for_the_last_write_of_a_killed_process() {
                 device.let_go();
                 at
             });
-            broker.restart();
+            broker.kill_and_restart_at_once();
             let ready = Instant::now();
             (releases.join().unwrap(), ready)
         });
         assert!(released < ready, "the broker served while an old write was under way");
-        broker.wait_for_line("has finished the last writes of the process");
+        // On epoll the thread that writes keeps the process, and with it the lock.
+        let reasons = ["has finished the last writes of the process", "is still locked by"];
+        eventually("the start says why it waits", || {
+            reasons.iter().any(|reason| broker.log().contains(reason))
+        });
         broker.kill();
         broker.restart();
         broker.assert_alive();

@@ -220,6 +220,18 @@ impl Broker {
         (self.child, self.heard) = spawn(&self.host, folder, port, &self.arguments, &self.lines);
     }
 
+    /// SIGKILL and a new start, without waiting for the end of the old process in between. Returns
+    /// when the new one is ready.
+    pub fn kill_and_restart_at_once(&mut self) {
+        self.signal(Signal::KILL);
+        let (folder, port) = (self.folder.path(), self.port);
+        let (child, heard) = spawn(&self.host, folder, port, &self.arguments, &self.lines);
+        let mut killed = std::mem::replace(&mut self.child, child);
+        self.heard = heard;
+        self.wait_until_ready();
+        killed.wait().unwrap();
+    }
+
     /// As [`Broker::restart`]; how the process ended, if it did so instead of serving.
     pub fn try_restart(&mut self) -> Option<ExitStatus> {
         self.begin_again();
