@@ -88,7 +88,7 @@ fn flag(key: &'static Key) -> Arg {
 /// Resolves the configuration, and fits its defaults to this host.
 pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
     let mut resolved = check(sources)?;
-    let warning = data_dir::choose(&mut resolved, &sources.environment);
+    let warning = data_dir::choose(&mut resolved, &sources.environment)?;
     resolved.warnings.extend(warning);
     let root = sources.environment.get(cgroup::ROOT_VARIABLE).filter(|root| !root.is_empty());
     let limits = cgroup::Limits::read(root.map_or(Path::new("/"), Path::new));
@@ -137,7 +137,7 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
         host: host_name(),
     };
     let mut resolved = check(&sources)?;
-    if let Some(warning) = data_dir::choose(&mut resolved, &sources.environment) {
+    if let Some(warning) = data_dir::choose(&mut resolved, &sources.environment)? {
         eprintln!("warning: {warning}");
     }
     let config = resolved.config;

@@ -3,16 +3,18 @@
 //!
 //! An installation may have its records in the default folder while its file names another one: a
 //! unit or image that sets `CHRONIK_DATA_DIR` overrules the file. The node then stays where its
-//! records are, and never starts empty beside them. Only looks at the folders; it changes nothing.
+//! records are, and never starts empty beside them. If both folders hold data, nothing shows which one
+//! is right: either may be a stale or incomplete copy, or come from a start by mistake. So the operator
+//! must choose. Only looks at the folders; it changes nothing.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::path::Path;
 
 use wal::layout::WAL_FOLDER;
 
 use super::{Origin, Resolved, Value};
+use crate::failure::{Exit, Failure};
 
 /// Names the data folder for the case that no option does.
 pub const DEFAULT_VARIABLE: &str = "CHRONIK_DEFAULT_DATA_DIR";
@@ -26,7 +28,10 @@ const SIGNS_OF_DATA: [&str; 3] = ["layout", "node", WAL_FOLDER];
 
 /// Sets `data_dir` to the folder that every command uses. Returns a warning if there are records in
 /// a place where the operator may not expect them.
-pub fn choose(resolved: &mut Resolved, environment: &BTreeMap<String, String>) -> Option<String> {
+pub fn choose(
+    resolved: &mut Resolved,
+    environment: &BTreeMap<String, String>,
+) -> Result<Option<String>, Failure> {
     choose_with(resolved, environment, (Path::new(UNIT.0), Path::new(UNIT.1)))
 }
 
@@ -34,62 +39,74 @@ fn choose_with(
     resolved: &mut Resolved,
     environment: &BTreeMap<String, String>,
     (unit_file, unit_folder): (&Path, &Path),
-) -> Option<String> {
+) -> Result<Option<String>, Failure> {
     let origin = resolved.origin(KEY).clone();
     if !matches!(origin, Origin::Default | Origin::File { .. }) {
-        return None;
+        return Ok(None);
     }
     let variable = environment.get(DEFAULT_VARIABLE).filter(|folder| !folder.is_empty());
     let is_of_unit = resolved.file.as_ref().is_some_and(|file| is_same(file, unit_file));
-    let default = variable.map(Path::new).or(is_of_unit.then_some(unit_folder))?;
+    let Some(default) = variable.map(Path::new).or(is_of_unit.then_some(unit_folder)) else {
+        return Ok(None);
+    };
     let named = resolved.config.data_dir.clone();
     let mut take_default = |why: &str| {
         resolved.derive(KEY, Value::Text(default.display().to_string()), why);
     };
     if origin == Origin::Default && variable.is_some() {
         take_default(&format!("environment {DEFAULT_VARIABLE}"));
-        return None;
+        return Ok(None);
     }
     if is_same(&named, default) {
-        return None;
+        return Ok(None);
     }
     let (old, new) = (default.display(), named.display());
-    let has_data = match holds_data(default) {
+    let named_has_data = holds_data(&named).unwrap_or(false);
+    let default_has_data = match holds_data(default) {
         Ok(has_data) => has_data,
         // The start fails on this folder with the reason, which is better than an empty node.
-        Err(_) if variable.is_some() => !holds_data(&named).unwrap_or(false),
+        Err(_) if variable.is_some() => !named_has_data,
         Err(error) => {
-            return Some(format!(
+            return Ok(Some(format!(
                 "{old} may hold the records of the service, and cannot be read ({error}); this \
                  command uses {new}. Run it as the user of the service"
-            ))
+            )))
         }
     };
-    if !has_data {
-        return None;
-    }
-    let both = holds_data(&named).unwrap_or(false);
-    if origin == Origin::Default {
+    match (default_has_data, named_has_data, &origin) {
         // A broker that is not the service may run on ./data with this file.
-        if !both {
+        (false, ..) | (true, true, Origin::Default) => Ok(None),
+        (true, false, Origin::Default) => {
             take_default("the folder of the systemd unit");
+            Ok(None)
         }
-        return None;
+        (true, false, _) => {
+            take_default("it holds the records, although the file names another folder");
+            Ok(Some(format!(
+                "data_dir names {new} ({origin}), which holds no data, so the node keeps using {old}, \
+                 which holds its records. To move them: stop the broker, run `cp -a {old}/. {new}/`, and \
+                 when that has succeeded move the contents of {old} elsewhere and start the broker. To \
+                 stay, remove data_dir from the file"
+            )))
+        }
+        (true, true, _) if variable.is_some() => Err(in_both(default, &named, &origin)),
+        // Without the variable this may be a unit of the operator's own, which has always followed the file.
+        (true, true, _) => Ok(Some(format!(
+            "this command uses {new}, which data_dir names ({origin}), but {old} holds data too"
+        ))),
     }
-    if both && last_write(&named) >= last_write(default) {
-        return Some(format!(
-            "the node uses {new}, which data_dir names ({origin}), but {old} holds data too. Empty \
-             {old}: the node would return to that data if {new} were ever missing"
-        ));
-    }
-    take_default("it holds the records, although the file names another folder");
-    let (found, step) =
-        if both { ("older data", "empty the new folder, ") } else { ("no data", "") };
-    Some(format!(
-        "data_dir names {new} ({origin}), which holds {found}, so the node keeps using {old}, which \
-         holds its records. To move them: stop the broker, {step}run `cp -a {old}/. {new}/`, empty \
-         {old} when that has succeeded, and start the broker. To stay, remove data_dir from the file"
-    ))
+}
+
+fn in_both(default: &Path, named: &Path, origin: &Origin) -> Failure {
+    let (old, new) = (default.display(), named.display());
+    let message =
+        format!("two folders hold data: {new}, which data_dir names ({origin}), and the default folder {old}");
+    Failure::new(Exit::DataFolder, message)
+        .detail("`chronik-server inspect --data-dir FOLDER` shows the topics and offsets in each")
+        .hint(
+            "name the one with this node's records in CHRONIK_DATA_DIR, or move the contents of the other \
+             one elsewhere. Delete nothing until the broker serves all records",
+        )
 }
 
 fn is_same(one: &Path, other: &Path) -> bool {
@@ -110,18 +127,10 @@ fn holds_data(folder: &Path) -> std::io::Result<bool> {
     Ok(false)
 }
 
-/// When a broker last wrote to a file `wal/GENERATION/SHARD/*` of this folder. Every start does.
-fn last_write(folder: &Path) -> Option<SystemTime> {
-    let entries =
-        |folder: PathBuf| folder.read_dir().into_iter().flatten().flatten().map(|it| it.path());
-    let files = entries(folder.join(WAL_FOLDER)).flat_map(entries).flat_map(entries);
-    files.filter_map(|file| file.metadata().ok()?.modified().ok()).max()
-}
-
 #[cfg(test)]
 mod tests {
-    use std::fs::{self, File};
-    use std::time::Duration;
+    use std::fs;
+    use std::path::PathBuf;
 
     use super::*;
     use crate::config::{resolve, Sources};
@@ -143,14 +152,11 @@ mod tests {
             self.0.path().join(name)
         }
 
-        fn write_log(&self, folder: &str, at_s: u64) {
-            let logs = self.path(folder).join("wal/1/0");
-            fs::create_dir_all(&logs).unwrap();
-            let at = SystemTime::UNIX_EPOCH + Duration::from_secs(at_s);
-            File::create(logs.join("1.wal")).unwrap().set_modified(at).unwrap();
+        fn write_log(&self, folder: &str) {
+            fs::create_dir_all(self.path(folder).join("wal/1/0")).unwrap();
         }
 
-        /// The folder and the warning, with variables that name folders of this machine.
+        /// The folder and the warning, or no folder and the refusal. The variables name folders of this machine.
         fn choose(&self, variables: &[(&str, &str)]) -> (PathBuf, String) {
             let text = |folder| self.path(folder).display().to_string();
             let environment = variables.iter().map(|(name, it)| (name.to_string(), text(it)));
@@ -158,9 +164,10 @@ mod tests {
             let (environment, named) = (environment.collect(), Some(file.clone()));
             let sources = Sources { environment, file: named, ..Sources::default() };
             let mut resolved = resolve(&sources).unwrap();
-            let warning =
-                choose_with(&mut resolved, &sources.environment, (&file, &self.path("old")));
-            (resolved.config.data_dir, warning.unwrap_or_default())
+            match choose_with(&mut resolved, &sources.environment, (&file, &self.path("old"))) {
+                Ok(warning) => (resolved.config.data_dir, warning.unwrap_or_default()),
+                Err(failure) => (PathBuf::new(), failure.to_string()),
+            }
         }
 
         /// The choice of the service, with which a command in a shell must agree.
@@ -175,7 +182,7 @@ mod tests {
     fn without_the_option_the_default_folder_is_used() {
         let machine = Machine::new(None);
         assert_eq!(machine.choose(&[(DEFAULT_VARIABLE, "old")]).0, machine.path("old"));
-        machine.write_log("old", 1);
+        machine.write_log("old");
         assert_eq!(machine.chosen(), (machine.path("old"), String::new()));
     }
 
@@ -183,7 +190,7 @@ mod tests {
     fn the_file_wins_unless_the_records_are_in_the_default_folder() {
         let machine = Machine::new(Some("new"));
         assert_eq!(machine.chosen(), (machine.path("new"), String::new()));
-        machine.write_log("old", 1);
+        machine.write_log("old");
         fs::create_dir_all(machine.path("new/lost+found")).unwrap();
         let (folder, warning) = machine.chosen();
         assert_eq!(folder, machine.path("old"));
@@ -193,21 +200,22 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_copy_never_replaces_the_records() {
+    fn the_operator_chooses_if_both_folders_hold_data() {
         let machine = Machine::new(Some("new"));
-        machine.write_log("old", 10);
-        for (copied_s, chosen) in [(9, "old"), (10, "new"), (11, "new")] {
-            machine.write_log("new", copied_s);
-            let (folder, warning) = machine.chosen();
-            assert_eq!(folder, machine.path(chosen), "{copied_s}");
-            assert!(warning.to_lowercase().contains("empty "), "{warning}");
-        }
+        machine.write_log("old");
+        machine.write_log("new");
+        let (folder, refusal) = machine.choose(&[(DEFAULT_VARIABLE, "old")]);
+        assert!(folder == Path::new("") && refusal.contains("two folders hold data"), "{refusal}");
+        let variables = [(DEFAULT_VARIABLE, "old"), ("CHRONIK_DATA_DIR", "old")];
+        assert_eq!(machine.choose(&variables), (machine.path("old"), String::new()));
+        let (folder, warning) = machine.choose(&[]);
+        assert!(folder == machine.path("new") && warning.contains("holds data too"), "{warning}");
     }
 
     #[test]
     fn another_name_of_the_default_folder_is_no_second_folder() {
         let machine = Machine::new(Some("link"));
-        machine.write_log("old", 1);
+        machine.write_log("old");
         std::os::unix::fs::symlink(machine.path("old"), machine.path("link")).unwrap();
         assert_eq!(machine.chosen(), (machine.path("link"), String::new()));
     }

@@ -95,9 +95,11 @@ fn a_node_stays_with_its_records_until_they_are_moved_as_it_says() {
     let log = broker.log();
     let copy = log.split('`').find(|part| part.starts_with("cp -a ")).expect("a command");
     assert!(Command::new("sh").args(["-c", copy]).status().unwrap().success());
-    // The copy counts even before the operator has emptied the old folder.
+    // The copy could be incomplete or stale, so the broker does not guess.
+    assert_eq!(broker.try_restart().and_then(|status| status.code()), Some(4));
+    broker.wait_for_line("two folders hold data");
+    fs::rename(&default, installation.path("elsewhere")).unwrap();
     installation.assert_commands_use(&nvme);
-    fs::remove_dir_all(&default).unwrap();
     broker.restart();
     assert_records(|_| {}, &broker);
     assert!(!default.exists());
