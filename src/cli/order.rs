@@ -20,17 +20,25 @@ pub fn command_first(
     let words: Vec<String> = arguments.iter().map(|it| it.to_string_lossy().into_owned()).collect();
     let broker = program.find_subcommand(BROKER).expect("the program has this command");
     let is_command = |word: &str| program.find_subcommand(word).is_some();
-    let mut at = 1;
+    // `swallowed` is a flag whose value is the name of a command, as after an empty variable in a script.
+    let (mut at, mut swallowed) = (1, None);
     while let Some(flag) = words.get(at).and_then(|word| flag_of(broker, word)) {
         let needs_value = flag.get_num_args().is_none_or(|values| values.min_values() > 0);
         let is_value = |next: &String| needs_value || !(next.starts_with('-') || is_command(next));
         let takes_next = !words[at].contains('=') && words.get(at + 1).is_some_and(is_value);
+        if takes_next && is_command(&words[at + 1]) {
+            swallowed = Some(at);
+        }
         at += 1 + usize::from(takes_next);
     }
-    if at == 1 {
+    if at == 1 && !is_mistyped_flag(&words[1..], is_command) {
         return Ok(arguments);
     }
-    match words.get(at).map(String::as_str) {
+    let next = words.get(at).map(String::as_str);
+    if let Some(at) = swallowed.filter(|_| next != Some(BROKER)) {
+        return Err(lacks_value(&words[at], &words[at + 1]));
+    }
+    match next {
         Some(BROKER) => arguments[1..=at].rotate_right(1),
         Some(other) if is_command(other) => return Err(misplaced(&words[1], other)),
         // Probably a mistyped command, for which clap has a suggestion.
@@ -46,6 +54,19 @@ fn flag_of<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
     command.get_arguments().find(|flag| {
         flag.get_long() == Some(name) || flag.get_all_aliases().is_some_and(|it| it.contains(&name))
     })
+}
+
+/// Whether the words begin with a flag and a value. The program's own flags take none, so the broker is meant.
+fn is_mistyped_flag(words: &[String], is_command: impl Fn(&str) -> bool) -> bool {
+    let Some(first) = words.first().filter(|word| word.starts_with("--")) else { return false };
+    let is_for_other = words.iter().any(|word| word != BROKER && is_command(word));
+    let is_own = ["--help", "--version"].contains(&first.as_str());
+    !is_for_other && !is_own && (words.len() > 1 || first.contains('='))
+}
+
+fn lacks_value(flag: &str, command: &str) -> Failure {
+    Failure::new(Exit::Usage, format!("`{flag}` needs a value before the command `{command}`"))
+        .hint(format!("if that word is the value, write `{flag}={command}`"))
 }
 
 fn misplaced(flag: &str, command: &str) -> Failure {
@@ -78,7 +99,8 @@ mod tests {
             ("--bootstrap standalone", "--bootstrap"),
             ("--bootstrap manual standalone", "--bootstrap manual"),
             ("--retry-join --join a standalone", "--retry-join --join a"),
-            ("--data-dir standalone", "--data-dir standalone"),
+            ("--data-dir=standalone", "--data-dir=standalone"),
+            ("--nodeid 1", "--nodeid 1"),
             ("--data-dir topic standalone", "--data-dir topic"),
             ("--log-retention-bytes -1 standalone", "--log-retention-bytes -1"),
             ("--node-id", "--node-id"),
@@ -94,6 +116,14 @@ mod tests {
             assert_eq!(ordered(line).unwrap(), line);
         }
         assert_eq!(ordered("--node-id 1 standalon").unwrap(), "standalon");
+    }
+
+    #[test]
+    fn a_flag_without_a_value_does_not_take_the_command() {
+        for line in ["--data-dir standalone", "--advertised-addr standalone --node-id 1"] {
+            let failure = ordered(line).unwrap_err();
+            assert!(failure.message.contains("needs a value"), "{failure}");
+        }
     }
 
     #[test]
