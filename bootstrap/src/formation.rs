@@ -381,7 +381,7 @@ impl Driver {
                     Some(decided) => drop(decided.send(Err(error.into()))),
                     None => {
                         let message = format!("the file `{FILE}` cannot be written: {error}");
-                        shards::disk_failure::stop(&message, error.kind())
+                        shards::disk_failure::stop(&message, &error)
                     }
                 }
                 return;

@@ -14,9 +14,9 @@ pub mod shard;
 
 pub use shard::controller::offline;
 pub use shard::controller::End;
+pub use shard::disk_failure;
 pub use shard::membership::removal;
 pub use shard::nodes::orders;
 pub use shard::replicas::storage;
-pub use shard::disk_failure;
 pub use shard::{lifecycle, nodes, Broker, META_SHARD};
 pub use {coordinators, log, metadata};

@@ -5,21 +5,29 @@
 //! message carries a hint, by which the hook tells it from a bug. Pure, on any shard.
 
 use std::fmt::Display;
-use std::io::ErrorKind;
+use std::io::{Error, ErrorKind};
 
 use wal::{Wal, WalError};
 
 const HINT: &str = "\n  hint: ";
+const ENFILE: i32 = 23;
+const EMFILE: i32 = 24;
 
-/// Panics with `message` and the hint for an error of this kind.
-pub fn stop(message: &dyn Display, kind: ErrorKind) -> ! {
-    panic!("{message}{HINT}{}", hint(kind));
+/// Panics with `message` and the hint for this error.
+pub fn stop(message: &dyn Display, error: &Error) -> ! {
+    stop_for(message, error.kind(), rt::os_code(error))
+}
+
+fn stop_for(message: &dyn Display, kind: ErrorKind, code: Option<i32>) -> ! {
+    // These two have no `ErrorKind`.
+    let lacks_files = matches!(code, Some(ENFILE | EMFILE));
+    panic!("{message}{HINT}{}", if lacks_files { FILES } else { hint(kind) });
 }
 
 /// Panics with `message`: as [`stop`] does if the log has failed on its disk, and else as for a bug.
 pub(crate) fn stop_with_log(message: &dyn Display, wal: &Wal) -> ! {
     match wal.poisoned() {
-        Some(WalError::Poisoned(error)) => stop(message, error.kind()),
+        Some(WalError::Poisoned(error)) => stop_for(message, error.kind(), error.code()),
         _ => panic!("{message}"),
     }
 }
@@ -39,7 +47,10 @@ pub fn hint(kind: ErrorKind) -> &'static str {
     }
 }
 
-const HINTS: [&str; 4] = [FULL, QUOTA, READ_ONLY, BROKEN];
+const HINTS: [&str; 5] = [FILES, FULL, QUOTA, READ_ONLY, BROKEN];
+const FILES: &str =
+    "the broker may open no more files. Raise the limit (LimitNOFILE= in the systemd \
+    unit, `ulimit -n` in a shell, `--ulimit nofile=` for Docker), and start the broker again";
 const FULL: &str = "the disk of the data folder is full. The log's files are allocated in advance, but \
     btrfs, ZFS and thin volumes need free space even to overwrite them. Free some space (snapshots \
     hold it too) or enlarge the disk, and start the broker again. Delete nothing in the data folder. \
@@ -57,17 +68,15 @@ const BROKEN: &str = "the disk or the file system of the data folder has failed.
 
 #[cfg(test)]
 mod tests {
-    use std::io::Error;
-
     use super::*;
 
     #[test]
     fn each_failure_of_a_disk_is_told_from_a_bug_and_has_its_own_hint() {
         // ENOSPC, EDQUOT, EROFS and EIO.
-        for (code, says) in [(28, "is full"), (122, "quota"), (30, "read-only"), (5, "has failed")]
-        {
-            let kind = Error::from_raw_os_error(code).kind();
-            let panic = std::panic::catch_unwind(|| stop(&"cannot write", kind)).unwrap_err();
+        let of_disk = [(28, "is full"), (122, "quota"), (30, "read-only"), (5, "has failed")];
+        for (code, says) in of_disk.into_iter().chain([(EMFILE, "LimitNOFILE")]) {
+            let fail = || stop(&"cannot write", &Error::from_raw_os_error(code));
+            let panic = std::panic::catch_unwind(fail).unwrap_err();
             let (message, hint) = explained(panic.downcast_ref::<String>().unwrap()).unwrap();
             assert_eq!(message, "cannot write");
             assert!(hint.contains(says), "{code}: {hint}");

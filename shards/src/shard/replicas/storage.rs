@@ -135,7 +135,7 @@ async fn run(flusher: Flusher, wal: Wal) {
     }
     let message = format!("cannot write segments: {error}");
     match error {
-        FlushError::Poisoned(error) => disk_failure::stop(&message, error.kind()),
+        FlushError::Poisoned(error) => disk_failure::stop(&message, &error),
         _ => disk_failure::stop_with_log(&message, &wal),
     }
 }
