@@ -160,19 +160,24 @@ impl replication::Founding for Inbox {
 /// The other nodes of that cluster still look for it, so it listens to them first.
 async fn listen(
     shard: &Shard,
+    inbox: &Inbox,
     inputs: &mut channel::Receiver<Input>,
 ) -> Result<(), FormationError> {
-    let until = shard.now() + LISTEN_TIME;
-    loop {
-        match rt::either(inputs.recv(), shard.sleep_until(until)).await {
-            rt::Either::Left(Some(Input::Member(node))) => {
-                return Err(FormationError::KnownTo(node));
-            }
-            // This question gets no answer: its sender repeats it.
-            rt::Either::Left(Some(_)) => {}
-            rt::Either::Left(None) | rt::Either::Right(()) => return Ok(()),
+    let (until, mut kept) = (shard.now() + LISTEN_TIME, Vec::new());
+    while let rt::Either::Left(Some(input)) =
+        rt::either(inputs.recv(), shard.sleep_until(until)).await
+    {
+        match input {
+            Input::Member(node) => return Err(FormationError::KnownTo(node)),
+            // These get no answer: their senders repeat them.
+            Input::Question(..) | Input::Order(..) => {}
+            // Methods of discovery report each finding only once.
+            other => kept.push(other),
         }
     }
+    // The channel is empty now, so they keep their order.
+    kept.into_iter().for_each(|input| inbox.send(input));
+    Ok(())
 }
 
 impl Inbox {
@@ -261,7 +266,7 @@ pub async fn form(
 ) -> Result<Formed, FormationError> {
     let Knowledge { config, stored, places, has_metadata } = knowledge;
     if founds_alone(&config) && stored.is_none() {
-        listen(shard, &mut inputs).await?;
+        listen(shard, &inbox, &mut inputs).await?;
     }
     let (own, uuid, founders) = (config.node, config.uuid, config.founders);
     let others = config.peers.iter().filter(|peer| peer.node != own);

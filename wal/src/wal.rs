@@ -49,12 +49,7 @@ impl Wal {
     /// Recovers the log in `dir` and opens it. Everything that it returns is durable.
     ///
     /// The future is boxed, so that recovery is compiled here, and not in each crate that calls it.
-    pub fn open(
-        shard: &Shard,
-        dir: Dir,
-        options: WalOptions,
-        identity: Identity,
-    ) -> Opening<'_> {
+    pub fn open(shard: &Shard, dir: Dir, options: WalOptions, identity: Identity) -> Opening<'_> {
         Box::pin(recover::open(shard, dir, options, identity))
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rt::sim::{for_seeds, CrashKind};
-use shards::config::{DiscoveryOptions, GossipOptions, Method, Options};
+use shards::config::{Bootstrap, DiscoveryOptions, GossipOptions, Method, Options};
 
 use crate::cluster::ground::{joining, Cluster};
 
@@ -43,6 +43,22 @@ fn nodes_found_and_join_in_any_order_and_after_a_power_cut() {
         cluster.await_starts(2);
         cluster.id();
     });
+}
+
+/// Gossip finds the others while the first node still listens for a cluster that knows it.
+#[test]
+fn a_node_that_founds_alone_keeps_what_gossip_finds_meanwhile() {
+    let options = |node, _| {
+        if node > 1 {
+            return told(node, &[1], 0, 9093);
+        }
+        let mut options = told(1, &[2, 3], 1, 9093);
+        options.cluster.as_mut().expect("a member").bootstrap = Bootstrap::Alone;
+        options
+    };
+    let cluster = Cluster::with_options(4, &[Duration::ZERO; 3], options);
+    cluster.await_starts(1);
+    cluster.id();
 }
 
 #[test]
