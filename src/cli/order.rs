@@ -31,7 +31,7 @@ pub fn command_first(
         }
         at += 1 + usize::from(takes_next);
     }
-    if at == 1 && !is_mistyped_flag(&words[1..], is_command) {
+    if at == 1 && !is_mistyped_flag(words.get(1..).unwrap_or_default(), is_command) {
         return Ok(arguments);
     }
     let next = words.get(at).map(String::as_str);
