@@ -16,12 +16,10 @@ mod secrets;
 use std::process::ExitCode;
 
 use failure::{Exit, Failure};
+use heap as _;
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("chronik-server runs on Linux only");
-
-#[global_allocator]
-static ALLOCATOR: rt::Allocator = rt::Allocator;
 
 fn main() -> ExitCode {
     rt::restrict_huge_pages();

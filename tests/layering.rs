@@ -48,6 +48,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "registries",
         ],
     ),
+    ("src/heap", &["rt"]),
+    ("src/lines", &["net"]),
     ("perf", &["net", "rt", "security"]),
     ("tests/differential", &[]),
     ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "bootstrap"]),
@@ -68,7 +70,19 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     (
         ".",
-        &["rt", "security", "wal", "raft", "net", "replication", "shards", "founding", "bootstrap"],
+        &[
+            "rt",
+            "security",
+            "wal",
+            "raft",
+            "net",
+            "replication",
+            "shards",
+            "founding",
+            "bootstrap",
+            "heap",
+            "lines",
+        ],
     ),
 ];
 

@@ -5,17 +5,15 @@
 //! records.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{BrokerId, FetchRequest};
-use net::batch::{BatchError, Batches};
-use net::compress::DECOMPRESSED_MAX_BYTES;
-use net::records::{DecompressedRecords, Record};
+use lines::output::{Enough, Fetched, Format, Place, Problem};
 use net::ErrorCode;
 use rt::thread_channel::{channel, ThreadReceiver};
 
@@ -167,45 +165,6 @@ impl Job {
     }
 }
 
-/// How a record becomes a line.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Format {
-    separator: Option<String>,
-    position: bool,
-}
-
-impl Format {
-    /// Prints bytes unchanged, and `null` for null, like Kafka's own tool.
-    fn write(&self, out: &mut impl Write, partition: i32, record: &Record<'_>) -> io::Result<()> {
-        if self.position {
-            write!(out, "{partition}\t{}\t{}\t", record.offset, record.timestamp)?;
-        }
-        if let Some(separator) = &self.separator {
-            out.write_all(record.key.unwrap_or(b"null"))?;
-            out.write_all(separator.as_bytes())?;
-        }
-        out.write_all(record.value.unwrap_or(b"null"))?;
-        out.write_all(b"\n")
-    }
-}
-
-/// The position of the command in one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
-    next: i64,
-    /// Where to stop, if anywhere.
-    end: Option<i64>,
-}
-
-impl Place {
-    fn is_done(&self) -> bool {
-        self.end.is_some_and(|end| self.next >= end)
-    }
-}
-
-/// Reading ends without a failure: the reader of the output has gone, or all records are printed.
-struct Enough;
-
 struct Reader {
     session: Session,
     job: Job,
@@ -347,13 +306,9 @@ impl Reader {
         checked(&what, data.error_code, None)?;
         let Some(place) = self.positions.get_mut(&number) else { return Ok(Ok(())) };
         let records = data.records.unwrap_or_default();
-        let mut out = BufWriter::with_capacity(256 * 1024, io::stdout().lock());
         let aborted = data.aborted_transactions.unwrap_or_default();
-        let printed = print_batches(records, aborted, place, &mut self.left, |record| {
-            self.job.format.write(&mut out, number, record)
-        });
-        let flushed = out.flush();
-        match printed.and_then(|ended| flushed.map(|()| ended).map_err(Problem::Output)) {
+        let fetched = Fetched { partition: number, records, aborted };
+        match self.job.format.print(fetched, place, &mut self.left, &mut io::stdout().lock()) {
             Ok(ended) => Ok(ended),
             Err(Problem::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 Ok(Err(Enough))
@@ -363,70 +318,8 @@ impl Reader {
     }
 }
 
-/// Why records were not printed.
-#[derive(Debug, thiserror::Error)]
-enum Problem {
-    #[error("standard output: {0}")]
-    Output(io::Error),
-    #[error("a batch cannot be read: {0}")]
-    Batch(#[from] BatchError),
-    #[error("a record cannot be read: {0}")]
-    Record(#[from] net::records::RecordError),
-}
-
-/// Prints the records from the given place on, and advances it. A fetch returns complete batches,
-/// so it may begin with records before the place, and may end within a batch. Leaves out the
-/// `aborted` transactions, each of which ends at the next marker of its producer.
-fn print_batches(
-    records: bytes::Bytes,
-    mut aborted: Vec<AbortedTransaction>,
-    place: &mut Place,
-    left: &mut Option<u64>,
-    mut print: impl FnMut(&Record<'_>) -> io::Result<()>,
-) -> Result<Result<(), Enough>, Problem> {
-    for batch in Batches::new(records) {
-        let batch = match batch {
-            Ok(batch) => batch,
-            Err(BatchError::Truncated) => break,
-            Err(error) => return Err(error.into()),
-        };
-        batch.check_crc()?;
-        let header = &batch.header;
-        let has_batch = |it: &AbortedTransaction| {
-            header.is_transactional()
-                && *it.producer_id == header.producer_id
-                && it.first_offset <= header.base_offset
-        };
-        if header.is_control() {
-            aborted.retain(|it| !has_batch(it));
-        } else if !aborted.iter().any(has_batch) {
-            for record in &DecompressedRecords::new(&batch, DECOMPRESSED_MAX_BYTES)? {
-                let record = record?;
-                let wanted =
-                    record.offset >= place.next && place.end.is_none_or(|end| record.offset < end);
-                if !wanted {
-                    continue;
-                }
-                print(&record).map_err(Problem::Output)?;
-                place.next = record.offset + 1;
-                if let Some(left) = left {
-                    *left -= 1;
-                    if *left == 0 {
-                        return Ok(Err(Enough));
-                    }
-                }
-            }
-        }
-        place.next = place.next.max(batch.header.next_offset());
-    }
-    Ok(Ok(()))
-}
-
 #[cfg(test)]
 mod tests {
-    use net::builder::BatchBuilder;
-    use net::compress::Codec;
-
     use super::*;
 
     fn job(arguments: &[&str]) -> Result<Job, clap::Error> {
@@ -442,44 +335,5 @@ mod tests {
         assert_eq!((asked.offset, asked.partition), (Some(3), Some(0)));
         assert_eq!((asked.until_end, asked.count), (true, Some(2)));
         assert!(!job(&["t"]).unwrap().until_end);
-    }
-
-    fn two_batches() -> bytes::Bytes {
-        let batch = |base, codec| {
-            let builder = BatchBuilder::new().base_offset(base).codec(codec);
-            let builder = builder.record(7, Some(b"k"), Some(b"a")).record(8, None, Some(b"b"));
-            builder.build().unwrap().bytes
-        };
-        let mut bytes = batch(10, Codec::None).to_vec();
-        bytes.extend_from_slice(&batch(12, Codec::Zstd));
-        bytes.into()
-    }
-
-    fn printed(place: &mut Place, left: &mut Option<u64>, bytes: bytes::Bytes) -> String {
-        let format = Format { separator: Some("=".into()), position: true };
-        let mut out = Vec::new();
-        let write = |record: &Record<'_>| format.write(&mut out, 4, record);
-        let _ = print_batches(bytes, Vec::new(), place, left, write).unwrap();
-        String::from_utf8(out).unwrap()
-    }
-
-    #[test]
-    fn records_are_printed_from_the_start_offset_to_the_end() {
-        let mut place = Place { next: 11, end: Some(13) };
-        let lines = printed(&mut place, &mut None, two_batches());
-        assert_eq!(lines, "4\t11\t8\tnull=b\n4\t12\t7\tk=a\n");
-        assert!(place.is_done());
-    }
-
-    #[test]
-    fn the_count_and_an_incomplete_batch_end_the_output() {
-        let mut place = Place { next: 0, end: None };
-        assert_eq!(printed(&mut place, &mut Some(1), two_batches()), "4\t10\t7\tk=a\n");
-        assert_eq!(place.next, 11);
-        let bytes = two_batches();
-        let cut = bytes.slice(..bytes.len() - 1);
-        let mut place = Place { next: 0, end: None };
-        assert_eq!(printed(&mut place, &mut None, cut).lines().count(), 2);
-        assert_eq!(place.next, 12);
     }
 }

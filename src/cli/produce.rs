@@ -6,7 +6,7 @@
 //! after an error that means that it was not stored. So no record is written twice.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, Read, Stdin};
+use std::io::{self, BufReader, Stdin};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use clap::{value_parser, Arg, ArgMatches, Command};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProducerId};
+use lines::input::{read_lines, Lines, NoKey, Packing, Spread};
 use net::builder::BatchBuilder;
 use net::compress::Codec;
 use net::ErrorCode;
@@ -25,11 +26,6 @@ use super::client::connect::{
 };
 use crate::failure::{Exit, Failure};
 
-/// Lines are collected up to this size, which is below the default limit of a batch (1,048,588
-/// bytes).
-const BATCH_BYTES: usize = 512 * 1024;
-/// A longer line is assumed to be a mistake.
-const LINE_MAX_BYTES: usize = 64 << 20;
 /// Brokers close idle connections, by default after 10 minutes. The command reconnects if it has had
 /// nothing to write for this time.
 const IDLE: Duration = Duration::from_secs(60);
@@ -147,7 +143,7 @@ async fn produce(session: Session, job: Job) -> Result<(), Failure> {
 async fn next_lines(
     shard: &Shard,
     mut input: BufReader<Stdin>,
-) -> Result<(Vec<Vec<u8>>, BufReader<Stdin>), Failure> {
+) -> Result<(Lines, BufReader<Stdin>), Failure> {
     let unreadable = |error: &dyn std::fmt::Display| {
         Failure::new(Exit::Failed, format!("standard input: {error}"))
     };
@@ -157,29 +153,6 @@ async fn next_lines(
     });
     let (lines, input) = read.await.map_err(|error| unreadable(&error))?;
     Ok((lines.map_err(|error| unreadable(&error))?, input))
-}
-
-/// Waits for a line, and reads the other available lines too. Empty at the end of the input.
-fn read_lines(input: &mut BufReader<impl Read>) -> io::Result<Vec<Vec<u8>>> {
-    let (mut lines, mut bytes) = (Vec::new(), 0);
-    loop {
-        let mut line = Vec::new();
-        let limit = LINE_MAX_BYTES as u64 + 1;
-        if input.by_ref().take(limit).read_until(b'\n', &mut line)? == 0 {
-            return Ok(lines);
-        }
-        if line.pop_if(|last| *last == b'\n').is_some() {
-            line.pop_if(|last| *last == b'\r');
-        } else if line.len() > LINE_MAX_BYTES {
-            let message = format!("a line is longer than {LINE_MAX_BYTES} bytes");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        }
-        bytes += line.len();
-        lines.push(line);
-        if bytes >= BATCH_BYTES || !input.buffer().contains(&b'\n') {
-            return Ok(lines);
-        }
-    }
 }
 
 /// The partitions of the topic, and who leads them.
@@ -287,37 +260,32 @@ impl Writer {
         }
     }
 
-    async fn write(&mut self, lines: Vec<Vec<u8>>) -> Result<(), Failure> {
-        let mut batches: BTreeMap<i32, BatchBuilder> = BTreeMap::new();
-        let now = self.session.shard().wall_ms();
+    async fn write(&mut self, mut lines: Lines) -> Result<(), Failure> {
+        let now_ms = self.session.shard().wall_ms();
         self.turn += 1;
-        for line in &lines {
-            let number = self.written + batches.values().map(count).sum::<u64>() + 1;
-            let (key, value) = split(line, self.job.separator.as_deref(), number)?;
-            let partition = self.partition(key);
-            let full = batches
-                .get(&partition)
-                .is_some_and(|batch| batch.size_bytes() + line.len() > BATCH_BYTES);
-            if full {
-                self.flush(std::mem::take(&mut batches)).await?;
-            }
-            let batch = batches.entry(partition).or_insert_with(|| self.batch(partition));
-            batch.push(now, key, Some(value), &[]);
+        while !lines.is_empty() {
+            let (separator, spread) = (self.job.separator.as_deref(), self.spread());
+            let packing = Packing { separator, spread, now_ms };
+            let batches = packing.pack(&mut lines, &|partition| self.batch(partition));
+            let batches = batches.map_err(|no_key| self.without_key(no_key))?;
+            self.flush(batches).await?;
         }
-        self.flush(batches).await
+        Ok(())
     }
 
-    fn partition(&self, key: Option<&[u8]>) -> i32 {
-        let by_key = |key| {
-            let partitions = self.layout.leaders.len().max(1);
-            ((murmur2(key) & 0x7fff_ffff) as usize % partitions) as i32
-        };
-        let in_turn = || {
-            let led = self.layout.leaders.iter().filter(|(_, leader)| **leader >= 0);
-            let led: Vec<i32> = led.map(|(number, _)| *number).collect();
-            led.get(self.turn % led.len().max(1)).copied().unwrap_or_default()
-        };
-        self.job.partition.unwrap_or_else(|| key.map_or_else(in_turn, by_key))
+    fn spread(&self) -> Spread {
+        let led = self.layout.leaders.iter().filter(|(_, leader)| **leader >= 0);
+        let led: Vec<i32> = led.map(|(number, _)| *number).collect();
+        let keyless = led.get(self.turn % led.len().max(1)).copied().unwrap_or_default();
+        let by_key = Spread::ByKey { partitions: self.layout.leaders.len(), keyless };
+        self.job.partition.map_or(by_key, Spread::Only)
+    }
+
+    fn without_key(&self, NoKey { lines_before }: NoKey) -> Failure {
+        let number = self.written + lines_before + 1;
+        let separator = String::from_utf8_lossy(self.job.separator.as_deref().unwrap_or_default());
+        Failure::new(Exit::Failed, format!("line {number} has no `{separator}` after its key"))
+            .hint("earlier lines may have been written; this line and later ones were not")
     }
 
     /// An empty batch for a partition, which has no other one under way.
@@ -452,10 +420,6 @@ impl Writer {
     }
 }
 
-fn count(batch: &BatchBuilder) -> u64 {
-    u64::try_from(batch.record_count()).unwrap_or_default()
-}
-
 fn layout(topic: &MetadataResponseTopic) -> Layout {
     let leader =
         |partition: &kafka_protocol::messages::metadata_response::MetadataResponsePartition| {
@@ -485,46 +449,6 @@ fn is_doubtful(code: i16) -> bool {
     ErrorCode::from_code(code).is_some_and(|code| doubtful.contains(&code))
 }
 
-/// Key and value of a line.
-fn split<'a>(
-    line: &'a [u8],
-    separator: Option<&[u8]>,
-    number: u64,
-) -> Result<(Option<&'a [u8]>, &'a [u8]), Failure> {
-    let Some(separator) = separator else { return Ok((None, line)) };
-    let at = line.windows(separator.len()).position(|window| window == separator);
-    let at = at.ok_or_else(|| {
-        let separator = String::from_utf8_lossy(separator);
-        Failure::new(Exit::Failed, format!("line {number} has no `{separator}` after its key"))
-            .hint("earlier lines may have been written; this line and later ones were not")
-    })?;
-    Ok((Some(&line[..at]), &line[at + separator.len()..]))
-}
-
-/// The hash with which Kafka's clients choose the partition of a key (MurmurHash2 with Kafka's
-/// seed). So a key always gets the same partition, whichever client writes it.
-fn murmur2(key: &[u8]) -> u32 {
-    const SEED: u32 = 0x9747_b28c;
-    const MIX: u32 = 0x5bd1_e995;
-    let mut hash = SEED ^ key.len() as u32;
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        let mut k = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(MIX);
-        k ^= k >> 24;
-        hash = hash.wrapping_mul(MIX) ^ k.wrapping_mul(MIX);
-    }
-    let rest = words.remainder();
-    if !rest.is_empty() {
-        for (place, byte) in rest.iter().enumerate() {
-            hash ^= u32::from(*byte) << (8 * place);
-        }
-        hash = hash.wrapping_mul(MIX);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(MIX);
-    hash ^ (hash >> 15)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -546,42 +470,10 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_with_either_line_end_and_the_last_may_have_none() {
-        let mut input = BufReader::new(b"one\r\ntwo\n\nlast".as_slice());
-        let lines = read_lines(&mut input).unwrap();
-        assert_eq!(lines, [b"one".to_vec(), b"two".to_vec(), Vec::new()]);
-        assert_eq!(read_lines(&mut input).unwrap(), [b"last".to_vec()]);
-        assert!(read_lines(&mut input).unwrap().is_empty());
-    }
-
-    #[test]
-    fn a_key_ends_at_the_first_separator() {
-        let (key, value) = split(b"k::v::w", Some(b"::"), 1).unwrap();
-        assert_eq!((key, value), (Some(b"k".as_slice()), b"v::w".as_slice()));
-        assert!(split(b"kv", Some(b":"), 4).unwrap_err().message.contains("line 4"));
-        assert_eq!(split(b"kv", None, 1).unwrap(), (None, b"kv".as_slice()));
-    }
-
-    #[test]
     fn sequences_start_anew_after_the_last_number() {
         let mut producer = Producer { id: 1, epoch: 0, sequences: BTreeMap::new() };
         producer.written(3, i32::MAX);
         producer.written(3, 5);
         assert_eq!(producer.sequences[&3], 4);
-    }
-
-    /// Values of `org.apache.kafka.common.utils.Utils.murmur2`, from its own test.
-    #[test]
-    fn keys_get_the_same_partition_as_with_kafkas_clients() {
-        for (key, hash) in [
-            ("21", -973_932_308),
-            ("foobar", -790_332_482),
-            ("a-little-bit-long-string", -985_981_536),
-            ("a-little-bit-longer-string", -1_486_304_829),
-            ("lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971),
-            ("abc", 479_470_107),
-        ] {
-            assert_eq!(murmur2(key.as_bytes()) as i32, hash, "{key}");
-        }
     }
 }

@@ -6,6 +6,7 @@
 //! of the connection.
 
 pub mod admin;
+pub(crate) mod administration;
 mod authorization;
 pub(crate) mod broker;
 pub mod cluster;

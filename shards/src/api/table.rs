@@ -4,7 +4,7 @@
 //! `authorization/table.rs`, and its file in one of the folders beside this one.
 //! There is one table for each kind of access that a handler needs: the
 //! whole broker, its consumer groups ([`Groups`]), or its metadata ([`Admin`]). Runs on the shard
-//! of the connection.
+//! of the connection. `administration.rs` has the table of rare requests.
 
 use std::future::Future;
 
@@ -12,10 +12,7 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
 
 use super::groups::Groups;
-use super::security::delegation_tokens as tokens;
-use super::{
-    cluster, configs, error_codes, groups, records, security, topics, transactions, Admin,
-};
+use super::{cluster, configs, error_codes, groups, records, topics, transactions, Admin};
 use crate::shard::Broker;
 
 /// Starts to handle a request. For Produce, everything before its first wait is done when this
@@ -42,9 +39,6 @@ pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
         }
         RequestKind::DescribeLogDirs(body) => {
             counted(broker.clone(), key, cluster::describe_log_dirs::handle(broker, request, body))
-        }
-        other if tokens::is_served(key) && request.context.is_authenticated() => {
-            counted(broker.clone(), key, tokens::handle(broker, request, other))
         }
         other => counted(broker.clone(), key, groups_and_admin(broker, request, other)),
     }
@@ -80,7 +74,7 @@ async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -
     };
     match answer_of_metadata(&broker, context, version, body).await {
         Ok(response) => Answer::Message(response),
-        Err(_) => Answer::Close { reason: "every API in the registry has a handler" },
+        Err(body) => broker.administer(request, body).await,
     }
 }
 
@@ -157,7 +151,7 @@ async fn answer_of_transactions(
     })
 }
 
-/// Handles a request for metadata or administration; returns the body if it is another one.
+/// Handles a request that reads the metadata; returns the body if it is another one.
 pub async fn answer_of_metadata<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
@@ -169,24 +163,8 @@ pub async fn answer_of_metadata<A: Admin>(
     Ok(match body {
         Q::ApiVersions(q) => R::ApiVersions(cluster::api_versions::handle(admin, version, &q)),
         Q::Metadata(q) => R::Metadata(topics::metadata::handle(admin, context, version, q).await),
-        Q::CreateTopics(q) => {
-            R::CreateTopics(topics::create_topics::handle(admin, version, q).await)
-        }
-        Q::DeleteTopics(q) => {
-            R::DeleteTopics(topics::delete_topics::handle(admin, version, q).await)
-        }
-        Q::CreatePartitions(q) => {
-            R::CreatePartitions(topics::create_partitions::handle(admin, q).await)
-        }
         Q::DescribeConfigs(q) => {
             R::DescribeConfigs(configs::describe_configs::handle(admin, version, &q))
-        }
-        Q::AlterConfigs(q) => R::AlterConfigs(configs::alter_configs::handle(admin, q).await),
-        Q::IncrementalAlterConfigs(q) => {
-            R::IncrementalAlterConfigs(configs::incremental_alter_configs::handle(admin, q).await)
-        }
-        Q::ListConfigResources(q) => {
-            R::ListConfigResources(configs::list_config_resources::handle(admin, version, &q))
         }
         Q::DescribeCluster(q) => {
             R::DescribeCluster(cluster::describe_cluster::handle(admin, context, version, &q))
@@ -194,25 +172,6 @@ pub async fn answer_of_metadata<A: Admin>(
         Q::DescribeTopicPartitions(q) => {
             R::DescribeTopicPartitions(topics::describe_topic_partitions::handle(admin, q))
         }
-        Q::DescribeQuorum(q) => {
-            R::DescribeQuorum(cluster::describe_quorum::handle(admin, context, version, q).await)
-        }
-        Q::ElectLeaders(q) => R::ElectLeaders(topics::elect_leaders::handle(admin, q).await),
-        Q::AlterPartitionReassignments(q) => R::AlterPartitionReassignments(
-            topics::alter_partition_reassignments::handle_alter(admin, version, q).await,
-        ),
-        Q::ListPartitionReassignments(q) => R::ListPartitionReassignments(
-            topics::alter_partition_reassignments::handle_list(admin, &q),
-        ),
-        Q::UnregisterBroker(q) => {
-            R::UnregisterBroker(cluster::unregister_broker::handle(admin, &q).await)
-        }
-        Q::UpdateFeatures(q) => {
-            R::UpdateFeatures(cluster::update_features::handle(admin, version, &q))
-        }
-        other => match Box::pin(security::answer(admin, context, &other)).await {
-            Some(response) => response,
-            None => return Err(other),
-        },
+        other => return Err(other),
     })
 }

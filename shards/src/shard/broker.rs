@@ -19,7 +19,7 @@ use coordinators::transactions::runtime::Transactions;
 use metadata::{
     Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
 };
-use net::ErrorCode;
+use net::{Answer, ErrorCode, LocalFuture, Request, RequestKind};
 use raft::Groups;
 use rt::{Dir, Notify, Shard, ShardId};
 use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
@@ -45,6 +45,9 @@ pub const META_SHARD: ShardId = ShardId(0);
 pub struct Broker {
     pub(super) inner: Rc<Inner>,
 }
+
+/// The handler of rare requests (`api/administration.rs`).
+type Administration = fn(Broker, Request, RequestKind) -> LocalFuture<Answer>;
 
 /// The parts of a broker; [`crate::shard::lifecycle`] creates them.
 pub struct Parts {
@@ -79,6 +82,8 @@ pub(super) struct Inner {
     early_failures: RefCell<FailedBatches<u64>>,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
+    /// Set when that port is opened.
+    administration: Cell<Option<Administration>>,
     /// Set while the disk has too little space left for more records.
     disk_full: Cell<bool>,
     stopping: Cell<bool>,
@@ -113,12 +118,24 @@ impl Broker {
             early_failures: RefCell::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
+            administration: Cell::new(None),
             disk_full: Cell::new(false),
             stopping: Cell::new(false),
             stopped: Notify::new(),
             parts,
         };
         Broker { inner: Rc::new(inner) }
+    }
+
+    pub(crate) fn set_administration(&self, handler: Administration) {
+        self.inner.administration.set(Some(handler));
+    }
+
+    pub(crate) async fn administer(&self, request: Request, body: RequestKind) -> Answer {
+        match self.inner.administration.get() {
+            Some(handler) => handler(self.clone(), request, body).await,
+            None => Answer::Close { reason: "the Kafka port is not open yet" },
+        }
     }
 
     pub fn shard(&self) -> &Shard {

@@ -24,6 +24,7 @@ use metadata::{
 use net::ConnectionContext;
 use uuid::Uuid;
 
+use super::administration::answer_of_administration;
 use super::{Admin, Host, Leadership, Quorum, Voter};
 use crate::config::Settings;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
@@ -77,7 +78,10 @@ impl Cluster {
     }
 
     fn ask(&self, version: i16, request: impl Into<RequestKind>) -> ResponseKind {
-        run(super::table::answer_of_metadata(self, &context(), version, request.into())).unwrap()
+        let read = run(super::table::answer_of_metadata(self, &context(), version, request.into()));
+        read.unwrap_or_else(|body| {
+            run(answer_of_administration(self, &context(), version, body)).unwrap()
+        })
     }
 }
 

@@ -1,0 +1,76 @@
+//! The table of the APIs with which operators change the cluster, and of those for security.
+//!
+//! These requests are rare, and their handlers are a sixth of this crate's code. An inline function is
+//! compiled in the crate that uses it, and so is a future that it boxes. [`answer`] is used only by
+//! `listener::open`, which is inline too. So the handlers are compiled where a node is started, without
+//! optimisation. Runs on the shard of the connection.
+
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use net::{Answer, ConnectionContext, LocalFuture, Request};
+
+use super::security::delegation_tokens as tokens;
+use super::{cluster, configs, security, topics, Admin};
+use crate::shard::Broker;
+
+/// Handles a request that no other table has.
+#[inline]
+pub fn answer(broker: Broker, request: Request, body: RequestKind) -> LocalFuture<Answer> {
+    Box::pin(async move {
+        if tokens::is_served(request.api_key) && request.context.is_authenticated() {
+            return tokens::handle(broker, request, body).await;
+        }
+        match answer_of_administration(&broker, &request.context, request.version, body).await {
+            Ok(response) => Answer::Message(response),
+            Err(_) => Answer::Close { reason: "every API in the registry has a handler" },
+        }
+    })
+}
+
+/// Returns the body if the request is not one of this table.
+pub(super) async fn answer_of_administration<A: Admin>(
+    admin: &A,
+    context: &ConnectionContext,
+    version: i16,
+    body: RequestKind,
+) -> Result<ResponseKind, RequestKind> {
+    use RequestKind as Q;
+    use ResponseKind as R;
+    Ok(match body {
+        Q::CreateTopics(q) => {
+            R::CreateTopics(topics::create_topics::handle(admin, version, q).await)
+        }
+        Q::DeleteTopics(q) => {
+            R::DeleteTopics(topics::delete_topics::handle(admin, version, q).await)
+        }
+        Q::CreatePartitions(q) => {
+            R::CreatePartitions(topics::create_partitions::handle(admin, q).await)
+        }
+        Q::AlterConfigs(q) => R::AlterConfigs(configs::alter_configs::handle(admin, q).await),
+        Q::IncrementalAlterConfigs(q) => {
+            R::IncrementalAlterConfigs(configs::incremental_alter_configs::handle(admin, q).await)
+        }
+        Q::ListConfigResources(q) => {
+            R::ListConfigResources(configs::list_config_resources::handle(admin, version, &q))
+        }
+        Q::DescribeQuorum(q) => {
+            R::DescribeQuorum(cluster::describe_quorum::handle(admin, context, version, q).await)
+        }
+        Q::ElectLeaders(q) => R::ElectLeaders(topics::elect_leaders::handle(admin, q).await),
+        Q::AlterPartitionReassignments(q) => R::AlterPartitionReassignments(
+            topics::alter_partition_reassignments::handle_alter(admin, version, q).await,
+        ),
+        Q::ListPartitionReassignments(q) => R::ListPartitionReassignments(
+            topics::alter_partition_reassignments::handle_list(admin, &q),
+        ),
+        Q::UnregisterBroker(q) => {
+            R::UnregisterBroker(cluster::unregister_broker::handle(admin, &q).await)
+        }
+        Q::UpdateFeatures(q) => {
+            R::UpdateFeatures(cluster::update_features::handle(admin, version, &q))
+        }
+        other => match Box::pin(security::answer(admin, context, &other)).await {
+            Some(response) => response,
+            None => return Err(other),
+        },
+    })
+}
