@@ -18,6 +18,7 @@ pub mod listener;
 mod login;
 mod moving;
 mod pipeline;
+mod put;
 pub mod reader;
 pub mod refused;
 pub mod registry;

@@ -5,11 +5,12 @@
 //! left out, so handlers can always set all fields. Tests compare the bytes with those of the
 //! codec. Pure; on the shard of the connection.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::error::ErrorCode;
+use crate::put::Put;
 
 /// Records up to this size are copied, which is cheaper than another slice.
 const COPY_MAX_BYTES: usize = 512;

@@ -85,6 +85,7 @@ impl Shard {
     }
 
     /// Monotonic time.
+    #[inline]
     pub fn now(&self) -> Instant {
         match &self.0.backend {
             Backend::Uring(host) => host.now(),
