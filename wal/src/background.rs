@@ -170,6 +170,7 @@ fn note_full_disk(core: &Core, error: &DiskError) {
     if first {
         tracing::warn!(shard = core.shard.id().0, %error, "there is no space for further log files");
     }
+    core.change.notify_all();
 }
 
 async fn wait_for_space(core: &Rc<Core>, error: DiskError) {

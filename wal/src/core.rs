@@ -381,6 +381,11 @@ impl State {
         !self.gather.empty_switches_file() || next_is_ready()
     }
 
+    /// Whether frames wait for a file for which the disk has no space.
+    pub fn lacks_file(&self) -> bool {
+        self.disk_full && !self.files.contains_key(&self.gather.file())
+    }
+
     pub fn add_file(&mut self, file: LogFile) {
         self.files_bytes += file.header.file_bytes;
         let replaced = self.files.insert(file.header.sequence, file);

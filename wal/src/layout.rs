@@ -16,23 +16,20 @@ use rt::{Dir, FileOptions, Shard, ShardId};
 
 use crate::error::{DiskError, WalError};
 use crate::files::LogFile;
+use crate::import::Import;
 use crate::index::{log_bytes, Replica};
 use crate::options::WalOptions;
-use crate::record::{Damage, RecordClass};
+use crate::record::Damage;
 use crate::recover::fence_parts;
 use crate::recycle::{self, Live};
 use crate::replay::{self, LogFolder};
 use crate::types::{FileSequence, Identity, Owner};
-use crate::wal::Wal;
 
 const LAYOUT_FILE: &str = "layout";
 /// The folder of the logs within the data folder.
 pub const WAL_FOLDER: &str = "wal";
 const FIRST_WORDS: &str = "chronik layout ";
 const VERSION: u32 = 1;
-/// This much is copied before the copy waits until it is durable, which limits the memory that a
-/// change needs.
-const STEP_BYTES: u64 = 4 << 20;
 
 /// The contents of the layout file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,6 +154,8 @@ impl Layout {
         if self.generation > 1 && generations(data).await?.contains(&self.generation) {
             let dir = generation_dir(data, self.generation).await?;
             if !dir.exists(LAYOUT_FILE).await? {
+                // A killed process may have replaced the layout file without making that durable.
+                data.sync().await?;
                 dir.replace(LAYOUT_FILE, self.render().as_bytes()).await?;
             }
         }
@@ -207,32 +206,40 @@ impl Layout {
         options: WalOptions,
         place: impl Fn(Owner) -> ShardId,
     ) -> Result<Layout, LayoutError> {
-        let next = Layout { generation: self.generation + 1, shards, ..*self };
-        remove_leftovers(data, self.generation).await?;
+        let next = self.begin_next(data, shards).await?;
         // The new logs are written one after the other; the old ones are only read.
         let old = self.read_all(shard, data).await?;
         let live: u64 = old.iter().map(OldWal::live_bytes).sum();
         // The new log may have smaller files.
         let longest = old.iter().map(|old| old.longest_bytes).max().unwrap_or_default();
-        let options = options.fitted_to(longest);
-        // A new shard may exceed its budget; recycling reduces it later.
-        let budget_bytes = options.budget_bytes + live * 2;
-        let options = WalOptions { fill_ahead: false, budget_bytes, ..options };
         for target in 0..shards {
             let target = ShardId(target);
             let error =
                 |error| LayoutError::Wal { shard: target.0, generation: next.generation, error };
             let dir = next.wal_dir(data, target).await?;
-            let opened = Wal::open(shard, dir, options, next.identity(target)).await;
-            let (wal, _) = opened.map_err(error)?;
-            let moved = move_to(&wal, &old, |owner| place(owner) == target).await;
-            wal.stop().await;
-            moved.and_then(|()| wal.poisoned().map_or(Ok(()), Err)).map_err(error)?;
+            let opened = Import::open(shard, dir, options, next.identity(target), live, longest);
+            let import = opened.await.map_err(error)?;
+            let moved = move_to(&import, &old, |owner| place(owner) == target).await;
+            let finished = import.finish().await;
+            moved.and(finished).map_err(error)?;
         }
-        data.replace(LAYOUT_FILE, next.render().as_bytes()).await?;
-        next.replaces_others(data).await?;
-        remove_leftovers(data, next.generation).await?;
+        next.switch(data).await?;
         Ok(next)
+    }
+
+    /// Removes what exists of a later generation, and returns the layout of the next one. It does not
+    /// count before [`Self::switch`].
+    pub async fn begin_next(&self, data: &Dir, shards: u16) -> Result<Layout, LayoutError> {
+        remove_leftovers(data, self.generation).await?;
+        Ok(Layout { generation: self.generation + 1, shards, ..*self })
+    }
+
+    /// Makes this generation the current one, and removes the others. Its logs must be durable. After
+    /// an error, either generation may be the current one.
+    pub async fn switch(&self, data: &Dir) -> Result<(), LayoutError> {
+        data.replace(LAYOUT_FILE, self.render().as_bytes()).await?;
+        self.replaces_others(data).await?;
+        remove_leftovers(data, self.generation).await
     }
 
     async fn read_all(&self, shard: &Shard, data: &Dir) -> Result<Vec<OldWal>, LayoutError> {
@@ -323,40 +330,35 @@ async fn read_old(shard: &Shard, dir: &Dir, identity: Identity) -> Result<OldWal
     })
 }
 
-async fn move_to(wal: &Wal, old: &[OldWal], here: impl Fn(Owner) -> bool) -> Result<(), WalError> {
-    let mut since_wait = 0;
+async fn move_to(
+    import: &Import,
+    old: &[OldWal],
+    here: impl Fn(Owner) -> bool,
+) -> Result<(), WalError> {
     for source in old {
         for (owner, replica) in source.replicas.iter().filter(|(owner, _)| here(**owner)) {
             for live in recycle::live_of(*owner, replica) {
-                since_wait += move_record(wal, source, live).await?;
-                if since_wait >= STEP_BYTES {
-                    since_wait = 0;
-                    wal.wait_durable(wal.newest()).await?;
-                    wal.discard_frames();
-                }
+                move_record(import, source, live).await?;
             }
             if let (Some(damage), None, None) = (replica.damage(), replica.fence, replica.tombstone)
             {
-                wal.core.put(&fence_parts(*owner, damage.encode()), RecordClass::Needed)?;
+                import.put(&fence_parts(*owner, damage.encode())).await?;
             }
         }
     }
-    wal.wait_durable(wal.newest()).await?;
-    wal.discard_frames();
     Ok(())
 }
 
-async fn move_record(wal: &Wal, source: &OldWal, live: Live) -> Result<u64, WalError> {
+async fn move_record(import: &Import, source: &OldWal, live: Live) -> Result<(), WalError> {
     let body = match live.has_own_body() {
         true => Bytes::new(),
         false => {
             let file = source.files.get(&live.location.file);
             let file = file.ok_or(WalError::Gone(live.location))?;
-            recycle::read_body(&wal.core.shard, &file.file, live.location).await?
+            recycle::read_body(import.shard(), &file.file, live.location).await?
         }
     };
-    wal.core.put(&live.parts(&[&body]), RecordClass::Needed)?;
-    Ok(body.len() as u64)
+    import.put(&live.parts(&[&body])).await
 }
 
 /// The generations whose folders exist.
