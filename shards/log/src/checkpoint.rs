@@ -19,7 +19,7 @@ const FLAG_ACTIVE: u16 = 1;
 const FLAG_STATE_FILE: u16 = 2;
 /// The maximum number of epochs in a checkpoint. If there are more, the older ones are in the state
 /// file.
-pub(super) const EPOCHS_INLINE: usize = 64;
+pub const EPOCHS_INLINE: usize = 64;
 /// The maximum size of the producer state in a checkpoint. A state file needs a write and a sync
 /// for each partition and round, so partitions with only some dozens of producers do without one.
 pub const PRODUCERS_INLINE_BYTES: usize = 8 << 10;

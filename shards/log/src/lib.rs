@@ -32,7 +32,8 @@ mod types;
 mod tests;
 
 pub use checkpoint::{
-    ActiveCheckpoint, LogCheckpoint, StateFile, CHECKPOINT_MAX_BYTES, PRODUCERS_INLINE_BYTES,
+    ActiveCheckpoint, LogCheckpoint, StateFile, CHECKPOINT_MAX_BYTES, EPOCHS_INLINE,
+    PRODUCERS_INLINE_BYTES,
 };
 pub use codec::FormatError;
 pub use compaction::{

@@ -205,12 +205,27 @@ pub struct StateChunks {
 impl StateChunks {
     /// Whole blocks: a chunk for each piece of the producers' state, the epochs with the first.
     pub fn encode(&self, identity: &PartitionIdentity) -> Vec<u8> {
-        let mut epochs = &self.epochs[..];
-        let chunks = self
-            .producers
-            .iter()
-            .map(|producers| encode_chunk(identity, std::mem::take(&mut epochs), producers).0);
-        chunks.collect::<Vec<_>>().concat()
+        self.as_file(identity, 0, Index(0)).2
+    }
+
+    /// A state file with this number: what a checkpoint says of it, its name, and its bytes. The pieces
+    /// hold the changes of producers up to `producers_up_to`.
+    pub fn as_file(
+        &self,
+        identity: &PartitionIdentity,
+        number: u64,
+        producers_up_to: Index,
+    ) -> (StateFile, String, Vec<u8>) {
+        let (mut epochs, mut bytes, mut crc) = (&self.epochs[..], Vec::new(), 0);
+        for producers in &self.producers {
+            let (blocks, chunk_crc) =
+                encode_chunk(identity, std::mem::take(&mut epochs), producers);
+            bytes.extend_from_slice(&blocks);
+            crc = next_crc(crc, chunk_crc);
+        }
+        let (length, last_epoch) =
+            (bytes.len() as u64, self.epochs.last().map_or(-1, |it| it.epoch));
+        (StateFile { number, length, crc, producers_up_to, last_epoch }, state_name(number), bytes)
     }
 
     /// Decodes all chunks. If `partition` is given, they must belong to it.

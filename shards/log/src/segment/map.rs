@@ -13,7 +13,7 @@ use crate::types::{LastBatch, Offset, PartitionIdentity, Position, BARE_BODY_MAX
 
 /// "CKMP", little endian.
 pub const MAP_MAGIC: u32 = u32::from_le_bytes(*b"CKMP");
-/// The only version that is read: no release wrote an earlier one.
+/// The only version that is read here. A start migrates the maps of earlier releases.
 pub const MAP_VERSION: u16 = 4;
 const FLAG_CLOSED: u16 = 1;
 /// An entry without records, but for its body.
