@@ -32,6 +32,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
+    ("bootstrap/migration", &["rt", "wal", "raft", "shards"]),
     ("bootstrap/registries", &["rt", "net"]),
     (
         "bootstrap",
@@ -45,6 +46,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "shards",
             "founding",
             "gossip",
+            "migration",
             "registries",
         ],
     ),

@@ -10,12 +10,15 @@
 //! cluster_id = 2b1c…            the same UUID that clients see in base64url
 //! founded = true                set once the metadata group is durable
 //! metadata_replica = 65536       only if the node has joined a cluster that existed already
+//! format_level = 1              only from level 1 on
 //! crc32c = 9d3a0b17             of everything above this line
 //! ```
+//! With a format level the first line is `chronik-node 2`, so that release 26be897 refuses the folder.
 
 use std::io;
 
 use rt::{Dir, Shard};
+use shards::metadata::FORMAT_LEVEL;
 use thiserror::Error;
 use uuid::Uuid;
 use wal::layout::WAL_FOLDER;
@@ -26,8 +29,10 @@ use crate::formation;
 /// Name of the file within the data folder.
 pub const FILE: &str = "node";
 const FIRST_LINE: &str = "chronik-node 1";
+const FIRST_LINE_WITH_LEVEL: &str = "chronik-node 2";
 const FIRST_WORD: &str = "chronik-node ";
 const REPLICA: &str = "metadata_replica";
+const LEVEL: &str = "format_level";
 
 /// The identity of a node, which is known without any log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +44,8 @@ pub struct Identity {
     pub founded: bool,
     /// The replica of `__meta` with which the cluster has admitted this node; none for a founding member.
     pub metadata_replica: Option<ReplicaId>,
+    /// The cluster has reached this format level, or a higher one.
+    pub format_level: u16,
 }
 
 /// Why the data folder cannot be used by this node.
@@ -106,8 +113,14 @@ impl Identity {
             return Err(IdentityError::Missing);
         }
         let (cluster_id, metadata_replica) = (random_uuid(shard), None);
-        let identity =
-            Identity { node_id, node_uuid, cluster_id, founded: false, metadata_replica };
+        let identity = Identity {
+            node_id,
+            node_uuid,
+            cluster_id,
+            founded: false,
+            metadata_replica,
+            format_level: 0,
+        };
         identity.store(data).await?;
         Ok(identity)
     }
@@ -132,12 +145,16 @@ impl Identity {
     }
 
     fn text(&self) -> String {
+        let first = if self.format_level == 0 { FIRST_LINE } else { FIRST_LINE_WITH_LEVEL };
         let mut body = format!(
-            "{FIRST_LINE}\nnode_id = {}\nnode_uuid = {}\ncluster_id = {}\nfounded = {}\n",
+            "{first}\nnode_id = {}\nnode_uuid = {}\ncluster_id = {}\nfounded = {}\n",
             self.node_id, self.node_uuid, self.cluster_id, self.founded
         );
         if let Some(replica) = self.metadata_replica {
             body += &format!("{REPLICA} = {replica}\n");
+        }
+        if self.format_level > 0 {
+            body += &format!("{LEVEL} = {}\n", self.format_level);
         }
         let crc = crc32c::crc32c(body.as_bytes());
         format!("{body}crc32c = {crc:08x}\n")
@@ -147,7 +164,7 @@ impl Identity {
         let damaged = IdentityError::Damaged;
         let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
         let first = text.lines().next().unwrap_or_default();
-        if first != FIRST_LINE {
+        if first != FIRST_LINE && first != FIRST_LINE_WITH_LEVEL {
             return Err(match first.strip_prefix(FIRST_WORD) {
                 Some(version) => IdentityError::Newer(version.to_owned()),
                 None => damaged("its first line is unknown"),
@@ -168,7 +185,13 @@ impl Identity {
             |name: &str| Uuid::parse_str(field(name)?).map_err(|_| damaged("a UUID is malformed"));
         let replica = field(REPLICA).ok().map(str::parse).transpose();
         let replica = replica.map_err(|_| damaged("the id of a replica is no number"))?;
+        let level = if first == FIRST_LINE { "0" } else { field(LEVEL)? };
+        let format_level = level.parse().map_err(|_| damaged("the format level is no number"))?;
+        if format_level > FORMAT_LEVEL {
+            return Err(IdentityError::Newer(format!("level {format_level}")));
+        }
         Ok(Identity {
+            format_level,
             node_id: field("node_id")?.parse().map_err(|_| damaged("node_id is no number"))?,
             node_uuid: uuid("node_uuid")?,
             cluster_id: uuid("cluster_id")?,
@@ -199,6 +222,7 @@ mod tests {
             cluster_id: Uuid::from_u128(0x2222),
             founded: true,
             metadata_replica: None,
+            format_level: 0,
         }
     }
 
@@ -223,8 +247,8 @@ mod tests {
 
     #[test]
     fn a_newer_format_is_named() {
-        let error = Identity::parse(b"chronik-node 2\n").unwrap_err();
-        assert!(matches!(error, IdentityError::Newer(version) if version == "2"));
+        let error = Identity::parse(b"chronik-node 3\n").unwrap_err();
+        assert!(matches!(error, IdentityError::Newer(version) if version == "3"));
     }
 
     #[test]
@@ -256,5 +280,14 @@ mod tests {
             assert!(matches!(made.unwrap_err(), IdentityError::Missing));
             assert!(!data.exists(FILE).await.unwrap());
         });
+    }
+
+    #[test]
+    fn a_format_level_is_read_back_unless_it_is_too_high() {
+        let at = |format_level| Identity { format_level, ..identity() };
+        assert!(at(1).text().starts_with("chronik-node 2\n"));
+        assert_eq!(Identity::parse(at(1).text().as_bytes()).unwrap(), at(1));
+        let newer = Identity::parse(at(FORMAT_LEVEL + 1).text().as_bytes());
+        assert!(matches!(newer, Err(IdentityError::Newer(_))));
     }
 }

@@ -14,6 +14,7 @@ mod discovery;
 mod faults;
 mod formation;
 mod identity;
+mod level;
 mod membership;
 mod orders;
 mod places;
@@ -32,7 +33,9 @@ use rt::{Dir, Mesh, Shard, ShardId};
 use shards::config::{batches, BrokerView, FlushMode, Options};
 use shards::connections::waiting::{Reason, WaitingRoom};
 use shards::connections::{listener, users};
-use shards::metadata::{Command, Endpoint, NodeId, SubmitError, FEATURE_LEVEL};
+use shards::metadata::{
+    Command, Endpoint, Member, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, META_OWNER,
+};
 use shards::nodes::Membership;
 use shards::{lifecycle, Broker};
 use thiserror::Error;
@@ -45,6 +48,7 @@ pub use discovery::check_provider;
 pub use formation::FormationError;
 pub use identity::{Identity, IdentityError, FILE as IDENTITY_FILE};
 pub use membership::check_peers;
+pub use migration::{is_needed as needs_migration, MigrationError};
 
 /// Between two reports of a node that waits for others.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -67,6 +71,8 @@ pub enum StartError {
     #[error("write-ahead log: {0}")]
     Layout(#[from] LayoutError),
     #[error(transparent)]
+    Migration(#[from] MigrationError),
+    #[error(transparent)]
     Formation(#[from] FormationError),
     #[error(transparent)]
     Shard(#[from] lifecycle::StartError),
@@ -86,6 +92,7 @@ impl StartError {
                 matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
             }
             StartError::Layout(LayoutError::Disk(error)) => error.is_no_space(),
+            StartError::Migration(error) => error.is_no_space(),
             StartError::Wal(error) | StartError::Layout(LayoutError::Wal { error, .. }) => {
                 match error {
                     WalError::Disk(error) | WalError::Poisoned(error) => error.is_no_space(),
@@ -232,6 +239,7 @@ async fn prepare(
             (probe.flush, format!("{} us per durable 4 KiB write", probe.cost().as_micros()))
         }
     };
+    let layout = migrate(shard, data, options, &identity, layout, flush).await?;
     let layout = if layout.shards == shard.count() {
         layout
     } else {
@@ -247,6 +255,28 @@ async fn prepare(
         layout.wal_dir(data, ShardId(id)).await?;
     }
     Ok((Prepared { identity, layout, flush, cluster: None, told: Vec::new() }, cost))
+}
+
+/// Brings the folder of an earlier release to today's formats.
+async fn migrate(
+    shard: &Shard,
+    data: &Dir,
+    options: &Options,
+    identity: &Identity,
+    layout: Layout,
+    flush: Flush,
+) -> Result<Layout, StartError> {
+    // A start that is refused anyway leaves the folder to the old release.
+    if options.cluster.is_some() && identity.founded && needs_migration(data, &layout).await? {
+        return Err(FormationError::Alone.into());
+    }
+    let (node, uuid) = (NodeId(identity.node_id), identity.node_uuid);
+    let node = migration::Node {
+        member: Member { node, uuid, replica: META_OWNER.replica },
+        is_founded: identity.founded,
+        wal: options.wal_options(layout.shards, flush),
+    };
+    Ok(migration::run(shard, data, layout, node).await?)
 }
 
 async fn start_shard(
@@ -330,11 +360,24 @@ async fn found(
     if !identity.founded && nodes.contains(&identity.node_id) {
         tracing::info!("Bootstrapped __meta partition with cluster {nodes:?}");
     }
-    if !identity.founded {
+    let is_alone = prepared.cluster.is_none();
+    // A repair may have taken the metadata back.
+    let level =
+        if newly || (is_alone && !identity.founded) { FORMAT_LEVEL } else { identity.format_level };
+    if level > broker.controller().image().format_level() {
+        match is_alone {
+            true => submit(broker, Command::SetFormatLevel { level }).await?,
+            false => broker.shard().spawn(level::raise(broker.clone(), level)).detach(),
+        }
+    }
+    let format_level = identity.format_level.max(broker.controller().image().format_level());
+    let current = Identity { founded: true, format_level, ..identity.clone() };
+    if current != *identity {
         // Each shard answers when it has opened its log. From then on, all of the logs must exist.
         broker.call_all(|_| std::future::ready(())).await;
-        Identity { founded: true, ..identity.clone() }.store(data).await?;
+        current.store(data).await?;
     }
+    broker.shard().spawn(level::record(broker.clone(), data.clone(), current)).detach();
     Ok(newly)
 }
 

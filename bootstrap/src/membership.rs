@@ -220,7 +220,9 @@ fn open_network(
     // Others may hear it a little longer than this node.
     config.limits.silent_after = election_timeout * 6 / 5;
     let opened = Network::start(shard, config, formation::founding_handler(inbox));
-    Ok(opened.map_err(|error| FormationError::RaftPort(port, error))?)
+    let network = opened.map_err(|error| FormationError::RaftPort(port, error))?;
+    network.demand_level(identity.format_level);
+    Ok(network)
 }
 
 fn raft_port(options: &Options) -> u16 {

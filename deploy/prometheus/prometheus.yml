@@ -10,8 +10,7 @@ rule_files:
 scrape_configs:
   - job_name: chronik
     static_configs:
-      # The Kafka port of each broker, under the names that the cluster's peers have: other names are refused unless
-      # `http_hosts` lists them.
+      # The Kafka port of each broker. If `http_hosts` is set, it must list these names.
       - targets:
           - node1.example.com:9092
           - node2.example.com:9092

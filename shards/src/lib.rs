@@ -12,6 +12,7 @@ pub mod partition;
 pub mod repair;
 pub mod shard;
 
+pub use shard::controller::levels::Release;
 pub use shard::controller::offline;
 pub use shard::controller::End;
 pub use shard::disk_failure;

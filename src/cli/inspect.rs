@@ -99,6 +99,9 @@ impl Job {
         let data =
             shard.open_dir(folder).await.map_err(|error| unreadable("data folder", error))?;
         let layout = Layout::load(&data).await.map_err(|error| unreadable("layout", error))?;
+        if self.parts != ["node"] {
+            super::old_folder::refuse(&data).await?;
+        }
         for part in PARTS {
             if !self.parts.is_empty() && !self.parts.iter().any(|wanted| wanted == part) {
                 continue;

@@ -12,6 +12,7 @@ mod consume;
 mod doctor;
 mod group;
 mod inspect;
+mod old_folder;
 mod options;
 mod order;
 mod output;
@@ -25,6 +26,7 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::Command;
+use shards::metadata::FORMAT_LEVEL;
 
 use crate::failure::{Exit, Failure, EXIT_CODES};
 
@@ -93,7 +95,7 @@ fn command() -> Command {
     let start = "`chronik-server standalone` starts a broker on port 9092 with data in ./data. Its flags may \
                  also stand before the word `standalone`, or without it.";
     Command::new("chronik-server")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(format!("{} (format levels 0 to {FORMAT_LEVEL})", env!("CARGO_PKG_VERSION")))
         .about("A Kafka-compatible broker: one shard per core, durable before acknowledged.")
         .after_help(start)
         .after_long_help(format!("{start}\n\n{EXIT_CODES}"))

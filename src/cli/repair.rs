@@ -69,6 +69,7 @@ impl Job {
             Failure::new(Exit::DataFolder, format!("the data folder cannot be read: {error}"))
         };
         let data = shard.open_dir(&self.folder).await.map_err(|error| unusable(&error))?;
+        super::old_folder::refuse(&data).await?;
         let identity = Identity::load(&data).await.map_err(|error| unusable(&error))?;
         let node = identity.map(|identity| NodeId(identity.node_id));
         let site = match node {

@@ -407,7 +407,14 @@ pub fn warnings(config: &Config) -> Vec<String> {
     let Some(ClusterOptions { peers, .. }) = config.cluster() else {
         let ignored = !config.peers.is_empty();
         let text = "enabled is false: this node stands alone, and [[peers]] is not used";
-        return ignored.then(|| text.to_owned()).into_iter().collect();
+        let replicas = number(config, "default.replication.factor");
+        let too_many = (replicas > 1).then(|| {
+            format!(
+                "replication_factor is {replicas}, but this node has no peers: a new topic is refused unless \
+                 it asks for one replica. Remove the option, or set it to 1"
+            )
+        });
+        return ignored.then(|| text.to_owned()).into_iter().chain(too_many).collect();
     };
     let mut found = Vec::new();
     if config.counts_records() {

@@ -178,10 +178,10 @@ pub static KEYS: &[Key] = &[
         "http_hosts",
         Kind::Hosts,
         Default::Unset("no other names"),
-        "Other host names under which metrics and health can be requested. The addresses of this \
-         machine, its host name, localhost and advertised_addr always work. Requests for any other \
-         name are refused, because a web page could send them from a browser in this network (DNS \
-         rebinding).",
+        "Other host names that HTTP requests may use. IP addresses, this machine's host name, \
+         localhost and advertised_addr always work. Any other name is refused, because a web page \
+         could send it from a browser in this network (DNS rebinding). Metrics and health answer \
+         under any name unless this is set.",
         |config, value| {
             config.http_hosts = value.text().split(',').map(|host| host.trim().into()).collect();
         },

@@ -535,13 +535,6 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
                 .into(),
         );
     }
-    let replicas = number("replication_factor");
-    if replicas > 1 && config.cluster().is_none() {
-        found.push(format!(
-            "replication_factor is {replicas}, but this node has no peers: no topic could be created\n  \
-             hint: a single node keeps one copy of each partition; remove the option or set it to 1"
-        ));
-    }
     let advertised = config.advertised_addr.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
     if advertised.is_some_and(|address| address.is_unspecified()) {
         found.push(

@@ -163,8 +163,12 @@ fn values_that_contradict_each_other_are_refused() {
     assert!(assignors[0].contains("uniform, range"), "{assignors:?}");
     let batch = mistakes(&sources(&[("socket_request_max_bytes", "1 MiB")], &[]));
     assert!(batch[0].contains("would be refused"));
-    let replicas = mistakes(&sources(&[("replication_factor", "3")], &[]));
-    assert!(replicas[0].contains("this node has no peers"), "{replicas:?}");
+}
+
+#[test]
+fn more_replicas_than_nodes_are_only_a_warning() {
+    let warnings = resolve(&sources(&[("replication_factor", "3")], &[])).unwrap().warnings;
+    assert!(warnings[0].contains("this node has no peers"), "{warnings:?}");
 }
 
 #[test]

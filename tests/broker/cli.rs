@@ -6,7 +6,8 @@ use crate::support::{chronik, output, run};
 fn version_and_help_are_answers() {
     let version = run(&["--version"]);
     assert!(version.status.success());
-    let expected = concat!("chronik-server ", env!("CARGO_PKG_VERSION"), "\n");
+    let expected =
+        concat!("chronik-server ", env!("CARGO_PKG_VERSION"), " (format levels 0 to 1)\n");
     assert_eq!(String::from_utf8_lossy(&version.stdout), expected);
     let help = run(&["standalone", "--help"]);
     assert!(help.status.success());

@@ -38,6 +38,23 @@ fn an_admin_port_answers_http_alone_and_the_kafka_port_can_be_told_not_to() {
     http.assert_closed("HTTP where it is switched off");
 }
 
+/// Prometheus and probes use the name of a service.
+#[test]
+fn metrics_and_health_answer_under_any_name_unless_names_are_listed() {
+    let broker = Broker::start();
+    let status = |path| request_with(broker.port(), "GET", path, "Host: kafka:9092\r\n").status;
+    assert_eq!(["/metrics", "/health", "/health/live", "/health/ready"].map(status), [200; 4]);
+    assert_eq!(["/cluster/status", "/"].map(status), [421; 2]);
+}
+
+#[test]
+fn a_full_disk_fails_the_health_check_and_leaves_the_node_ready() {
+    let broker = Broker::start_with(&["--disk-reserve-bytes", "1000TiB"]);
+    eventually("the health check fails", || get(broker.port(), "/health").status == 503);
+    assert!(get(broker.port(), "/health").body.contains("the disk is full"));
+    assert_eq!(get(broker.port(), "/health/ready").status, 200);
+}
+
 /// Any other host name may be that of a web page that uses DNS rebinding.
 #[test]
 fn unknown_host_names_are_refused_and_pages_can_only_read() {

@@ -21,6 +21,7 @@ mod mutations;
 mod power;
 mod process;
 mod recreated;
+mod releases;
 mod repair;
 mod retries;
 mod settings;

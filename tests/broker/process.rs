@@ -136,7 +136,7 @@ fn a_folder_of_another_node_or_of_a_newer_format_is_refused() {
     assert!(said.contains("--node-id 1"), "{said}");
     let identity = data.join("node");
     let text = std::fs::read_to_string(&identity).unwrap();
-    std::fs::write(&identity, text.replacen("chronik-node 1", "chronik-node 9", 1)).unwrap();
+    std::fs::write(&identity, text.replacen("chronik-node 2", "chronik-node 9", 1)).unwrap();
     let (code, said) = start("1");
     assert_eq!(code, Some(4), "{said}");
     assert!(said.contains("newer"), "{said}");

@@ -3,7 +3,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
-use wal::FieldError;
+use wal::{FieldError, Fields};
+
+use super::level::FORMAT_LEVEL;
 
 /// Why data cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,6 +22,12 @@ pub enum DecodeError {
              run the newer release that wrote it"
     )]
     Version { what: &'static str, found: u32, known: u32 },
+    /// Written by a release with a higher format level.
+    #[error(
+        "it has format level {0}, but this release supports levels up to {FORMAT_LEVEL}; run the newer \
+         release that wrote it"
+    )]
+    Level(u16),
     /// An unknown kind byte within a known version.
     #[error("unknown kind {found} of {what}")]
     Kind { what: &'static str, found: u8 },
@@ -32,6 +40,14 @@ pub enum DecodeError {
     /// The parts contradict each other, for example by using an id twice.
     #[error("the data contradicts itself: {0}")]
     Contradiction(&'static str),
+}
+
+/// Reads a format level. What follows a higher one than this build's could not be understood.
+pub(super) fn read_level(r: &mut Fields<'_>) -> Result<u16, DecodeError> {
+    match r.u16()? {
+        level @ ..=FORMAT_LEVEL => Ok(level),
+        level => Err(DecodeError::Level(level)),
+    }
 }
 
 /// Appends fields to a growing buffer.

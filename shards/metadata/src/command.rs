@@ -21,6 +21,7 @@
 //! 14 Drain            node i32, step u8: 1 begin | 2 cancel | 3 finish
 //! 15 KeepOnly         node i32, term u64, list<group u64>
 //! 16 ChangeAccess     list<change>, see `access/codec.rs`
+//! 17 SetFormatLevel   level u16                                                         from format level 1 on
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -30,7 +31,7 @@ use uuid::Uuid;
 use wal::{FieldError, Fields};
 
 use super::access;
-use super::codec::{DecodeError, Writer};
+use super::codec::{read_level, DecodeError, Writer};
 use super::error::MetaError;
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
@@ -83,6 +84,8 @@ pub enum Command {
     KeepOnly { node: NodeId, term: Term, empty: Vec<GroupId> },
     /// Changes users, ACLs and quotas, all at once.
     ChangeAccess { changes: Vec<access::Change> },
+    /// Raises the format level. It is proposed only when all members support that level.
+    SetFormatLevel { level: u16 },
 }
 
 /// See [`Command::Drain`].
@@ -207,6 +210,7 @@ impl Command {
             Command::Drain { .. } => 14,
             Command::KeepOnly { .. } => 15,
             Command::ChangeAccess { .. } => 16,
+            Command::SetFormatLevel { .. } => 17,
         }
     }
 
@@ -224,15 +228,7 @@ impl Command {
                 w.option(rack.as_deref(), Writer::str);
             }
             Command::UnregisterBroker { node } => w.i32(node.0),
-            Command::CreateTopics { topics } => w.list(topics, |w, t| {
-                w.uuid(t.id.0);
-                w.str(&t.name);
-                w.list(&t.partitions, write_assignment);
-                w.list(&t.configs, |w, (name, value)| {
-                    w.str(name);
-                    w.str(value);
-                });
-            }),
+            Command::CreateTopics { topics } => w.list(topics, write_new_topic),
             Command::DeleteTopics { topics } => w.list(topics, |w, id| w.uuid(id.0)),
             Command::CreatePartitions { topics } => w.list(topics, |w, t| {
                 w.uuid(t.topic.0);
@@ -249,6 +245,7 @@ impl Command {
             }),
             Command::AllocateProducerIds { node } => w.i32(node.0),
             Command::SetFeatureLevel { level } => w.i16(*level),
+            Command::SetFormatLevel { level } => w.u16(*level),
             Command::ReserveEpochs { term } => w.u64(term.0),
             Command::AdmitNode { node, node_uuid } => {
                 w.i32(node.0);
@@ -310,6 +307,7 @@ impl Command {
                 empty: r.list(|r| r.u64().map(GroupId))?,
             },
             16 => Command::ChangeAccess { changes: r.list(access::codec::read_change)? },
+            17 => Command::SetFormatLevel { level: read_level(r)? },
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }
@@ -322,6 +320,16 @@ fn read_drain_step(r: &mut Fields<'_>) -> Result<DrainStep, DecodeError> {
         3 => DrainStep::Finish,
         other => return Err(DecodeError::Kind { what: "step of a removal", found: other }),
     })
+}
+
+fn write_new_topic(w: &mut Writer, topic: &NewTopic) {
+    w.uuid(topic.id.0);
+    w.str(&topic.name);
+    w.list(&topic.partitions, write_assignment);
+    w.list(&topic.configs, |w, (name, value)| {
+        w.str(name);
+        w.str(value);
+    });
 }
 
 fn read_new_topic(r: &mut Fields<'_>) -> Result<NewTopic, DecodeError> {

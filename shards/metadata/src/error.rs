@@ -64,6 +64,26 @@ pub enum MetaError {
     /// The command needs a newer feature level than the cluster runs at, or would lower it.
     #[error("feature level {asked} is not possible, the cluster is at {current} and this broker knows up to {known}")]
     FeatureLevel { asked: i16, current: i16, known: i16 },
+    /// The cluster has not reached the format level of a feature.
+    #[error(
+        "{feature} needs format level {needed}, and the cluster is at level {current}: upgrade all nodes, \
+         and run `chronik-server cluster upgrade`"
+    )]
+    NeedsLevel { feature: &'static str, needed: u16, current: u16 },
+    #[error("the cluster is at format level {current}, and a level is never lowered")]
+    LevelFalls { current: u16 },
+    /// A member does not support the format level.
+    #[error(
+        "node {node} runs version {version}, which supports format levels up to {known}, not {level}: install \
+         a newer release on it first"
+    )]
+    TooOld { node: NodeId, version: String, known: u16, level: u16 },
+    /// Nobody knows whether a member supports the format level.
+    #[error(
+        "node {0} does not answer, and every member must support a new format level: start it, or remove it \
+         from the cluster"
+    )]
+    Unanswered(NodeId),
     /// All producer ids (2^63) are used up.
     #[error("producer ids are exhausted")]
     ProducerIdsExhausted,

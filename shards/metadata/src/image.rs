@@ -37,6 +37,7 @@ pub struct Image {
     pub(super) version: u64,
     pub(super) cluster_id: Uuid,
     pub(super) feature_level: i16,
+    pub(super) format_level: u16,
     /// Who belongs to the cluster.
     pub(super) members: Arc<BTreeMap<NodeId, Member>>,
     /// Those of them that are being removed.
@@ -170,6 +171,7 @@ impl Image {
             version: 0,
             cluster_id: Uuid::nil(),
             feature_level: 0,
+            format_level: 0,
             members: Arc::default(),
             leaving: Arc::default(),
             brokers: Arc::default(),

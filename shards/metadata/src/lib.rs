@@ -2,7 +2,7 @@
 //! Raft.
 //!
 //! Owns what every node must agree on: members, brokers, topics, partitions with their Raft group and
-//! replica ids, configurations, producer id blocks, cluster id and feature level. Leaders and
+//! replica ids, configurations, producer id blocks, cluster id, feature level and format level. Leaders and
 //! in-sync replicas are *not* part of it: nodes exchange those directly. On shard 0, [`State`]
 //! applies committed [`Command`]s and produces immutable [`Image`]s, which are `Send` and are
 //! published to every shard. Nothing here reads a clock, draws a random number or does I/O: time
@@ -15,6 +15,7 @@ mod error;
 mod ids;
 mod image;
 mod leaving;
+mod level;
 mod snapshot;
 mod state;
 
@@ -29,6 +30,7 @@ pub use image::{
     AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica, Topic,
     FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
+pub use level::{enabled_between, FORMAT_LEVEL};
 pub use snapshot::SNAPSHOT_VERSION;
 pub use state::{State, FIRST_TERM, PRODUCER_ID_BLOCK};
 

@@ -15,6 +15,7 @@
 //!                   option<move{began u64, from list<node i32>, to list<node i32>}>
 //!   list<{resource, list<config{str, str}>}>                                                     by resource
 //!   list<change>: users, ACLs and quotas (access/codec.rs)                  from version 3 on
+//!   format level u16                                                        from version 4 on
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -27,7 +28,7 @@ use uuid::Uuid;
 use wal::{FieldError, Fields};
 
 use super::access::codec::{read_change, write_change};
-use super::codec::{DecodeError, Writer};
+use super::codec::{read_level, DecodeError, Writer};
 use super::command::{
     read_assignment, read_config, read_endpoint, read_member, read_resource, read_topic_id,
     write_assignment, write_endpoint, write_member, write_resource,
@@ -37,12 +38,14 @@ use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic, Topi
 use super::state::State;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 3;
+pub const SNAPSHOT_VERSION: u32 = 4;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
 /// before, which older releases read.
 const HAS_ACCESS: u32 = 3;
+/// The first version with a format level. It is written from level 1 on.
+const HAS_LEVEL: u32 = 4;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -52,9 +55,16 @@ impl State {
         let mut body = Writer::default();
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
-        let version = if access.is_empty() { HAS_LEAVING } else { HAS_ACCESS };
+        let version = match self.image.format_level {
+            0 if access.is_empty() => HAS_LEAVING,
+            0 => HAS_ACCESS,
+            _ => HAS_LEVEL,
+        };
         if version >= HAS_ACCESS {
             body.list(&access, write_change);
+        }
+        if version >= HAS_LEVEL {
+            body.u16(self.image.format_level);
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -193,6 +203,9 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     if version >= HAS_ACCESS {
         let access = Arc::make_mut(&mut image.access);
         r.list(read_change)?.into_iter().for_each(|change| access.apply(change));
+    }
+    if version >= HAS_LEVEL {
+        image.format_level = read_level(r)?;
     }
     let image = Arc::new(image);
     Ok(State { image, next_group, next_replica, next_producer_id, first_term })

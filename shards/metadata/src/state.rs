@@ -3,6 +3,9 @@
 //! [`State::apply`] is the only way to change it: pure, deterministic, all or nothing per item. It
 //! checks what must always hold (uniqueness, existence, consistency). What a client may request,
 //! and with which message it is refused, is decided by the handlers.
+//!
+//! Nodes of several builds apply the same commands. So the result depends on the state alone, never on
+//! what a build supports, and the constants here are part of the format: a change needs a format level.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -123,6 +126,7 @@ impl State {
             Command::Drain { node, step } => self.drain(node, step),
             Command::KeepOnly { node, term, empty } => self.keep_only(node, term, &empty),
             Command::ChangeAccess { changes } => Ok(self.change_access(changes, now_ms)),
+            Command::SetFormatLevel { level } => Ok(self.set_format_level(level)),
         }
     }
 
@@ -180,7 +184,7 @@ impl State {
 
     fn check_feature_level(&self, asked: i16) -> Result<(), MetaError> {
         let current = self.image.feature_level;
-        if asked < current || asked > FEATURE_LEVEL {
+        if asked < current {
             return Err(MetaError::FeatureLevel { asked, current, known: FEATURE_LEVEL });
         }
         Ok(())
@@ -343,6 +347,19 @@ impl State {
         self.reserve_epochs(term);
         // Topics may have been deleted, too.
         self.first_term = self.first_term.max(self.image.epochs_max.min(FIRST_TERM_MAX));
+    }
+
+    /// For a migration of metadata that had no terms: every group has begun with [`FIRST_TERM`], and no
+    /// client has seen a leader epoch above `term`.
+    pub fn assume_first_terms(&mut self, term: Term) {
+        for topic in self.image().topics() {
+            let mut topic = Topic::clone(topic);
+            topic.partitions.iter_mut().for_each(|partition| partition.first_term = FIRST_TERM);
+            Arc::make_mut(&mut self.change().topics).insert(Arc::new(topic));
+        }
+        self.reserve_epochs(term);
+        // Topics may have been deleted.
+        self.first_term = self.first_term.max(term.min(FIRST_TERM_MAX));
     }
 
     /// Gives each new partition the next group and each of its replicas the next replica id.

@@ -1,20 +1,22 @@
 //! Decides whether a node may connect. Pure, on any shard.
 
-use crate::hello::{Hello, Purpose, VERSION_MAX, VERSION_MIN};
+use crate::hello::{Hello, Purpose, VERSION_MAX};
 use crate::ids::Identity;
 use crate::peers::Peer;
 use crate::refusal::Refusal;
 
 /// Checks a hello and returns the protocol version to use. `known` is the peer with the node's id;
-/// `is_serving` is true once this shard's groups take part in the cluster.
+/// `is_serving` is true once this shard's groups take part in the cluster. `demanded` is the lowest
+/// version that this node accepts.
 pub(crate) fn check_hello(
     hello: &Hello,
     own: &Identity,
     known: Option<&Peer>,
     is_serving: bool,
+    demanded: u16,
 ) -> Result<u16, Refusal> {
     let other = &hello.identity;
-    if hello.version_min > VERSION_MAX || hello.version_max < VERSION_MIN {
+    if hello.version_min > VERSION_MAX || hello.version_max < demanded {
         return Err(Refusal::Version);
     }
     if other.uuid == own.uuid {
@@ -58,6 +60,7 @@ mod tests {
     use wal::NodeId;
 
     use super::*;
+    use crate::hello::VERSION_MIN;
     use crate::ids::{ClusterId, NodeUuid};
 
     fn identity(node: i32, uuid: u8, cluster: Option<u8>) -> Identity {
@@ -91,11 +94,14 @@ mod tests {
         let own = identity(1, 1, Some(7));
         let peer = Peer { node: NodeId(2), uuid: Some(NodeUuid([2; 16])), address: String::new() };
         let good = hello(Purpose::Raft, identity(2, 2, Some(7)));
-        let judged = |hello: &Hello| check_hello(hello, &own, Some(&peer), true);
-        assert_eq!(judged(&good), Ok(1));
+        let judged = |hello: &Hello| check_hello(hello, &own, Some(&peer), true, 1);
+        assert_eq!(judged(&good), Ok(VERSION_MAX));
         type Change = fn(&mut Hello);
         let wrong: [(Change, Refusal); 9] = [
-            (|hello| (hello.version_min, hello.version_max) = (2, 3), Refusal::Version),
+            (
+                |hello| (hello.version_min, hello.version_max) = (VERSION_MAX + 1, 9),
+                Refusal::Version,
+            ),
             (|hello| hello.identity = identity(1, 1, Some(7)), Refusal::Myself),
             (|hello| hello.identity = identity(2, 1, Some(7)), Refusal::Copied),
             (|hello| hello.identity.cluster_name = "other".to_owned(), Refusal::ClusterName),
@@ -110,8 +116,19 @@ mod tests {
             change(&mut hello);
             assert_eq!(judged(&hello), Err(refusal));
         }
-        assert_eq!(check_hello(&good, &own, None, true), Err(Refusal::NotMember));
-        assert_eq!(check_hello(&good, &own, Some(&peer), false), Err(Refusal::NotReady));
+        assert_eq!(check_hello(&good, &own, None, true, 1), Err(Refusal::NotMember));
+        assert_eq!(check_hello(&good, &own, Some(&peer), false, 1), Err(Refusal::NotReady));
+    }
+
+    #[test]
+    fn an_older_build_is_refused_once_the_level_is_raised() {
+        let own = identity(1, 1, Some(7));
+        let old = Hello { version_max: 1, ..hello(Purpose::Founding, identity(2, 2, None)) };
+        assert_eq!(check_hello(&old, &own, None, true, 1), Ok(1));
+        assert_eq!(check_hello(&old, &own, None, true, 2), Err(Refusal::Version));
+        // It has not heard of the new level yet.
+        let late = Hello { version_max: 2, ..old };
+        assert_eq!(check_hello(&late, &own, None, true, 2), Ok(2));
     }
 
     #[test]
@@ -120,16 +137,16 @@ mod tests {
         for own in [&fresh, &member] {
             for cluster in [None, Some(7)] {
                 let question = hello(Purpose::Founding, identity(3, 3, cluster));
-                assert_eq!(check_hello(&question, own, None, false), Ok(1));
+                assert_eq!(check_hello(&question, own, None, false, 1), Ok(VERSION_MAX));
             }
         }
         let stranger = hello(Purpose::Founding, identity(3, 3, Some(8)));
-        assert_eq!(check_hello(&stranger, &member, None, false), Err(Refusal::Cluster));
+        assert_eq!(check_hello(&stranger, &member, None, false, 1), Err(Refusal::Cluster));
         let wiped = Peer { node: NodeId(3), uuid: Some(NodeUuid([9; 16])), address: String::new() };
         let question = hello(Purpose::Founding, identity(3, 3, None));
-        assert_eq!(check_hello(&question, &member, Some(&wiped), true), Err(Refusal::Uuid));
+        assert_eq!(check_hello(&question, &member, Some(&wiped), true, 1), Err(Refusal::Uuid));
         // It was removed, and another node has its id now.
         let question = hello(Purpose::Founding, identity(3, 3, Some(7)));
-        assert_eq!(check_hello(&question, &member, Some(&wiped), true), Ok(1));
+        assert_eq!(check_hello(&question, &member, Some(&wiped), true, 1), Ok(VERSION_MAX));
     }
 }

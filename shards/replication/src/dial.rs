@@ -12,11 +12,11 @@ use rt::Instant;
 use wal::NodeId;
 
 use crate::config::Limits;
-use crate::hello::{Answer, Hello, HelloError, Message, Purpose, VERSION_MAX, VERSION_MIN};
+use crate::hello::{Answer, Hello, HelloError, Message, Purpose, VERSION_MAX};
 use crate::ids::{Identity, NodeUuid};
 use crate::network::Inner;
 use crate::peers::PeerView;
-use crate::refusal::{Refusal, Stranger};
+use crate::refusal::{too_old, Refusal, Stranger};
 use crate::wire::{read_handshake, HandshakeError, Wire};
 
 /// Why a connection to a node could not be opened.
@@ -146,7 +146,7 @@ impl Inner {
         destination: Destination,
     ) -> Result<Answer, ConnectError> {
         let hello = Hello {
-            version_min: VERSION_MIN,
+            version_min: self.demanded.get(),
             version_max: VERSION_MAX,
             purpose: destination.purpose,
             shards: self.shard.count(),
@@ -188,6 +188,9 @@ impl Inner {
         };
         let own = self.identity();
         let reason = match answer.verdict {
+            Err(Refusal::Version) => {
+                too_old(answer.identity.node, answer.demanded, self.demanded.get())
+            }
             Err(_) => refusal.received(&own, &answer.identity),
             Ok(_) if refusal == Refusal::Address => refusal.received(&own, &answer.identity),
             Ok(_) => refusal.given(&own, &answer.identity),

@@ -19,7 +19,7 @@ use rt::{AcceptedStream, Instant, Listener, ShardId, Task};
 use crate::hello::{Answer, Hello, Message, Purpose};
 use crate::network::Inner;
 use crate::peers::heartbeat_shard;
-use crate::refusal::{Refusal, Stranger};
+use crate::refusal::{too_old, Refusal, Stranger};
 use crate::shard_messages::ShardMessage;
 use crate::wire::{read_handshake, HandshakeError, Wire};
 
@@ -171,7 +171,8 @@ impl Inner {
 
     /// The answer to a hello.
     pub(crate) fn answer(&self, verdict: Result<u16, Refusal>) -> Bytes {
-        Answer { verdict, shards: self.shard.count(), identity: self.identity() }.encode()
+        let demanded = if verdict == Err(Refusal::Version) { self.demanded.get() } else { 0 };
+        Answer { verdict, demanded, shards: self.shard.count(), identity: self.identity() }.encode()
     }
 
     /// Refuses a node and sends it the reason.
@@ -181,7 +182,10 @@ impl Inner {
         // A node connects to itself because the list of peers contains it. Temporary refusals are
         // logged by the node that is refused.
         if refusal != Refusal::Myself && !refusal.is_passing() {
-            let reason = refusal.given(&self.identity(), &hello.identity);
+            let reason = match refusal {
+                Refusal::Version => too_old(node, hello.version_min, self.demanded.get()),
+                _ => refusal.given(&self.identity(), &hello.identity),
+            };
             self.warn_rarely(refusal.name(), || format!("refused node {node} at {peer}: {reason}"));
         }
         let net = Rc::clone(self);

@@ -11,9 +11,10 @@ use wal::NodeId;
 use crate::ids::{ClusterId, Identity, NodeUuid};
 use crate::refusal::{Refusal, Stranger};
 
-/// The protocol versions that this node supports.
+/// The protocol versions that this build supports. Version n is that of format level n - 1. They do not
+/// differ but for that: a node demands the version of its cluster's level.
 pub const VERSION_MIN: u16 = 1;
-pub const VERSION_MAX: u16 = 1;
+pub const VERSION_MAX: u16 = 2;
 
 /// The longest cluster name.
 pub const CLUSTER_NAME_MAX_BYTES: usize = 200;
@@ -89,6 +90,8 @@ pub struct Hello {
 pub struct Answer {
     /// The protocol version to use, or the reason of the refusal.
     pub verdict: Result<u16, Refusal>,
+    /// With [`Refusal::Version`], the lowest version that the sender accepts; 0 from release 26be897.
+    pub demanded: u16,
     pub shards: u16,
     pub identity: Identity,
 }
@@ -205,7 +208,7 @@ impl Hello {
 impl Answer {
     pub fn encode(&self) -> Bytes {
         let mut body = BytesMut::with_capacity(ANSWER_FIXED_BYTES + CLUSTER_NAME_MAX_BYTES);
-        body.put_u16_le(self.verdict.unwrap_or(0));
+        body.put_u16_le(self.verdict.unwrap_or(self.demanded));
         body.put_u16_le(self.verdict.err().map_or(0, |refusal| refusal as u16));
         body.put_u8(0);
         body.put_u8(flags(&self.identity));
@@ -234,7 +237,8 @@ impl Answer {
         if shards == 0 {
             return Err(HelloError::Malformed);
         }
-        Ok(Answer { verdict, shards, identity })
+        let demanded = if verdict.is_err() { version } else { 0 };
+        Ok(Answer { verdict, demanded, shards, identity })
     }
 }
 

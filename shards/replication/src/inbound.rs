@@ -111,8 +111,8 @@ impl Inner {
         let node = hello.identity.node;
         let peer = self.peer(node);
         let known = peer.as_ref().map(|peer| peer.peer());
-        let verdict =
-            check_hello(&hello, &self.identity(), known.as_ref(), self.member().is_some());
+        let (own, is_serving) = (self.identity(), self.member().is_some());
+        let verdict = check_hello(&hello, &own, known.as_ref(), is_serving, self.demanded.get());
         let has_room = self.inbound.has_room(hello.purpose, self.config.limits.connections_max);
         let version = match verdict {
             Ok(version) if has_room => version,

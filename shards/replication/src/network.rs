@@ -18,7 +18,7 @@ use crate::config::{Config, NOTICE_MAX_BYTES};
 use crate::frame::{Kind, Notice};
 use crate::handlers::{Founding, Handlers, PeerChange, RaftGroups};
 use crate::handshakes::Handshakes;
-use crate::hello::is_name;
+use crate::hello::{is_name, VERSION_MAX, VERSION_MIN};
 use crate::ids::{ClusterId, Identity};
 use crate::inbound::InboundConnections;
 use crate::peers::{HeardTimes, Peer, PeerView, Reached};
@@ -41,6 +41,8 @@ pub(crate) struct Inner {
     pub(crate) stats: Stats,
     pub(crate) founding: Rc<dyn Founding>,
     cluster: Cell<Option<ClusterId>>,
+    /// The lowest protocol version that this node accepts.
+    pub(crate) demanded: Cell<u16>,
     member: RefCell<Option<Member>>,
     served: Notify,
     pub(crate) peers: RefCell<std::collections::BTreeMap<NodeId, Rc<PeerView>>>,
@@ -79,6 +81,7 @@ impl Network {
             stats: Stats::default(),
             founding,
             cluster: Cell::new(config.identity.cluster),
+            demanded: Cell::new(VERSION_MIN),
             member: RefCell::default(),
             served: Notify::new(),
             peers: RefCell::default(),
@@ -115,6 +118,15 @@ impl Network {
         assert!(before.is_none_or(|before| before == cluster), "a node never changes its cluster");
         self.inner.member.replace(Some(Member { raft, handlers }));
         self.inner.served.notify_all();
+    }
+
+    /// From now on this shard refuses nodes that do not support this format level.
+    ///
+    /// # Panics
+    /// If this build does not support it.
+    pub fn demand_level(&self, level: u16) {
+        assert!(level < VERSION_MAX, "each format level has a protocol version");
+        self.inner.demanded.set(self.inner.demanded.get().max(level + 1));
     }
 
     /// Replaces the list of peers: at once on this shard, a moment later on the others. Must always

@@ -6,6 +6,9 @@
 
 use std::fmt;
 
+use wal::NodeId;
+
+use crate::hello::VERSION_MAX;
 use crate::ids::Identity;
 
 /// Why a node refuses another one. The numbers are part of the protocol.
@@ -126,10 +129,6 @@ impl Refusal {
     fn either(self, own: &Identity, other: &Identity) -> String {
         let node = other.node;
         match self {
-            Refusal::Version => format!(
-                "node {node} and this node have no protocol version in common; upgrade one release \
-                 at a time"
-            ),
             Refusal::ClusterName => format!(
                 "node {node} belongs to the cluster named {:?}, this node to {:?}",
                 other.cluster_name, own.cluster_name
@@ -151,6 +150,23 @@ impl Refusal {
             ),
             _ => format!("node {node} refuses for a reason that this version does not know"),
         }
+    }
+}
+
+/// The log message of both sides for [`Refusal::Version`], from the lowest versions that they accept.
+pub(crate) fn too_old(other: NodeId, others: u16, own: u16) -> String {
+    match others > VERSION_MAX {
+        true => format!(
+            "this release is too old for the cluster of node {other}, which is at format level {}: install the \
+             release that node {other} runs",
+            others - 1
+        ),
+        false => format!(
+            "node {other} runs a release that is too old for this cluster, which is at format level {}: install \
+             version {} or a newer one on node {other}",
+            own - 1,
+            env!("CARGO_PKG_VERSION")
+        ),
     }
 }
 

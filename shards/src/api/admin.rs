@@ -37,6 +37,19 @@ pub trait Admin {
         timeout: Duration,
     ) -> impl Future<Output = Result<Outcome, SubmitError>>;
 
+    /// Raises the format level if every member supports it, or only checks that.
+    fn raise_format_level(
+        &self,
+        level: u16,
+        only_check: bool,
+    ) -> impl Future<Output = Result<(), SubmitError>> {
+        let command = (!only_check).then_some(Command::SetFormatLevel { level });
+        async move {
+            let Some(command) = command else { return Ok(()) };
+            self.submit(command, SUBMIT_TIMEOUT).await.map(drop)
+        }
+    }
+
     /// The leader of a group, `__meta` included, as far as this shard knows. Never waits.
     fn leadership(&self, group: GroupId) -> Leadership;
 

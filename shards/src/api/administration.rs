@@ -66,7 +66,7 @@ pub(super) async fn answer_of_administration<A: Admin>(
             R::UnregisterBroker(cluster::unregister_broker::handle(admin, &q).await)
         }
         Q::UpdateFeatures(q) => {
-            R::UpdateFeatures(cluster::update_features::handle(admin, version, &q))
+            R::UpdateFeatures(cluster::update_features::carry_out(admin, version, &q).await)
         }
         other => match Box::pin(security::answer(admin, context, &other)).await {
             Some(response) => response,

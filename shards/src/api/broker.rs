@@ -95,6 +95,10 @@ impl Admin for Broker {
         Broker::move_leaders(self, moves, timeout).await
     }
 
+    async fn raise_format_level(&self, level: u16, only_check: bool) -> Result<(), SubmitError> {
+        Broker::raise_format_level(self, level, only_check).await
+    }
+
     fn is_alive(&self, node: NodeId) -> bool {
         self.nodes().may_serve(&Broker::image(self), node)
     }

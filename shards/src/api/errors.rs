@@ -66,7 +66,10 @@ impl From<MetaError> for Refusal {
             E::BadAssignment { .. } | E::UnknownBroker(_) => ErrorCode::InvalidReplicaAssignment,
             E::PartitionCountChanged { .. } => ErrorCode::InvalidPartitions,
             E::BrokerIdTaken { .. } => ErrorCode::DuplicateBrokerRegistration,
-            E::FeatureLevel { .. } => ErrorCode::InvalidUpdateVersion,
+            E::FeatureLevel { .. } | E::LevelFalls { .. } | E::TooOld { .. } | E::Unanswered(_) => {
+                ErrorCode::InvalidUpdateVersion
+            }
+            E::NeedsLevel { .. } => ErrorCode::UnsupportedVersion,
             E::Leaving(_) => ErrorCode::InvalidReplicaAssignment,
             E::BrokerInUse { .. }
             | E::AlreadyFounded

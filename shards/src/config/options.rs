@@ -175,6 +175,8 @@ pub struct Options {
     pub http_on_kafka_port: bool,
     /// Host names that HTTP requests may use; IP addresses are always allowed.
     pub http_hosts: Vec<String>,
+    /// Whether metrics and health need one of these names too.
+    pub http_hosts_apply_to_all: bool,
     /// None: the address to which the client has connected.
     pub advertised_addr: Option<String>,
     /// None: the port that is bound.
@@ -254,6 +256,7 @@ impl Options {
             admin_port: None,
             http_on_kafka_port: true,
             http_hosts: vec!["localhost".to_owned()],
+            http_hosts_apply_to_all: false,
             advertised_addr: None,
             advertised_port: None,
             settings: Settings::new(node),

@@ -15,7 +15,7 @@ use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
 use rt::{ListenOptions, Listener, Notify, Shard, Task};
 use serde_json::json;
 
-use crate::config::{Options, SecurityOptions};
+use crate::config::Options;
 use crate::http;
 use crate::http::orders::{self, Order};
 use crate::shard::nodes::orders::Orders;
@@ -59,8 +59,7 @@ impl WaitingRoom {
         let addr = SocketAddr::new(options.bind_addr, port);
         let reuse_port = kafka.is_some();
         let listener = shard.listen(ListenOptions { reuse_port, ..ListenOptions::new(addr) })?;
-        let (node, hosts) = (options.settings.node().0, options.http_hosts.clone());
-        let answers = Answers { node, hosts, security: options.security.clone(), reason, orders };
+        let answers = Answers { options: options.clone(), reason, orders };
         let closing = Notify::new();
         let accepting = accept(shard.clone(), listener, Rc::new(answers));
         let (closed, closing) = (closing.clone(), closing);
@@ -99,25 +98,22 @@ async fn accept(shard: Shard, listener: Listener, answers: Rc<Answers>) {
 }
 
 struct Answers {
-    node: i32,
-    /// Host names that requests may use.
-    hosts: Vec<String>,
-    security: SecurityOptions,
+    options: Options,
     reason: Reason,
     orders: Rc<dyn Orders>,
 }
 
 impl Answers {
     fn answer(&self, request: &HttpRequest) -> HttpAnswer {
-        if let Some(refusal) = http::refusal(request, &self.hosts, &self.security) {
+        let (hosts, node) = (http::Hosts::of(&self.options), self.options.settings.node().0);
+        if let Some(refusal) = http::refusal(request, hosts, &self.options.security) {
             return refusal;
         }
         let reason = self.reason.0.borrow();
         match request.path.as_str() {
             "/health/live" => HttpAnswer::text(200, "live\n"),
             "/health" | "/cluster/status" => {
-                let body =
-                    json!({ "status": "waiting", "node_id": self.node, "problems": [*reason] });
+                let body = json!({ "status": "waiting", "node_id": node, "problems": [*reason] });
                 http::json(503, &body)
             }
             _ => HttpAnswer::text(503, format!("this node does not serve yet: {reason}\n")),
@@ -132,7 +128,8 @@ impl net::Service for Answers {
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        let refusal = http::refusal(&request, &self.hosts, &self.security);
+        let refusal =
+            http::refusal(&request, http::Hosts::of(&self.options), &self.options.security);
         match Order::parse(&request).filter(|_| refusal.is_none()) {
             None => Box::pin(std::future::ready(self.answer(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),

@@ -1,5 +1,7 @@
 //! `GET /cluster/status`: the cluster as this node sees it, as JSON for scripts.
 
+use std::time::Duration;
+
 use metadata::{NodeId, META_GROUP};
 use serde_json::{json, Value};
 
@@ -7,14 +9,24 @@ use super::leaving::Progress;
 use crate::api::Admin;
 use crate::shard::Broker;
 
+/// How long the answer waits for a node to name its release.
+const RELEASE_PATIENCE: Duration = Duration::from_millis(500);
+
 /// How far a node is with leaving the cluster.
 fn leaving(broker: &Broker, node: NodeId) -> Value {
     let Progress { partitions, blocked_by } = Progress::of(broker, node);
     json!({ "partitions": partitions, "blocked_by": blocked_by })
 }
 
-/// The whole answer; never waits.
-pub fn status(broker: &Broker) -> Value {
+/// The whole answer.
+pub async fn status(broker: &Broker) -> Value {
+    let alive = broker
+        .image()
+        .brokers()
+        .map(|it| it.id)
+        .filter(|it| broker.nodes().is_alive(*it))
+        .collect();
+    let releases = broker.releases(alive, RELEASE_PATIENCE).await;
     let image = broker.image();
     let (mut leads, mut without_leader, mut under_replicated) = (Vec::new(), 0, 0);
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
@@ -35,6 +47,8 @@ pub fn status(broker: &Broker) -> Value {
             "address": address,
             "joined": true,
             "reachable": broker.nodes().is_alive(node.id),
+            "version": releases.get(&node.id).map(|it| &it.version),
+            "format_level_max": releases.get(&node.id).map(|it| it.format_level_max),
             "leads": led_by(node.id),
             "leaving": image.is_leaving(node.id).then(|| leaving(broker, node.id)),
         })
@@ -54,6 +68,7 @@ pub fn status(broker: &Broker) -> Value {
         "cluster_id": image.cluster_id(),
         "node_id": broker.node_id().0,
         "controller_id": controller.map(|node| node.0),
+        "format_level": image.format_level(),
         "size": size,
         "reachable": reachable,
         "has_quorum": reachable > size / 2,

@@ -2,7 +2,8 @@
 //!
 //! Web pages must not use these ports through the browser of somebody in the broker's network. With
 //! DNS rebinding, the page's own host name resolves to the broker's address, and the browser lets
-//! the page read the answers: so the request must name an IP address or a known host name. A browser
+//! the page read the answers: so the request must name an IP address or a known host name. Monitors
+//! use the names of services, so metrics and health are exempt unless the operator lists names. A browser
 //! also sends a POST to any other host before it checks whether the page may: so a request that
 //! would change something is refused if it has an `Origin` header.
 //!
@@ -11,8 +12,8 @@
 //!
 //! `/health/live`: the process answers. `/health/ready`: clients may use this node. Orchestrators send
 //! nobody to a node that is not ready, so one damaged partition or a full disk is no reason: the other
-//! partitions, consumers and deletions would go offline too. Both answers name what is damaged, and
-//! `/health` does so as JSON.
+//! partitions, consumers and deletions would go offline too. Both answers name what is damaged.
+//! `/health` does so as JSON, and fails on a full disk too, because people watch it.
 
 mod cluster_status;
 mod leader_requests;
@@ -20,13 +21,14 @@ mod leaving;
 mod member_requests;
 pub mod orders;
 mod parameters;
+mod upgrade;
 
 use std::net::IpAddr;
 
 use metadata::NodeId;
 use net::{HttpAnswer, HttpRequest};
 
-use crate::config::SecurityOptions;
+use crate::config::{Options, SecurityOptions};
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::{Broker, META_SHARD};
 use orders::Order;
@@ -37,14 +39,16 @@ const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that change something.
-const CHANGES: [&str; 3] = ["/admin/transfer-leader", "/admin/rebalance", "/cluster/remove"];
+const CHANGES: [&str; 4] =
+    ["/admin/transfer-leader", "/admin/rebalance", "/cluster/remove", "/cluster/upgrade"];
+/// The paths that monitors read.
+const MONITORED: [&str; 4] = ["/metrics", "/health", "/health/live", "/health/ready"];
 /// So many damaged partitions are described; `/metrics` has all of them.
 const FAULTS_SHOWN_MAX: usize = 100;
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
-    if let Some(refusal) =
-        refusal(&request, &broker.options().http_hosts, &broker.options().security)
-    {
+    let options = broker.options();
+    if let Some(refusal) = refusal(&request, Hosts::of(options), &options.security) {
         return refusal;
     }
     match Order::parse(&request) {
@@ -57,6 +61,7 @@ pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
         ("/admin/transfer-leader", "POST") => leader_requests::transfer(&broker, &request).await,
         ("/admin/rebalance", "POST") => leader_requests::rebalance(&broker, &request).await,
         ("/cluster/remove", "POST") => member_requests::remove(&broker, &request).await,
+        ("/cluster/upgrade", "POST") => upgrade::upgrade(&broker, &request).await,
         _ if is_change => HttpAnswer::text(405, "this is a change: use POST\n"),
         (_, method) if !["GET", "HEAD"].contains(&method) => {
             HttpAnswer::text(405, "only GET is supported here\n")
@@ -65,7 +70,7 @@ pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
         ("/health/live", _) => HttpAnswer::text(200, "live\n"),
         ("/health/ready", _) => ready(&broker).await,
         ("/health", _) => health(&broker).await,
-        ("/cluster/status", _) => json(200, &cluster_status::status(&broker)),
+        ("/cluster/status", _) => json(200, &cluster_status::status(&broker).await),
         _ => HttpAnswer::text(
             404,
             "try /metrics, /health, /health/live, /health/ready or /cluster/status\n",
@@ -88,12 +93,27 @@ async fn carry_out(broker: &Broker, order: Order) -> HttpAnswer {
     orders::answer(outcome.await)
 }
 
+/// The host names that requests may use, besides addresses.
+#[derive(Clone, Copy)]
+pub(super) struct Hosts<'a> {
+    names: &'a [String],
+    /// They hold for the [`MONITORED`] paths too.
+    apply_to_all: bool,
+}
+
+impl Hosts<'_> {
+    pub(super) fn of(options: &Options) -> Hosts<'_> {
+        Hosts { names: &options.http_hosts, apply_to_all: options.http_hosts_apply_to_all }
+    }
+}
+
 pub(super) fn refusal(
     request: &HttpRequest,
-    names: &[String],
+    hosts: Hosts<'_>,
     security: &SecurityOptions,
 ) -> Option<HttpAnswer> {
-    let host = request.host.as_deref().filter(|host| !is_known(host, names));
+    let is_checked = hosts.apply_to_all || !MONITORED.contains(&request.path.as_str());
+    let host = request.host.as_deref().filter(|host| is_checked && !is_known(host, hosts.names));
     if let Some(host) = host {
         let text = format!(
             "this broker does not know the host name `{host}`: use its IP address, or add the name \
@@ -157,7 +177,7 @@ async fn health(broker: &Broker) -> HttpAnswer {
         "problems": problems,
         "damaged_partitions": health.faults.iter().take(FAULTS_SHOWN_MAX).map(fault).collect::<Vec<_>>(),
     });
-    json(health.code(), &body)
+    json(if health.is_disk_full { 503 } else { health.code() }, &body)
 }
 
 pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {
@@ -242,7 +262,12 @@ mod tests {
                 has_origin,
                 token: None,
             };
-            refusal(&request, &names, &SecurityOptions::default()).map(|answer| answer.status)
+            refusal(
+                &request,
+                Hosts { names: &names, apply_to_all: true },
+                &SecurityOptions::default(),
+            )
+            .map(|answer| answer.status)
         };
         for host in ["127.0.0.1", "::1", "localhost", "LocalHost", "Kafka.example.com."] {
             assert_eq!(status("GET", Some(host), true), None, "{host}");

@@ -21,6 +21,7 @@ pub struct Node {
     members: usize,
     reachable: usize,
     topics: usize,
+    format_level: u16,
     acknowledge: Acknowledge,
     /// With the reason for it. A simulated node has none.
     io_backend: Option<(IoBackend, &'static str)>,
@@ -44,6 +45,7 @@ impl Node {
             certificate_expires_s: acceptors.map(|it| it.keystore.expires_s).min(),
             reachable,
             topics: broker.image().topics().len(),
+            format_level: broker.image().format_level(),
             acknowledge: broker.options().acknowledge,
             io_backend: broker
                 .shard()
@@ -62,6 +64,10 @@ impl Node {
         let reachable = self.reachable as f64;
         gauge("cluster_quorum_size", "Members that are reachable now.", reachable);
         gauge("chronik_topics", "Topics, internal ones included.", self.topics as f64);
+        let help = "The format level of the cluster, as this node knows it.";
+        gauge("chronik_format_level", help, self.format_level.into());
+        let help = "The highest format level that this node supports.";
+        gauge("chronik_format_level_max", help, metadata::FORMAT_LEVEL.into());
         let help = "1 while produce is refused because of disk_reserve_bytes.";
         gauge("chronik_disk_full", help, f64::from(u8::from(self.disk_full)));
         if let Some(seconds) = self.certificate_expires_s {

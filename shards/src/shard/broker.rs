@@ -88,6 +88,7 @@ pub(super) struct Inner {
     disk_full: Cell<bool>,
     stopping: Cell<bool>,
     stopped: Notify,
+    pub(super) level_raised: Notify,
 }
 
 impl Broker {
@@ -122,6 +123,7 @@ impl Broker {
             disk_full: Cell::new(false),
             stopping: Cell::new(false),
             stopped: Notify::new(),
+            level_raised: Notify::new(),
             parts,
         };
         Broker { inner: Rc::new(inner) }
@@ -136,6 +138,14 @@ impl Broker {
             Some(handler) => handler(self.clone(), request, body).await,
             None => Answer::Close { reason: "the Kafka port is not open yet" },
         }
+    }
+
+    /// Waits until the format level of the cluster is above this one, and returns it.
+    pub async fn format_level_above(&self, level: u16) -> u16 {
+        while self.image().format_level() <= level {
+            self.inner.level_raised.notified().await;
+        }
+        self.image().format_level()
     }
 
     pub fn shard(&self) -> &Shard {

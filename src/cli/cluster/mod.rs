@@ -1,10 +1,11 @@
 //! `chronik-server cluster`: the nodes of a running cluster, the partitions that lack replicas, who leads them
-//! (`leaders.rs`), and who belongs to it (`members.rs`).
+//! (`leaders.rs`), who belongs to it (`members.rs`), and its format level (`upgrade.rs`).
 //!
 //! Any node answers, so the command also works while others are down. Column names are an interface.
 
 mod leaders;
 mod members;
+mod upgrade;
 
 use std::fmt::Write as _;
 
@@ -33,7 +34,7 @@ pub fn command() -> Command {
              cluster has no majority or a partition has no leader: then some records are refused.",
         );
     with_bootstrap(Command::new("cluster"))
-        .about("Show the state of a cluster, say who belongs to it, and move leaders")
+        .about("Show the state of a cluster, say who belongs to it, move leaders, and upgrade it")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(status)
@@ -42,6 +43,7 @@ pub fn command() -> Command {
         .subcommand(members::init_command())
         .subcommand(members::join_command())
         .subcommand(members::remove_command())
+        .subcommand(upgrade::command())
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
@@ -56,6 +58,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("init", matches)) => members::init(matches),
         Some(("join", matches)) => members::join(matches),
         Some(("remove", matches)) => members::remove(matches),
+        Some(("upgrade", matches)) => upgrade::run(matches),
         other => unreachable!("clap knows no such subcommand: {other:?}"),
     }
 }
@@ -67,6 +70,7 @@ struct Membership {
     missing: Vec<(i64, String)>,
     /// Those that are being removed, each with its progress.
     leaving: Vec<(i64, String)>,
+    releases: upgrade::Releases,
 }
 
 /// Asks the first broker that serves. Whoever waits for the cluster says what for.
@@ -129,6 +133,7 @@ fn membership(body: &Value) -> Membership {
     let leaving = nodes().filter(|node| node["leaving"].is_object());
     let progress = |node: &Value| members::describe(&node["leaving"]);
     Membership {
+        releases: upgrade::Releases::of(body),
         missing: missing.filter_map(|node| Some((node["id"].as_i64()?, address(node)))).collect(),
         leaving: leaving.filter_map(|node| Some((node["id"].as_i64()?, progress(node)))).collect(),
     }
@@ -176,7 +181,23 @@ fn text(
              changed\n\n"
         );
     }
-    let mut table = Table::new(&["NODE", "ADDRESS", "STATE", "LEADS", "REPLICAS", "IN-SYNC"]);
+    let table = nodes_table(cluster, &partitions, membership);
+    let _ = write!(out, "{table}{}", membership.releases.summary());
+    for (id, progress) in &membership.leaving {
+        let _ = write!(out, "\nnode {id} is leaving: {progress}");
+    }
+    let (lacking, all_led) = lacking(&partitions);
+    (out + &lacking, all_led && up >= needed)
+}
+
+fn nodes_table(
+    cluster: &DescribeClusterResponse,
+    partitions: &[(String, &MetadataResponsePartition)],
+    membership: &Membership,
+) -> Table {
+    let mut table = Table::new(&[
+        "NODE", "ADDRESS", "STATE", "LEADS", "REPLICAS", "IN-SYNC", "VERSION", "LEVELS",
+    ]);
     let mut brokers: Vec<&DescribeClusterBroker> = cluster.brokers.iter().collect();
     brokers.sort_by_key(|broker| broker.broker_id);
     for broker in brokers {
@@ -184,6 +205,7 @@ fn text(
         let count = |has: &dyn Fn(&MetadataResponsePartition) -> bool| {
             partitions.iter().filter(|(_, partition)| has(partition)).count().to_string()
         };
+        let [version, levels] = membership.releases.columns(id.0.into());
         table.row([
             id.0.to_string(),
             format!("{}:{}", broker.host, broker.port),
@@ -196,18 +218,25 @@ fn text(
             count(&|partition| partition.leader_id == id),
             count(&|partition| partition.replica_nodes.contains(&id)),
             count(&|partition| partition.isr_nodes.contains(&id)),
+            version,
+            levels,
         ]);
     }
     for (id, address) in &membership.missing {
         let none = || "0".to_owned();
-        table.row([id.to_string(), address.clone(), "not a member".into(), none(), none(), none()]);
+        let (state, [version, levels]) = ("not a member".into(), membership.releases.columns(*id));
+        table.row([
+            id.to_string(),
+            address.clone(),
+            state,
+            none(),
+            none(),
+            none(),
+            version,
+            levels,
+        ]);
     }
-    let _ = write!(out, "{table}");
-    for (id, progress) in &membership.leaving {
-        let _ = write!(out, "\nnode {id} is leaving: {progress}");
-    }
-    let (lacking, all_led) = lacking(&partitions);
-    (out + &lacking, all_led && up >= needed)
+    table
 }
 
 /// The partitions without a leader, and those with fewer replicas in sync than they have. The answer is
@@ -292,16 +321,23 @@ mod tests {
         let membership = Membership {
             missing: vec![(4, "node:9095".into())],
             leaving: vec![(2, "1 partitions still have a replica on it\n".into())],
+            releases: upgrade::Releases::of(&serde_json::json!({ "format_level": 0, "nodes": [
+                { "id": 1, "version": "0.2.0", "format_level_max": 1 },
+                { "id": 2, "version": "0.1.0", "format_level_max": 0 },
+                { "id": 3, "version": null, "format_level_max": null },
+            ]})),
         };
         let (shown, is_serving) = text(&cluster, &topics, &membership);
         let expected = "\
 cluster abc: 2 of 3 nodes up, controller 2
 
-NODE  ADDRESS    STATE         LEADS  REPLICAS  IN-SYNC
-1     node:9091  up            1      2         2
-2     node:9092  leaving       1      2         2
-3     node:9093  down          0      2         1
-4     node:9095  not a member  0      0         0
+NODE  ADDRESS    STATE         LEADS  REPLICAS  IN-SYNC  VERSION  LEVELS
+1     node:9091  up            1      2         2        0.2.0    0-1
+2     node:9092  leaving       1      2         2        0.1.0    0
+3     node:9093  down          0      2         1        -        -
+4     node:9095  not a member  0      0         0        -        -
+
+format level 0
 
 node 2 is leaving: 1 partitions still have a replica on it
 

@@ -16,6 +16,7 @@ use super::check::{Check, Verdict};
 use super::ready;
 use crate::cli::client::connect::on_shard;
 use crate::cli::inspect::NODE_FILE;
+use crate::cli::old_folder;
 use crate::config::Config;
 use crate::folder::DataFolder;
 
@@ -36,7 +37,14 @@ pub fn partitions(config: &Config, folder: &Path) -> Check {
         Err(in_use) => return ask_broker(config, &in_use.message),
     };
     let path = folder.to_owned();
-    let checked = on_shard(move |shard| async move { Ok(stopped(open_all(&shard, &path).await)) });
+    let checked = on_shard(move |shard| async move {
+        match shard.open_dir(&path).await {
+            Ok(data) if old_folder::is_old(&data).await => {
+                Ok(Check::ok(WHAT, format!("{}; the next start migrates it", old_folder::FOUND)))
+            }
+            _ => Ok(stopped(open_all(&shard, &path).await)),
+        }
+    });
     drop(claim);
     checked.unwrap_or_else(|failure| Check::bad(WHAT, Verdict::Warn, failure.message, ""))
 }

@@ -415,6 +415,7 @@ fn broker_options(
         admin_port: config.admin_port,
         http_on_kafka_port: config.http_on_kafka_port,
         http_hosts: http_hosts(config),
+        http_hosts_apply_to_all: !config.http_hosts.is_empty(),
         advertised_addr: config.advertised_addr.clone(),
         advertised_port: config.advertised_port,
         settings,

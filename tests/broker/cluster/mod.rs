@@ -20,15 +20,16 @@ use rustix::process::Signal;
 
 use crate::load::Load;
 use crate::support::{eventually, run};
-use nodes::{Cluster, Partition};
+pub use nodes::Cluster;
+use nodes::Partition;
 use verifiable::VerifiableProducer;
 
-const TOPIC: &str = "faults";
+pub const TOPIC: &str = "faults";
 /// How long a node that was replaced stays away.
 const ABSENCE: Duration = Duration::from_secs(3);
 
 /// Says on the terminal what happens, and when.
-fn tell(what: &str) {
+pub fn tell(what: &str) {
     static BEGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     eprintln!("{:6.1} s: {what}", BEGIN.elapsed().as_secs_f64());
 }
@@ -134,7 +135,7 @@ fn nothing_acknowledged_is_lost_under_any_fault() {
 }
 
 /// Ends the load. What was acknowledged is there, and the same on every replica.
-fn judge(cluster: &Cluster, load: Load) {
+pub fn judge(cluster: &Cluster, load: Load) {
     load.wait_for_acknowledged(500);
     cluster.wait_until_in_sync(TOPIC);
     tell("all replicas are in sync; the load ends");

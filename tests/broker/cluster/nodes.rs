@@ -13,7 +13,7 @@ use super::links::Links;
 use super::tell;
 use crate::hostile::name;
 use crate::support::wire::Wire;
-use crate::support::{ports, run, Broker};
+use crate::support::{ports, run, Broker, Host};
 
 /// In which a cluster must have done what it does by itself, beside a load that takes all that it gets.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -26,6 +26,7 @@ pub struct Cluster {
     nodes: Vec<Option<Broker>>,
     /// Kafka ports, of nodes 1, 2, ...
     ports: Vec<u16>,
+    pub raft_ports: [u16; 3],
     pub links: Links,
     folder: tempfile::TempDir,
     /// The small disks of some nodes; the data of all others are in `folder`.
@@ -57,7 +58,7 @@ impl Cluster {
             std::fs::write(folder.path().join(format!("{own}.toml")), text).unwrap();
         }
         let (ports, nodes) = (kafka.to_vec(), vec![None, None, None]);
-        Cluster { folder, links, ports, nodes, places: BTreeMap::new() }
+        Cluster { folder, links, ports, raft_ports: raft, nodes, places: BTreeMap::new() }
     }
 
     /// Has a node that was not started yet keep its data on a small disk.
@@ -96,6 +97,14 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// Starts a node for the first time, on a host, with the data folder in `folder` and with further flags.
+    pub fn begin_at(&mut self, node: usize, host: Host, folder: tempfile::TempDir, flags: &[&str]) {
+        let file = self.folder.path().join(format!("{node}.toml")).display().to_string();
+        let port = self.port(node).to_string();
+        let arguments = [&["--cluster-config", &file, "--kafka-port", &port], flags].concat();
+        self.nodes[node - 1] = Some(Broker::begin_at(host, folder, &arguments));
     }
 
     /// Waits until these nodes, which were begun, serve clients.

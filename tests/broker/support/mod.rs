@@ -26,7 +26,12 @@ pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A command of the binary, in an environment without options.
 pub fn chronik() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_chronik-server"));
+    command_of(Path::new(env!("CARGO_BIN_EXE_chronik-server")))
+}
+
+/// The same of any release's binary.
+pub fn command_of(program: &Path) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("CHRONIK_")) {
         command.env_remove(name);
     }
@@ -82,7 +87,16 @@ pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Changes the command of a broker before each start, as the host that runs it would.
-type Host = Box<dyn Fn(&mut Command) + Send + Sync>;
+pub type Host = Box<dyn Fn(&mut Command) + Send + Sync>;
+
+/// The host that runs this binary instead of the one under test.
+pub fn running(program: &Path) -> Host {
+    let program = program.to_owned();
+    Box::new(move |command| {
+        *command = command_of(&program);
+        command.arg("standalone");
+    })
+}
 
 /// A running broker. Dropping it kills the process and removes the folder.
 pub struct Broker {
@@ -131,8 +145,13 @@ impl Broker {
         Broker::begin(Box::new(|_| {}), parent, arguments)
     }
 
-    fn begin(host: Host, parent: &Path, arguments: &[&str]) -> Broker {
+    pub fn begin(host: Host, parent: &Path, arguments: &[&str]) -> Broker {
         let folder = tempfile::Builder::new().prefix("chronik-test-").tempdir_in(parent).unwrap();
+        Broker::begin_at(host, folder, arguments)
+    }
+
+    /// As [`Broker::begin`], with the data folder `data` in this folder.
+    pub fn begin_at(host: Host, folder: tempfile::TempDir, arguments: &[&str]) -> Broker {
         let arguments: Vec<_> = arguments.iter().map(|argument| argument.to_string()).collect();
         let lines = Arc::new(Mutex::new(Vec::new()));
         let port = ports::reserve();
@@ -248,6 +267,11 @@ impl Broker {
         thread::sleep(pause);
         self.kill();
         self.heard.try_recv().is_ok()
+    }
+
+    /// Has later starts use another host.
+    pub fn move_to(&mut self, host: Host) {
+        self.host = host;
     }
 
     /// As [`Broker::restart`], with other flags from now on.

@@ -8,6 +8,7 @@ mod author;
 mod damage;
 mod given_up;
 mod known;
+mod migration;
 mod offline;
 mod pointers;
 mod reader;

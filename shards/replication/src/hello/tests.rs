@@ -26,7 +26,7 @@ fn hello() -> Hello {
 }
 
 fn answer(verdict: Result<u16, Refusal>) -> Answer {
-    Answer { verdict, shards: 8, identity: identity() }
+    Answer { verdict, demanded: 0, shards: 8, identity: identity() }
 }
 
 #[test]
@@ -59,7 +59,8 @@ fn what_is_written_is_read() {
         assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
     }
     let verdicts = Refusal::ALL.into_iter().map(Err).chain([Ok(1)]);
-    for answer in verdicts.map(answer) {
+    let too_old = Answer { demanded: 7, ..answer(Err(Refusal::Version)) };
+    for answer in verdicts.map(answer).chain([too_old]) {
         assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
     }
 }

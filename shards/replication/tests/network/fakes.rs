@@ -28,7 +28,7 @@ pub async fn serve(shard: Shard, node: i32, fake: Rc<Fake>) {
         let serving = async move {
             let hello = Hello::decode(&message(&stream, Message::Hello).await).expect("a hello");
             let identity = Identity { cluster: Some(CLUSTER), ..identity(node) };
-            let answer = Answer { verdict: Ok(VERSION_MAX), shards: 1, identity };
+            let answer = Answer { verdict: Ok(VERSION_MAX), demanded: 0, shards: 1, identity };
             send(&stream, vec![answer.encode()]).await;
             if hello.purpose == Purpose::Heartbeat {
                 read_beats(&own, &stream, &fake).await;

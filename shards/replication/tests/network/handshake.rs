@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use chronik_replication::frame::{Batch, Kind};
-use chronik_replication::hello::{Answer, Hello, Message, Purpose};
+use chronik_replication::hello::{Answer, Hello, Message, Purpose, VERSION_MAX};
 use chronik_replication::{ClusterId, Config, Identity, Limits, NodeUuid, PeerChange, Refusal};
 use rt::sim::{CrashKind, World, WorldOptions};
 use rt::{Shard, Stream};
@@ -253,7 +253,7 @@ fn many_silent_connections_do_not_keep_a_node_out() {
         let stream = connect(&shard).await;
         send(&stream, vec![hello(Purpose::Raft).encode()]).await;
         let answer = Answer::decode(&message(&stream, Message::Answer).await).expect("an answer");
-        assert_eq!(answer.verdict, Ok(1));
+        assert_eq!(answer.verdict, Ok(VERSION_MAX));
         // The first ones had to go, the last ones have time.
         assert!(rest(&crowd[0]).await.is_empty());
         let last = shard.timeout(Duration::from_secs(1), rest(&crowd[299])).await;
@@ -287,7 +287,8 @@ fn a_good_hello_opens_and_wrong_frames_close() {
         answered.0.verdict
     };
     for purpose in Purpose::ALL {
-        assert_eq!(answer_to(hello(purpose)), Ok(1), "{purpose:?}");
+        assert_eq!(answer_to(hello(purpose)), Ok(VERSION_MAX), "{purpose:?}");
+        assert_eq!(answer_to(Hello { version_max: 1, ..hello(purpose) }), Ok(1), "{purpose:?}");
     }
     let wrong_shards = Hello { target_shards: 5, target: 4, ..hello(Purpose::Call) };
     assert_eq!(answer_to(wrong_shards), Err(Refusal::Shards));

@@ -10,7 +10,7 @@ use kafka_protocol::messages::api_versions_response::{
 };
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
-use metadata::FEATURE_LEVEL;
+use metadata::{FEATURE_LEVEL, FORMAT_LEVEL};
 use net::reader::{LengthWidth, Reader};
 use net::schema::newer::FIRST_FIELD;
 use net::{registry, ErrorCode};
@@ -20,6 +20,9 @@ use crate::api::admin::Admin;
 pub(super) const METADATA_VERSION: &str = "metadata.version";
 /// Kafka 3.3-IV3, the oldest that Kafka 4 still knows. Not 0, so old Java clients can read it.
 pub(super) const METADATA_VERSION_MIN: i16 = 7;
+
+/// The format level. Kafka's clients ignore features that they do not know.
+pub(super) const CHRONIK_VERSION: &str = "chronik.version";
 
 /// Features that are always at their highest level: KIP-848, and KIP-890.
 pub(super) const FIXED_FEATURES: [(&str, i16); 2] =
@@ -47,7 +50,9 @@ pub fn handle<A: Admin>(
     let features = [(METADATA_VERSION, METADATA_VERSION_MIN, FEATURE_LEVEL, image.feature_level())]
         .into_iter()
         .chain(FIXED_FEATURES.map(|(name, level)| (name, level, level, level)));
-    let (supported, finalized) = features
+    let own = (CHRONIK_VERSION, 0, FORMAT_LEVEL as i16, image.format_level() as i16);
+    let (mut supported, mut finalized): (Vec<_>, Vec<_>) = features
+        .chain([own])
         .map(|(name, min, max, level)| {
             let name = StrBytes::from_static_str(name);
             (
@@ -62,6 +67,9 @@ pub fn handle<A: Admin>(
             )
         })
         .unzip();
+    // As in Kafka: clients before version 4 fail at a minimum of 0, and level 0 is not listed.
+    supported.retain(|feature| version >= 4 || feature.min_version > 0);
+    finalized.retain(|feature| feature.max_version_level > 0);
     response
         .with_supported_features(supported)
         .with_finalized_features_epoch(i64::try_from(image.version()).unwrap_or(i64::MAX))

@@ -1,26 +1,67 @@
 //! UpdateFeatures (key 57), versions 0 to 2. KIP-584, KIP-1022.
 //!
-//! Each feature has only one level. A request for this level succeeds, all others are refused.
+//! `chronik.version` is the format level, which can be raised. Each of Kafka's features has only one level.
+//! A request for this level succeeds, all others are refused.
 
 use kafka_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
 use kafka_protocol::messages::update_features_response::{
     UpdatableFeatureResult, UpdateFeaturesResponse,
 };
-use metadata::FEATURE_LEVEL;
+use metadata::{SubmitError, FEATURE_LEVEL};
 use net::ErrorCode;
 
-use super::api_versions::{FIXED_FEATURES, METADATA_VERSION, METADATA_VERSION_MIN};
+use super::api_versions::{
+    CHRONIK_VERSION, FIXED_FEATURES, METADATA_VERSION, METADATA_VERSION_MIN,
+};
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 
+type Results<'a> = Vec<(&'a FeatureUpdateKey, Result<(), Refusal>)>;
+
+/// Raises the format level if the request asks for that, and answers the rest as [`handle`] does.
+pub async fn carry_out<A: Admin>(
+    admin: &A,
+    version: i16,
+    request: &UpdateFeaturesRequest,
+) -> UpdateFeaturesResponse {
+    let mut results = results(admin, request);
+    let is_own = |asked: &FeatureUpdateKey| asked.feature.as_str() == CHRONIK_VERSION;
+    // From version 2 on, a request takes effect whole or not at all.
+    let is_void = version >= 2 && results.iter().any(|(asked, it)| !is_own(asked) && it.is_err());
+    if let Some((asked, result)) = results.iter_mut().find(|(asked, _)| is_own(asked)) {
+        *result = raise(admin, asked, request.validate_only || is_void).await;
+    }
+    response(version, results)
+}
+
+async fn raise<A: Admin>(
+    admin: &A,
+    asked: &FeatureUpdateKey,
+    only_check: bool,
+) -> Result<(), Refusal> {
+    let level = u16::try_from(asked.max_version_level);
+    let level = level.map_err(|_| invalid(asked, "A level is not negative."))?;
+    match admin.raise_format_level(level, only_check).await {
+        Err(SubmitError::Refused(error)) => Err(invalid(asked, &format!("Refused: {error}."))),
+        raised => Ok(raised?),
+    }
+}
+
+/// Answers a request without changing anything.
 pub fn handle<A: Admin>(
     admin: &A,
     version: i16,
     request: &UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
+    response(version, results(admin, request))
+}
+
+fn results<'a, A: Admin>(admin: &A, request: &'a UpdateFeaturesRequest) -> Results<'a> {
     let current = admin.image().feature_level();
-    let results: Vec<(&FeatureUpdateKey, Result<(), Refusal>)> =
-        request.feature_updates.iter().map(|asked| (asked, update(asked, current))).collect();
+    request.feature_updates.iter().map(|asked| (asked, update(asked, current))).collect()
+}
+
+fn response(version: i16, results: Results<'_>) -> UpdateFeaturesResponse {
     let response = UpdateFeaturesResponse::default().with_error_message(None);
     if version >= 2 {
         // One answer for all of them: the first refusal.
@@ -47,16 +88,16 @@ pub fn handle<A: Admin>(
 
 fn update(asked: &FeatureUpdateKey, current: i16) -> Result<(), Refusal> {
     let (feature, level) = (asked.feature.as_str(), asked.max_version_level);
-    let refuse = |why: String| {
-        let message = format!("Invalid update version {level} for feature {feature}. {why}");
-        Err(Refusal::new(ErrorCode::InvalidUpdateVersion, message))
-    };
+    let refuse = |why: String| Err(invalid(asked, &why));
     if let Some((_, fixed)) = FIXED_FEATURES.into_iter().find(|(name, _)| *name == feature) {
         return if level == fixed {
             Ok(())
         } else {
             refuse(format!("This broker supports only version {fixed}."))
         };
+    }
+    if feature == CHRONIK_VERSION {
+        return refuse("Name this feature once.".to_owned());
     }
     if feature != METADATA_VERSION {
         return refuse("This broker does not support this feature.".to_owned());
@@ -68,4 +109,10 @@ fn update(asked: &FeatureUpdateKey, current: i16) -> Result<(), Refusal> {
         ));
     }
     Ok(())
+}
+
+fn invalid(asked: &FeatureUpdateKey, why: &str) -> Refusal {
+    let (feature, level) = (asked.feature.as_str(), asked.max_version_level);
+    let message = format!("Invalid update version {level} for feature {feature}. {why}");
+    Refusal::new(ErrorCode::InvalidUpdateVersion, message)
 }

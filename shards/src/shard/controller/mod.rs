@@ -12,6 +12,7 @@
 //! node (`controller/snapshots.rs`).
 
 pub(crate) mod decided;
+pub(crate) mod levels;
 pub mod offline;
 mod snapshots;
 pub(crate) mod submission;

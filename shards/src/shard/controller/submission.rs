@@ -9,7 +9,7 @@ use raft::driver::ProposeError;
 use replication::{CallError, Place};
 use wal::{FieldError, Fields, Index, Term};
 
-use super::Placed;
+use super::{levels, Placed};
 use crate::shard::{Broker, META_SHARD};
 
 /// The kind of the call to the leader. `node_requests.rs` lists its bytes.
@@ -33,6 +33,7 @@ pub(crate) enum Unplaced {
 
 pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, SubmitError> {
     let (controller, shard, nodes) = (broker.controller(), broker.shard(), broker.nodes());
+    levels::check(broker, &command).await?;
     let until = shard.now() + LEADER_LIMIT;
     loop {
         let leader = match controller.propose(&command) {
@@ -61,7 +62,8 @@ pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, S
 /// Proposes a command of another node, and waits until this node serves the outcome.
 pub(crate) async fn propose_here(broker: &Broker, command: Bytes) -> Result<Placed, Unplaced> {
     let controller = broker.controller();
-    if let Ok((_, Command::UnregisterBroker { node })) = Command::decode(&command) {
+    let checked = levels::check(broker, &command).await.map_err(Unplaced::Failed)?;
+    if let Command::UnregisterBroker { node } = checked {
         // The node that was asked may have lost only its own connection to that one.
         if broker.nodes().is_alive(node) {
             let reason = format!("broker {node} is alive; stop it before you unregister it");

@@ -147,6 +147,10 @@ impl Broker {
             self.inner.config.replace(Rc::new(config));
         }
         self.inner.image.replace(image.clone());
+        if old.format_level() != image.format_level() {
+            self.nodes().network().into_iter().for_each(|it| it.demand_level(image.format_level()));
+            self.inner.level_raised.notify_all();
+        }
         // Another shard may lead new partitions already, and this one had no image with their replicas.
         self.nodes().tell_news();
         self.limit_batches();

@@ -1,0 +1,86 @@
+//! Why a migration has failed, and which release opens the folder then.
+//!
+//! Plain values.
+
+use std::io;
+use std::path::PathBuf;
+
+use rt::ShardId;
+use thiserror::Error;
+use wal::layout::LayoutError;
+use wal::{FieldError, WalError};
+
+/// A migration has failed. The next start repeats or ends it.
+#[derive(Debug, Error)]
+pub enum MigrationError {
+    #[error(
+        "the data folder of release 444127c cannot be migrated: {0}. The folder is as it was, and that \
+         release still opens it"
+    )]
+    Unchanged(Cause),
+    #[error("the data folder is migrated, but its old files cannot be removed: {0}")]
+    Switched(Cause),
+    #[error("data folder: {0}")]
+    Unknown(Cause),
+}
+
+impl MigrationError {
+    /// Whether more free space would help.
+    pub fn is_no_space(&self) -> bool {
+        let (Self::Unchanged(cause) | Self::Switched(cause) | Self::Unknown(cause)) = self;
+        match cause {
+            Cause::Io(error) => {
+                matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+            }
+            Cause::Layout(LayoutError::Disk(error))
+            | Cause::Wal(WalError::Disk(error) | WalError::Poisoned(error)) => error.is_no_space(),
+            Cause::Wal(error) => matches!(error, WalError::NoRoom { .. }),
+            _ => false,
+        }
+    }
+}
+
+/// What has gone wrong.
+#[derive(Debug, Error)]
+pub enum Cause {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Layout(#[from] LayoutError),
+    #[error("{0}")]
+    Wal(#[from] WalError),
+    /// The old release would take the replicas of this log offline, and record that.
+    #[error(
+        "the write-ahead log of shard {shard} is damaged ({what}); restore the folder from a backup, or \
+         start the old release once, which takes the partitions of this shard offline, and then this one"
+    )]
+    LogDamaged { shard: ShardId, what: String },
+    /// The old release does not start either.
+    #[error("the metadata is damaged ({0}); restore the folder from a backup")]
+    MetadataDamaged(String),
+    #[error("{0} is malformed: {1}; restore the folder from a backup")]
+    Malformed(String, Malformed),
+    #[error(
+        "{0} belongs to another release or node than the other files; restore the whole folder from one \
+         backup"
+    )]
+    Mixed(PathBuf),
+}
+
+/// Why bytes do not have an old format.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Malformed {
+    #[error(transparent)]
+    Field(#[from] FieldError),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+/// The bytes after `start` and before the checksum, with which all of them end.
+pub(crate) fn unseal<'a>(bytes: &'a [u8], start: &[u8]) -> Result<&'a [u8], Malformed> {
+    let (sealed, crc) = bytes.split_last_chunk().ok_or(FieldError::Short)?;
+    if crc32c::crc32c(sealed) != u32::from_le_bytes(*crc) {
+        return Err(Malformed::Other("its checksum is wrong"));
+    }
+    sealed.strip_prefix(start).ok_or(Malformed::Other("it has another format"))
+}

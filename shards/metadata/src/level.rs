@@ -1,0 +1,107 @@
+//! The format level of a cluster: which formats its nodes may store and send.
+//!
+//! Level 0 is what release 26be897 knows. A node uses the formats of a level only when the cluster has
+//! reached it, so builds can run side by side and be rolled back until an operator raises the level. It
+//! never falls. Each change of a format takes the next level (DEVELOPERS.md). Pure; any shard.
+
+use super::command::{Command, Outcome};
+use super::error::MetaError;
+use super::image::Image;
+use super::state::State;
+
+/// What each level enables, from level 1 on.
+const ENABLED: [&str; 1] =
+    ["The nodes refuse releases that cannot read their data. Later releases can \
+                             then add formats safely."];
+
+/// The highest format level that this build supports.
+pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;
+
+/// The levels above `from` up to `to`, each with what it enables.
+pub fn enabled_between(from: u16, to: u16) -> impl Iterator<Item = (u16, &'static str)> {
+    (1..).zip(ENABLED).filter(move |(level, _)| (from + 1..=to).contains(level))
+}
+
+impl Image {
+    pub fn format_level(&self) -> u16 {
+        self.format_level
+    }
+
+    /// Refuses a feature whose formats belong to a level that the cluster has not reached.
+    pub fn require_level(&self, needed: u16, feature: &'static str) -> Result<(), MetaError> {
+        match needed <= self.format_level {
+            true => Ok(()),
+            false => Err(MetaError::NeedsLevel { feature, needed, current: self.format_level }),
+        }
+    }
+}
+
+impl Command {
+    /// The level from which on every node knows this command, and applies it in the same way.
+    pub fn format_level(&self) -> u16 {
+        match self {
+            Command::SetFormatLevel { level } => *level,
+            Command::Found { .. }
+            | Command::RegisterBroker { .. }
+            | Command::UnregisterBroker { .. }
+            | Command::CreateTopics { .. }
+            | Command::DeleteTopics { .. }
+            | Command::CreatePartitions { .. }
+            | Command::AlterConfigs { .. }
+            | Command::AllocateProducerIds { .. }
+            | Command::SetFeatureLevel { .. }
+            | Command::ReserveEpochs { .. }
+            | Command::AdmitNode { .. }
+            | Command::MoveReplicas { .. }
+            | Command::FinishMove { .. }
+            | Command::Drain { .. }
+            | Command::KeepOnly { .. }
+            | Command::ChangeAccess { .. } => 0,
+        }
+    }
+}
+
+impl State {
+    pub(super) fn set_format_level(&mut self, level: u16) -> Outcome {
+        if level > self.image.format_level {
+            self.change().format_level = level;
+        }
+        Outcome::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{DecodeError, SNAPSHOT_VERSION};
+
+    fn version_of(snapshot: &[u8]) -> u32 {
+        u32::from_le_bytes(snapshot[8..12].try_into().unwrap())
+    }
+
+    #[test]
+    fn the_level_changes_the_snapshot_only_once_it_is_raised() {
+        let mut state = State::new();
+        assert_eq!(version_of(&state.snapshot()), 2);
+        let refusal = state.image().require_level(1, "tiering").unwrap_err().to_string();
+        assert!(refusal.starts_with("tiering needs format level 1"), "{refusal}");
+        assert!(refusal.contains("chronik-server cluster upgrade"), "{refusal}");
+        state.apply(Command::SetFormatLevel { level: 1 }, 0).unwrap();
+        assert_eq!(state.image().require_level(1, "tiering"), Ok(()));
+        assert_eq!(version_of(&state.snapshot()), SNAPSHOT_VERSION);
+        assert_eq!(State::restore(&state.snapshot()), Ok(state.clone()));
+        state.apply(Command::SetFormatLevel { level: 0 }, 0).unwrap();
+        assert_eq!(state.image().format_level(), 1);
+    }
+
+    #[test]
+    fn a_level_of_a_newer_build_is_not_applied_or_restored() {
+        let bytes = Command::SetFormatLevel { level: 1 }.encode(2);
+        assert_eq!(&bytes[..], [1, 17, 2, 0, 0, 0, 0, 0, 0, 0, 1, 0]);
+        let newer = Command::SetFormatLevel { level: FORMAT_LEVEL + 1 };
+        assert!(matches!(Command::decode(&newer.encode(0)), Err(DecodeError::Level(_))));
+        let mut state = State::new();
+        state.apply(newer, 0).unwrap();
+        assert!(matches!(State::restore(&state.snapshot()), Err(DecodeError::Level(_))));
+    }
+}

@@ -1,0 +1,46 @@
+//! `POST /cluster/upgrade`: an operator raises the format level of the cluster.
+//!
+//! ```text
+//! level=1       the new level; by default the highest one of the node that is asked
+//! dry_run=true  only checks that every member supports it
+//! ```
+//! The answer names the levels before and after, and what each new level enables.
+
+use metadata::{enabled_between, SubmitError, FORMAT_LEVEL};
+use net::{HttpAnswer, HttpRequest};
+use serde_json::json;
+
+use super::{json, parameters};
+use crate::shard::Broker;
+
+pub async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+    let (to, dry_run) = match parse(request) {
+        Ok(parsed) => parsed,
+        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
+    };
+    let from = broker.image().format_level();
+    match broker.raise_format_level(to, dry_run).await {
+        Ok(()) => {
+            let enables = enabled_between(from, to);
+            let enables: Vec<_> =
+                enables.map(|(level, text)| json!({ "level": level, "text": text })).collect();
+            json(200, &json!({ "from": from, "to": to, "enables": enables, "dry_run": dry_run }))
+        }
+        Err(SubmitError::Refused(error)) => HttpAnswer::text(409, format!("{error}\n")),
+        Err(error) => HttpAnswer::text(503, format!("{error}\n")),
+    }
+}
+
+fn parse(request: &HttpRequest) -> Result<(u16, bool), String> {
+    let (mut level, mut dry_run) = (FORMAT_LEVEL, false);
+    for (name, value) in parameters::of(request)? {
+        match name.as_str() {
+            "level" => {
+                level = value.parse().map_err(|_| format!("`level` is a number, not `{value}`"))?
+            }
+            "dry_run" => dry_run = value.parse().map_err(|_| "`dry_run` is true or false")?,
+            _ => return Err(format!("`{name}` is unknown: the parameters are level and dry_run")),
+        }
+    }
+    Ok((level, dry_run))
+}

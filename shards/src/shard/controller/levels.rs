@@ -1,0 +1,147 @@
+//! Keeps commands out of the log of `__meta` that a member could not apply, and raises the format level.
+//!
+//! A committed command that a node does not know ends that node, at every start. So the node that is asked
+//! checks a command, and the leader checks it again. A new format level needs the word of every member.
+//!
+//! ```text
+//! call 9  release   answer: the highest format level u16, the version str
+//! ```
+//! Release 26be897 refuses this call, which means level 0. On any shard.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes};
+use metadata::{Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL};
+use replication::{CallError, Place};
+use wal::Fields;
+
+use crate::shard::{Broker, META_SHARD};
+
+/// The kind of the call.
+pub(crate) const RELEASE: u16 = 9;
+/// How long a raise waits for the answer of a member.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The longest version that another node may name.
+const VERSION_MAX_BYTES: usize = 64;
+
+/// What a node runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release {
+    pub version: String,
+    /// The highest format level that it supports. It supports all lower ones too.
+    pub format_level_max: u16,
+}
+
+impl Release {
+    pub fn own() -> Release {
+        Release { version: env!("CARGO_PKG_VERSION").to_owned(), format_level_max: FORMAT_LEVEL }
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = self.format_level_max.to_le_bytes().to_vec();
+        out.put_u32_le(self.version.len() as u32);
+        out.put_slice(self.version.as_bytes());
+        out.into()
+    }
+
+    /// Later releases may append fields.
+    fn decode(bytes: &[u8]) -> Option<Release> {
+        let mut fields = Fields::new(bytes);
+        let (format_level_max, version) = (fields.u16().ok()?, fields.string().ok()?);
+        let is_plain = version.bytes().all(|byte| byte.is_ascii_graphic());
+        (is_plain && version.len() <= VERSION_MAX_BYTES)
+            .then_some(Release { version, format_level_max })
+    }
+}
+
+impl Broker {
+    /// What these nodes run, as far as they answer within `patience`.
+    pub async fn releases(
+        &self,
+        nodes: Vec<NodeId>,
+        patience: Duration,
+    ) -> BTreeMap<NodeId, Release> {
+        let ask = |node| (node, self.shard().spawn(release_of(self.clone(), node, patience)));
+        let mut releases = BTreeMap::new();
+        for (node, asking) in nodes.into_iter().map(ask).collect::<Vec<_>>() {
+            releases.extend(asking.await.map(|release| (node, release)));
+        }
+        releases
+    }
+
+    /// Raises the format level of the cluster, or only checks that it could. The level that the cluster has
+    /// already is no error.
+    pub async fn raise_format_level(
+        &self,
+        level: u16,
+        only_check: bool,
+    ) -> Result<(), SubmitError> {
+        let current = self.image().format_level();
+        if level < current {
+            return Err(MetaError::LevelFalls { current }.into());
+        }
+        if level == current {
+            return Ok(());
+        }
+        require_support(self, level).await?;
+        if !only_check {
+            self.submit(Command::SetFormatLevel { level }).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn release_of(broker: Broker, node: NodeId, patience: Duration) -> Option<Release> {
+    if node == broker.node_id() {
+        return Some(Release::own());
+    }
+    let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
+    match network.call(node, place, RELEASE, Bytes::new(), patience).await {
+        Ok(answer) => Release::decode(&answer),
+        Err(CallError::Refused(_)) => {
+            Some(Release { version: "0.1.0".to_owned(), format_level_max: 0 })
+        }
+        Err(_) => None,
+    }
+}
+
+async fn require_support(broker: &Broker, level: u16) -> Result<(), MetaError> {
+    let members = || broker.image().members().map(|member| member.node).collect::<Vec<_>>();
+    let asked = members().into_iter().chain([broker.node_id()]).collect();
+    let releases = broker.releases(asked, PATIENCE).await;
+    if let Some((&node, release)) = releases.iter().find(|(_, it)| it.format_level_max < level) {
+        let (version, known) = (release.version.clone(), release.format_level_max);
+        return Err(MetaError::TooOld { node, version, known, level });
+    }
+    // One may have been admitted meanwhile.
+    let silent = members().into_iter().find(|node| !releases.contains_key(node));
+    silent.map_or(Ok(()), |node| Err(MetaError::Unanswered(node)))
+}
+
+/// Decodes a command, and checks that every member can apply it. On shard 0.
+pub(super) async fn check(broker: &Broker, command: &[u8]) -> Result<Command, SubmitError> {
+    let (_, command) = Command::decode(command).map_err(|error| {
+        let (node, version) = (broker.node_id(), Release::own().version);
+        SubmitError::Unavailable(format!(
+            "node {node} (version {version}) cannot read the change: {error}; upgrade all nodes first"
+        ))
+    })?;
+    let image = broker.controller().image();
+    match command {
+        Command::SetFormatLevel { level: 0 } => {
+            return Err(MetaError::LevelFalls { current: image.format_level() }.into());
+        }
+        Command::SetFormatLevel { level } if level > image.format_level() => {
+            Box::pin(require_support(broker, level)).await?;
+        }
+        Command::Found { feature_level: asked, .. } | Command::SetFeatureLevel { level: asked }
+            if asked > FEATURE_LEVEL =>
+        {
+            let current = image.feature_level();
+            return Err(MetaError::FeatureLevel { asked, current, known: FEATURE_LEVEL }.into());
+        }
+        _ => image.require_level(command.format_level(), "this change of the metadata")?,
+    }
+    Ok(command)
+}

@@ -1,0 +1,24 @@
+//! Data folders of release 444127c, for the commands that read a folder without a broker.
+//!
+//! Only a start migrates such a folder. The other commands say so, and change nothing.
+
+use rt::Dir;
+use wal::layout::Layout;
+
+use crate::failure::{Exit, Failure};
+
+pub const FOUND: &str = "the data folder has the format of release 444127c";
+
+/// False also if the folder cannot be read: the command finds that out itself.
+pub async fn is_old(data: &Dir) -> bool {
+    let Ok(Some(layout)) = Layout::load(data).await else { return false };
+    bootstrap::needs_migration(data, &layout).await.unwrap_or(false)
+}
+
+pub async fn refuse(data: &Dir) -> Result<(), Failure> {
+    let hint = "start the broker once, which migrates the folder for good, and repeat this command";
+    match is_old(data).await {
+        true => Err(Failure::new(Exit::DataFolder, FOUND).hint(hint)),
+        false => Ok(()),
+    }
+}

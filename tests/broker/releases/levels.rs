@@ -1,0 +1,186 @@
+//! The format level on real processes: how it is raised, and what it keeps out.
+
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+
+use super::nodes::{message, text, Nodes};
+use super::{admin_token_file, assert_whole, open_cluster, open_node, BEFORE_LEVELS, FIRST};
+use crate::cluster::Cluster;
+use crate::support::http::get;
+use crate::support::{chronik, eventually, output, Broker, PATIENCE};
+
+/// Runs a `cluster` command; returns whether it has succeeded, and what it has said.
+pub fn cluster_command(address: &str, arguments: &[&str]) -> (bool, String) {
+    let mut command = chronik();
+    command.arg("cluster").args(arguments).args(["-b", address]);
+    let ended = output(command.env("CHRONIK_ADMIN_TOKEN_FILE", admin_token_file()));
+    (ended.status.success(), String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap())
+}
+
+pub fn is_at(broker: &Broker, level: u16) -> bool {
+    let node = std::fs::read_to_string(broker.data_dir().join("node")).unwrap();
+    let metric = format!("\nchronik_format_level {level}\n");
+    let is_recorded = node.starts_with("chronik-node 1\n") == (level == 0);
+    get(broker.port(), "/metrics").body.contains(&metric) && is_recorded
+}
+
+#[test]
+fn what_this_build_founds_has_its_highest_level() {
+    assert!(is_at(&Broker::start(), 1));
+    let mut cluster = Cluster::new();
+    cluster.begin(&[1, 2]);
+    cluster.wait_for(&[1, 2]);
+    cluster.begin(&[3]);
+    cluster.wait_for(&[3]);
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 1)));
+}
+
+#[test]
+fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
+    let mut cluster = open_cluster(BEFORE_LEVELS, "cluster-stopped");
+    let address = cluster.address(1);
+    let shows = |part: &str| cluster_command(&address, &["status"]).1.contains(part);
+    eventually("all are shown", || shows("format level 0; all nodes support level 1"));
+    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-1\n")));
+    let refuses = |arguments: &[&str], reason: &str| {
+        let (is_done, said) = cluster_command(&address, &[&["upgrade"], arguments].concat());
+        assert!(!is_done && said.contains(reason), "{said}");
+    };
+    refuses(&["--level=2"], "supports format levels up to 1, not 2");
+    let (is_done, said) = cluster_command(&address, &["upgrade", "--dry-run"]);
+    assert!(is_done && said.contains("level 1: ") && said.contains("is final"), "{said}");
+    cluster.node(3).terminate();
+    refuses(&[], "node 3 does not answer");
+    assert!(Mock::connect(&mut cluster, 1, 1).is_ok(), "an old release is welcome at level 0");
+    cluster.node(3).restart();
+    assert!((1..=3).all(|node| is_at(cluster.node(node), 0)));
+
+    eventually("it is raised", || {
+        cluster_command(&address, &["upgrade"]).1.contains("level 1 now")
+    });
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 1)));
+    assert_eq!(
+        cluster_command(&address, &["upgrade"]).1,
+        "the cluster is at format level 1 already\n"
+    );
+    refuses(&["--level=0"], "never lowered");
+    (1..=3).for_each(|node| cluster.node(node).kill());
+    // Alone it has no metadata yet, and knows the level all the same.
+    cluster.begin(&[1]);
+    eventually("an old release is refused", || {
+        Mock::connect(&mut cluster, 1, 1).err() == Some(Some(1))
+    });
+    cluster.node(1).wait_for_line("node 3 runs a release that is too old for this cluster");
+    cluster.begin(&[2, 3]);
+    cluster.wait_until_ready();
+    assert_whole(&Nodes::of_cluster(&cluster), BEFORE_LEVELS, "cluster-stopped");
+}
+
+#[test]
+fn kafkas_tools_see_and_raise_the_level() {
+    let broker = open_node(FIRST, "node-stopped");
+    let nodes = Nodes::of_broker(&broker);
+    let finalized = || {
+        let request = message!(ApiVersionsRequest {
+            client_software_name: text("a"),
+            client_software_version: text("1")
+        });
+        let features = nodes.ask(4, &request, |it| it.error_code).finalized_features;
+        features
+            .iter()
+            .find(|it| it.name.as_str() == "chronik.version")
+            .map(|it| it.max_version_level)
+    };
+    let update = |features: &[(&str, i16)], validate_only: bool| {
+        let key = |(name, level): &(&str, i16)| {
+            message!(FeatureUpdateKey { feature: text(name), max_version_level: *level })
+        };
+        let updates = features.iter().map(key).collect();
+        let request = message!(UpdateFeaturesRequest {
+            feature_updates: updates,
+            validate_only: validate_only
+        });
+        (nodes.ask(2, &request, |_| 0).error_code, finalized())
+    };
+    assert_eq!(update(&[("chronik.version", 1)], true), (0, None));
+    assert_eq!(update(&[("chronik.version", 2)], false), (95, None));
+    assert_eq!(update(&[("chronik.version", 1), ("group.version", 9)], false), (95, None));
+    assert_eq!(update(&[("chronik.version", 1)], false), (0, Some(1)));
+    assert_eq!(update(&[("chronik.version", 0)], false), (95, Some(1)));
+}
+
+#[test]
+fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
+    let mut cluster = open_cluster(BEFORE_LEVELS, "cluster-stopped");
+    cluster.node(3).terminate();
+    let commands: [(u8, &[u8], &str); 4] = [
+        (200, &[], "unknown kind 200"),
+        (17, &[2, 0], "format level 2"),
+        (17, &[1, 0], "node 3 does not answer"),
+        (9, &[99, 0], "feature level 99"),
+    ];
+    for node in [1, 2] {
+        for (kind, body, reason) in commands {
+            let answer = Mock::connect(&mut cluster, node, 9).unwrap().propose(kind, body);
+            assert!(answer.contains(reason), "{answer}");
+        }
+    }
+    cluster.node(3).restart();
+    cluster.create_topic("afterwards", 1);
+}
+
+/// Node 3 with another release, which opens a connection for calls.
+struct Mock(TcpStream);
+
+impl Mock {
+    /// Offers the protocol versions up to `highest`. An error has the code of the refusal, if the node listens.
+    fn connect(cluster: &mut Cluster, node: usize, highest: u16) -> Result<Mock, Option<u16>> {
+        let identity = std::fs::read_to_string(cluster.node(3).data_dir().join("node")).unwrap();
+        let uuid = |name: &str| {
+            let value = identity.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            uuid::Uuid::parse_str(value).unwrap().into_bytes()
+        };
+        let shards = [1_u16, highest, 0x0104, 1, 0, 0, 2, 0].map(u16::to_le_bytes).concat();
+        let nodes = [3, node as i32].map(i32::to_le_bytes).concat();
+        let hello =
+            [&shards, &nodes, &uuid("node_uuid = ")[..], &uuid("cluster_id = "), b"\x07chronik"]
+                .concat();
+        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, cluster.raft_ports[node - 1]));
+        let mut mock = Mock(stream.map_err(|_| None)?);
+        mock.0.set_read_timeout(Some(PATIENCE)).unwrap();
+        let head = [&b"CHRONODE"[..], &(hello.len() as u32).to_le_bytes()].concat();
+        match mock.exchange(&head, &hello, 8)[2..4] {
+            [0, 0] => Ok(mock),
+            [low, high] => Err(Some(u16::from_le_bytes([low, high]))),
+            _ => unreachable!(),
+        }
+    }
+
+    fn propose(&mut self, kind: u8, body: &[u8]) -> String {
+        let request = [
+            &1_u64.to_le_bytes()[..],
+            &60_000_u32.to_le_bytes(),
+            &[1, 0, 0, 0, 1, kind],
+            &[0; 8],
+            body,
+        ]
+        .concat();
+        let head = [(request.len() as u32).to_le_bytes(), [5, 0, 0, 0]].concat();
+        String::from_utf8_lossy(&self.exchange(&head, &request, 0)).into_owned()
+    }
+
+    /// Sends a message, and returns the body of the answer, whose head has its length at `length_at`.
+    fn exchange(&mut self, head: &[u8], body: &[u8], length_at: usize) -> Vec<u8> {
+        let crc = crc32c::crc32c(&[head, body].concat()).to_le_bytes();
+        self.0.write_all(&[head, &crc, body].concat()).unwrap();
+        let mut head = vec![0; head.len() + 4];
+        self.0.read_exact(&mut head).unwrap();
+        let mut body =
+            vec![0; u32::from_le_bytes(*head[length_at..].first_chunk().unwrap()) as usize];
+        self.0.read_exact(&mut body).unwrap();
+        body
+    }
+}

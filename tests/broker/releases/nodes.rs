@@ -1,0 +1,58 @@
+//! Requests to whichever node of a cluster can answer them.
+
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Request, StrBytes};
+
+use crate::cluster::Cluster;
+use crate::support::wire::Wire;
+use crate::support::{Broker, PATIENCE};
+
+/// The Kafka ports.
+pub struct Nodes(pub Vec<u16>);
+
+impl Nodes {
+    pub fn of_broker(broker: &Broker) -> Nodes {
+        Nodes(vec![broker.port()])
+    }
+
+    pub fn of_cluster(cluster: &Cluster) -> Nodes {
+        Nodes((1..=3).map(|node| cluster.port(node)).collect())
+    }
+
+    /// Asks one node after the other, until `error` finds code 0 in an answer.
+    pub fn ask<R: Request<Response: std::fmt::Debug>>(
+        &self,
+        version: i16,
+        request: &R,
+        error: impl Fn(&R::Response) -> i16,
+    ) -> R::Response {
+        let (key, deadline) = (ApiKey::try_from(R::KEY).unwrap(), Instant::now() + PATIENCE);
+        loop {
+            for port in &self.0 {
+                let response = Wire::connect(*port).ask(key, version, request);
+                if error(&response) == 0 {
+                    return response;
+                }
+                assert!(Instant::now() < deadline, "{response:?}");
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+/// Any of the protocol's kinds of text.
+pub fn text<T: From<StrBytes>>(text: &str) -> T {
+    StrBytes::from_string(text.to_owned()).into()
+}
+
+/// A message with these fields, and defaults in all others.
+macro_rules! message {
+    ($kind:ty { $($field:ident: $value:expr),* $(,)? }) => {{
+        let mut message = <$kind>::default();
+        $(message.$field = $value;)*
+        message
+    }};
+}
+pub(super) use message;

@@ -1,0 +1,117 @@
+//! Records a release for `tests/releases/add`: its binary writes the data folders that later ones must open.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::nodes::Nodes;
+use super::{contents, flags, folder_of, surface, workload, ENDINGS, FIRST};
+use crate::cluster::Cluster;
+use crate::support::{eventually, output, running, Broker};
+
+/// The release that a script has built, and its binary.
+pub fn given() -> (String, PathBuf) {
+    let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"));
+    (variable("CHRONIK_TEST_RELEASE"), variable("CHRONIK_TEST_BINARY").into())
+}
+
+#[test]
+#[ignore = "tests/releases/add runs it"]
+fn record() {
+    let (release, program) = given();
+    std::fs::create_dir_all(folder_of(&release)).unwrap();
+    let mut surface = BTreeSet::new();
+    for ending in ENDINGS {
+        surface.extend(record_node(&release, &program, ending));
+        if release != FIRST {
+            surface.extend(record_cluster(&release, &program, ending));
+        }
+    }
+    store(&release, "surface", &surface.into_iter().map(|line| line + "\n").collect::<String>());
+}
+
+fn record_node(release: &str, program: &Path, ending: &str) -> BTreeSet<String> {
+    let mut broker = Broker::begin(running(program), &std::env::temp_dir(), &flags(release));
+    broker.wait_until_ready();
+    let nodes = Nodes::of_broker(&broker);
+    workload::begin(&nodes);
+    // More epochs than a checkpoint holds.
+    for number in 0..70 {
+        workload::after_a_restart(&nodes, number);
+        broker.terminate();
+        broker.restart();
+    }
+    let mut surface = surface::of_program(program, broker.port());
+    if release != FIRST {
+        workload::later_features(&nodes);
+        eventually("a topic is compacted", || is_compacted(&broker.data_dir().join("topics")));
+    }
+    workload::end(&nodes);
+    let name = format!("node-{ending}");
+    store(release, &name, &contents::of(&nodes, release != FIRST));
+    surface.extend(surface::of_node(broker.port()));
+    end(&mut broker, ending);
+    pack(release, &name, &broker);
+    surface
+}
+
+fn record_cluster(release: &str, program: &Path, ending: &str) -> BTreeSet<String> {
+    let mut cluster = Cluster::new();
+    for node in 1..=3 {
+        cluster.begin_at(node, running(program), tempfile::tempdir().unwrap(), &flags(release));
+    }
+    cluster.wait_until_ready();
+    eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));
+    let nodes = Nodes::of_cluster(&cluster);
+    workload::begin(&nodes);
+    for node in 1..=3 {
+        cluster.node(node).terminate();
+        cluster.node(node).restart();
+        workload::after_a_restart(&nodes, node as i64);
+    }
+    workload::later_features(&nodes);
+    eventually("a topic is compacted", || is_compacted(&cluster.node(1).data_dir().join("topics")));
+    workload::end(&nodes);
+    let name = format!("cluster-{ending}");
+    store(release, &name, &contents::of(&nodes, true));
+    let metrics =
+        surface::of_node(cluster.port(1)).into_iter().filter(|line| line.starts_with("metric"));
+    let metrics = metrics.collect();
+    (1..=3).for_each(|node| end(cluster.node(node), ending));
+    (1..=3).for_each(|node| pack(release, &format!("{name}-{node}"), cluster.node(node)));
+    metrics
+}
+
+fn is_compacted(folder: &Path) -> bool {
+    let mut entries = folder.read_dir().into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name() == "compaction" || is_compacted(&entry.path()))
+}
+
+fn end(broker: &mut Broker, ending: &str) {
+    match ending {
+        "killed" => broker.kill(),
+        _ => assert!(broker.terminate().success()),
+    }
+}
+
+fn store(release: &str, name: &str, text: &str) {
+    std::fs::write(folder_of(release).join(format!("{name}.txt")), text).unwrap();
+}
+
+/// The file `lock` names this machine, and means nothing.
+fn pack(release: &str, name: &str, broker: &Broker) {
+    let mut tar = Command::new("tar");
+    tar.args([
+        "--exclude=lock",
+        "--owner=0",
+        "--group=0",
+        "--numeric-owner",
+        "--sort=name",
+        "-I",
+        "gzip -9",
+        "-cf",
+    ]);
+    tar.arg(folder_of(release).join(format!("{name}.tar.gz")));
+    let packed = output(tar.arg("-C").arg(broker.data_dir().parent().unwrap()).arg("data"));
+    assert!(packed.status.success(), "{packed:?}");
+}

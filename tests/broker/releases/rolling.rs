@@ -1,0 +1,110 @@
+//! A cluster of an earlier release is upgraded node by node under load, for `tests/releases/upgrade`.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use super::levels::{cluster_command, is_at};
+use super::nodes::Nodes;
+use super::recording::given;
+use super::{contents, flags, workload};
+use crate::cluster::{judge, tell, Cluster, TOPIC};
+use crate::load::Load;
+use crate::support::{eventually, running, Host};
+
+const PARTITIONS: usize = 6;
+
+#[test]
+#[ignore = "tests/releases/upgrade runs it"]
+fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
+    let (release, program) = given();
+    let (old, new) = (|| running(&program), || -> Host { Box::new(|_| {}) });
+    let mut cluster = Cluster::new();
+    for node in 1..=3 {
+        cluster.begin_at(node, old(), tempfile::tempdir().unwrap(), &flags(&release));
+    }
+    cluster.wait_until_ready();
+    eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));
+    let nodes = Nodes::of_cluster(&cluster);
+    workload::begin(&nodes);
+    cluster.create_topic(TOPIC, PARTITIONS);
+    let load = Load::start_slow(&cluster.addresses(), TOPIC);
+    load.wait_for_group();
+    let first = cluster.address(1);
+    let silence = longest_silence(&load, || {
+        replace(&mut cluster, &load, 1, new());
+        let (is_done, said) = cluster_command(&first, &["upgrade"]);
+        assert!(!is_done && said.contains("node 2 runs version"), "{said}");
+        replace(&mut cluster, &load, 2, new());
+        // The old release must read what the new one writes and sends.
+        workload::later_features(&nodes);
+        replace(&mut cluster, &load, 3, new());
+        workload::end(&nodes);
+        replace(&mut cluster, &load, 2, old());
+        replace(&mut cluster, &load, 2, new());
+        eventually("it is raised", || cluster_command(&first, &["upgrade"]).0);
+        load.wait_for_acknowledged(500);
+    });
+    tell(&format!("the longest silence of a partition was {silence:?}"));
+    judge(&cluster, load);
+    let allowed = std::env::var("CHRONIK_SILENCE_SECONDS").map_or(1, |it| it.parse().unwrap());
+    assert!(silence <= Duration::from_secs(allowed));
+    let before = contents::of(&nodes, true);
+    eventually("all have the level", || {
+        (1..=3).all(|node| is_at(cluster.node(node), shards::metadata::FORMAT_LEVEL))
+    });
+    let node = cluster.node(3);
+    node.terminate();
+    node.move_to(old());
+    assert_eq!(node.try_restart().and_then(|ended| ended.code()), Some(4));
+    node.wait_for_line("written by a newer version of Chronik");
+    node.move_to(new());
+    node.restart();
+    assert!(contents::of(&nodes, true) == before);
+}
+
+/// Restarts a node with another binary, as the manual says.
+fn replace(cluster: &mut Cluster, load: &Load, node: usize, host: Host) {
+    let is_in_sync =
+        |asked| cluster_command(&cluster.address(asked), &["status"]).1.contains("are in sync");
+    eventually("all replicas are in sync", || (1..=3).all(is_in_sync));
+    load.wait_for_acknowledged(2000);
+    tell(&format!("node {node} gets the other release"));
+    let node = cluster.node(node);
+    assert!(node.terminate().success());
+    node.move_to(host);
+    node.restart();
+}
+
+/// The longest time for which some partition gets no acknowledgement while `work` runs.
+fn longest_silence(load: &Load, work: impl FnOnce()) -> Duration {
+    struct Ends<'a>(&'a AtomicBool);
+    impl Drop for Ends<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    eventually("all partitions have records", || load.acknowledged_ends().len() == PARTITIONS);
+    let has_ended = AtomicBool::new(false);
+    let watch = || {
+        let (mut seen, mut longest) = (BTreeMap::new(), Duration::ZERO);
+        while !has_ended.load(Ordering::Relaxed) {
+            for (partition, end) in load.acknowledged_ends() {
+                let (known, since) = seen.entry(partition).or_insert((end, Instant::now()));
+                longest = longest.max(since.elapsed());
+                if *known != end {
+                    (*known, *since) = (end, Instant::now());
+                }
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        longest
+    };
+    std::thread::scope(|scope| {
+        let watcher = scope.spawn(watch);
+        let ends = Ends(&has_ended);
+        work();
+        drop(ends);
+        watcher.join().unwrap()
+    })
+}
