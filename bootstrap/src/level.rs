@@ -15,9 +15,18 @@ use crate::identity::Identity;
 /// The first and the longest pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Between two looks at the members.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Raises the level as soon as all members answer. Gives up if one of them is too old: then an operator decides.
 pub async fn raise(broker: Broker, level: u16) {
+    // A listed node that comes late may run an older release.
+    let listed = broker.options().cluster.iter().flat_map(|cluster| &cluster.peers);
+    for node in listed.map(|peer| peer.node) {
+        while broker.image().member(node).is_none() {
+            broker.shard().sleep(LOOK_INTERVAL).await;
+        }
+    }
     let mut pause = PAUSE_MIN;
     loop {
         match broker.raise_format_level(level, false).await {

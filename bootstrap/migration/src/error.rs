@@ -6,6 +6,7 @@ use std::io;
 use std::path::PathBuf;
 
 use rt::ShardId;
+use shards::META_SHARD;
 use thiserror::Error;
 use wal::layout::LayoutError;
 use wal::{FieldError, WalError};
@@ -14,14 +15,24 @@ use wal::{FieldError, WalError};
 #[derive(Debug, Error)]
 pub enum MigrationError {
     #[error(
-        "the data folder of release 444127c cannot be migrated: {0}. The folder is as it was, and that \
-         release still opens it"
+        "the data folder of release 444127c cannot be migrated: {0}. The folder is as that release has left it"
     )]
     Unchanged(Cause),
     #[error("the data folder is migrated, but its old files cannot be removed: {0}")]
     Switched(Cause),
     #[error("data folder: {0}")]
     Unknown(Cause),
+}
+
+impl Cause {
+    pub(crate) fn log_damaged(shard: ShardId, what: String) -> Cause {
+        match shard {
+            META_SHARD => {
+                Cause::MetadataDamaged(format!("in the write-ahead log of shard 0: {what}"))
+            }
+            _ => Cause::LogDamaged { shard, what },
+        }
+    }
 }
 
 impl MigrationError {
@@ -56,7 +67,9 @@ pub enum Cause {
     )]
     LogDamaged { shard: ShardId, what: String },
     /// The old release does not start either.
-    #[error("the metadata is damaged ({0}); restore the folder from a backup")]
+    #[error(
+        "the metadata is damaged ({0}), so no release opens the folder; restore it from a backup"
+    )]
     MetadataDamaged(String),
     #[error("{0} is malformed: {1}; restore the folder from a backup")]
     Malformed(String, Malformed),

@@ -96,7 +96,7 @@ impl OldLog {
             log.replicas.iter().find(|(_, replica)| replica.fence.is_none() && !replica.is_whole());
         let gap = gap.map(|(owner, _)| format!("entries of {owner} are missing"));
         match new.next().or(unsettled).or(gap) {
-            Some(what) => Err(Cause::LogDamaged { shard, what }),
+            Some(what) => Err(Cause::log_damaged(shard, what)),
             None => Ok(log),
         }
     }
@@ -211,7 +211,7 @@ impl Bodies<'_> {
         let body = file.read_at(entry.position, entry.length).await?;
         if body.len() != entry.length || crc32c::crc32c(&body) != entry.crc {
             let what = format!("{name} has changed at position {}", entry.position);
-            return Err(Cause::LogDamaged { shard: self.log.shard, what });
+            return Err(Cause::log_damaged(self.log.shard, what));
         }
         Ok(body)
     }

@@ -81,7 +81,7 @@ pub enum MetaError {
     /// Nobody knows whether a member supports the format level.
     #[error(
         "node {0} does not answer, and every member must support a new format level: start it, or remove it \
-         from the cluster"
+         (`chronik-server cluster remove {0}`, with --replace if no other node can take its replicas)"
     )]
     Unanswered(NodeId),
     /// All producer ids (2^63) are used up.

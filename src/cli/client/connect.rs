@@ -390,8 +390,8 @@ fn what_to_do(code: ErrorCode) -> Option<&'static str> {
             "partitions can only be added; `topic describe` shows how many there are"
         }
         ErrorCode::InvalidReplicationFactor => {
-            "a node has one replica of a partition at most: start the missing nodes (`chronik-server \
-             cluster status` shows them), or name fewer replicas with --replication-factor"
+            "a node has one replica of a partition at most: start or add nodes (`chronik-server \
+             cluster status` shows the missing ones), or name fewer replicas with --replication-factor"
         }
         ErrorCode::InvalidTopicException => {
             "a name has 1 to 249 of the characters a-z A-Z 0-9 . _ -"

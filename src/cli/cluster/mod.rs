@@ -25,6 +25,8 @@ use crate::failure::{Exit, Failure};
 const BROKERS: i8 = 1;
 /// Partitions that are named; the others are counted.
 const NAMED_MAX: usize = 20;
+const NO_RELEASES: &str = "note: to see versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
+                           name its admin port too: -b HOST:PORT,HOST:ADMIN_PORT";
 
 pub fn command() -> Command {
     let status = Command::new("status")
@@ -77,13 +79,20 @@ struct Membership {
 async fn status(shard: Shard, bootstrap: String) -> Result<(), Failure> {
     let mut failed: Option<Failure> = None;
     for place in bootstrap.split(',') {
-        let asked = http::of_any(&shard, place, "GET", "/cluster/status").await;
-        let body = asked.ok().and_then(|it| serde_json::from_str::<Value>(&it.body).ok());
-        let body = body.unwrap_or_default();
+        let mut body = over_http(&shard, place).await;
         let failure = match body["status"] == "waiting" {
             true => does_not_serve(place, &body),
             false => match ask(&shard, place).await {
                 Ok((mut cluster, topics)) => {
+                    // A listener with TLS or SASL answers no HTTP, and an admin port nothing else.
+                    for other in bootstrap.split(',').filter(|other| *other != place) {
+                        if body.is_null() {
+                            body = over_http(&shard, other).await;
+                        }
+                    }
+                    if body["format_level"].is_null() {
+                        eprintln!("{NO_RELEASES}");
+                    }
                     note_unreachable(&mut cluster, &body);
                     return show(&cluster, &topics, &membership(&body));
                 }
@@ -96,6 +105,12 @@ async fn status(shard: Shard, bootstrap: String) -> Result<(), Failure> {
         }
     }
     Err(failed.expect("a text has at least one part"))
+}
+
+/// Null if there is no answer.
+async fn over_http(shard: &Shard, place: &str) -> Value {
+    let asked = http::of_any(shard, place, "GET", "/cluster/status").await;
+    asked.ok().and_then(|it| serde_json::from_str(&it.body).ok()).unwrap_or_default()
 }
 
 async fn ask(

@@ -23,12 +23,14 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub enum Use {
     Kafka,
     Raft,
+    Admin,
 }
 
 impl Use {
     fn change(self) -> &'static str {
         match self {
             Use::Kafka => "choose another port with --kafka-port, or in listeners",
+            Use::Admin => "choose another admin_port",
             Use::Raft => {
                 "choose another raft_port for this node in [[peers]], on every node; without such a \
                  list, the Raft port follows --kafka-port, so change that instead"

@@ -97,6 +97,10 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
     let claim = |port| PortClaim::new(config.bind_addr, port, Use::Raft);
     let raft_claim = raft_port.map(claim).transpose()?;
+    if let Some(port) = config.admin_port {
+        // Only one shard listens there. A start that would fail must not migrate the folder first.
+        drop(PortClaim::new(config.bind_addr, port, Use::Admin)?);
+    }
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 

@@ -33,6 +33,8 @@ fn what_this_build_founds_has_its_highest_level() {
     let mut cluster = Cluster::new();
     cluster.begin(&[1, 2]);
     cluster.wait_for(&[1, 2]);
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert!(is_at(cluster.node(1), 0), "the third listed node may run an older release");
     cluster.begin(&[3]);
     cluster.wait_for(&[3]);
     eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 1)));

@@ -175,5 +175,9 @@ fn only_a_start_migrates_and_the_tools_say_so() {
         let (code, text) = said(&["standalone", "--kafka-port", &port, refused]);
         assert_eq!(code, Some(4), "{text}");
     }
+    let used = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let admin = format!("--admin-port={}", used.local_addr().unwrap().port());
+    let (code, text) = said(&["standalone", "--kafka-port=0", &admin]);
+    assert!(code == Some(3) && text.contains("admin_port"), "{text}");
     assert_eq!(std::fs::read(data.join("layout")).unwrap(), layout);
 }
