@@ -78,6 +78,11 @@ pub enum Cause {
          backup"
     )]
     Mixed(PathBuf),
+    #[error(
+        "{0} is left from an interrupted migration, and has the only segments of its partition. Delete it if \
+         the old release has deleted these records since; otherwise restore the whole folder from one backup"
+    )]
+    OnlyCopy(PathBuf),
 }
 
 /// Why bytes do not have an old format.

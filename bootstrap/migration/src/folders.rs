@@ -3,7 +3,7 @@
 //!
 //! Segments and indexes get a second name there, so nothing is copied. Maps are written anew.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::time::Duration;
@@ -187,18 +187,37 @@ pub enum Which {
     New,
 }
 
-/// Removes the files of one layout from all partitions, durably.
+/// Removes the files of one layout from all partitions, durably. A copy of a data folder that was made during a
+/// migration may have segments in one layout only. Those are never removed.
 pub async fn remove(shard: &Shard, data: &Dir, which: Which) -> Result<(), Cause> {
     let clear = move |partition: Dir| async move {
-        for entry in partition.list().await? {
-            let is_old =
-                !entry.is_dir && segment_file(entry.name.trim_end_matches(".tmp")).is_some();
-            match which {
-                Which::Old if is_old => partition.unlink(&entry.name).await?,
-                Which::New if is_replica(&entry) => {
-                    partition.remove_subdir_all(&entry.name).await?
+        let (replicas, old): (Vec<_>, Vec<_>) =
+            partition.list().await?.into_iter().partition(is_replica);
+        let old: Vec<String> = old.into_iter().filter(|it| !it.is_dir).map(|it| it.name).collect();
+        let mut new = BTreeSet::new();
+        for replica in &replicas {
+            let files = partition.open_subdir(&replica.name).await?.list().await?;
+            new.extend(files.into_iter().map(|file| file.name));
+        }
+        let is_segment = |name: &String| matches!(segment_file(name), Some((_, "log")));
+        match which {
+            Which::Old => {
+                let is_temporary =
+                    |name: &str| name.strip_suffix(".tmp").and_then(segment_file).is_some();
+                let is_spare = |name: &&String| {
+                    is_temporary(name) || segment_file(name).is_some() && new.contains(*name)
+                };
+                for name in old.iter().filter(is_spare) {
+                    partition.unlink(name).await?;
                 }
-                _ => {}
+            }
+            Which::New if new.iter().any(is_segment) && !old.iter().any(is_segment) => {
+                return Err(Cause::OnlyCopy(partition.path().join(&replicas[0].name)));
+            }
+            Which::New => {
+                for replica in &replicas {
+                    partition.remove_subdir_all(&replica.name).await?;
+                }
             }
         }
         Ok(partition.sync().await?)
@@ -216,8 +235,13 @@ async fn partitions(data: &Dir) -> io::Result<Vec<Dir>> {
     let mut found = Vec::from_iter(existing(data, &[FOLDER]).await?);
     for _topics_then_partitions in 0..2 {
         for dir in std::mem::take(&mut found) {
-            for entry in dir.list().await?.iter().filter(|entry| entry.is_dir) {
-                found.push(dir.open_subdir(&entry.name).await?);
+            // A symbolic link to a folder is not listed as one.
+            for entry in dir.list().await? {
+                match dir.open_subdir(&entry.name).await {
+                    Ok(folder) => found.push(folder),
+                    Err(_) if !entry.is_dir => {}
+                    Err(error) => return Err(error),
+                }
             }
         }
     }

@@ -330,3 +330,25 @@ fn a_damaged_or_mixed_folder_is_refused_and_stays_as_it_is() {
         .filter(|path| path.starts_with("/data/topics"))
         .all(|path| after.contains(path)));
 }
+
+/// As a copy has it that was made file by file during a migration.
+#[test]
+fn segments_that_have_one_name_only_are_never_removed() {
+    let old = OldFolder::load("node-stopped");
+    let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
+    for (moment, is_switched) in [("/data/wal/2/0/reached", false), ("/data/wal/2/layout", true)] {
+        let run = old.run(&old.image, 1, 2);
+        assert!(run
+            .world
+            .run_until(|world| world.disk(run.node).read_file(moment).is_some(), LIMIT));
+        let torn = old.run(&run.image(CrashKind::Kill, 1), 1, 2);
+        let disk = torn.world.disk(torn.node);
+        let segments = disk.files().into_iter().filter(is_segment);
+        let (gone, kept): (Vec<_>, Vec<_>) =
+            segments.partition(|path| old.files.contains_key(path) != is_switched);
+        assert!(!kept.is_empty() && gone.iter().all(|path| disk.remove_file(path)));
+        torn.world.run_for(std::time::Duration::from_secs(1));
+        let after = disk.files();
+        assert!(kept.iter().all(|path| after.contains(path)), "{moment}");
+    }
+}

@@ -25,6 +25,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rt::Instant;
+use uuid::Uuid;
 
 use super::alarms::{AlarmKey, Alarms};
 use super::consumer_protocol::{Catalog, ConsumerConfig};
@@ -145,7 +146,11 @@ impl Coordinator {
     /// [`loaded`](Self::loaded).
     pub fn replay(&mut self, record: Record) {
         match record {
-            Record::Offset(OffsetKey { group, topic, partition }, Some(value)) => {
+            Record::Offset(OffsetKey { group, topic, partition }, Some(mut value)) => {
+                if value.topic_id.is_nil() {
+                    // Release 444127c stored none. No later topic with this name may inherit the offset.
+                    value.topic_id = self.catalog.first_topic(&topic).unwrap_or(Uuid::max());
+                }
                 self.group_or_new(&group).set_offset(topic, partition, value);
             }
             Record::Offset(OffsetKey { group, topic, partition }, None) => {

@@ -288,7 +288,7 @@ pub(super) fn checked_offset(
 impl OffsetValue {
     /// Whether the offset belongs to the topic that has this name now.
     fn is_of(&self, topic: Option<Uuid>) -> bool {
-        topic.is_some_and(|id| self.topic_id.is_nil() || self.topic_id == id)
+        topic == Some(self.topic_id)
     }
 }
 

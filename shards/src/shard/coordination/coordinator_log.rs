@@ -13,7 +13,7 @@ use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::journal::{AppendError, Committing, CoordinatorLog};
 use coordinators::transactions::TRANSACTIONS_TOPIC;
 use log::{Offset, ReadRequest};
-use metadata::{ConfigResource, Image, TopicId};
+use metadata::{ConfigResource, Image, TopicId, FIRST_TERM};
 use net::batch::Batch;
 use net::LocalFuture;
 use rt::Shard;
@@ -188,6 +188,15 @@ pub struct ImageCatalog(pub Box<dyn Fn() -> Arc<Image>>);
 impl Catalog for ImageCatalog {
     fn topic(&self, name: &str) -> Option<(Uuid, i32)> {
         self.0().topic(name).map(|topic| (topic.id.0, topic.partitions.len() as i32))
+    }
+
+    /// A migration gives its topics the first term, and every deletion raises that of later ones.
+    fn first_topic(&self, name: &str) -> Option<Uuid> {
+        let image = self.0();
+        image
+            .topic(name)
+            .filter(|topic| topic.partitions[0].first_term == FIRST_TERM)
+            .map(|topic| topic.id.0)
     }
 
     fn name(&self, id: Uuid) -> Option<String> {

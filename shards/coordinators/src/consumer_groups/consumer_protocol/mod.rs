@@ -42,6 +42,11 @@ pub trait Catalog {
     /// The id of a topic and its number of partitions.
     fn topic(&self, name: &str) -> Option<(Uuid, i32)>;
 
+    /// The id of a topic, unless an earlier one may have had its name since offsets are stored with topic ids.
+    fn first_topic(&self, name: &str) -> Option<Uuid> {
+        self.topic(name).map(|(id, _)| id)
+    }
+
     fn name(&self, id: Uuid) -> Option<String>;
 
     /// The names of all topics.

@@ -153,3 +153,24 @@ impl World {
         self.coordinator.live_records().collect()
     }
 }
+
+#[test]
+fn an_offset_without_a_topic_id_does_not_pass_to_the_next_topic_of_that_name() {
+    use crate::consumer_groups::records::{OffsetKey, OffsetValue};
+    let mut world = World::new(GroupsConfig::default());
+    let key = OffsetKey { group: "g".to_owned(), topic: "t".to_owned(), partition: 0 };
+    let value = OffsetValue {
+        offset: 77,
+        leader_epoch: -1,
+        metadata: Default::default(),
+        commit_timestamp: 1_000_000,
+        expire_timestamp: -1,
+        topic_id: Uuid::nil(),
+    };
+    world.coordinator.replay(Record::Offset(key, Some(value)));
+    world.forget_deleted_topics();
+    assert_eq!(world.coordinator.committed(1).1, 1);
+    world.topics.create("t");
+    world.forget_deleted_topics();
+    assert_eq!(world.coordinator.committed(1).1, 0);
+}
