@@ -23,7 +23,7 @@ const COMMANDS: usize = 530;
 
 impl ClusterClient {
     /// Executes this number of commands of `__meta`.
-    async fn configure(&self, asked: usize, topic: &str, commands: usize) {
+    pub async fn configure(&self, asked: usize, topic: &str, commands: usize) {
         for command in 1..=commands {
             self.set(asked, topic, "retention.ms", &(1_000_000_000 + command).to_string()).await;
         }

@@ -27,6 +27,7 @@ mod orders;
 mod outdated;
 mod records;
 mod recreated;
+mod replacements;
 mod retries;
 mod rolling;
 mod secured;

@@ -326,7 +326,7 @@ impl Archive for MetaArchive {
 
 /// Fetches a snapshot from the node that offers it.
 async fn fetch(broker: &Broker, offer: &Offer, arrived: &mut Arrived) -> Result<(), String> {
-    let node = broker.nodes().node_of(&broker.image(), META_GROUP, offer.from);
+    let node = broker.node_of(META_GROUP, offer.from);
     let node = node.ok_or_else(|| format!("no node has replica {}", offer.from))?;
     let network = broker.nodes().network().ok_or("this node has no peers")?;
     let length = Fields::new(&offer.manifest).u64().map_err(|error| error.to_string())?;

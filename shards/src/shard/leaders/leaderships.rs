@@ -149,7 +149,7 @@ pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
     let image = broker.image();
     let is_led_by = |group: GroupId| {
         let leader = broker.groups().status(group).and_then(|status| status.leader);
-        let node = leader.and_then(|leader| broker.nodes().node_of(&image, group, leader));
+        let node = leader.and_then(|leader| broker.node_of(group, leader));
         node == Some(stopped)
     };
     let mut first = Vec::new();
@@ -184,9 +184,8 @@ pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
 /// A node has stopped or is silent. Leaders here that reach no majority any more step down: what they take
 /// cannot be committed, and the others may have no leader as long as they hear this one.
 pub(crate) fn leave_minorities(broker: &Broker) {
-    let image = broker.image();
     let is_alive = |group: GroupId, voter: &u64| {
-        let node = broker.nodes().node_of(&image, group, ReplicaId(*voter));
+        let node = broker.node_of(group, ReplicaId(*voter));
         node.is_some_and(|node| broker.nodes().is_alive(node))
     };
     let partitions = broker.partition_table().partitions();

@@ -1,0 +1,40 @@
+//! Clusters whose nodes are no longer those that have founded them: some have joined, or have replaced others.
+
+use std::time::Duration;
+
+use rt::sim::CrashKind;
+use shards::config::Options;
+
+use crate::cluster::ground::{joining, Cluster};
+use crate::cluster::{check, write};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn with_frequent_snapshots(mut options: Options) -> Options {
+    options.replication.snapshot_threshold = 8;
+    options
+}
+
+/// While a node starts, only the metadata that no shard serves yet know who offers the snapshot.
+#[test]
+fn a_node_that_has_missed_a_snapshot_gets_it_from_a_leader_that_has_joined() {
+    let options = |node, nodes| with_frequent_snapshots(joining(node, nodes));
+    let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], options);
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        client.voters(1, 3).await;
+        assert_eq!(client.create(1, "spread", 1, 3).await, 0);
+        write(&client, 1, 0..1).await;
+        client.configure(1, "spread", 20).await;
+    });
+    cluster.world.run_for(SECOND);
+    cluster.crash(3, CrashKind::Kill);
+    cluster.client(|client| async move {
+        let answer = client.post(1, "/admin/transfer-leader?topic=__meta&to=2").await;
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        client.configure(2, "spread", 20).await;
+    });
+    cluster.revive(3);
+    cluster.client(|client| async move { check(&client, 1).await });
+}
