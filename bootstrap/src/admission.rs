@@ -103,6 +103,11 @@ pub fn is_taken(error: &AskError) -> bool {
     matches!(error, AskError::Connect(ConnectError::Refused { refusal: Refusal::Uuid, .. }))
 }
 
+/// Whether a member refuses this node because its cluster has a higher format level.
+pub fn is_too_old(error: &AskError) -> bool {
+    matches!(error, AskError::Connect(ConnectError::Refused { refusal: Refusal::Version, .. }))
+}
+
 /// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
 pub async fn answer(
     broker: Broker,

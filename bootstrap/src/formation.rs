@@ -31,6 +31,7 @@ use wal::NodeId;
 use crate::admission::{self, Admitted, Taken};
 use crate::census::{Census, Reading};
 use crate::places::Places;
+use crate::signs::Signs;
 
 /// Name of the file within the data folder that holds what the node has promised.
 pub const FILE: &str = "founding";
@@ -278,7 +279,9 @@ pub async fn form(
     let known = stored.as_ref().and_then(Stored::cluster);
     let joined = known.filter(|cluster| !cluster.names(own, uuid)).cloned();
     let census = Census::new((own, NodeUuid(uuid.into_bytes())), places.own().to_owned());
-    let (machine, effects) = Founding::start(config, stored)?;
+    let signs = Signs::new(shard.now(), stored.is_none() && !founds_alone(&config));
+    let (mut machine, effects) = Founding::start(config, stored)?;
+    machine.set_barred(signs.bar_founding(shard.now()));
     let question = machine.message(own, Body::Admit);
     let formed = |cluster: Cluster, admitted| {
         let mut question = question.clone();
@@ -302,6 +305,7 @@ pub async fn form(
         broker: None,
         until_told: 0,
         taken: Taken::default(),
+        signs,
         reason: reason.clone(),
     };
     shard.spawn(driver.run(machine, effects, inputs)).detach();
@@ -366,6 +370,7 @@ pub struct Driver {
     /// Ticks until this node repeats its new address to the others.
     until_told: u8,
     taken: Taken,
+    signs: Signs,
     /// Why clients are not served yet, until the cluster is known.
     reason: Reason,
 }
@@ -399,7 +404,8 @@ impl Driver {
                     self.note_members(&mut machine);
                     if self.decided.is_some() {
                         let status = format!("{}{}", machine.status(), self.places.summary());
-                        self.reason.set(status.trim_end());
+                        let signs = self.signs.summary(self.shard.now());
+                        self.reason.set(format!("{}{signs}", status.trim_end()));
                     }
                     self.tell_address(&machine);
                     self.look_for_members(&machine);
@@ -411,6 +417,15 @@ impl Driver {
     }
 
     fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
+        match &input {
+            Input::Member(node) => self.signs.called_by(*node, self.shard.now()),
+            Input::Taken => self.signs.refused(self.shard.now()),
+            Input::Failed(_, error) if admission::is_too_old(error) => {
+                self.signs.refused(self.shard.now())
+            }
+            _ => {}
+        }
+        machine.set_barred(self.signs.bar_founding(self.shard.now()));
         match input {
             Input::Answer(message) => return machine.receive(message),
             Input::Question(Message { from, body: Body::Admit, .. }, sender) => {
@@ -434,7 +449,6 @@ impl Driver {
                     let _ = decided.send(Err(FormationError::KnownTo(node)));
                 }
             }
-            // The others of a list are asked, and answer for their cluster.
             Input::Taken | Input::Member(_) => {}
             Input::Order(order, sender) => return self.obey(order, machine, sender),
             Input::Heard(place, node) => {
@@ -478,6 +492,7 @@ impl Driver {
         gaps.unknown.extend(reasons);
         machine.set_gaps(gaps);
         machine.set_named(named);
+        machine.set_barred(self.signs.bar_founding(now));
     }
 
     /// The others look for this node where it has registered. If it has moved, the leader of the metadata must

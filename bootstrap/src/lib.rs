@@ -19,6 +19,7 @@ mod membership;
 mod orders;
 mod places;
 mod removal;
+mod signs;
 
 use std::convert::Infallible;
 use std::future::Future;

@@ -134,6 +134,8 @@ pub struct Founding {
     pub(crate) hearsay: BTreeMap<NodeId, Uuid>,
     /// An operator has asked for a cluster.
     pub(crate) released: bool,
+    /// See [`Founding::set_barred`].
+    pub(crate) barred: bool,
     pub(crate) stage: Stage,
     /// The highest ballot that this node knows and has not promised.
     pub(crate) ahead: Ballot,
@@ -219,6 +221,7 @@ impl Founding {
             seen: BTreeMap::new(),
             hearsay: BTreeMap::new(),
             released: false,
+            barred: false,
             stage: Stage::Waiting,
             ahead: Ballot::default(),
             hold: 0,
@@ -328,6 +331,12 @@ impl Founding {
             // The others wait for this node.
             self.until_poll = 1;
         }
+    }
+
+    /// While it is barred, this node begins and joins no ballot, and still learns of a cluster. The caller has
+    /// signs that a cluster exists whose members are not among the peers, or cannot answer this node.
+    pub fn set_barred(&mut self, barred: bool) {
+        self.barred = barred;
     }
 
     /// Whether there may be nodes that this one has not heard of.

@@ -179,7 +179,8 @@ impl Founding {
         let forbids = |node: &NodeId| {
             matches!(self.peer_state(*node), PeerState::OtherList(_) | PeerState::Member(_))
         };
-        self.seen.contains_key(&me)
+        self.barred
+            || self.seen.contains_key(&me)
             || self.hearsay.contains_key(&me)
             || self.seen.keys().any(forbids)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rt::sim::CrashKind;
 use shards::config::Options;
 
-use crate::cluster::ground::{joining, Cluster};
+use crate::cluster::ground::{joining, options, Cluster};
 use crate::cluster::{check, write};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -37,4 +37,33 @@ fn a_node_that_has_missed_a_snapshot_gets_it_from_a_leader_that_has_joined() {
     });
     cluster.revive(3);
     cluster.client(|client| async move { check(&client, 1).await });
+}
+
+/// Three nodes have a list of each other; the others join.
+fn listed_or_joining(node: usize, nodes: usize) -> Options {
+    match node {
+        1..=3 => options(node, 3),
+        _ => joining(node, nodes),
+    }
+}
+
+/// The founders that are left refuse the empty ones. If none is left, the nodes that have joined call them.
+#[test]
+fn founders_without_their_disks_found_nothing_while_a_member_runs() {
+    for lost in [&[2, 3][..], &[1, 2, 3]] {
+        let cluster = Cluster::with_options(2, &[Duration::ZERO; 5], listed_or_joining);
+        cluster.await_starts(1);
+        cluster.client(|client| async move { client.voters(1, 5).await });
+        lost.iter().for_each(|node| drop(cluster.wipe(*node)));
+        cluster.world.run_for(5 * SECOND);
+        lost.iter().for_each(|node| cluster.restart(*node));
+        cluster.world.run_for(30 * SECOND);
+        cluster.id();
+        if lost.len() == 3 {
+            cluster.client(|client| async move {
+                let health = client.request(1, "GET", "/health").await;
+                assert!(health.contains("belongs to a cluster that knows this node"), "{health}");
+            });
+        }
+    }
 }

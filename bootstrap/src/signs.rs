@@ -1,0 +1,54 @@
+//! Signs of a cluster that the founding protocol does not see. They keep an empty node from founding another one.
+//!
+//! A node that has lost its data folder looks like a new one, and so do all founding members if they lose theirs
+//! together. But the other members of their cluster still call them, and refuse their questions. Pure.
+
+use std::time::Duration;
+
+use rt::Instant;
+use wal::NodeId;
+
+/// A new node listens for so long before it votes. Members call a lost one twice as often.
+const LISTEN_TIME: Duration = Duration::from_secs(1);
+/// A sign counts for so long. A member that runs repeats it sooner, even if it is paused for a moment.
+const MEMORY: Duration = Duration::from_secs(10);
+
+pub struct Signs {
+    until: Instant,
+    /// The latest sign, as a sentence for operators.
+    latest: Option<String>,
+}
+
+impl Signs {
+    /// A node that has voted before has listened before.
+    pub fn new(now: Instant, listens: bool) -> Signs {
+        Signs { until: if listens { now + LISTEN_TIME } else { now }, latest: None }
+    }
+
+    pub fn called_by(&mut self, member: NodeId, now: Instant) {
+        self.note(format!("node {member} belongs to a cluster that knows this node"), now);
+    }
+
+    /// A member knows this node's id with another data folder, or demands a newer release.
+    pub fn refused(&mut self, now: Instant) {
+        self.note("a member of a cluster refuses this node".to_owned(), now);
+    }
+
+    fn note(&mut self, sign: String, now: Instant) {
+        (self.until, self.latest) = (now + MEMORY, Some(sign));
+    }
+
+    pub fn bar_founding(&self, now: Instant) -> bool {
+        now < self.until
+    }
+
+    /// What to add to the reason for which the node waits.
+    pub fn summary(&self, now: Instant) -> String {
+        let latest = self.latest.as_ref().filter(|_| self.bar_founding(now));
+        latest.map_or(String::new(), |sign| {
+            format!(
+                "\n{sign}, so this node founds no other one: start it with `join`, or stop that cluster if it is given up"
+            )
+        })
+    }
+}
