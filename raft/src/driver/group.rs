@@ -28,6 +28,7 @@ mod membership;
 mod messages;
 mod pace;
 mod reads;
+mod recent;
 mod records;
 mod rest;
 mod staged;
@@ -48,6 +49,7 @@ use self::install::Install;
 use self::messages::Held;
 pub(crate) use self::pace::Load;
 use self::reads::Reads;
+use self::recent::Recent;
 use self::records::{RecordNumber, Records};
 use self::rest::{Received, Rest};
 use self::transfer::Transfer;
@@ -121,6 +123,7 @@ pub(crate) struct Group {
     load: Load,
     is_paced: bool,
     reads: Reads,
+    recent: Recent,
     transfer: Option<Transfer>,
     install: Option<Install>,
     announced: Leadership,
@@ -185,6 +188,7 @@ impl Group {
             load: Load::default(),
             is_paced: false,
             reads: Reads::default(),
+            recent: Recent::default(),
             transfer: None,
             install: None,
             announced: Leadership {
@@ -552,6 +556,8 @@ impl Group {
         let leads = self.raw.raft.state == StateRole::Leader && term.0 == self.raw.raft.term;
         if leads && self.led.0 != term.0 {
             self.led = (term.0, index);
+            // It does not know yet which of its entries are committed.
+            self.recent = Recent::since(index.0 - 1);
         }
         self.uncommitted_bytes += u64::from(descriptor.length);
         let pointer = staged.as_ref().map(|staged| (staged.pointer, staged.bytes.clone()));

@@ -12,6 +12,7 @@ impl Group {
         if !self.may_campaign() {
             return false;
         }
+        self.recent.tick(self.raw.raft.raft_log.committed);
         let heir = self.heir_if_check_is_due();
         self.give_up_silent();
         if self.attempts > 0 && self.raw.raft.state == StateRole::PreCandidate {

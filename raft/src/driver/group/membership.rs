@@ -14,15 +14,12 @@ use raft_rs::eraftpb::EntryType;
 use raft_rs::{Changer, Progress, ProgressState, StateRole};
 use wal::{HardState, Index, RecordRef, ReplicaId, Term};
 
-use super::{Group, Turn};
+use super::{Group, Recent, Turn};
 use crate::driver::journal::JournalError;
 use crate::driver::log::membership_data;
 use crate::driver::{MembershipError, MembershipStep};
 use crate::entry::MEMBERSHIP_MAX_BYTES;
 use crate::REPLICAS_MAX;
-
-/// A learner has caught up if it lacks at most this many entries.
-const LACKING_MAX: u64 = 1_000;
 
 impl Group {
     /// Whether this replica is the only voter, so that it elects itself and commits alone.
@@ -137,7 +134,7 @@ impl Group {
         raft.prs().get(replica.0).is_some_and(|progress| {
             progress.state != ProgressState::Snapshot
                 && progress.matched > 0
-                && raft.raft_log.last_index() - progress.matched <= LACKING_MAX
+                && progress.matched >= self.recent.committed()
         })
     }
 
@@ -175,6 +172,7 @@ impl Group {
                 return Ok(());
             }
         }
+        self.recent = Recent::since(index.0);
         // No other replica can be elected, so a new sole voter campaigns at once.
         self.campaign |= self.is_sole_voter() && self.raw.raft.state != StateRole::Leader;
         self.redraw(turn.random);

@@ -6,11 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metadata::{Image, NodeId, Replica, META_GROUP};
-use raft::driver::Follower;
-use rt::Instant;
-use wal::{GroupId, Index, ReplicaId, Term};
+use wal::{GroupId, ReplicaId, Term};
 
-use crate::config::ReplicationOptions;
+use super::progress::Progress;
 use crate::partition::PartitionRef;
 use crate::shard::{Broker, META_SHARD};
 
@@ -24,8 +22,6 @@ const TOLD_AFTER: Duration = Duration::from_secs(1);
 const NAMED_MAX: usize = 5;
 /// Between the campaigns of two replicas of a group without a leader.
 const CAMPAIGN_GAP_TICKS: usize = 2;
-/// How long the replica that is to lead must have been in sync before it takes over.
-const SETTLED_AFTER: Duration = Duration::from_secs(5);
 /// Partitions that one shard hands over between two looks at them, since each refuses appends meanwhile.
 const MOVES_MAX: usize = 8;
 /// The same for partitions in which nothing happens.
@@ -202,56 +198,6 @@ pub(crate) fn leave_minorities(broker: &Broker) {
     }
 }
 
-/// How far the replicas of one partition have come.
-struct Progress {
-    term: Term,
-    /// The end of the log when it was looked at last.
-    end: Index,
-    /// When each replica had everything up to that end.
-    complete: BTreeMap<ReplicaId, Instant>,
-    /// Since when the replica that is to lead has been in sync.
-    first_since: Option<Instant>,
-}
-
-impl Progress {
-    /// At the beginning of a term the leader does not know how far the others are. They count as in sync
-    /// while they answer: otherwise it would refuse records although nobody has failed.
-    fn new(term: Term, end: Index, followers: &[Follower], now: Instant) -> Progress {
-        let complete = followers.iter().map(|follower| (follower.replica, now)).collect();
-        Progress { term, end, complete, first_since: None }
-    }
-
-    /// Whether the replica that is to lead has been in sync for long enough to take over.
-    fn is_first_settled(&mut self, is_in_sync: bool, now: Instant) -> bool {
-        self.first_since = is_in_sync.then(|| self.first_since.unwrap_or(now));
-        self.first_since.is_some_and(|since| now.saturating_since(since) >= SETTLED_AFTER)
-    }
-
-    /// The replicas that are in sync now, out of `followers`, if their nodes are alive.
-    fn in_sync(
-        &mut self,
-        followers: &[Follower],
-        end: Index,
-        now: Instant,
-        limits: &ReplicationOptions,
-    ) -> Vec<ReplicaId> {
-        let mut found = Vec::new();
-        for follower in followers {
-            if follower.matched >= self.end {
-                self.complete.insert(follower.replica, now);
-            }
-            let since = self.complete.get(&follower.replica).map(|at| now.saturating_since(*at));
-            let keeps_up = since.is_some_and(|since| since <= limits.lag_max)
-                && end.0.saturating_sub(follower.matched.0) <= limits.lag_max_entries;
-            if follower.is_voter && keeps_up {
-                found.push(follower.replica);
-            }
-        }
-        self.end = end;
-        found
-    }
-}
-
 /// The replica that is to lead a group in place of this node's: the first one of the partition, or any if
 /// the disk here is full. `in_sync` are the nodes that keep up.
 fn successor(
@@ -353,16 +299,20 @@ fn look_at(
     let (now, status) = (broker.shard().now(), broker.groups().status(group)?);
     let (term, end) = (status.term, status.last_index);
     let followers = broker.groups().followers(group);
-    let new = || Progress::new(term, end, &followers, now);
+    let new = || Progress::new(term, (status.commit, end), &followers, now);
     let progress = known.entry(group).or_insert_with(new);
     if progress.term != term {
         *progress = new();
     }
-    let in_sync = progress.in_sync(&followers, end, now, &broker.options().replication);
-    let others = in_sync
-        .into_iter()
-        .filter_map(|id| broker.nodes().node_of(image, group, id))
-        .filter(|node| broker.nodes().is_alive(*node) && !broker.nodes().is_offline(*node, group));
+    let node_of = |id| broker.nodes().node_of(image, group, id);
+    let is_usable = |id| {
+        node_of(id).is_some_and(|node| {
+            broker.nodes().is_alive(node) && !broker.nodes().is_offline(node, group)
+        })
+    };
+    let in_sync =
+        progress.in_sync(&followers, is_usable, (end, now), &broker.options().replication);
+    let others = in_sync.into_iter().filter_map(node_of);
     let mut nodes: Vec<NodeId> = others.chain([broker.node_id()]).collect();
     nodes.sort_unstable();
     nodes.dedup();
@@ -371,37 +321,4 @@ fn look_at(
     partition.borrow_mut().note_in_sync(nodes.len(), voters);
     let to = successor(broker, image, group, &nodes, progress);
     Some((nodes, to))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_replica_is_in_sync_within_both_limits() {
-        let limits = ReplicationOptions {
-            lag_max: Duration::from_secs(2),
-            lag_max_entries: 100,
-            ..ReplicationOptions::default()
-        };
-        let follower = |matched| Follower {
-            replica: ReplicaId(2),
-            is_voter: true,
-            matched: Index(matched),
-            next: Index(matched + 1),
-            commit: Index(0),
-            is_active: true,
-            needs_snapshot: false,
-        };
-        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-        let mut progress = Progress::new(Term(6), Index(50), &[follower(50)], at(10));
-        let mut counts = |matched, end, now| {
-            !progress.in_sync(&[follower(matched)], Index(end), at(now), &limits).is_empty()
-        };
-        assert!(counts(50, 60, 10));
-        assert!(counts(50, 60, 12), "it had everything two seconds ago");
-        assert!(!counts(50, 60, 13), "it has had nothing new for too long");
-        assert!(counts(60, 160, 13), "it has caught up");
-        assert!(!counts(160, 261, 13), "it lacks too many entries");
-    }
 }

@@ -3,5 +3,6 @@
 pub(crate) mod hand_over;
 pub mod leader_moves;
 pub(crate) mod leaderships;
+mod progress;
 pub(crate) mod pulse;
 pub(crate) mod reach;
