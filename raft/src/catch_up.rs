@@ -6,7 +6,7 @@
 //! until the follower had the entries. The share of time that catching up takes is therefore bounded
 //! on any hardware, and it slows down by itself when clients keep the disks busy. It ends
 //! nevertheless: the rest is cut short if clients write more to these groups than a read returns.
-//! While nobody writes, there is no limit.
+//! While nobody writes, there is no limit, and neither is there for groups whose clients wait for the follower.
 //!
 //! One per shard; pure, except for the time of the last commit, which all shards of the node share.
 

@@ -344,6 +344,13 @@ impl Groups {
         self.wake();
     }
 
+    /// Sets whether clients wait until a follower of this group has caught up, which is not slowed down then.
+    pub fn hurry(&self, group: GroupId, clients_wait: bool) {
+        if self.inner.driver.borrow_mut().hurry(group, clients_wait) {
+            self.wake();
+        }
+    }
+
     /// From now on the leader of a group tells the others of each commit at once. Otherwise they learn of
     /// it with the next entry or heartbeat, which costs no message of its own.
     pub fn tell_commits(&self, group: GroupId) {

@@ -10,6 +10,7 @@
 //! A panic inside raft-rs is not caught.
 
 mod effects;
+mod feeding;
 mod fetched;
 mod group;
 mod journal;
@@ -20,7 +21,7 @@ mod rest;
 mod types;
 mod wheel;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use raft_rs::eraftpb::ConfState;
@@ -46,7 +47,7 @@ pub use types::{
 use wheel::Wheel;
 pub use wheel::SLOTS as TICK_SLOTS;
 
-use crate::catch_up::{Backlog, Ration};
+use crate::catch_up::Ration;
 use crate::terms::Terms;
 use crate::transport::Incoming;
 use crate::{
@@ -82,6 +83,8 @@ pub struct Driver {
     /// The number of archive reads in progress.
     fetching: u64,
     ration: Ration,
+    /// See [`Driver::hurry`].
+    hurried: BTreeSet<GroupId>,
     /// Payload bytes proposed to groups whose followers are sent archived entries.
     written_behind_bytes: u64,
     /// What archives have ever read for followers.
@@ -115,6 +118,7 @@ impl Driver {
             wanted: Vec::new(),
             fetching: 0,
             ration: Ration::Unlimited,
+            hurried: BTreeSet::new(),
             written_behind_bytes: 0,
             read_behind_bytes: 0,
             is_stalled: false,
@@ -204,6 +208,7 @@ impl Driver {
         }
         let placed = journal.append(RecordRef::Tombstone { owner })?;
         self.keys.remove(&owner.group);
+        self.hurried.remove(&owner.group);
         self.end(key, None);
         self.free.push(key);
         Ok(Some(placed.frame))
@@ -550,24 +555,6 @@ impl Driver {
         Ok(())
     }
 
-    /// Begins as many archive reads as `ration` allows. After the first call there are no others.
-    pub fn feed(&mut self, ration: Ration) {
-        self.ration = ration;
-        self.begin_fetches();
-        self.ration = Ration::Nothing;
-    }
-
-    /// What followers lack that were away; `None` if there are none.
-    pub fn backlog(&self) -> Option<Backlog> {
-        let backlog = Backlog {
-            waits: !self.wanted.is_empty(),
-            is_under_way: self.fetching > 0 || self.load.archived_bytes > 0,
-            written_bytes: self.written_behind_bytes,
-            read_bytes: self.read_behind_bytes,
-        };
-        (backlog.waits || backlog.is_under_way).then_some(backlog)
-    }
-
     /// Takes the effects that the caller must carry out now.
     pub fn take_effects(&mut self) -> Effects {
         std::mem::take(&mut self.effects)
@@ -641,38 +628,6 @@ impl Driver {
     }
 
     // Helpers.
-
-    /// Starts archive reads as far as they are allowed. The follower that lacks least comes first, so
-    /// that one after the other has everything, instead of all of them late.
-    fn begin_fetches(&mut self) {
-        while let Some(max_bytes) = self.next_fetch_bytes() {
-            let lacking = |at: &usize| self.wanted[*at].lacking;
-            let Some(next) = (0..self.wanted.len()).min_by_key(lacking) else { return };
-            let WantedEntries { owner, from, .. } = self.wanted.swap_remove(next);
-            let group = self.group(owner.group).filter(|group| group.owner() == owner);
-            if let Some(entries) = group.and_then(|group| group.read_archived(from, max_bytes)) {
-                if let Ration::One(_) = self.ration {
-                    self.ration = Ration::Nothing;
-                }
-                self.fetching += 1;
-                self.effects.fetches.push(Fetch { owner, from, entries });
-            }
-        }
-    }
-
-    /// The limit of another archive read; `None` if none may begin now.
-    fn next_fetch_bytes(&self) -> Option<u64> {
-        let message_bytes = self.options.message_max_bytes;
-        match self.ration {
-            Ration::Unlimited => {
-                let busy_bytes = self.load.archived_bytes + self.fetching * message_bytes;
-                let has_room = busy_bytes < self.options.archived_in_flight_max_bytes;
-                (self.fetching == 0 || has_room).then_some(message_bytes)
-            }
-            Ration::One(bytes) => Some(bytes),
-            Ration::Nothing => None,
-        }
-    }
 
     fn insert(
         &mut self,

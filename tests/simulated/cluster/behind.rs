@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use net::builder::BatchBuilder;
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::{for_seeds, CrashKind, DiskFaults};
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
@@ -235,4 +235,46 @@ fn a_replica_begins_anew_when_what_it_lacks_was_deleted() {
         assert!(generations.len() >= 3, "{files:?}");
         assert!(generations.iter().all(|generation| *generation > 0), "{files:?}");
     });
+}
+
+/// How long a partition takes no records, when its only follower lacks 16 MB.
+fn pause_for_a_follower(has_other_clients: bool) -> Duration {
+    let cluster = Cluster::new(4, 3);
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 1, 3).await, 0);
+        assert_eq!(client.create(1, "other", 3, 1).await, 0);
+    });
+    cluster.crash(3, CrashKind::Kill);
+    cluster.client(|client| async move {
+        for _ in 0..400 {
+            assert_eq!(client.produce(1, "spread", 0, &"long".repeat(10_000)).await.0, 0);
+        }
+    });
+    if has_other_clients {
+        cluster.begin_client(|client| async move {
+            let own = client.leaders(1, "other").await.iter().position(|leader| *leader == 1);
+            loop {
+                client.produce(1, "other", own.expect("each node has one"), "trickle").await;
+                client.shard.sleep(Duration::from_millis(50)).await;
+            }
+        });
+    }
+    cluster.disk(1).set_faults(DiskFaults { slow_by_ns: 1_000_000, ..DiskFaults::default() });
+    cluster.revive(3);
+    cluster.crash(2, CrashKind::Kill);
+    let began = cluster.world.now();
+    cluster.client(|client| async move {
+        while client.produce(1, "spread", 0, "next").await.0 != 0 {
+            client.shard.sleep(Duration::from_millis(20)).await;
+        }
+    });
+    cluster.world.now().saturating_since(began)
+}
+
+#[test]
+fn a_follower_for_which_clients_wait_catches_up_at_full_speed() {
+    let (quiet, busy) = (pause_for_a_follower(false), pause_for_a_follower(true));
+    assert!(busy < quiet + Duration::from_secs(1), "{busy:?} instead of {quiet:?}");
 }

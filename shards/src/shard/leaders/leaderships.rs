@@ -294,6 +294,7 @@ fn look_at(
         judge_isolated(broker, &partition);
     }
     if !partition.borrow().is_replicated() || !partition.borrow().is_leader() {
+        broker.groups().hurry(group, false);
         return None;
     }
     let (now, status) = (broker.shard().now(), broker.groups().status(group)?);
@@ -319,6 +320,8 @@ fn look_at(
     // A replica that is being added has no vote yet, and cannot be in sync.
     let voters = followers.iter().filter(|follower| follower.is_voter).count() + 1;
     partition.borrow_mut().note_in_sync(nodes.len(), voters);
+    let clients_wait = 2 * nodes.len() <= voters || !partition.borrow().has_min_in_sync();
+    broker.groups().hurry(group, clients_wait);
     let to = successor(broker, image, group, &nodes, progress);
     Some((nodes, to))
 }
