@@ -34,6 +34,7 @@ pub use entry::{
 pub use groups::{payload_max_bytes, Groups, GroupsOptions, Outbound};
 pub use head::{decode_checkpoint, sole_voter, HeadError, RaftHead, HEAD_MAX_BYTES, REPLICAS_MAX};
 pub use machine::{Committed, Installed, Leadership, Machine, Payload};
+pub use membership::changes_to_sole_voter;
 pub use raft_proto::eraftpb;
 pub use staging::{
     edges_of, staged_entry, Appending, PayloadError, PayloadRead, Staged, StagedBytes, Staging,

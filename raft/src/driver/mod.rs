@@ -38,6 +38,7 @@ pub use effects::{
 use group::{Group, Load, Turn, WantedEntries};
 pub(crate) use journal::WalJournal;
 pub use journal::{Journal, JournalError, Placed};
+pub(crate) use recover::known_membership;
 pub use recover::{is_voter, Fence};
 use rest::Absences;
 pub use types::{

@@ -149,9 +149,13 @@ fn restore_entries(log: &mut GroupLog, replica: &RecoveredReplica) -> Result<(),
 
 /// Whether a recovered replica has a vote, as far as it knows. One that is being added has none.
 pub fn is_voter(id: ReplicaId, replica: &RecoveredReplica) -> bool {
-    let head = replica.checkpoint.as_ref().and_then(|(_, _, body)| decode_checkpoint(body).ok());
-    let membership = head.and_then(|(head, _)| newest_membership(replica, &head).ok());
-    membership.is_some_and(|(_, membership)| membership.voters.contains(&id.0))
+    known_membership(replica).is_some_and(|(_, membership)| membership.voters.contains(&id.0))
+}
+
+/// The newest membership that a recovered replica has applied, with its index.
+pub(crate) fn known_membership(replica: &RecoveredReplica) -> Option<(Index, ConfState)> {
+    let (head, _) = decode_checkpoint(&replica.checkpoint.as_ref()?.2).ok()?;
+    newest_membership(replica, &head).ok()
 }
 
 fn newest_membership(

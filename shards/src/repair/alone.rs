@@ -1,6 +1,7 @@
 //! The last resort when most nodes of a cluster are lost for good: the node with this folder goes on alone.
 //!
-//! Each group gets a membership with this node's replica as the only voter, at the end of its log. A command
+//! Each group gets a membership with this node's replica as the only voter, at the end of its log, and entries that
+//! lead to it for the replicas that are added later. A command
 //! behind the last one that this node has removes the other nodes from the metadata. A start then finds a cluster
 //! of one node. The metadata come last, and every step before can be repeated: so if it is interrupted, it only has
 //! to be done again. The caller must see to it first that the other nodes, should they ever return, are refused:
@@ -109,11 +110,13 @@ fn rule_alone(
     let commit = known.replica.hard_state.commit;
     let state = HardState { term, vote: ReplicaId(0), commit };
     wal.append(RecordRef::HardState { owner, state })?;
-    if owner.group == META_GROUP {
+    let changes = raft::changes_to_sole_voter(owner.replica, &known.replica);
+    let changes = changes.iter().map(|change| (EntryKind::Membership, change));
+    let command = (owner.group == META_GROUP).then_some((EntryKind::Control(COMMAND), command));
+    for (kind, payload) in changes.chain(command) {
         last = last.next();
-        let length = u32::try_from(command.len()).expect("a command fits into a record");
-        let descriptor = Descriptor { length, ..Descriptor::default() };
-        let body = raft::body_of(EntryKind::Control(COMMAND), &descriptor, command);
+        let length = u32::try_from(payload.len()).expect("it fits into a record");
+        let body = raft::body_of(kind, &Descriptor { length, ..Descriptor::default() }, payload);
         wal.append(RecordRef::Append { owner, index: last, term, body: &[&body], tail: None })?;
     }
     let body = raft::sole_voter(owner.replica);

@@ -13,7 +13,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 impl ClusterClient {
     /// Waits until partition 0 has exactly these replicas, all in sync, and the first one leads it.
-    async fn moved(&self, asked: usize, nodes: &[i32]) {
+    pub async fn moved(&self, asked: usize, nodes: &[i32]) {
         loop {
             let topics = self.metadata(asked).await.topics;
             let found =

@@ -67,3 +67,36 @@ fn founders_without_their_disks_found_nothing_while_a_member_runs() {
         }
     }
 }
+
+/// The new replicas must not count the lost ones as voters, whether the survivor was a founder or had joined.
+#[test]
+fn a_cluster_that_was_rebuilt_from_one_node_survives_its_failure() {
+    let ways: [fn(usize, usize) -> Options; 2] = [listed_or_joining, joining];
+    for founded in ways {
+        let later = 40 * SECOND;
+        let times = [Duration::ZERO, Duration::ZERO, Duration::ZERO, later, later];
+        let cluster = Cluster::with_options(3, &times, founded);
+        (1..=3).for_each(|node| cluster.await_start_of(node, 1));
+        cluster.client(|client| async move {
+            client.acquainted(3).await;
+            assert_eq!(client.create(1, "spread", 1, 3).await, 0);
+            write(&client, 1, 0..3).await;
+        });
+        cluster.world.run_for(3 * SECOND);
+        (1..=3).for_each(|node| cluster.crash(node, CrashKind::Kill));
+        cluster.force(3, 0);
+        (4..=5).for_each(|node| cluster.await_start_of(node, 1));
+        cluster.client(|client| async move {
+            client.assign(3, "spread", 0, &[3, 4, 5]).await;
+            client.moved(3, &[3, 4, 5]).await;
+            client.voters(3, 3).await;
+        });
+        cluster.world.run_for(SECOND);
+        cluster.crash(3, CrashKind::Kill);
+        cluster.client(|client| async move {
+            client.leaders_but(4, "spread", 3).await;
+            write(&client, 4, 3..4).await;
+            assert_eq!(client.create(5, "later", 1, 1).await, 0);
+        });
+    }
+}

@@ -423,6 +423,10 @@ impl Inner {
             // Each deleted partition keeps a tombstone in a write-ahead log until the next
             // snapshot.
             self.commands_since_snapshot += 1 + deleted_partitions(&command, &self.state.image());
+            if matches!(command, Command::KeepOnly { .. }) {
+                // Nodes that join begin with other voters than this log did. A snapshot names the right ones.
+                self.commands_since_snapshot += self.snapshot_threshold;
+            }
             let result = self.state.apply(command, now_ms);
             self.results.insert(entry.index, (entry.term, result));
         }
