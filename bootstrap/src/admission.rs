@@ -14,9 +14,13 @@ use rt::local::oneshot;
 use rt::{Instant, Shard};
 use shards::config::PeerOptions;
 use shards::connections::waiting::Reason;
-use shards::metadata::{Command, Endpoint, Image, MetaError, SubmitError, RAFT_ENDPOINT};
+use shards::metadata::{
+    Command, Endpoint, Image, MetaError, SubmitError, META_GROUP, RAFT_ENDPOINT,
+};
+use shards::nodes::raft_address;
 use shards::removal::has_member;
 use shards::Broker;
+use uuid::Uuid;
 use wal::{NodeId, ReplicaId};
 
 use crate::formation::FormationError;
@@ -127,6 +131,11 @@ pub async fn answer(
 async fn admit(broker: &Broker, from: &Sender) -> Option<Body> {
     let (node, node_uuid) = (from.node, from.uuid);
     let known = broker.image().member(node).is_some_and(|member| member.uuid == node_uuid);
+    // Without a leader the metadata may be old, and the sender may be the one that leads.
+    let has_leader = broker.groups().status(META_GROUP).is_some_and(|it| it.leader.is_some());
+    if known || from.cluster.is_some() && !has_leader {
+        note_place(broker, from);
+    }
     if !known && from.cluster.is_some() {
         // It was a member, and would take the id of a node that has come in its place.
         return match has_member(broker, node_uuid).await {
@@ -151,8 +160,27 @@ async fn admit(broker: &Broker, from: &Sender) -> Option<Body> {
     if member.uuid != node_uuid {
         return Some(Body::OtherUuid { node, known: member.uuid });
     }
+    note_place(broker, from);
     register(broker, from).await?;
     Some(Body::Admitted { replica: member.replica, members: members(broker) })
+}
+
+/// The list names the founders, and need not change when one of them is replaced. So a node that has come later is
+/// where it says, if that is another place. Its Raft port alone may differ: the list may name a relay.
+fn note_place(broker: &Broker, from: &Sender) {
+    let Address { host, kafka_port, raft_port } = &from.address;
+    let mut peers = broker.options().cluster.iter().flat_map(|cluster| &cluster.peers);
+    let is_elsewhere =
+        peers.any(|it| it.node == from.node && (&it.host, it.kafka_port) != (host, *kafka_port));
+    let has_moved = is_elsewhere && !is_founder(broker, from.uuid);
+    broker.nodes().note_moved(from.node, has_moved.then(|| raft_address(host, *raft_port)));
+}
+
+pub fn is_founder(broker: &Broker, node: Uuid) -> bool {
+    broker
+        .nodes()
+        .membership()
+        .is_some_and(|it| it.founders.iter().any(|founder| founder.uuid == node))
 }
 
 /// Has all members know where a node is that is not listed, and new or moved: they must reach it before it can
@@ -178,8 +206,10 @@ async fn register(broker: &Broker, from: &Sender) -> Option<()> {
     Some(())
 }
 
+/// The entries of the list that still hold.
 fn listed(broker: &Broker) -> impl Iterator<Item = &PeerOptions> {
-    broker.options().cluster.iter().flat_map(|cluster| &cluster.peers)
+    let peers = broker.options().cluster.iter().flat_map(|cluster| &cluster.peers);
+    peers.filter(|peer| !broker.nodes().has_moved(peer.node))
 }
 
 /// The members whose addresses this node knows.

@@ -496,23 +496,23 @@ impl Driver {
     }
 
     /// The others look for this node where it has registered. If it has moved, the leader of the metadata must
-    /// be told before it can send them; only with them can this node register itself.
+    /// be told before it can send them; only with them can this node register itself. And a member that is
+    /// not heard may look for this node where its list has the founder with the same id.
     fn tell_address(&mut self, machine: &Founding) {
         let Some(broker) = &self.broker else { return };
         let image = broker.controller().image();
         let question = machine.message(self.node, Body::Admit);
         let Address { host, raft_port, .. } = &question.from.address;
         let registered = image.broker(self.node).and_then(|own| own.raft_endpoint());
-        if registered.is_none_or(|at| (&at.host, at.port) == (host, *raft_port)) {
+        let has_moved = registered.is_some_and(|at| (&at.host, at.port) != (host, *raft_port));
+        self.until_told = self.until_told.saturating_sub(1);
+        if self.until_told > 0 || !has_moved && admission::is_founder(broker, question.from.uuid) {
             return;
         }
-        self.until_told = self.until_told.saturating_sub(1);
-        if self.until_told == 0 {
-            self.until_told = TELL_TICKS;
-            let peers = broker.nodes().peers(&image).into_iter();
-            for peer in peers.filter(|peer| peer.node != self.node) {
-                self.ask(peer.address, question.encode());
-            }
+        self.until_told = TELL_TICKS;
+        let is_told = |node| node != self.node && (has_moved || !broker.nodes().is_alive(node));
+        for peer in broker.nodes().peers(&image).into_iter().filter(|peer| is_told(peer.node)) {
+            self.ask(peer.address, question.encode());
         }
     }
 

@@ -159,7 +159,9 @@ fn places(own: &Own<'_>, cluster: &ClusterOptions, finder: Option<&Finder>) -> P
 fn warn_of_newcomers(cluster: &Cluster, config: &founding::Config) {
     let (listed, founders) = (config.list(), cluster.nodes());
     let newcomers: PeerSet = listed.iter().filter(|node| !founders.contains(*node)).collect();
-    if config.founders == Founders::Listed && newcomers.len() >= listed.majority() {
+    // A node that has joined without a list has one with only itself.
+    let has_list = config.founders == Founders::Listed && listed.len() > 1;
+    if has_list && newcomers.len() >= listed.majority() {
         tracing::warn!(
             "[[peers]] lists more new nodes, {newcomers}, than founding members of this cluster, {founders}: \
              set `join` on the new nodes, or they found a second cluster when they cannot reach this one"

@@ -1,5 +1,7 @@
 //! Clusters whose nodes are no longer those that have founded them: some have joined, or have replaced others.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use rt::sim::CrashKind;
@@ -99,4 +101,44 @@ fn a_cluster_that_was_rebuilt_from_one_node_survives_its_failure() {
             assert_eq!(client.create(5, "later", 1, 1).await, 0);
         });
     }
+}
+
+/// The others still list the old address, also after their restarts, when they need the new node for a majority.
+#[test]
+fn a_listed_node_is_replaced_by_one_at_another_address() {
+    let replaced = Rc::new(Cell::new(false));
+    let is_replaced = replaced.clone();
+    let options = move |node, nodes| {
+        if node != 3 || !is_replaced.get() {
+            return options(node, nodes);
+        }
+        let mut options = joining(node, nodes);
+        options.advertised_addr = Some("elsewhere".to_owned());
+        options.cluster.iter_mut().for_each(|it| it.peers[0].host = "elsewhere".to_owned());
+        options
+    };
+    let cluster = Cluster::with_options(4, &[Duration::ZERO; 3], options);
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 1, 3).await, 0);
+        write(&client, 1, 0..3).await;
+    });
+    cluster.wipe(3);
+    cluster.client(|client| async move { client.unregister(1, 3).await });
+    replaced.set(true);
+    cluster.world.set_name("broker3", None);
+    cluster.world.set_name("elsewhere", Some(cluster.node(3)));
+    cluster.revive(3);
+    cluster.client(|client| async move {
+        client.moved(1, &[1, 2, 3]).await;
+        client.voters(1, 3).await;
+    });
+    (1..=3).for_each(|node| cluster.crash(node, CrashKind::Kill));
+    cluster.restart(3);
+    cluster.revive(1);
+    cluster.client(|client| async move {
+        client.in_sync(1, "spread", &[1, 3]).await;
+        write(&client, 1, 3..4).await;
+    });
 }

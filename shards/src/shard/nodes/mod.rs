@@ -124,6 +124,8 @@ struct Inner {
     kept: RefCell<BTreeMap<GroupId, Instant>>,
     /// Where nodes have been found that are not listed, with their UUIDs. On shard 0.
     found: RefCell<Vec<Peer>>,
+    /// Listed nodes that have replaced a founder, and have said that they are elsewhere. On shard 0.
+    moved: RefCell<BTreeMap<NodeId, String>>,
     /// A node is back that does not know what this one leads.
     unaware: Notify,
     /// Whether this node alone votes on the metadata.
@@ -147,6 +149,7 @@ impl Nodes {
             in_sync: RefCell::default(),
             kept: RefCell::default(),
             found: RefCell::default(),
+            moved: RefCell::default(),
             unaware: Notify::new(),
             decides_alone: Cell::new(false),
             news: Notify::new(),
@@ -176,7 +179,26 @@ impl Nodes {
     /// All nodes and where they are, as far as `image` and this node know.
     pub fn peers(&self, image: &Image) -> Vec<Peer> {
         let found = self.inner.found.borrow();
-        self.membership().map_or(Vec::new(), |it| it.known_peers(image, &found))
+        let mut peers = self.membership().map_or(Vec::new(), |it| it.known_peers(image, &found));
+        for peer in &mut peers {
+            if let Some(address) = self.inner.moved.borrow().get(&peer.node) {
+                peer.address.clone_from(address);
+            }
+        }
+        peers
+    }
+
+    /// A listed node is at this Raft address, or where the list says.
+    pub fn note_moved(&self, node: NodeId, address: Option<String>) {
+        let mut moved = self.inner.moved.borrow_mut();
+        match address {
+            Some(address) => moved.insert(node, address),
+            None => moved.remove(&node),
+        };
+    }
+
+    pub fn has_moved(&self, node: NodeId) -> bool {
+        self.inner.moved.borrow().contains_key(&node)
     }
 
     /// This node's replica of `__meta`, and the voters that the group begins with.
