@@ -18,7 +18,8 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest,
-    DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    DescribeClusterRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetCommitRequest,
+    OffsetFetchRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 
@@ -116,10 +117,12 @@ fn group_id(name: &str) -> GroupId {
 
 /// Asks every broker, because each one knows only the groups that it coordinates.
 async fn list_groups(mut session: Session) -> Result<(), Failure> {
-    let brokers = session.metadata(Some(&[]), false).await?.brokers;
+    // Metadata also lists the brokers that have just gone.
+    let brokers = session.any(&DescribeClusterRequest::default(), 0).await?.brokers;
+    session.metadata(Some(&[]), false).await?;
     let mut rows = BTreeMap::new();
     for broker in brokers {
-        let node = broker.node_id.0;
+        let node = broker.broker_id.0;
         let answer = session.at(node, &ListGroupsRequest::default(), 5).await?;
         checked(&format!("groups of broker {node}"), answer.error_code, None)?;
         for group in answer.groups {

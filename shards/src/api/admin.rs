@@ -69,6 +69,11 @@ pub trait Admin {
     /// Whether clients may be sent to a registered broker; to this node they always may.
     fn is_alive(&self, node: NodeId) -> bool;
 
+    /// Whether Metadata lists a registered broker. It does for a while after the broker has gone.
+    fn is_listed(&self, node: NodeId) -> bool {
+        self.is_alive(node)
+    }
+
     /// The address of `broker` for the client of the connection `context`; `None` if the broker has
     /// none for it.
     fn host(&self, broker: &Broker, context: &ConnectionContext) -> Option<Host>;

@@ -103,6 +103,10 @@ impl Admin for Broker {
         self.nodes().may_serve(&Broker::image(self), node)
     }
 
+    fn is_listed(&self, node: NodeId) -> bool {
+        self.is_alive(node) || self.nodes().departures().is_shown(node, self.shard().now())
+    }
+
     fn host(&self, broker: &metadata::Broker, context: &ConnectionContext) -> Option<Host> {
         if broker.id != self.node_id() {
             let endpoint =

@@ -160,6 +160,8 @@ impl Handlers for NodeRequests {
     fn peer_changed(&self, event: PeerEvent) {
         // Groups rest only as long as the connections between their nodes last.
         self.broker.groups().wake_all();
+        let is_up = event.change == PeerChange::Up;
+        self.broker.nodes().departures().note(event.node, is_up, self.broker.shard().now());
         match event.change {
             PeerChange::Up => {
                 // It may be another node with the same id, and tells what it cannot use.

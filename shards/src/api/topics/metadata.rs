@@ -126,20 +126,15 @@ async fn create_missing<A: Admin>(admin: &A, version: i16, request: &MetadataReq
     failed.collect()
 }
 
-pub(super) fn reachable_brokers<'a, A: Admin>(
-    admin: &'a A,
-    image: &'a Image,
-) -> impl Iterator<Item = &'a Arc<metadata::Broker>> {
-    image.brokers().filter(|broker| admin.is_alive(broker.id))
-}
-
 fn brokers<A: Admin>(
     admin: &A,
     image: &Image,
     context: &ConnectionContext,
     version: i16,
 ) -> Vec<MetadataResponseBroker> {
-    reachable_brokers(admin, image)
+    image
+        .brokers()
+        .filter(|broker| admin.is_listed(broker.id))
         .filter_map(|broker| {
             let host = admin.host(broker, context)?;
             let rack = broker.rack.as_deref().filter(|_| version >= 1);

@@ -5,6 +5,7 @@
 
 pub(crate) mod batch_limits;
 pub(crate) mod clocks;
+mod departures;
 pub mod orders;
 
 use std::cell::{Cell, RefCell};
@@ -18,6 +19,7 @@ use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
+use super::nodes::departures::Departures;
 use super::nodes::orders::Orders;
 
 /// What makes a node a member of a cluster of several.
@@ -114,6 +116,7 @@ struct Inner {
     /// Groups of which other nodes cannot use their replicas.
     offline: RefCell<BTreeMap<NodeId, BTreeSet<GroupId>>>,
     clocks: Clocks,
+    departures: Departures,
     batch_limits: BatchLimits,
     /// The replica of `__meta` from which something has come last, for each node. This node may have to
     /// answer one of which its metadata does not know yet.
@@ -144,6 +147,7 @@ impl Nodes {
             full: RefCell::default(),
             offline: RefCell::default(),
             clocks: Clocks::default(),
+            departures: Departures::default(),
             batch_limits: BatchLimits::default(),
             heard: RefCell::default(),
             in_sync: RefCell::default(),
@@ -305,6 +309,10 @@ impl Nodes {
     /// The clock of another node shows `wall_ms`.
     pub fn note_clock(&self, shard: &Shard, node: NodeId, wall_ms: i64) {
         self.inner.clocks.note(node, shard.now(), wall_ms);
+    }
+
+    pub(crate) fn departures(&self) -> &Departures {
+        &self.inner.departures
     }
 
     pub fn batch_limits(&self) -> &BatchLimits {

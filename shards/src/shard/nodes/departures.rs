@@ -1,0 +1,35 @@
+//! Since when other nodes are gone. One per shard.
+//!
+//! Clients are shown such a node for a while, as Kafka shows a broker until its session ends. If a coordinator
+//! leaves the list of brokers while requests to it are under way, transactions of librdkafka hang for good.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::NodeId;
+use rt::Instant;
+
+/// The default of Kafka's `broker.session.timeout.ms`.
+const SHOWN_FOR: Duration = Duration::from_secs(9);
+
+/// None for a node that is up. Nodes that were never up are missing.
+#[derive(Default)]
+pub struct Departures(RefCell<BTreeMap<NodeId, Option<Instant>>>);
+
+impl Departures {
+    pub fn note(&self, node: NodeId, is_up: bool, now: Instant) {
+        let mut nodes = self.0.borrow_mut();
+        if is_up {
+            nodes.insert(node, None);
+        } else if let Some(since) = nodes.get_mut(&node) {
+            since.get_or_insert(now);
+        }
+    }
+
+    /// Whether a node is up, or was a short while ago.
+    pub fn is_shown(&self, node: NodeId, now: Instant) -> bool {
+        let is_recent = |since: Instant| now.saturating_since(since) < SHOWN_FOR;
+        self.0.borrow().get(&node).is_some_and(|since| since.is_none_or(is_recent))
+    }
+}
