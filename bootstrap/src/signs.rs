@@ -47,7 +47,7 @@ impl Signs {
         let latest = self.latest.as_ref().filter(|_| self.bar_founding(now));
         latest.map_or(String::new(), |sign| {
             format!(
-                "\n{sign}, so this node founds no other one: start it with `join`, or stop that cluster if it is given up"
+                "\n  {sign}, so this node founds no other one: start it with `join`, or stop that cluster if it is given up"
             )
         })
     }

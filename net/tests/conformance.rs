@@ -45,7 +45,7 @@ fn note(key: ApiKey) -> &'static str {
              and is not stored, its next batch gets error 19 once; Kafka answers 45, or appends \
              it if the producer is new to the partition."
         }
-        K::Fetch => "Only complete batches are returned. Followers serve consumers too, but no setting gives a node a rack, so none is sent to one.",
+        K::Fetch => "Only complete batches are returned. A consumer that names its rack is sent to a follower there.",
         K::Metadata => "A new topic exists when the answer is sent. A topic without name and id gets error 42, not -1.",
         K::OffsetCommit => "A group without a name is refused with error 24.",
         K::OffsetFetch => "A group without a name is refused with error 24. A partition that is named twice has one answer.",

@@ -140,6 +140,7 @@ pub static KEYS: &[Key] = &[
         |config, value| config.advertised_port = Some(value.number()),
     )
     .in_cluster("the port of this node among the peers"),
+    Key { name: "rack", aliases: &["broker_rack"], ..kafka(Section::Node, "broker_rack") },
     key(
         Section::Node,
         "kafka_port",

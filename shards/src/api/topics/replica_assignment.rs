@@ -1,9 +1,7 @@
 //! Selects the nodes for the replicas of new partitions. Pure functions, any shard.
 //!
-//! Leaders are spread evenly over the brokers, counting those of all clients' topics; the other
-//! replicas are on the brokers with the next higher ids, and in as many racks as possible. So on nodes
-//! 1, 2, 3, the first topic with three partitions and three replicas is assigned to 1,2,3 / 2,3,1 / 3,1,2.
-//! Brokers that are down count only if there are too few others.
+//! Leaders are spread evenly over the brokers, counting those of all clients' topics; `spread.rs` chooses the
+//! followers. Brokers that are down count only if there are too few others.
 
 use std::collections::BTreeMap;
 
@@ -11,28 +9,28 @@ use metadata::{Assignment, Image, NodeId};
 use net::ErrorCode;
 
 use crate::api::errors::Refusal;
+use crate::shard::membership::spread::Spread;
 
 /// Assigns the new partitions of one request.
 pub(super) struct Placer<'a> {
     brokers: Vec<NodeId>,
-    racks: Vec<Option<&'a str>>,
     are_alive: Vec<bool>,
     /// How many partitions each broker is to lead, with those that this has assigned.
     leads: Vec<usize>,
+    spread: Spread<'a>,
 }
 
 impl Placer<'_> {
     pub fn new(image: &Image, is_alive: impl Fn(NodeId) -> bool) -> Placer<'_> {
-        let (brokers, racks): (Vec<NodeId>, Vec<Option<&str>>) =
-            image.staying().map(|broker| (broker.id, broker.rack.as_deref())).unzip();
+        let brokers: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
         let leads = leaderships(image, &brokers);
         let are_alive = brokers.iter().map(|broker| is_alive(*broker)).collect();
-        Placer { brokers, racks, are_alive, leads }
+        Placer { brokers, are_alive, leads, spread: Spread::of(image) }
     }
 
     /// Assigns `partitions` new partitions to `replicas` brokers each.
     pub fn place(&mut self, partitions: usize, replicas: i16) -> Result<Vec<Assignment>, Refusal> {
-        let Placer { brokers, racks, are_alive, leads } = self;
+        let Placer { brokers, are_alive, leads, spread } = self;
         let wanted = usize::try_from(replicas).unwrap_or_default();
         if wanted > brokers.len() || brokers.is_empty() {
             let message = format!(
@@ -45,30 +43,22 @@ impl Placer<'_> {
         let alive = are_alive.iter().filter(|is_alive| **is_alive).count();
         let able: Vec<usize> =
             (0..brokers.len()).filter(|at| are_alive[*at] || alive < wanted).collect();
-        let assignments = (0..partitions).map(|_| {
-            let first = (0..able.len()).min_by_key(|nth| leads[able[*nth]]);
-            let first = first.expect("there are brokers");
-            leads[able[first]] += 1;
-            let chosen = over_racks(racks, &able, first, wanted);
-            chosen.into_iter().map(|at| brokers[at]).collect()
-        });
-        Ok(assignments.collect())
-    }
-}
-
-/// The places of `wanted` brokers out of `able`, from the one at `first` on. A broker in a rack that has one already is chosen only if
-/// there are no others. A broker that names no rack counts as one of its own.
-fn over_racks(racks: &[Option<&str>], able: &[usize], first: usize, wanted: usize) -> Vec<usize> {
-    let mut chosen: Vec<usize> = Vec::with_capacity(wanted);
-    let mut left: Vec<usize> = able[first..].iter().chain(&able[..first]).copied().collect();
-    while chosen.len() < wanted {
-        let is_new = |at: &usize| {
-            racks[*at].is_none() || chosen.iter().all(|before| racks[*before] != racks[*at])
+        // All leaders first, so that the followers go where the leaders have left room.
+        let lead = |_| {
+            let first = *able.iter().min_by_key(|at| leads[**at]).expect("there are brokers");
+            leads[first] += 1;
+            spread.count(&[], brokers[first]);
+            vec![brokers[first]]
         };
-        let next = left.iter().position(is_new).unwrap_or(0);
-        chosen.push(left.remove(next));
+        let mut assignments: Vec<Assignment> = (0..partitions).map(lead).collect();
+        let able: Vec<NodeId> = able.into_iter().map(|at| brokers[at]).collect();
+        for nodes in &mut assignments {
+            while nodes.len() < wanted {
+                nodes.push(spread.choose(nodes, &able).expect("there are enough brokers"));
+            }
+        }
+        Ok(assignments)
     }
-    chosen
 }
 
 /// How many partitions of clients' topics each broker is the preferred leader of.
@@ -114,21 +104,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_are_in_as_many_racks_as_possible() {
-        let (none, all) = ([None; 4], [0, 1, 2, 3]);
-        assert_eq!(over_racks(&none, &all, 2, 3), [2, 3, 0]);
-        let racks = [Some("a"), Some("a"), Some("b"), Some("b")];
-        assert_eq!(over_racks(&racks, &all, 0, 2), [0, 2]);
-        assert_eq!(over_racks(&racks, &all, 1, 3), [1, 2, 3]);
-        assert_eq!(over_racks(&racks, &all, 3, 4), [3, 0, 1, 2]);
-        assert_eq!(over_racks(&racks, &[0, 1, 3], 1, 2), [1, 3]);
-    }
-
-    #[test]
     fn brokers_that_are_down_get_replicas_only_if_they_are_needed() {
-        let (brokers, racks) = ([1, 2, 3].map(NodeId).to_vec(), vec![None; 3]);
+        let (brokers, spread) = ([1, 2, 3].map(NodeId).to_vec(), Spread::default());
         let are_alive = vec![true, false, true];
-        let mut placer = Placer { brokers, racks, are_alive, leads: vec![0; 3] };
+        let mut placer = Placer { brokers, are_alive, leads: vec![0; 3], spread };
         let mut place = |replicas| {
             let placed = placer.place(3, replicas).unwrap_or_else(|_| panic!("there are enough"));
             placed.iter().map(|nodes| nodes.iter().map(|node| node.0).collect()).collect()
@@ -137,6 +116,6 @@ mod tests {
         assert_eq!(placed[0], [[1], [3], [1]]);
         assert_eq!(placed[1], [[3, 1], [1, 3], [3, 1]]);
         // The one that is down has led least.
-        assert_eq!(placed[2], [[2, 3, 1], [2, 3, 1], [2, 3, 1]]);
+        assert_eq!(placed[2], [[2, 3, 1], [2, 1, 3], [2, 3, 1]]);
     }
 }

@@ -4,12 +4,12 @@
 //! carries that out (`reassignments.rs`). No step is remembered anywhere but in the metadata, so it does not
 //! matter which nodes fail in between, or who asked for it. On shard 0.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::{Assignment, Command, DrainStep, GroupId, Image, NodeId, Partition, META_GROUP};
 use raft::eraftpb::ConfState;
 
+use super::spread::Spread;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -85,23 +85,12 @@ pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
 
 /// The partitions that are to leave `node` and do not yet, each with all the nodes that it is to be on.
 fn replacements(image: &Image, node: NodeId, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
-    let mut replicas = BTreeMap::<NodeId, usize>::new();
-    let all = image.topics().flat_map(|topic| &topic.partitions);
-    for replica in all.flat_map(|partition| partition.wanted()) {
-        *replicas.entry(replica.node).or_default() += 1;
-    }
-    let rack = |node: NodeId| image.broker(node).and_then(|broker| broker.rack.as_deref());
+    let mut spread = Spread::of(image);
     let replace = |partition: &Partition| {
         let nodes: Assignment = partition.wanted().iter().map(|replica| replica.node).collect();
         let place = nodes.iter().position(|it| *it == node)?;
-        let shares_rack = |new: NodeId| {
-            let is_in_it = |other: &NodeId| *other != node && rack(*other) == rack(new);
-            rack(new).is_some() && nodes.iter().any(is_in_it)
-        };
-        let free = able.iter().copied().filter(|new| !nodes.contains(new));
-        let load = |new: NodeId| replicas.get(&new).copied().unwrap_or_default();
-        let new = free.min_by_key(|new| (shares_rack(*new), load(*new)))?;
-        *replicas.entry(new).or_default() += 1;
+        let staying: Assignment = nodes.iter().copied().filter(|it| *it != node).collect();
+        let new = spread.choose(&staying, able)?;
         let mut to = nodes;
         to[place] = new;
         Some((partition.group, to))

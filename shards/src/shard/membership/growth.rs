@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use metadata::{Assignment, Command, GroupId, Image, NodeId, META_GROUP};
 
+use super::spread::Spread;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -61,19 +62,24 @@ fn due(
     let partitions = internal.flat_map(|topic| {
         topic.partitions.iter().enumerate().map(|it| (it, replicas(&topic.name)))
     });
+    let able: Vec<NodeId> = nodes.iter().copied().filter(|node| is_alive(*node)).collect();
+    let mut spread = None;
     let grown = partitions.filter_map(|((number, partition), replicas)| {
-        let first = number % nodes.len();
-        let has = |node: &NodeId| partition.is_on(*node);
-        let in_turn = || nodes[first..].iter().chain(&nodes[..first]).copied();
-        let new = in_turn().filter(|node| !has(node) && is_alive(*node));
-        let missing = replicas.saturating_sub(partition.replicas.len());
-        let new: Vec<NodeId> = new.take(missing).collect();
+        let mut all: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
+        let free = able.iter().filter(|node| !all.contains(node)).count();
+        let grown = replicas.min(all.len() + free);
         // With two replicas, the failure of either stops writes: one alone is better until there are three.
-        let grown = partition.replicas.len() + new.len();
-        let is_better = grown == replicas || grown > 2;
-        let is_due = partition.moving.is_none() && !new.is_empty() && is_better;
-        let all = || in_turn().filter(|node| has(node) || new.contains(node)).collect();
-        is_due.then(|| (partition.group, all()))
+        let is_better = grown > all.len() && (grown == replicas || grown > 2);
+        if partition.moving.is_some() || !is_better {
+            return None;
+        }
+        let spread = spread.get_or_insert_with(|| Spread::of(image));
+        while all.len() < grown {
+            all.push(spread.choose(&all, &able)?);
+        }
+        let first = nodes[number % nodes.len()];
+        all.sort_by_key(|node| (*node < first, *node));
+        Some((partition.group, all))
     });
     grown.collect()
 }

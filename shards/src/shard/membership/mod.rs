@@ -5,3 +5,4 @@ pub(crate) mod growth;
 pub(crate) mod members;
 pub(crate) mod reassignments;
 pub mod removal;
+pub(crate) mod spread;

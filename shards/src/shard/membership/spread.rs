@@ -1,0 +1,121 @@
+//! Chooses the node for another replica of a partition. New partitions, removals of nodes and the growth of
+//! internal topics all ask here. Pure; any shard.
+//!
+//! In this order, the choice prefers: a rack with few replicas of the partition, a node with few replicas, a node
+//! that follows this leader in few partitions, and the next higher id. So the work of a node that fails is shared by
+//! all others. A node without a rack counts as a rack of its own.
+
+use std::collections::BTreeMap;
+
+use metadata::{Assignment, Image, NodeId};
+
+/// How the replicas of a cluster are distributed, with the choices that were made since.
+#[derive(Default)]
+pub(crate) struct Spread<'a> {
+    racks: BTreeMap<NodeId, &'a str>,
+    replicas: BTreeMap<NodeId, usize>,
+    /// By leader and follower.
+    follows: BTreeMap<(NodeId, NodeId), Follows>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Follows {
+    partitions: usize,
+    /// Those of which it has the second replica: it leads them when the leader fails.
+    as_heir: usize,
+}
+
+impl<'a> Spread<'a> {
+    pub fn of(image: &'a Image) -> Spread<'a> {
+        let racks = image.brokers().filter_map(|it| Some((it.id, it.rack.as_deref()?))).collect();
+        let mut spread = Spread { racks, ..Spread::default() };
+        for partition in image.topics().flat_map(|topic| &topic.partitions) {
+            let nodes: Assignment = partition.wanted().iter().map(|replica| replica.node).collect();
+            for (place, node) in nodes.iter().enumerate() {
+                spread.count(&nodes[..place], *node);
+            }
+        }
+        spread
+    }
+
+    /// One of `able` for a partition that is on `nodes`, its leader first. None if all of them have it.
+    pub fn choose(&mut self, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
+        let leader = nodes.first().copied();
+        let rank = |node: &NodeId| {
+            let rack = self.racks.get(node);
+            let in_rack =
+                nodes.iter().filter(|it| rack.is_some() && self.racks.get(it) == rack).count();
+            let follows = leader.and_then(|leader| self.follows.get(&(leader, *node)));
+            let Follows { partitions, as_heir } = follows.copied().unwrap_or_default();
+            let as_heir = if nodes.len() == 1 { as_heir } else { 0 };
+            let replicas = self.replicas.get(node).copied().unwrap_or_default();
+            (in_rack, replicas, as_heir, partitions, Some(*node) < leader, *node)
+        };
+        let chosen = able.iter().copied().filter(|node| !nodes.contains(node)).min_by_key(rank)?;
+        self.count(nodes, chosen);
+        Some(chosen)
+    }
+
+    /// Counts a replica on `node`, after those on `before`.
+    pub fn count(&mut self, before: &[NodeId], node: NodeId) {
+        *self.replicas.entry(node).or_default() += 1;
+        if let Some(leader) = before.first() {
+            let follows = self.follows.entry((*leader, node)).or_default();
+            follows.partitions += 1;
+            follows.as_heir += usize::from(before.len() == 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Three replicas of each partition on nodes 1, 2, ... in these racks. The nodes lead in turn.
+    fn placed(racks: &[&'static str], partitions: usize) -> Vec<Assignment> {
+        let all: Vec<NodeId> = (1..=racks.len() as i32).map(NodeId).collect();
+        let racks =
+            all.iter().copied().zip(racks.iter().copied()).filter(|(_, rack)| !rack.is_empty());
+        let mut spread = Spread { racks: racks.collect(), ..Spread::default() };
+        let leaders: Vec<NodeId> = all.iter().copied().cycle().take(partitions).collect();
+        leaders.iter().for_each(|leader| spread.count(&[], *leader));
+        let place = |leader: NodeId| {
+            let mut nodes = vec![leader];
+            while nodes.len() < 3 {
+                nodes.push(spread.choose(&nodes, &all).unwrap());
+            }
+            nodes
+        };
+        leaders.into_iter().map(place).collect()
+    }
+
+    #[test]
+    fn every_rack_has_a_replica_and_its_nodes_share_them() {
+        let placed = placed(&["a", "a", "a", "b", "b", "b", "c", "c", "c"], 9);
+        for nodes in &placed {
+            assert_eq!(nodes.iter().map(|node| (node.0 - 1) / 3).collect::<BTreeSet<_>>().len(), 3);
+        }
+        for node in (1..=9).map(NodeId) {
+            assert_eq!(
+                placed.iter().filter(|nodes| nodes.contains(&node)).count(),
+                3,
+                "{placed:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn all_other_nodes_follow_a_leader_and_take_over_from_it() {
+        for count in [3, 6] {
+            let placed = placed(&vec![""; count], 20 * count);
+            for leader in (1..=count as i32).map(NodeId) {
+                let led = || placed.iter().filter(|nodes| nodes[0] == leader);
+                let followers: BTreeSet<_> = led().flat_map(|nodes| &nodes[1..]).collect();
+                let heirs: BTreeSet<_> = led().map(|nodes| nodes[1]).collect();
+                assert_eq!((followers.len(), heirs.len()), (count - 1, count - 1), "{placed:?}");
+            }
+        }
+    }
+}
