@@ -39,7 +39,7 @@ spec:
   replicas: 3
   # No broker waits for another one to be ready.
   podManagementPolicy: Parallel
-  # An update restarts one broker after the other. This is the time for the replicas of the last one to catch up.
+  # An update restarts one broker after the other. This is the time for the last one to get its leaderships back.
   minReadySeconds: 20
   selector:
     matchLabels: {app: chronik}
@@ -106,7 +106,8 @@ spec:
             # Two minutes: a restart does not make a slow disk faster.
             failureThreshold: 12
           readinessProbe:
-            httpGet: {path: /health/ready, port: kafka}
+            # Fails until the replicas of a restarted broker have caught up, so the next one stays up.
+            httpGet: {path: /health/synced, port: kafka}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

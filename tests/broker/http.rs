@@ -11,7 +11,7 @@ use crate::support::{eventually, Broker, PATIENCE};
 #[test]
 fn health_is_answered_on_the_kafka_port() {
     let broker = Broker::start();
-    for path in ["/health", "/health/live", "/health/ready"] {
+    for path in ["/health", "/health/live", "/health/ready", "/health/synced"] {
         let answer = get(broker.port(), path);
         assert_eq!(answer.status, 200, "{path}: {}", answer.body);
     }

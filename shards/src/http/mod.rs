@@ -14,6 +14,7 @@
 //! nobody to a node that is not ready, so one damaged partition or a full disk is no reason: the other
 //! partitions, consumers and deletions would go offline too. Both answers name what is damaged.
 //! `/health` does so as JSON, and fails on a full disk too, because people watch it.
+//! `/health/synced`: the node is ready, and has caught up since its start.
 
 mod cluster_status;
 mod leader_requests;
@@ -30,6 +31,7 @@ use net::{HttpAnswer, HttpRequest};
 
 use crate::config::{Options, SecurityOptions};
 use crate::shard::replicas::partition_table::PartitionFault;
+use crate::shard::replicas::synced::lagging;
 use crate::shard::{Broker, META_SHARD};
 use orders::Order;
 
@@ -42,7 +44,8 @@ const TOKEN_MISSING: &str =
 const CHANGES: [&str; 4] =
     ["/admin/transfer-leader", "/admin/rebalance", "/cluster/remove", "/cluster/upgrade"];
 /// The paths that monitors read.
-const MONITORED: [&str; 4] = ["/metrics", "/health", "/health/live", "/health/ready"];
+const MONITORED: [&str; 5] =
+    ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
 /// So many damaged partitions are described; `/metrics` has all of them.
 const FAULTS_SHOWN_MAX: usize = 100;
 
@@ -69,11 +72,12 @@ pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
         ("/metrics", _) => metrics(&broker).await,
         ("/health/live", _) => HttpAnswer::text(200, "live\n"),
         ("/health/ready", _) => ready(&broker).await,
+        ("/health/synced", _) => synced(&broker),
         ("/health", _) => health(&broker).await,
         ("/cluster/status", _) => json(200, &cluster_status::status(&broker).await),
         _ => HttpAnswer::text(
             404,
-            "try /metrics, /health, /health/live, /health/ready or /cluster/status\n",
+            "try /metrics, /health, /health/live, /health/ready, /health/synced or /cluster/status\n",
         ),
     }
 }
@@ -151,6 +155,21 @@ async fn ready(broker: &Broker) -> HttpAnswer {
     let problems = health.problems();
     let lines = problems.iter().map(|problem| format!("degraded: {problem}\n"));
     HttpAnswer::text(health.code(), format!("{first}\n{}", lines.collect::<String>()))
+}
+
+fn synced(broker: &Broker) -> HttpAnswer {
+    if broker.is_stopping() {
+        return HttpAnswer::text(503, "the broker is stopping\n");
+    }
+    if broker.nodes().has_synced() {
+        return HttpAnswer::text(200, "synced\n");
+    }
+    let lagging = lagging(broker);
+    let line = |(topic, number): &(String, i32)| {
+        format!("partition {number} of topic {topic} is not in sync\n")
+    };
+    let lines: String = lagging.iter().take(FAULTS_SHOWN_MAX).map(line).collect();
+    HttpAnswer::text(503, format!("this node has not caught up since its start\n{lines}"))
 }
 
 async fn health(broker: &Broker) -> HttpAnswer {

@@ -29,6 +29,7 @@ use crate::shard::nodes::{Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
 use crate::shard::replicas::storage::FIRST_INDEX;
+use crate::shard::replicas::synced;
 use crate::shard::router::{Message, Router};
 use crate::shard::{disk_failure, Broker, META_SHARD};
 
@@ -109,6 +110,7 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
             shard.spawn(growth::follow(broker.clone())).detach();
             shard.spawn(draining::follow(broker.clone())).detach();
             shard.spawn(reach::follow(broker.clone())).detach();
+            shard.spawn(synced::watch(broker.clone())).detach();
         }
         shard.spawn(controller.run(data, install, checkpointed)).detach();
     }

@@ -278,3 +278,43 @@ fn a_follower_for_which_clients_wait_catches_up_at_full_speed() {
     let (quiet, busy) = (pause_for_a_follower(false), pause_for_a_follower(true));
     assert!(busy < quiet + Duration::from_secs(1), "{busy:?} instead of {quiet:?}");
 }
+
+/// An orchestrator restarts the next node when this path answers.
+#[test]
+fn a_node_is_synced_when_it_has_what_it_has_missed() {
+    const RECORDS: i64 = 200;
+    let cluster = Cluster::new(5, 3);
+    cluster.await_starts(1);
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 1, 3).await, 0);
+        client.in_sync(1, "spread", &[1, 2, 3]).await;
+    });
+    cluster.crash(3, CrashKind::Kill);
+    cluster.client(|client| async move {
+        for _ in 0..RECORDS {
+            assert_eq!(client.produce(1, "spread", 0, &"long".repeat(10_000)).await.0, 0);
+        }
+        client.shard.sleep(Duration::from_secs(1)).await;
+    });
+    cluster.revive(3);
+    cluster.disk(3).set_faults(DiskFaults { slow_by_ns: 100_000_000, ..DiskFaults::default() });
+    cluster.client(|client| async move {
+        client.shard.sleep(Duration::from_secs(3)).await;
+        let answer = client.request(3, "GET", "/health/synced").await;
+        assert!(
+            answer.contains(" 503 ") && answer.contains("partition 0 of topic spread"),
+            "{answer}"
+        );
+        while !client.request(3, "GET", "/health/synced").await.contains(" 200 ") {
+            client.shard.sleep(Duration::from_millis(50)).await;
+        }
+        assert_eq!(client.fetch(3, "spread", 0, RECORDS - 1, 11).await.records, 1);
+    });
+    cluster.disk(3).set_faults(DiskFaults::default());
+    cluster.crash(1, CrashKind::Kill);
+    cluster.crash(2, CrashKind::Kill);
+    cluster.client(|client| async move {
+        assert!(client.request(3, "GET", "/health/synced").await.ends_with("synced\n"));
+    });
+}

@@ -136,6 +136,8 @@ struct Inner {
     /// This node leads something new, or other replicas of it are in sync.
     news: Notify,
     has_news: Cell<bool>,
+    /// Its replicas have been in sync since its start.
+    has_synced: Cell<bool>,
 }
 
 impl Nodes {
@@ -158,6 +160,7 @@ impl Nodes {
             decides_alone: Cell::new(false),
             news: Notify::new(),
             has_news: Cell::new(false),
+            has_synced: Cell::new(false),
         };
         Nodes { inner: Rc::new(inner) }
     }
@@ -237,6 +240,15 @@ impl Nodes {
     /// Whether a node can be reached; this one always can.
     pub fn is_alive(&self, node: NodeId) -> bool {
         node == self.inner.own || self.network().is_some_and(|net| net.is_up(node))
+    }
+
+    pub fn note_synced(&self) {
+        self.inner.has_synced.set(true);
+    }
+
+    /// Whether this node has caught up with the others since its start.
+    pub fn has_synced(&self) -> bool {
+        self.inner.has_synced.get() || self.inner.membership.is_none()
     }
 
     /// Whether no other node votes on the metadata: then this one needs none of them.

@@ -5,4 +5,5 @@ pub mod partition_table;
 pub mod placement;
 pub(crate) mod producer_calls;
 pub mod storage;
+pub(crate) mod synced;
 pub(crate) mod upkeep;

@@ -1,0 +1,51 @@
+//! Whether this node has caught up since its start: then the next one may be restarted.
+//!
+//! Its replicas must have been in sync once, all at the same time. Partitions without a leader do not count, because
+//! they may wait for the very node that is to be restarted.
+
+use std::time::Duration;
+
+use metadata::AddressedPartition;
+
+use crate::api::Admin;
+use crate::shard::Broker;
+
+/// Between two looks.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The partitions whose leaders do not count this node's replica as in sync, by topic and number.
+pub(crate) fn lagging(broker: &Broker) -> Vec<(String, i32)> {
+    let (image, own) = (broker.image(), broker.node_id());
+    let all = image.topics().flat_map(|topic| {
+        (0..).zip(&topic.partitions).map(move |(number, partition)| AddressedPartition {
+            topic,
+            number,
+            partition,
+        })
+    });
+    let lags = |it: &AddressedPartition<'_>| {
+        let is_wanted = it.partition.wanted().iter().any(|replica| replica.node == own);
+        let led = broker.leadership(it.partition.group);
+        let has_leader = led.leader.is_some_and(|leader| broker.nodes().is_alive(leader));
+        is_wanted && has_leader && !led.in_sync.contains(&own)
+    };
+    all.filter(lags).map(|it| (it.topic.name.to_string(), it.number)).collect()
+}
+
+/// Tells every shard when the node has caught up. On shard 0.
+pub(crate) async fn watch(broker: Broker) {
+    // A new leader needs two looks at the replicas to find those that lag.
+    let settled_after = 3 * broker.options().replication.lag_check_interval;
+    let mut lagged_at = broker.shard().now();
+    while broker.shard().now().saturating_since(lagged_at) < settled_after {
+        broker.shard().sleep(INTERVAL).await;
+        if !broker.image().is_founded() || !lagging(&broker).is_empty() {
+            lagged_at = broker.shard().now();
+        }
+    }
+    let note = |broker: Broker| {
+        broker.nodes().note_synced();
+        std::future::ready(())
+    };
+    broker.call_all(note).await;
+}
