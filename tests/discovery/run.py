@@ -532,7 +532,7 @@ def orders(folder, _):
     # The node that is asked is the one that leaves, so the others must show the end of it.
     print(client(["cluster", "remove", "2"], nodes[1]), end="")
     removed = nodes.pop(1)
-    if removed.process.wait(LIMIT_SECONDS) != 4 or not removed.says("this node was removed from the cluster"):
+    if removed.process.wait(LIMIT_SECONDS) != 0 or not removed.says("has left the cluster as ordered"):
         fail(f"the removed node has ended with {removed.process.returncode}: {removed.text()}")
     cluster.await_all("a node is removed, and ends", nodes)
     check_records(nodes[0])

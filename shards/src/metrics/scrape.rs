@@ -186,7 +186,10 @@ impl InSync {
         in_sync.retain(|node| nodes.is_alive(*node));
         let image = broker.image();
         let replicas = image.partition_by_group(group).map_or(1, |it| it.partition.replicas.len());
-        let needed = (partition.config().min_insync_replicas as usize).min(replicas);
+        // Whatever the topic says, nothing is committed without a majority. New replicas have no vote yet.
+        let moving = image.partition_by_group(group).and_then(|it| it.partition.moving.as_ref());
+        let voters = moving.map_or(replicas, |it| it.from.len().min(it.to.len()));
+        let needed = (partition.config().min_insync_replicas as usize).min(voters).max(voters / 2 + 1);
         InSync { replicas: in_sync.len(), assigned: replicas, is_enough: in_sync.len() >= needed }
     }
 }

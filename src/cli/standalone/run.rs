@@ -259,6 +259,11 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     if reason.is_some() {
         all.throw(Instant::now());
     }
+    let has_left = reason.is_some() && broker.controller().has_left_as_ordered(broker.node_id());
+    if has_left {
+        tracing::info!("this node has left the cluster as ordered, and its data folder can be deleted");
+    }
+    let reason = reason.filter(|_| !has_left);
     shards::lifecycle::stop(broker, FLUSH_LIMIT).await;
     let failure =
         |reason| Failure::new(Exit::DataFolder, format!("the broker has stopped: {reason}"));

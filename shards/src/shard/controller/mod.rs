@@ -215,6 +215,12 @@ impl Controller {
         }
     }
 
+    /// Whether this node has ended because it was removed, after it has given all its replicas away.
+    pub fn has_left_as_ordered(&self, own: metadata::NodeId) -> bool {
+        let inner = self.inner.borrow();
+        matches!(inner.end, Some(End::Removed)) && inner.state.image().is_leaving(own)
+    }
+
     /// The current metadata.
     pub fn image(&self) -> Arc<Image> {
         self.inner.borrow().state.image()
