@@ -270,10 +270,7 @@ pub async fn form(
         listen(shard, &inbox, &mut inputs).await?;
     }
     let (own, uuid, founders) = (config.node, config.uuid, config.founders);
-    let others = config.peers.iter().filter(|peer| peer.node != own);
-    let addresses: BTreeMap<NodeId, String> = others
-        .map(|peer| (peer.node, raft_address(&peer.address.host, peer.address.raft_port)))
-        .collect();
+    let addresses = listed_addresses(&config);
     let contacts = places.contacts();
     contacts.add(addresses.values().cloned());
     let known = stored.as_ref().and_then(Stored::cluster);
@@ -329,6 +326,14 @@ pub async fn form(
             Ok(formed(cluster, Some(admitted)))
         }
     }
+}
+
+/// The Raft addresses of the other nodes in the list.
+fn listed_addresses(config: &Config) -> BTreeMap<NodeId, String> {
+    let others = config.peers.iter().filter(|peer| peer.node != config.node);
+    others
+        .map(|peer| (peer.node, raft_address(&peer.address.host, peer.address.raft_port)))
+        .collect()
 }
 
 fn founds_alone(config: &Config) -> bool {

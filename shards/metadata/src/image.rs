@@ -411,6 +411,15 @@ impl Partition {
         self.replica_on(node).is_some()
     }
 
+    /// Whether the move that is under way has added this replica, or fills it in place of a lost one.
+    pub fn is_new(&self, replica: Replica) -> bool {
+        self.moving.as_ref().is_some_and(|moving| {
+            let is_refill = moving.from == moving.to && moving.to.len() == self.replicas.len();
+            let is_newest = self.replicas.iter().all(|other| other.id <= replica.id);
+            !moving.from.contains(&replica.node) || is_refill && is_newest
+        })
+    }
+
     /// Whether the partition has a majority without its replica on a node. While it moves, replicas that are
     /// listed may be empty, or removed already; so it can then lose only the one that is being filled, if all
     /// others are as they were.

@@ -189,7 +189,8 @@ impl InSync {
         // Whatever the topic says, nothing is committed without a majority. New replicas have no vote yet.
         let moving = image.partition_by_group(group).and_then(|it| it.partition.moving.as_ref());
         let voters = moving.map_or(replicas, |it| it.from.len().min(it.to.len()));
-        let needed = (partition.config().min_insync_replicas as usize).min(voters).max(voters / 2 + 1);
+        let needed =
+            (partition.config().min_insync_replicas as usize).min(voters).max(voters / 2 + 1);
         InSync { replicas: in_sync.len(), assigned: replicas, is_enough: in_sync.len() >= needed }
     }
 }

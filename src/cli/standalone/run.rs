@@ -261,7 +261,9 @@ async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     }
     let has_left = reason.is_some() && broker.controller().has_left_as_ordered(broker.node_id());
     if has_left {
-        tracing::info!("this node has left the cluster as ordered, and its data folder can be deleted");
+        tracing::info!(
+            "this node has left the cluster as ordered, and its data folder can be deleted"
+        );
     }
     let reason = reason.filter(|_| !has_left);
     shards::lifecycle::stop(broker, FLUSH_LIMIT).await;

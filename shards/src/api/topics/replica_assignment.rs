@@ -56,6 +56,7 @@ impl Placer<'_> {
             while nodes.len() < wanted {
                 nodes.push(spread.choose(nodes, &able).expect("there are enough brokers"));
             }
+            spread.order(nodes);
         }
         Ok(assignments)
     }

@@ -14,15 +14,10 @@ use metadata::{Assignment, Image, NodeId};
 pub(crate) struct Spread<'a> {
     racks: BTreeMap<NodeId, &'a str>,
     replicas: BTreeMap<NodeId, usize>,
-    /// By leader and follower.
-    follows: BTreeMap<(NodeId, NodeId), Follows>,
-}
-
-#[derive(Clone, Copy, Default)]
-struct Follows {
-    partitions: usize,
-    /// Those of which it has the second replica: it leads them when the leader fails.
-    as_heir: usize,
+    /// In how many partitions of a leader a node has a replica.
+    follows: BTreeMap<(NodeId, NodeId), usize>,
+    /// In how many of them it has the second replica, which leads when the leader fails.
+    inherits: BTreeMap<(NodeId, NodeId), usize>,
 }
 
 impl<'a> Spread<'a> {
@@ -34,6 +29,7 @@ impl<'a> Spread<'a> {
             for (place, node) in nodes.iter().enumerate() {
                 spread.count(&nodes[..place], *node);
             }
+            spread.count_heir(&nodes);
         }
         spread
     }
@@ -46,10 +42,14 @@ impl<'a> Spread<'a> {
             let in_rack =
                 nodes.iter().filter(|it| rack.is_some() && self.racks.get(it) == rack).count();
             let follows = leader.and_then(|leader| self.follows.get(&(leader, *node)));
-            let Follows { partitions, as_heir } = follows.copied().unwrap_or_default();
-            let as_heir = if nodes.len() == 1 { as_heir } else { 0 };
-            let replicas = self.replicas.get(node).copied().unwrap_or_default();
-            (in_rack, replicas, as_heir, partitions, Some(*node) < leader, *node)
+            let replicas = self.replicas.get(node);
+            (
+                in_rack,
+                replicas.copied().unwrap_or(0),
+                follows.copied().unwrap_or(0),
+                Some(*node) < leader,
+                *node,
+            )
         };
         let chosen = able.iter().copied().filter(|node| !nodes.contains(node)).min_by_key(rank)?;
         self.count(nodes, chosen);
@@ -60,9 +60,21 @@ impl<'a> Spread<'a> {
     pub fn count(&mut self, before: &[NodeId], node: NodeId) {
         *self.replicas.entry(node).or_default() += 1;
         if let Some(leader) = before.first() {
-            let follows = self.follows.entry((*leader, node)).or_default();
-            follows.partitions += 1;
-            follows.as_heir += usize::from(before.len() == 1);
+            *self.follows.entry((*leader, node)).or_default() += 1;
+        }
+    }
+
+    /// Orders the followers of a new partition, so that they take turns at being the second replica.
+    pub fn order(&mut self, nodes: &mut [NodeId]) {
+        let Some((leader, followers)) = nodes.split_first_mut() else { return };
+        let inherits = |node: NodeId| self.inherits.get(&(*leader, node)).copied().unwrap_or(0);
+        followers.sort_by_key(|node| (inherits(*node), *node < *leader, *node));
+        self.count_heir(nodes);
+    }
+
+    fn count_heir(&mut self, nodes: &[NodeId]) {
+        if let [leader, heir, ..] = nodes {
+            *self.inherits.entry((*leader, *heir)).or_default() += 1;
         }
     }
 }
@@ -86,6 +98,7 @@ mod tests {
             while nodes.len() < 3 {
                 nodes.push(spread.choose(&nodes, &all).unwrap());
             }
+            spread.order(&mut nodes);
             nodes
         };
         leaders.into_iter().map(place).collect()

@@ -12,7 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use metadata::{Image, Member, NodeId, META_GROUP, META_OWNER};
+use metadata::{Image, Member, NodeId, Replica, META_GROUP, META_OWNER};
 use replication::{ClusterId, Network, NodeUuid, Peer};
 use rt::{Instant, Notify, Shard};
 use wal::{GroupId, Owner, ReplicaId, Term};
@@ -385,13 +385,14 @@ impl Nodes {
     }
 
     /// The nodes with in-sync replicas of a group that this node leads. Until it knows how far the other
-    /// replicas are, those on live nodes count as in sync.
+    /// replicas are, those on live nodes count as in sync, unless they are being filled.
     pub fn in_sync(&self, image: &Image, group: GroupId) -> Vec<NodeId> {
         if let Some(known) = self.known_in_sync(group) {
             return known;
         }
         let Some(located) = image.partition_by_group(group) else { return vec![self.inner.own] };
-        let nodes = located.partition.replicas.iter().map(|replica| replica.node);
+        let is_whole = |it: &&Replica| it.node == self.inner.own || !located.partition.is_new(**it);
+        let nodes = located.partition.replicas.iter().filter(is_whole).map(|replica| replica.node);
         let mut alive: Vec<NodeId> = nodes.filter(|node| self.is_alive(*node)).collect();
         alive.sort_unstable();
         alive

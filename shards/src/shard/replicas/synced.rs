@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use metadata::AddressedPartition;
 
-use crate::api::Admin;
 use crate::shard::Broker;
 
 /// Between two looks.
@@ -25,9 +24,8 @@ pub(crate) fn lagging(broker: &Broker) -> Vec<(String, i32)> {
     });
     let lags = |it: &AddressedPartition<'_>| {
         let is_wanted = it.partition.wanted().iter().any(|replica| replica.node == own);
-        let led = broker.leadership(it.partition.group);
-        let has_leader = led.leader.is_some_and(|leader| broker.nodes().is_alive(leader));
-        is_wanted && has_leader && !led.in_sync.contains(&own)
+        let group = it.partition.group;
+        is_wanted && broker.led_in(group).is_none() && broker.nodes().lags_behind(group)
     };
     all.filter(lags).map(|it| (it.topic.name.to_string(), it.number)).collect()
 }
