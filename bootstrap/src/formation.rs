@@ -409,7 +409,12 @@ impl Driver {
                     self.note_members(&mut machine);
                     if self.decided.is_some() {
                         let status = format!("{}{}", machine.status(), self.places.summary());
-                        let signs = self.signs.summary(self.shard.now());
+                        let may_found = !machine.status().joins;
+                        let signs = self
+                            .signs
+                            .summary(self.shard.now())
+                            .filter(|_| may_found)
+                            .unwrap_or_default();
                         self.reason.set(format!("{}{signs}", status.trim_end()));
                     }
                     self.tell_address(&machine);

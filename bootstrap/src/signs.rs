@@ -43,9 +43,9 @@ impl Signs {
     }
 
     /// What to add to the reason for which the node waits.
-    pub fn summary(&self, now: Instant) -> String {
+    pub fn summary(&self, now: Instant) -> Option<String> {
         let latest = self.latest.as_ref().filter(|_| self.bar_founding(now));
-        latest.map_or(String::new(), |sign| {
+        latest.map(|sign| {
             format!(
                 "\n  {sign}, so this node founds no other one: start it with `join`, or stop that cluster if it is given up"
             )

@@ -18,7 +18,7 @@ use crate::cluster::ground::Cluster;
 use crate::cluster::history::{History, Shared};
 use crate::cluster::members::{self, SharedOwners};
 
-const PARTITIONS: usize = 3;
+pub const PARTITIONS: usize = 3;
 const WRITERS: usize = 4;
 const DISK_BYTES: u64 = 1 << 30;
 const DELAY_NS: (u64, u64) = (20_000, 200_000);
@@ -40,8 +40,12 @@ impl Stage {
         if let Some(mutation) = mutation {
             cluster.world.set_mutation(mutation, true);
         }
+        Stage::on(cluster, nodes, if seed.is_multiple_of(8) { 5.min(nodes) } else { 3 })
+    }
+
+    /// Creates the topic with so many replicas, and starts the clients.
+    pub fn on(cluster: Cluster, nodes: usize, replicas: usize) -> Stage {
         cluster.await_starts(1);
-        let replicas = if seed.is_multiple_of(8) { 5.min(nodes) } else { 3 };
         cluster.client(move |client| async move {
             client.acquainted(nodes).await;
             assert_eq!(client.create(1, TOPIC, PARTITIONS, replicas as i16).await, 0);
@@ -83,7 +87,7 @@ impl Stage {
         low + self.cluster.world.random() % (high - low + 1)
     }
 
-    fn any_node(&self) -> usize {
+    pub fn any_node(&self) -> usize {
         self.below(1, self.nodes as u64) as usize
     }
 
@@ -102,7 +106,7 @@ impl Stage {
         self.history.borrow().violation.clone().map_or(Ok(()), Err)
     }
 
-    fn restart_stopped(&self) {
+    pub fn restart_stopped(&self) {
         for node in 1..=self.nodes {
             if !self.cluster.is_running(node) {
                 self.cluster.restart(node);
@@ -219,7 +223,7 @@ impl Stage {
     }
 
     /// Ends all faults but stopped nodes and false clocks.
-    fn heal(&self) {
+    pub fn heal(&self) {
         let world = &self.cluster.world;
         world.heal_all();
         world.set_network(DELAY_NS, 0);

@@ -191,6 +191,16 @@ impl Cluster {
         reason.clone()
     }
 
+    /// What brokers have said that have ended since this was asked last.
+    pub fn take_refusals(&self) -> Vec<(i32, String)> {
+        self.refusals.take()
+    }
+
+    /// How often a broker has begun to serve.
+    pub fn starts_of(&self, node: usize) -> u32 {
+        self.serving.borrow().get(&(node as i32)).copied().unwrap_or_default()
+    }
+
     /// Waits until every broker has begun to serve so many times.
     pub fn await_starts(&self, starts: u32) {
         let serve = |_: &World| {

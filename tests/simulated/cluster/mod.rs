@@ -25,6 +25,7 @@ mod moves;
 mod operators;
 mod orders;
 mod outdated;
+mod random_operator;
 mod records;
 mod recreated;
 mod replacements;
