@@ -117,6 +117,8 @@ mod x86 {
     #[inline]
     #[target_feature(enable = "sse4.2")]
     fn half(mut lanes: [u64; 3], words: &[[u8; 8]]) -> [u64; 3] {
+        // One check of the bounds, also where this is not inlined.
+        let words = &words[..2 * LANE_WORDS + LANE_WORDS / 2];
         for at in 0..LANE_WORDS / 2 {
             for (lane, state) in lanes.iter_mut().enumerate() {
                 *state = _mm_crc32_u64(*state, u64::from_le_bytes(words[lane * LANE_WORDS + at]));
