@@ -326,7 +326,8 @@ fn an_interrupted_repair_loses_nothing() {
         for point in 0..points.min(operations) {
             let cut = 1 + operations * point / points.min(operations);
             let (_, left, _) = repair(&damaged, point, Some(cut));
-            let (again, left, _) = repair(&left, point, None);
+            // With the same seed, it would draw the names of the spare files that the first one has left.
+            let (again, left, _) = repair(&left, points + point, None);
             let Some(Ok(again)) = again else { panic!("{path}, cut at {cut}: {again:?}") };
             let served = serve(&left, ground.known(), point).expect("it starts");
             for (kept, served) in kept.partitions.iter().zip(&served.partitions) {
