@@ -9,6 +9,8 @@
 //! log has room for it. If the log fails, no decision can be made durable any more: the loop ends,
 //! every call is refused, and whoever waits in [`Groups::failure`] stops the process.
 
+mod healing;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;

@@ -3,12 +3,13 @@
 //! The body of a checkpoint record is this head, then the machine's bytes. A head holds term, vote,
 //! commit and membership as they were when the checkpoint was written, so that a group can be
 //! recovered from its newest checkpoint alone, and the terms of all entries that the checkpoint has
-//! passed and that can still be fetched. Pure; format 2:
+//! passed and that can still be fetched. Pure:
 //!
 //! | position | bytes | field                                                     |
 //! |----------|-------|-----------------------------------------------------------|
-//! | 0        | 1     | format: 2                                                 |
-//! | 1        | 3     | 0                                                         |
+//! | 0        | 1     | format: 2, or 3 if there are marks (format level 2)       |
+//! | 1        | 1     | number of marks                                           |
+//! | 2        | 2     | 0                                                         |
 //! | 4        | 4     | length of the membership, little-endian                   |
 //! | 8        | 8     | term                                                      |
 //! | 16       | 8     | vote                                                      |
@@ -18,20 +19,24 @@
 //! | 44       | 4     | 0                                                         |
 //! | 48       | n     | membership (`eraftpb.ConfState`)                          |
 //! | 48 + n   | 16 t  | for each term: the term, and the index of its first entry |
+//! |          | 12 m  | the marks of the newest terms (`marks.rs`)                |
 
 use bytes::Bytes;
 use prost::Message as _;
 use raft_proto::eraftpb::ConfState;
 use wal::{HardState, Index, ReplicaId, Term};
 
+use crate::marks::MARKS_MAX_BYTES;
 use crate::terms::{Terms, TERMS_MAX_BYTES};
 
 const FORMAT: u8 = 2;
+const FORMAT_WITH_MARKS: u8 = 3;
 const FIXED_BYTES: usize = 48;
 /// The maximum number of replicas of a group, so that its membership fits into every log.
 pub const REPLICAS_MAX: usize = 64;
 /// The longest head. A replica is in at most three lists, with at most 11 bytes in each.
-pub const HEAD_MAX_BYTES: usize = FIXED_BYTES + 3 * 11 * REPLICAS_MAX + 2 + TERMS_MAX_BYTES;
+pub const HEAD_MAX_BYTES: usize =
+    FIXED_BYTES + 3 * 11 * REPLICAS_MAX + 2 + TERMS_MAX_BYTES + MARKS_MAX_BYTES;
 
 /// Raft's part of a checkpoint.
 #[derive(Debug, Clone, PartialEq)]
@@ -56,7 +61,9 @@ pub enum HeadError {
     #[error("the checkpoint is truncated after {0} bytes")]
     Short(usize),
     /// Written by another version of this program.
-    #[error("the checkpoint has format {0}; this version supports {FORMAT}")]
+    #[error(
+        "the checkpoint has format {0}; this version supports {FORMAT} and {FORMAT_WITH_MARKS}"
+    )]
     Format(u8),
     /// The membership is not a valid `ConfState`.
     #[error("the checkpoint's membership cannot be decoded")]
@@ -72,7 +79,9 @@ impl RaftHead {
     pub fn encode(&self) -> Vec<u8> {
         let membership = self.membership.encode_to_vec();
         let mut bytes = Vec::with_capacity(FIXED_BYTES + membership.len() + 64);
-        bytes.extend_from_slice(&[FORMAT, 0, 0, 0]);
+        let marks = self.terms.marks().count();
+        let format = if marks == 0 { FORMAT } else { FORMAT_WITH_MARKS };
+        bytes.extend_from_slice(&[format, marks, 0, 0]);
         bytes.extend_from_slice(&(membership.len() as u32).to_le_bytes());
         let HardState { term, vote, commit } = self.hard_state;
         for number in [term.0, vote.0, commit.0, self.membership_index.0] {
@@ -89,7 +98,7 @@ impl RaftHead {
 /// Splits the body of a checkpoint record into Raft's head and the machine's bytes.
 pub fn decode_checkpoint(body: &Bytes) -> Result<(RaftHead, Bytes), HeadError> {
     let short = || HeadError::Short(body.len());
-    if body.first().is_some_and(|format| *format != FORMAT) {
+    if body.first().is_some_and(|format| ![FORMAT, FORMAT_WITH_MARKS].contains(format)) {
         return Err(HeadError::Format(body[0]));
     }
     let fixed: &[u8; FIXED_BYTES] =
@@ -102,7 +111,8 @@ pub fn decode_checkpoint(body: &Bytes) -> Result<(RaftHead, Bytes), HeadError> {
     if body.len() - end < count as usize * 16 {
         return Err(short());
     }
-    let (terms, rest) = Terms::split_from(&body[end..], count).ok_or(HeadError::Terms)?;
+    let marks = if fixed[0] == FORMAT { 0 } else { fixed[1] };
+    let (terms, rest) = Terms::split_from(&body[end..], count, marks).ok_or(HeadError::Terms)?;
     let head = RaftHead {
         hard_state: HardState {
             term: Term(number(8)),
@@ -141,8 +151,10 @@ mod tests {
         };
         let mut terms = Terms::since(Index(1), Term(1));
         (2..=5_000).for_each(|at| terms.push(Index(at), Term(at)));
-        let terms = terms.up_to(Index(5_000));
-        let bytes = RaftHead { membership, terms, ..head() }.encode();
+        (2..=5_000).for_each(|at| terms.marks_mut().push(Term(at), 7));
+        let longest = RaftHead { membership, terms: terms.up_to(Index(5_000)), ..head() };
+        let bytes = longest.encode();
+        assert_eq!(decode_checkpoint(&bytes.clone().into()), Ok((longest, Bytes::new())));
         assert!(bytes.len() <= HEAD_MAX_BYTES, "{} bytes", bytes.len());
     }
 

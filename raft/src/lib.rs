@@ -19,6 +19,7 @@ mod entry;
 mod groups;
 mod head;
 mod machine;
+mod marks;
 mod membership;
 mod snapshot;
 mod staging;

@@ -33,15 +33,25 @@ pub(crate) fn is_sound(membership: &ConfState) -> bool {
 /// added later learns the membership from the log, and would count lost replicas as voters without them.
 pub fn changes_to_sole_voter(own: ReplicaId, replica: &RecoveredReplica) -> Vec<Bytes> {
     let (since, known) = crate::driver::known_membership(replica).unwrap_or_default();
+    let later = replica.entries.iter().filter(|entry| entry.index > since && !entry.pointer);
+    let later = later.filter_map(|entry| entry_of(&entry.prefix));
+    let later = later.filter(|(kind, _)| *kind == EntryKind::Membership).map(|(_, change)| change);
+    let changes = leaving_one(own, known, later);
+    changes.iter().map(|change| change.encode_to_vec().into()).collect()
+}
+
+/// The changes that leave one voter of a membership, once the encoded `later` changes are applied to it.
+pub(crate) fn leaving_one(
+    own: ReplicaId,
+    known: ConfState,
+    later: impl Iterator<Item = Bytes>,
+) -> Vec<ConfChangeV2> {
     let mut may_be_joint = !known.voters_outgoing.is_empty();
     let mut others: BTreeSet<u64> =
         [known.voters, known.voters_outgoing, known.learners].into_iter().flatten().collect();
-    let later = replica.entries.iter().filter(|entry| entry.index > since && !entry.pointer);
-    for (kind, payload) in later.filter_map(|entry| entry_of(&entry.prefix)) {
-        if let (EntryKind::Membership, Ok(change)) = (kind, ConfChangeV2::decode(payload)) {
-            may_be_joint = change.enter_joint().is_some() || may_be_joint && !change.leave_joint();
-            others.extend(change.changes.iter().map(|step| step.node_id));
-        }
+    for change in later.filter_map(|change| ConfChangeV2::decode(change).ok()) {
+        may_be_joint = change.enter_joint().is_some() || may_be_joint && !change.leave_joint();
+        others.extend(change.changes.iter().map(|step| step.node_id));
     }
     others.remove(&own.0);
     let one = |replica: u64, kind| ConfChangeV2 {
@@ -51,7 +61,5 @@ pub fn changes_to_sole_voter(own: ReplicaId, replica: &RecoveredReplica) -> Vec<
     // A change without steps leaves a joint configuration.
     let changes = may_be_joint.then(ConfChangeV2::default).into_iter();
     let changes = changes.chain([one(own.0, ConfChangeType::AddNode)]);
-    let changes =
-        changes.chain(others.into_iter().map(|other| one(other, ConfChangeType::RemoveNode)));
-    changes.map(|change| change.encode_to_vec().into()).collect()
+    changes.chain(others.into_iter().map(|other| one(other, ConfChangeType::RemoveNode))).collect()
 }

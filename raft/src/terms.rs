@@ -13,6 +13,8 @@
 
 use wal::{Index, Term};
 
+use crate::marks::Marks;
+
 const ITEM_BYTES: usize = 16;
 
 /// The maximum number of terms in a checkpoint.
@@ -22,12 +24,12 @@ pub(crate) const TERMS_MAX_BYTES: usize = TERMS_MAX * ITEM_BYTES;
 
 /// The terms of a log. Invariant: never empty; terms and indexes rise from item to item.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Terms(Vec<(Term, Index)>);
+pub struct Terms(Vec<(Term, Index)>, Marks);
 
 impl Terms {
     /// The terms of a log that begins with the entry at `index`.
     pub fn since(index: Index, term: Term) -> Terms {
-        Terms(vec![(term, index)])
+        Terms(vec![(term, index)], Marks::default())
     }
 
     /// The first entry whose term is known.
@@ -50,6 +52,14 @@ impl Terms {
         }
     }
 
+    pub(crate) fn marks(&self) -> &Marks {
+        &self.1
+    }
+
+    pub(crate) fn marks_mut(&mut self) -> &mut Marks {
+        &mut self.1
+    }
+
     /// Adds the terms of older entries. False, and without effect, if they do not lead up to this
     /// list.
     pub(crate) fn complete(&mut self, mut older: Vec<(Term, Index)>) -> bool {
@@ -68,6 +78,7 @@ impl Terms {
     pub(crate) fn truncate(&mut self, from: Index) {
         let keep = self.0.partition_point(|(_, first)| *first < from);
         self.0.truncate(keep.max(1));
+        self.1 = self.1.up_to(self.0[self.0.len() - 1].0);
     }
 
     /// Forgets the terms of entries before `index`, which is an entry of the log.
@@ -80,7 +91,8 @@ impl Terms {
     /// The terms of the log up to its entry `index`: the newest ones if there are too many.
     pub(crate) fn up_to(&self, index: Index) -> Terms {
         let end = self.0.partition_point(|(_, first)| *first <= index);
-        Terms(self.0[end.saturating_sub(TERMS_MAX)..end].to_vec())
+        let marks = self.1.up_to(self.of(index).unwrap_or_default());
+        Terms(self.0[end.saturating_sub(TERMS_MAX)..end].to_vec(), marks)
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -92,11 +104,12 @@ impl Terms {
             bytes.extend_from_slice(&term.0.to_le_bytes());
             bytes.extend_from_slice(&first.0.to_le_bytes());
         }
+        self.1.encode_into(bytes);
     }
 
-    /// Decodes `count` terms from the beginning of the bytes. `None` if there are too few bytes, or
-    /// if the terms do not rise.
-    pub(crate) fn split_from(bytes: &[u8], count: u32) -> Option<(Terms, &[u8])> {
+    /// Decodes `count` terms and the marks after them from the beginning of the bytes. `None` if there
+    /// are too few bytes, or if the terms do not rise.
+    pub(crate) fn split_from(bytes: &[u8], count: u32, marks: u8) -> Option<(Terms, &[u8])> {
         let length = (count as usize).checked_mul(ITEM_BYTES)?;
         let (items, rest) = bytes.split_at_checked(length)?;
         let number = |item: &[u8], at: usize| {
@@ -106,7 +119,8 @@ impl Terms {
             .chunks_exact(ITEM_BYTES)
             .map(|item| (Term(number(item, 0)), Index(number(item, 8))))
             .collect();
-        (rise(&terms) && !terms.is_empty()).then_some((Terms(terms), rest))
+        let (marks, rest) = Marks::split_from(rest, marks)?;
+        (rise(&terms) && !terms.is_empty()).then_some((Terms(terms, marks), rest))
     }
 
     /// Whether these can be the terms of a log whose last entry has this index and term.
@@ -175,7 +189,7 @@ mod tests {
     #[test]
     fn a_short_list_is_completed_with_older_terms() {
         let item = |term, index| (Term(term), Index(index));
-        let short = Terms(vec![item(6, 8), item(9, 9)]);
+        let short = Terms(vec![item(6, 8), item(9, 9)], Marks::default());
         for wrong in [
             vec![],
             vec![item(5, 5)],
@@ -198,11 +212,11 @@ mod tests {
         terms().encode_into(&mut bytes);
         assert_eq!(bytes.len(), 3 * ITEM_BYTES);
         bytes.push(7);
-        assert_eq!(Terms::split_from(&bytes, 3), Some((terms(), &[7][..])));
-        assert_eq!(Terms::split_from(&bytes, 4), None, "too few bytes");
-        assert_eq!(Terms::split_from(&bytes, 0), None, "no terms");
-        assert_eq!(Terms::split_from(&bytes, u32::MAX), None);
+        assert_eq!(Terms::split_from(&bytes, 3, 0), Some((terms(), &[7][..])));
+        assert_eq!(Terms::split_from(&bytes, 4, 0), None, "too few bytes");
+        assert_eq!(Terms::split_from(&bytes, 0, 0), None, "no terms");
+        assert_eq!(Terms::split_from(&bytes, u32::MAX, 0), None);
         bytes.copy_within(16..32, 0);
-        assert_eq!(Terms::split_from(&bytes, 3), None, "a term occurs twice");
+        assert_eq!(Terms::split_from(&bytes, 3, 0), None, "a term occurs twice");
     }
 }

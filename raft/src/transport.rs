@@ -26,7 +26,7 @@ use prost::Message as _;
 use raft_proto::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
 use wal::{GroupId, ReplicaId};
 
-use crate::entry::{self, EntryKind};
+use crate::entry::{self, Descriptor, EntryKind};
 use crate::snapshot;
 
 const FORMAT: u32 = 1;
@@ -235,6 +235,7 @@ fn payload_length(entry: &Entry) -> Option<u32> {
         EntryType::EntryNormal if entry.data.len() != entry::DESCRIPTOR_BYTES => None,
         EntryType::EntryNormal => match entry::decode(&entry.data)? {
             (EntryKind::Data | EntryKind::Control(_), descriptor) => Some(descriptor.length),
+            (EntryKind::Empty, Descriptor { length: 0, crc: 1.., .. }) => Some(0),
             (EntryKind::Empty | EntryKind::Membership, _) => None,
         },
     }

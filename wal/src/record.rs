@@ -235,6 +235,12 @@ pub enum Damage {
          backup, or its machine was set back to a snapshot"
     )]
     Forgotten { acknowledged: Index, last: Index },
+    /// Its leader has another history.
+    #[error(
+        "it has other entries than its leader in term {term}: this node or others were restored from a copy, and \
+         went on without the rest. Keep a copy of this data folder: it may have records that the others lack"
+    )]
+    Diverged { term: Term },
     /// Written by a later version of this program.
     #[error("damage of an unknown kind ({code})")]
     Unknown { code: u64 },
@@ -260,6 +266,7 @@ impl Damage {
             Damage::CorruptRecord { file, position } => (9, file.0, position),
             Damage::UnderRepair => (10, 0, 0),
             Damage::Forgotten { acknowledged, last } => (11, acknowledged.0, last.0),
+            Damage::Diverged { term } => (12, term.0, 0),
             Damage::Unknown { code } => (code, 0, 0),
         };
         fence_body(code, first, second)
@@ -288,6 +295,7 @@ impl Damage {
             9 => Damage::CorruptRecord { file: FileSequence(first), position: second },
             10 => Damage::UnderRepair,
             11 => Damage::Forgotten { acknowledged: Index(first), last: Index(second) },
+            12 => Damage::Diverged { term: Term(first) },
             code => Damage::Unknown { code },
         }))
     }

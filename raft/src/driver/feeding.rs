@@ -1,5 +1,7 @@
 //! Which reads from archives begin, for followers that were away. [`crate::catch_up`] says how many may.
 
+use std::collections::BTreeSet;
+
 use wal::GroupId;
 
 use super::group::WantedEntries;
@@ -38,6 +40,24 @@ impl Driver {
         is_new
     }
 
+    /// Lets these groups read so many more bytes from their archives, together, and lifts the limit of all others.
+    /// What they do not use until the next call is lost, and what they use beyond it is owed.
+    pub fn limit_reads(&mut self, groups: BTreeSet<GroupId>, bytes: u64) {
+        let owed = if groups.is_empty() { 0 } else { self.limited.1.min(0) };
+        self.limited = (groups, owed.saturating_add_unsigned(bytes));
+    }
+
+    pub(super) fn count_read(&mut self, group: GroupId, bytes: u64) {
+        self.read_behind_bytes += bytes;
+        if self.is_limited(group) {
+            self.limited.1 = self.limited.1.saturating_sub_unsigned(bytes);
+        }
+    }
+
+    fn is_limited(&self, group: GroupId) -> bool {
+        self.limited.0.contains(&group) && !self.hurried.contains(&group)
+    }
+
     /// Starts archive reads as far as they are allowed. Followers for which clients wait come first. Then
     /// comes the one that lacks least, so that one after the other has everything, instead of all of them late.
     pub(super) fn begin_fetches(&mut self) {
@@ -45,13 +65,16 @@ impl Driver {
             let rank = |(at, it): (usize, &WantedEntries)| {
                 (!self.hurried.contains(&it.owner.group), it.lacking, at)
             };
-            let Some((is_rationed, _, next)) = self.wanted.iter().enumerate().map(rank).min()
-            else {
-                return;
+            let may_read = |(_, it): &(usize, &WantedEntries)| {
+                self.limited.1 > 0 || !self.is_limited(it.owner.group)
             };
+            let first = self.wanted.iter().enumerate().filter(may_read).map(rank).min();
+            let Some((is_rationed, _, next)) = first else { return };
             let ration = if is_rationed { self.ration } else { Ration::Unlimited };
             let Some(max_bytes) = self.next_fetch_bytes(ration) else { return };
             let WantedEntries { owner, from, .. } = self.wanted.swap_remove(next);
+            let allowed = self.is_limited(owner.group).then_some(self.limited.1.unsigned_abs());
+            let max_bytes = allowed.map_or(max_bytes, |allowed| allowed.min(max_bytes));
             let group = self.group(owner.group).filter(|group| group.owner() == owner);
             if let Some(entries) = group.and_then(|group| group.read_archived(from, max_bytes)) {
                 if let Ration::One(_) = ration {

@@ -27,10 +27,12 @@ mod install;
 mod membership;
 mod messages;
 mod pace;
+mod proofs;
 mod reads;
 mod recent;
 mod records;
 mod rest;
+mod revival;
 mod staged;
 mod stall;
 mod status;
@@ -41,7 +43,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use raft_rs::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft_rs::{Config, Progress, RawNode, Ready, StateRole};
-use wal::{Damage, FrameNumber, HardState, Index, Owner, RecordRef, ReplicaId, Term};
+use wal::{FrameNumber, HardState, Index, Owner, RecordRef, ReplicaId, Term};
 
 use self::archived::Fetches;
 pub(crate) use self::archived::WantedEntries;
@@ -79,6 +81,8 @@ pub(crate) struct Turn<'a> {
     pub wanted: &'a mut Vec<WantedEntries>,
     pub options: &'a DriverOptions,
     pub is_stalled: bool,
+    /// New leaders give their terms a mark.
+    pub marks_terms: bool,
     pub broken: Broken,
 }
 
@@ -144,6 +148,10 @@ pub(crate) struct Group {
     /// The term, role and leader at the time when the election timeout was drawn.
     standing: (u64, StateRole, u64),
     campaign: bool,
+    /// See [`Group::rule_alone`].
+    rules_from: Option<Term>,
+    /// Why the latest entries from a leader were refused.
+    refusal: Option<&'static str>,
     pub queued: bool,
     /// It exchanges no heartbeats and needs no ticks.
     rests: bool,
@@ -207,6 +215,8 @@ impl Group {
             entry_max_bytes: options.entry_max_bytes,
             standing: (hard_state.term.0, StateRole::Follower, 0),
             campaign: false,
+            rules_from: None,
+            refusal: None,
             queued: false,
             rests: false,
             rest: Rest::new(absences),
@@ -303,8 +313,13 @@ impl Group {
         let kind = message.msg_type();
         if let Err(reason) = self.admit(&message, &payloads) {
             let (owner, from) = (self.owner, message.from);
-            tracing::error!(%owner, from, ?kind, reason, "message refused");
+            if self.refusal.replace(reason) != Some(reason) {
+                tracing::error!(%owner, from, ?kind, reason, "message refused");
+            }
             return false;
+        }
+        if !message.entries.is_empty() {
+            self.refusal = None;
         }
         self.notice_candidate(&message);
         let received = Received::new(&message);
@@ -333,59 +348,6 @@ impl Group {
         self.rests_after(received)
     }
 
-    /// What this replica has forgotten, if the message proves it. A leader never names a commit index that this
-    /// replica has not acknowledged, and committed entries are never cut.
-    pub fn proof_of_loss(&self, message: &Message) -> Option<Damage> {
-        let log = &self.raw.raft.raft_log;
-        let judge = |acknowledged: u64, last: u64| {
-            let (acknowledged, last) = (Index(acknowledged), Index(last));
-            (acknowledged > last).then_some(Damage::Forgotten { acknowledged, last })
-        };
-        match message.msg_type() {
-            MessageType::MsgHeartbeat => return judge(message.commit, log.last_index()),
-            MessageType::MsgAppendResponse if message.term == self.raw.raft.term => {}
-            _ => return None,
-        }
-        if !self.is_sole_voter() {
-            // Others have elected this leader, so it is whole.
-            return None;
-        }
-        if !message.reject {
-            return judge(message.index, log.last_index());
-        }
-        // A follower's entry in this place has another term, and is committed.
-        let (place, term) = (message.reject_hint, message.log_term);
-        let is_other = term != 0 && log.term(place).is_ok_and(|own| own != 0 && own != term);
-        if is_other && place <= message.commit {
-            return judge(message.commit, place.saturating_sub(1));
-        }
-        None
-    }
-
-    /// Refuses messages over which raft-rs would panic, and which only a replica with a damaged log
-    /// would send.
-    fn admit(&self, message: &Message, payloads: &[Bytes]) -> Result<(), &'static str> {
-        if payloads.iter().any(|payload| payload.len() as u64 > self.entry_max_bytes) {
-            return Err("an entry does not fit into a record of this log; raise wal_budget_bytes");
-        }
-        let log = &self.raw.raft.raft_log;
-        let beyond = |index: u64| index > log.last_index();
-        match message.msg_type() {
-            MessageType::MsgAppendResponse if !message.reject && beyond(message.index) => {
-                Err("an acknowledgement has an index beyond the end of the leader's log")
-            }
-            MessageType::MsgAppend
-                if message.index >= log.committed && message.log_term < log.commit_info().1 =>
-            {
-                Err("the entry before the new ones has a lower term than the committed entries")
-            }
-            MessageType::MsgTimeoutNow if !self.may_campaign() => {
-                Err("raft-rs cannot campaign while a part of the log is not durable")
-            }
-            _ => Ok(()),
-        }
-    }
-
     pub fn report_unreachable(&mut self, replica: ReplicaId) {
         self.raw.report_unreachable(replica.0);
     }
@@ -398,6 +360,9 @@ impl Group {
         self.place_entries(turn)?;
         self.go_on_installing(turn.effects);
         self.drain(turn)?;
+        if let Some(term) = self.rules_from.take() {
+            self.become_sole_voter(term, turn)?;
+        }
         // Only after the first drain, which applies committed membership changes.
         if self.campaign && self.may_campaign() {
             self.campaign = false;
@@ -546,7 +511,7 @@ impl Group {
 
     fn write_entry(&mut self, entry: Entry, turn: &mut Turn<'_>) -> Result<(), JournalError> {
         let (index, term) = (Index(entry.index), Term(entry.term));
-        let (kind, descriptor, slices) = self.take_apart(entry);
+        let (kind, mut descriptor, slices) = self.take_apart(entry);
         let length_bytes: usize = slices.iter().map(Bytes::len).sum();
         assert_eq!(length_bytes, descriptor.length as usize, "payload of entry {index}");
         if kind == EntryKind::Membership {
@@ -556,6 +521,9 @@ impl Group {
         let leads = self.raw.raft.state == StateRole::Leader && term.0 == self.raw.raft.term;
         if leads && self.led.0 != term.0 {
             self.led = (term.0, index);
+            if turn.marks_terms && kind == EntryKind::Empty {
+                descriptor.crc = ((turn.random)() as u32).max(1);
+            }
             // It does not know yet which of its entries are committed.
             self.recent = Recent::since(index.0 - 1);
         }

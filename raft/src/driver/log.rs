@@ -19,6 +19,7 @@ use wal::{FrameNumber, Index, Pointer, Term};
 use super::fetched::Fetched;
 use super::journal::Placed;
 use crate::entry::{self, Descriptor, EntryKind, DESCRIPTOR_BYTES};
+use crate::marks::Marks;
 use crate::snapshot::SnapshotHead;
 use crate::terms::Terms;
 use crate::{ArchiveRef, Payload, StagedBytes};
@@ -132,7 +133,7 @@ impl GroupLog {
     /// Adds an entry that recovery has found in the write-ahead log.
     pub fn restore(&mut self, mut slot: Slot) {
         slot.end_bytes = self.end_bytes(self.last()) + u64::from(slot.descriptor.length);
-        self.note_entry(slot.term, slot.kind);
+        self.note_entry(slot.term, slot.kind, &slot.descriptor);
         self.slots.push_back(slot);
         self.durable_slots = self.slots.len();
     }
@@ -200,6 +201,10 @@ impl GroupLog {
         }
     }
 
+    pub fn marks(&self) -> &Marks {
+        self.terms.marks()
+    }
+
     /// The terms of the log up to `index`, for a checkpoint there.
     pub fn terms_up_to(&self, index: Index) -> Terms {
         self.terms.up_to(index)
@@ -228,7 +233,7 @@ impl GroupLog {
     ) {
         let (pointer, staged) = staged.unzip();
         let end_bytes = self.end_bytes(self.last()) + u64::from(descriptor.length);
-        self.note_entry(term, kind);
+        self.note_entry(term, kind, &descriptor);
         self.slots.push_back(Slot {
             term,
             kind,
@@ -242,9 +247,12 @@ impl GroupLog {
     }
 
     /// An entry is about to follow the last one.
-    fn note_entry(&mut self, term: Term, kind: EntryKind) {
+    fn note_entry(&mut self, term: Term, kind: EntryKind, descriptor: &Descriptor) {
         let index = self.last().next();
         self.terms.push(index, term);
+        if kind == EntryKind::Empty {
+            self.terms.marks_mut().push(term, descriptor.crc);
+        }
         if kind == EntryKind::Membership {
             self.last_change = index;
         }
@@ -391,7 +399,7 @@ pub(crate) fn data(
     payload: impl FnOnce() -> Bytes,
 ) -> Bytes {
     match kind {
-        EntryKind::Empty => Bytes::new(),
+        EntryKind::Empty if descriptor.crc == 0 => Bytes::new(),
         EntryKind::Membership => payload(),
         _ => Bytes::copy_from_slice(&entry::encode(kind, descriptor)),
     }

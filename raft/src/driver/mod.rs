@@ -13,6 +13,7 @@ mod effects;
 mod feeding;
 mod fetched;
 mod group;
+mod healing;
 mod journal;
 mod log;
 mod logger;
@@ -86,6 +87,10 @@ pub struct Driver {
     ration: Ration,
     /// See [`Driver::hurry`].
     hurried: BTreeSet<GroupId>,
+    /// See [`Driver::limit_reads`]: the groups, and what they may still read.
+    limited: (BTreeSet<GroupId>, i64),
+    /// See [`Driver::mark_terms`].
+    marks_terms: bool,
     /// Payload bytes proposed to groups whose followers are sent archived entries.
     written_behind_bytes: u64,
     /// What archives have ever read for followers.
@@ -120,6 +125,8 @@ impl Driver {
             fetching: 0,
             ration: Ration::Unlimited,
             hurried: BTreeSet::new(),
+            limited: (BTreeSet::new(), 0),
+            marks_terms: false,
             written_behind_bytes: 0,
             read_behind_bytes: 0,
             is_stalled: false,
@@ -480,7 +487,7 @@ impl Driver {
     ) {
         self.fetching = self.fetching.saturating_sub(1);
         let lengths = answer.iter().flatten().map(|entry| entry.payload.len() as u64);
-        self.read_behind_bytes += lengths.sum::<u64>();
+        self.count_read(owner.group, lengths.sum());
         self.begin_fetches();
         let Ok((key, group)) = self.running(owner.group) else { return };
         if group.owner() == owner {
@@ -723,6 +730,7 @@ impl Driver {
             wanted: &mut self.wanted,
             options: &self.options,
             is_stalled: self.is_stalled,
+            marks_terms: self.marks_terms,
             broken: self.broken,
         };
         act(group, &mut turn).map(Some)

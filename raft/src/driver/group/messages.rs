@@ -93,10 +93,13 @@ impl Group {
             message.msg_type() != MessageType::MsgAppend || message.term == term
         };
         let split = |message| transport::split_append(message, self.message_max_bytes);
-        let outgoing = |message: Message| Outgoing {
-            from: self.owner,
-            payloads: message.entries.iter().map(|entry| self.payload_to_send(entry)).collect(),
-            message,
+        let outgoing = |mut message: Message| {
+            let payloads =
+                message.entries.iter().map(|entry| self.payload_to_send(entry)).collect();
+            if message.msg_type() == MessageType::MsgAppend {
+                self.add_marks(&mut message);
+            }
+            Outgoing { from: self.owner, payloads, message }
         };
         let standing = messages.into_iter().filter(stands).map(|message| self.correct(message));
         standing.flat_map(split).map(outgoing).collect()

@@ -1,7 +1,7 @@
 //! The status of a group, and the progress of its followers while this replica leads.
 
 use raft_rs::{Progress, ProgressState};
-use wal::{Index, ReplicaId};
+use wal::{Index, ReplicaId, Term};
 
 use super::Group;
 use crate::driver::{logger, Follower, Status};
@@ -25,6 +25,11 @@ impl Group {
             role: logger::role_name(raft.state),
             fence: None,
         }
+    }
+
+    /// The term of the last entry, and why entries from a leader are refused.
+    pub fn standing(&self) -> (Term, Option<&'static str>) {
+        (Term(self.raw.raft.raft_log.last_term()), self.refusal)
     }
 
     pub fn followers(&self) -> Vec<Follower> {

@@ -1,0 +1,27 @@
+//! What the driver offers for groups whose replicas were restored, damaged or lost.
+
+use wal::{GroupId, Owner, Term};
+
+use super::{Driver, Group};
+
+impl Driver {
+    /// From now on new leaders give their terms a mark, by which a second history is recognised. All
+    /// replicas must support format level 2.
+    pub fn mark_terms(&mut self) {
+        self.marks_terms = true;
+    }
+
+    /// Makes a replica the only voter of its group, unless it has entries of a later term than this one. To be
+    /// repeated until it leads. No other replica may ever have reached `term`, or be used again.
+    pub fn rule_alone(&mut self, owner: Owner, term: Term) {
+        let Ok((key, group)) = self.running(owner.group) else { return };
+        if group.owner() == owner && group.rule_alone(term) {
+            self.wake(key);
+        }
+    }
+
+    /// The term of a running replica's last entry, and why it refuses the entries of its leader, if it does.
+    pub fn standing(&self, group: GroupId) -> Option<(Term, Option<&'static str>)> {
+        self.group(group).map(Group::standing)
+    }
+}

@@ -1,0 +1,31 @@
+//! What the groups of a shard offer for replicas that are moved, refilled or revived.
+
+use std::collections::BTreeSet;
+
+use wal::{GroupId, Owner, Term};
+
+use super::Groups;
+
+impl Groups {
+    /// See [`crate::driver::Driver::mark_terms`].
+    pub fn mark_terms(&self) {
+        self.inner.driver.borrow_mut().mark_terms();
+    }
+
+    /// See [`crate::driver::Driver::rule_alone`].
+    pub fn rule_alone(&self, owner: Owner, term: Term) {
+        self.inner.driver.borrow_mut().rule_alone(owner, term);
+        self.wake();
+    }
+
+    /// See [`crate::driver::Driver::standing`].
+    pub fn standing(&self, group: GroupId) -> Option<(Term, Option<&'static str>)> {
+        self.inner.driver.borrow().standing(group)
+    }
+
+    /// See [`crate::driver::Driver::limit_reads`].
+    pub fn limit_reads(&self, groups: BTreeSet<GroupId>, bytes: u64) {
+        self.inner.driver.borrow_mut().limit_reads(groups, bytes);
+        self.wake();
+    }
+}
