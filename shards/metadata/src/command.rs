@@ -22,6 +22,11 @@
 //! 15 KeepOnly         node i32, term u64, list<group u64>
 //! 16 ChangeAccess     list<change>, see `access/codec.rs`
 //! 17 SetFormatLevel   level u16                                                         from format level 1 on
+//! 18 ReplaceNode      node i32, node_uuid [16]                                          from format level 2 on
+//! 19 RenewReplica     group u64, replica u64, began u64
+//! 20 RevivePartitions term u64, list<{group u64, began u64, keep option<u64>, list<node i32>}>
+//! 21 StandBy          node i32, node_uuid [16], step u8: 1 admit | 2 end | 3 forget
+//! 22 LimitMoves       bytes_per_second u64
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -33,6 +38,7 @@ use wal::{FieldError, Fields};
 use super::access;
 use super::codec::{read_level, DecodeError, Writer};
 use super::error::MetaError;
+use super::healing::{self, Revival, StandByStep};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
 
@@ -86,6 +92,17 @@ pub enum Command {
     ChangeAccess { changes: Vec<access::Change> },
     /// Raises the format level. It is proposed only when all members support that level.
     SetFormatLevel { level: u16 },
+    /// As [`Command::UnregisterBroker`], for a proposer that has asked the replicas what they can do without this
+    /// node. It is refused only if the node has all replicas of a partition.
+    ReplaceNode { node: NodeId, node_uuid: Uuid },
+    /// A damaged replica gives way to a new one on the same node. `began` is as in [`Revival`].
+    RenewReplica { group: GroupId, replica: ReplicaId, began: u64 },
+    /// Partitions go on without their majority, each independently. No replica of them has reached `term`.
+    RevivePartitions { term: Term, partitions: Vec<Revival> },
+    /// A node is a member without replicas and without a vote.
+    StandBy { node: NodeId, node_uuid: Uuid, step: StandByStep },
+    /// Limits how fast all moves together copy records; 0 lifts the limit.
+    LimitMoves { bytes_per_second: u64 },
 }
 
 /// See [`Command::Drain`].
@@ -211,6 +228,11 @@ impl Command {
             Command::KeepOnly { .. } => 15,
             Command::ChangeAccess { .. } => 16,
             Command::SetFormatLevel { .. } => 17,
+            Command::ReplaceNode { .. } => 18,
+            Command::RenewReplica { .. } => 19,
+            Command::RevivePartitions { .. } => 20,
+            Command::StandBy { .. } => 21,
+            Command::LimitMoves { .. } => 22,
         }
     }
 
@@ -235,19 +257,12 @@ impl Command {
                 w.u32(t.expected);
                 w.list(&t.added, write_assignment);
             }),
-            Command::AlterConfigs { resources } => w.list(resources, |w, r| {
-                write_resource(w, &r.resource);
-                w.bool(r.replace);
-                w.list(&r.changes, |w, c| {
-                    w.str(&c.name);
-                    w.option(c.value.as_deref(), Writer::str);
-                });
-            }),
+            Command::AlterConfigs { resources } => w.list(resources, write_altered_resource),
             Command::AllocateProducerIds { node } => w.i32(node.0),
             Command::SetFeatureLevel { level } => w.i16(*level),
             Command::SetFormatLevel { level } => w.u16(*level),
             Command::ReserveEpochs { term } => w.u64(term.0),
-            Command::AdmitNode { node, node_uuid } => {
+            Command::AdmitNode { node, node_uuid } | Command::ReplaceNode { node, node_uuid } => {
                 w.i32(node.0);
                 w.uuid(*node_uuid);
             }
@@ -270,6 +285,19 @@ impl Command {
                 w.u64(term.0);
                 w.list(empty, |w, group| w.u64(group.0));
             }
+            Command::RenewReplica { group, replica, began } => {
+                [group.0, replica.0, *began].into_iter().for_each(|number| w.u64(number));
+            }
+            Command::RevivePartitions { term, partitions } => {
+                w.u64(term.0);
+                w.list(partitions, healing::write_revival);
+            }
+            Command::StandBy { node, node_uuid, step } => {
+                w.i32(node.0);
+                w.uuid(*node_uuid);
+                w.u8(*step as u8);
+            }
+            Command::LimitMoves { bytes_per_second } => w.u64(*bytes_per_second),
         }
     }
 
@@ -308,6 +336,25 @@ impl Command {
             },
             16 => Command::ChangeAccess { changes: r.list(access::codec::read_change)? },
             17 => Command::SetFormatLevel { level: read_level(r)? },
+            18 => Command::ReplaceNode {
+                node: NodeId(r.i32()?),
+                node_uuid: Uuid::from_bytes(r.array()?),
+            },
+            19 => Command::RenewReplica {
+                group: GroupId(r.u64()?),
+                replica: ReplicaId(r.u64()?),
+                began: r.u64()?,
+            },
+            20 => Command::RevivePartitions {
+                term: Term(r.u64()?),
+                partitions: r.list(healing::read_revival)?,
+            },
+            21 => Command::StandBy {
+                node: NodeId(r.i32()?),
+                node_uuid: Uuid::from_bytes(r.array()?),
+                step: healing::read_step(r)?,
+            },
+            22 => Command::LimitMoves { bytes_per_second: r.u64()? },
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }
@@ -344,6 +391,15 @@ fn read_new_topic(r: &mut Fields<'_>) -> Result<NewTopic, DecodeError> {
 fn read_more_partitions(r: &mut Fields<'_>) -> Result<MorePartitions, DecodeError> {
     let (topic, expected) = (read_topic_id(r)?, r.u32()?);
     Ok(MorePartitions { topic, expected, added: r.list(read_assignment)? })
+}
+
+fn write_altered_resource(w: &mut Writer, altered: &AlteredResource) {
+    write_resource(w, &altered.resource);
+    w.bool(altered.replace);
+    w.list(&altered.changes, |w, change| {
+        w.str(&change.name);
+        w.option(change.value.as_deref(), Writer::str);
+    });
 }
 
 fn read_altered_resource(r: &mut Fields<'_>) -> Result<AlteredResource, DecodeError> {

@@ -55,6 +55,9 @@ pub enum MetaError {
          broker first, or delete the topic"
     )]
     TooFewBrokers { node: NodeId, topic: String, replicas: usize, left: usize },
+    /// Another decision about a partition was faster.
+    #[error("the replicas of the partition have changed meanwhile: try again")]
+    ReplicasChanged,
     /// The cluster already has another id.
     #[error("the cluster already exists")]
     AlreadyFounded,

@@ -17,6 +17,7 @@ use wal::Owner;
 
 use super::access::Access;
 use super::command::{Assignment, ConfigResource, Endpoint};
+use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
 
 /// The Raft group of `__meta` itself. It is in no image.
@@ -42,6 +43,7 @@ pub struct Image {
     pub(super) members: Arc<BTreeMap<NodeId, Member>>,
     /// Those of them that are being removed.
     pub(super) leaving: Arc<BTreeSet<NodeId>>,
+    pub(super) healing: Arc<Healing>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
@@ -174,6 +176,7 @@ impl Image {
             format_level: 0,
             members: Arc::default(),
             leaving: Arc::default(),
+            healing: Arc::default(),
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),
@@ -233,7 +236,7 @@ impl Image {
 
     /// The brokers that can get replicas, by id.
     pub fn staying(&self) -> impl Iterator<Item = &Arc<Broker>> {
-        self.brokers().filter(|broker| !self.is_leaving(broker.id))
+        self.brokers().filter(|broker| !self.is_leaving(broker.id) && !self.stands_by(broker.id))
     }
 
     /// Registered brokers by id.
@@ -392,7 +395,7 @@ impl Topic {
 }
 
 /// Whether topics of this name belong to the broker.
-fn is_internal(name: &str) -> bool {
+pub fn is_internal(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }
 
@@ -409,6 +412,14 @@ impl Partition {
 
     pub fn is_on(&self, node: NodeId) -> bool {
         self.replica_on(node).is_some()
+    }
+
+    /// How many replicas must be in sync for a write with acks=all, if the topic asks for `minimum`. Nothing is
+    /// committed without a majority, and new replicas have no vote yet.
+    pub fn needed_in_sync(&self, minimum: usize) -> usize {
+        let voters =
+            self.moving.as_ref().map_or(self.replicas.len(), |it| it.from.len().min(it.to.len()));
+        minimum.min(voters).max(voters / 2 + 1)
     }
 
     /// Whether the move that is under way has added this replica, or fills it in place of a lost one.

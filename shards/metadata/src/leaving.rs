@@ -26,9 +26,7 @@ impl State {
                 self.take_back_moves_from(node);
             }
             DrainStep::Finish => {
-                let is_on_it = |topic: &Topic| topic.partitions.iter().any(|it| it.is_on(node));
-                let is_used = self.image.topics().any(|topic| is_on_it(topic));
-                if is_leaving && !is_used {
+                if is_leaving && !self.image.has_replicas_on(node) {
                     self.forget(node);
                 }
             }
@@ -52,7 +50,7 @@ impl State {
         let image = self.change();
         Arc::make_mut(&mut image.brokers).retain(|id, _| *id == node);
         Arc::make_mut(&mut image.members).retain(|id, _| *id == node);
-        image.leaving = Arc::default();
+        (image.leaving, image.healing) = Default::default();
         for topic in old.topics() {
             let mut kept = Topic::clone(topic);
             for partition in &mut kept.partitions {

@@ -2,7 +2,7 @@
 //!
 //! Level 0 is what release 26be897 knows. A node uses the formats of a level only when the cluster has
 //! reached it, so builds can run side by side and be rolled back until an operator raises the level. It
-//! never falls. Each change of a format takes the next level (DEVELOPERS.md). Pure; any shard.
+//! never falls. Each change of a format takes the next level (docs/internals/contributing.md). Pure; any shard.
 
 use super::command::{Command, Outcome};
 use super::error::MetaError;
@@ -10,9 +10,14 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 1] =
-    ["The nodes refuse releases that cannot read their data. Later releases can \
-                             then add formats safely."];
+const ENABLED: [&str; 2] = [
+    "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
+    "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
+     of moves, and notices nodes that were restored from a copy.",
+];
+
+/// The level from which on the cluster heals.
+pub const HEALING_LEVEL: u16 = 2;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;
@@ -41,6 +46,11 @@ impl Command {
     pub fn format_level(&self) -> u16 {
         match self {
             Command::SetFormatLevel { level } => *level,
+            Command::ReplaceNode { .. }
+            | Command::RenewReplica { .. }
+            | Command::RevivePartitions { .. }
+            | Command::StandBy { .. }
+            | Command::LimitMoves { .. } => HEALING_LEVEL,
             Command::Found { .. }
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }
@@ -88,10 +98,12 @@ mod tests {
         assert!(refusal.contains("chronik-server cluster upgrade"), "{refusal}");
         state.apply(Command::SetFormatLevel { level: 1 }, 0).unwrap();
         assert_eq!(state.image().require_level(1, "tiering"), Ok(()));
-        assert_eq!(version_of(&state.snapshot()), SNAPSHOT_VERSION);
+        assert_eq!(version_of(&state.snapshot()), 4);
         assert_eq!(State::restore(&state.snapshot()), Ok(state.clone()));
         state.apply(Command::SetFormatLevel { level: 0 }, 0).unwrap();
         assert_eq!(state.image().format_level(), 1);
+        state.apply(Command::SetFormatLevel { level: FORMAT_LEVEL }, 0).unwrap();
+        assert_eq!(version_of(&state.snapshot()), SNAPSHOT_VERSION);
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub mod access;
 mod codec;
 mod command;
 mod error;
+mod healing;
 mod ids;
 mod image;
 mod leaving;
@@ -25,12 +26,13 @@ pub use command::{
     MorePartitions, NewTopic, Outcome, COMMAND_VERSION,
 };
 pub use error::{MetaError, SubmitError};
+pub use healing::{Revival, Ruler, StandByStep};
 pub use ids::{GroupId, NodeId, ProducerIdBlock, ReplicaId, Term, TopicId};
 pub use image::{
-    AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica, Topic,
-    FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
+    is_internal, AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica,
+    Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
-pub use level::{enabled_between, FORMAT_LEVEL};
+pub use level::{enabled_between, FORMAT_LEVEL, HEALING_LEVEL};
 pub use snapshot::SNAPSHOT_VERSION;
 pub use state::{State, FIRST_TERM, PRODUCER_ID_BLOCK};
 

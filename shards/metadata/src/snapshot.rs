@@ -16,6 +16,8 @@
 //!   list<{resource, list<config{str, str}>}>                                                     by resource
 //!   list<change>: users, ACLs and quotas (access/codec.rs)                  from version 3 on
 //!   format level u16                                                        from version 4 on
+//!   list<node i32 that stands by>, list<ruler{group u64, replica u64, term u64}>,
+//!   bytes per second of moves u64                                           from version 5 on
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -33,19 +35,22 @@ use super::command::{
     read_assignment, read_config, read_endpoint, read_member, read_resource, read_topic_id,
     write_assignment, write_endpoint, write_member, write_resource,
 };
+use super::healing::Healing;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic, Topics};
 use super::state::State;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 4;
+pub const SNAPSHOT_VERSION: u32 = 5;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
 /// before, which older releases read.
 const HAS_ACCESS: u32 = 3;
-/// The first version with a format level. It is written from level 1 on.
+/// The first version with a format level. It is written at level 1.
 const HAS_LEVEL: u32 = 4;
+/// The version of format level 2.
+const HAS_HEALING: u32 = 5;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -58,13 +63,17 @@ impl State {
         let version = match self.image.format_level {
             0 if access.is_empty() => HAS_LEAVING,
             0 => HAS_ACCESS,
-            _ => HAS_LEVEL,
+            1 => HAS_LEVEL,
+            _ => HAS_HEALING,
         };
         if version >= HAS_ACCESS {
             body.list(&access, write_change);
         }
         if version >= HAS_LEVEL {
             body.u16(self.image.format_level);
+        }
+        if version >= HAS_HEALING {
+            self.image.healing.write(&mut body);
         }
         let body = body.finish();
         let mut w = Writer::default();
@@ -206,6 +215,9 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     }
     if version >= HAS_LEVEL {
         image.format_level = read_level(r)?;
+    }
+    if version >= HAS_HEALING {
+        image.healing = Arc::new(Healing::read(r)?);
     }
     let image = Arc::new(image);
     Ok(State { image, next_group, next_replica, next_producer_id, first_term })

@@ -127,6 +127,15 @@ impl State {
             Command::KeepOnly { node, term, empty } => self.keep_only(node, term, &empty),
             Command::ChangeAccess { changes } => Ok(self.change_access(changes, now_ms)),
             Command::SetFormatLevel { level } => Ok(self.set_format_level(level)),
+            Command::ReplaceNode { node, node_uuid } => self.replace_node(node, node_uuid),
+            Command::RenewReplica { group, replica, began } => {
+                self.renew_replica(group, replica, began)
+            }
+            Command::RevivePartitions { term, partitions } => {
+                Ok(each(partitions, |revival| self.revive(revival, term)))
+            }
+            Command::StandBy { node, node_uuid, step } => self.stand_by(node, node_uuid, step),
+            Command::LimitMoves { bytes_per_second } => Ok(self.limit_moves(bytes_per_second)),
         }
     }
 
@@ -159,7 +168,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn admit(&mut self, node: NodeId, uuid: Uuid) -> Result<Outcome, MetaError> {
+    pub(super) fn admit(&mut self, node: NodeId, uuid: Uuid) -> Result<Outcome, MetaError> {
         if !self.image.is_founded() {
             return Err(MetaError::NotFounded);
         }
@@ -245,35 +254,34 @@ impl State {
         Arc::make_mut(&mut image.brokers).remove(&node);
         Arc::make_mut(&mut image.members).remove(&node);
         Arc::make_mut(&mut image.leaving).remove(&node);
+        Arc::make_mut(&mut image.healing).standing_by.remove(&node);
     }
 
     /// All replicas on a node give way to new ones there.
-    fn renew_replicas_on(&mut self, node: NodeId) {
+    pub(super) fn renew_replicas_on(&mut self, node: NodeId) {
         let old = self.image();
         let is_on_it = |topic: &&Arc<Topic>| topic.partitions.iter().any(|one| one.is_on(node));
         for topic in old.topics().filter(is_on_it) {
-            let topic = Arc::new(self.with_new_replicas_on(topic, node));
-            Arc::make_mut(&mut self.change().topics).insert(topic);
+            let mut topic = Topic::clone(topic);
+            for partition in topic.partitions.iter_mut().filter(|one| one.is_on(node)) {
+                self.renew(partition, |replica| replica.node == node);
+            }
+            Arc::make_mut(&mut self.change().topics).insert(Arc::new(topic));
         }
     }
 
-    /// A topic whose replicas on a node give way to new ones there. Each partition moves until its new
-    /// replica has everything.
-    fn with_new_replicas_on(&mut self, topic: &Topic, node: NodeId) -> Topic {
-        let (mut topic, began) = (topic.clone(), self.image.version + 1);
-        for partition in &mut topic.partitions {
-            let nodes: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
-            let lost = partition.replicas.iter_mut().find(|replica| replica.node == node);
-            let Some(lost) = lost else { continue };
+    /// Replicas of a partition give way to new ones on the same nodes. It moves until these have everything.
+    pub(super) fn renew(&mut self, partition: &mut Partition, is_lost: impl Fn(&Replica) -> bool) {
+        let nodes: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
+        for lost in partition.replicas.iter_mut().filter(|replica| is_lost(replica)) {
             lost.id = self.next_replica;
             self.next_replica.0 += 1;
-            let (from, to) = match partition.moving.take() {
-                Some(moving) => (moving.from, moving.to),
-                None => (nodes.clone(), nodes),
-            };
-            partition.moving = Some(Move { began, from, to });
         }
-        topic
+        let (from, to) = match partition.moving.take() {
+            Some(moving) => (moving.from, moving.to),
+            None => (nodes.clone(), nodes),
+        };
+        partition.moving = Some(Move { began: self.image.version + 1, from, to });
     }
 
     fn create_topic(&mut self, new: NewTopic, now_ms: i64) -> Result<(), MetaError> {
@@ -315,7 +323,11 @@ impl State {
         Ok(())
     }
 
-    fn check_assignments(&self, name: &str, assignments: &[Assignment]) -> Result<(), MetaError> {
+    pub(super) fn check_assignments(
+        &self,
+        name: &str,
+        assignments: &[Assignment],
+    ) -> Result<(), MetaError> {
         for nodes in assignments {
             let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
             if nodes.is_empty() || distinct.len() != nodes.len() || nodes.len() > REPLICAS_MAX {
@@ -384,8 +396,14 @@ impl State {
     fn delete_topic(&mut self, id: TopicId) -> Result<(), MetaError> {
         let topic = self.image.topic_by_id(id).ok_or(MetaError::UnknownTopic(id))?.clone();
         Arc::make_mut(&mut self.change().topics).remove(&topic);
-        self.first_term = self.first_term.max(self.image.epochs_max.min(FIRST_TERM_MAX));
+        topic.partitions.iter().for_each(|partition| self.forget_ruler(partition.group));
+        self.pass_epochs();
         Ok(())
+    }
+
+    /// New groups get higher leader epochs than clients have seen.
+    pub(super) fn pass_epochs(&mut self) {
+        self.first_term = self.first_term.max(self.image.epochs_max.min(FIRST_TERM_MAX));
     }
 
     fn add_partitions(&mut self, more: MorePartitions) -> Result<(), MetaError> {
@@ -446,11 +464,12 @@ impl State {
             partition.replicas = partition.wanted();
             partition.moving = None;
             self.put_partition(&topic, number, partition);
+            self.forget_ruler(group);
         }
         Ok(Outcome::Done)
     }
 
-    fn put_partition(&mut self, topic: &Topic, number: i32, partition: Partition) {
+    pub(super) fn put_partition(&mut self, topic: &Topic, number: i32, partition: Partition) {
         let mut topic = Topic::clone(topic);
         topic.partitions[number as usize] = partition;
         Arc::make_mut(&mut self.change().topics).insert(Arc::new(topic));

@@ -110,7 +110,8 @@ impl Inner {
     pub(crate) fn receive_connection(self: &Rc<Inner>, wire: Wire, hello: Hello) {
         let node = hello.identity.node;
         let peer = self.peer(node);
-        let known = peer.as_ref().map(|peer| peer.peer());
+        let may_succeed = hello.purpose == Purpose::Founding && self.hears_successors.get();
+        let known = peer.as_ref().map(|peer| peer.peer()).filter(|_| !may_succeed);
         let (own, is_serving) = (self.identity(), self.member().is_some());
         let verdict = check_hello(&hello, &own, known.as_ref(), is_serving, self.demanded.get());
         let has_room = self.inbound.has_room(hello.purpose, self.config.limits.connections_max);

@@ -43,6 +43,8 @@ pub(crate) struct Inner {
     cluster: Cell<Option<ClusterId>>,
     /// The lowest protocol version that this node accepts.
     pub(crate) demanded: Cell<u16>,
+    /// See [`Network::hear_successors`].
+    pub(crate) hears_successors: Cell<bool>,
     member: RefCell<Option<Member>>,
     served: Notify,
     pub(crate) peers: RefCell<std::collections::BTreeMap<NodeId, Rc<PeerView>>>,
@@ -82,6 +84,7 @@ impl Network {
             founding,
             cluster: Cell::new(config.identity.cluster),
             demanded: Cell::new(VERSION_MIN),
+            hears_successors: Cell::new(false),
             member: RefCell::default(),
             served: Notify::new(),
             peers: RefCell::default(),
@@ -127,6 +130,11 @@ impl Network {
     pub fn demand_level(&self, level: u16) {
         assert!(level < VERSION_MAX, "each format level has a protocol version");
         self.inner.demanded.set(self.inner.demanded.get().max(level + 1));
+    }
+
+    /// From now on a node with a peer's id and another data folder may ask questions: it may replace that peer.
+    pub fn hear_successors(&self) {
+        self.inner.hears_successors.set(true);
     }
 
     /// Replaces the list of peers: at once on this shard, a moment later on the others. Must always

@@ -72,6 +72,7 @@ impl From<MetaError> for Refusal {
             E::NeedsLevel { .. } => ErrorCode::UnsupportedVersion,
             E::Leaving(_) => ErrorCode::InvalidReplicaAssignment,
             E::BrokerInUse { .. }
+            | E::ReplicasChanged
             | E::AlreadyFounded
             | E::NotFounded
             | E::NoMember(_)
