@@ -70,7 +70,7 @@ fn note(key: ApiKey) -> &'static str {
         K::DescribeConfigs => "Broker loggers have no configurations. A resource that is named twice has one answer.",
         K::DescribeGroups | K::DescribeProducers => "What is named twice has one answer.",
         K::IncrementalAlterConfigs => "Unknown broker keys are refused; log levels cannot be changed.",
-        K::ElectLeaders => "An unclean election is refused with error 83 and the reason: it could lose acknowledged records.",
+        K::ElectLeaders => "An unclean election keeps the best replica that runs, and deletes the others. It needs format level 2.",
         K::UpdateFeatures => "Only `chronik.version`, the format level, can be changed.",
         K::UnregisterBroker => "A broker that is running, or that a partition needs for its majority, cannot be unregistered.",
         K::DescribeAcls | K::CreateAcls | K::DeleteAcls => ACLS,

@@ -16,6 +16,7 @@ pub use shard::controller::levels::Release;
 pub use shard::controller::offline;
 pub use shard::controller::End;
 pub use shard::disk_failure;
+pub use shard::healing::replacement;
 pub use shard::membership::removal;
 pub use shard::nodes::orders;
 pub use shard::replicas::storage;

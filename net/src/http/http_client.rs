@@ -61,6 +61,12 @@ pub async fn fetch(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<
     send(shard, request, Some(&Trust::of_machine(shard).await?), limit).await?.success()
 }
 
+/// Asks a server without TLS for a document.
+pub async fn get(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<Answer> {
+    let request = hyper::Request::get(url).body(Bytes::new()).map_err(io::Error::other)?;
+    send(shard, request, None, limit).await
+}
+
 async fn exchange(
     shard: &rt::Shard,
     mut request: hyper::Request<Bytes>,

@@ -10,6 +10,7 @@ use net::ConnectionContext;
 use uuid::Uuid;
 
 use crate::config::Settings;
+use crate::shard::healing::replacement::ReplaceError;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
 /// The broker, as these handlers use it.
@@ -65,6 +66,23 @@ pub trait Admin {
         moves: &[LeaderMove],
         timeout: Duration,
     ) -> impl Future<Output = Vec<Result<(), MoveError>>>;
+
+    /// Gives up a dead node, unless a partition has no majority without it.
+    fn replace_node(&self, node: NodeId) -> impl Future<Output = Result<(), ReplaceError>> {
+        async move {
+            self.submit(Command::UnregisterBroker { node }, SUBMIT_TIMEOUT).await?;
+            Ok(())
+        }
+    }
+
+    /// Has those of these groups that have no majority go on with their best replica. Returns the groups of which no
+    /// replica runs, and those that have a majority after all.
+    fn elect_unclean(
+        &self,
+        groups: Vec<GroupId>,
+    ) -> impl Future<Output = Result<(Vec<GroupId>, Vec<GroupId>), SubmitError>> {
+        std::future::ready(Ok((groups, Vec::new())))
+    }
 
     /// Whether clients may be sent to a registered broker; to this node they always may.
     fn is_alive(&self, node: NodeId) -> bool;

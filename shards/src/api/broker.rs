@@ -1,13 +1,14 @@
 //! Implements for [`Broker`] what the handlers of metadata and administration need: metadata,
 //! leaders, and addresses for clients.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::runtime::Coordinators;
-use metadata::{Command, Image, NodeId, Outcome, SubmitError, TopicId, META_GROUP};
+use metadata::{Command, Image, NodeId, Outcome, SubmitError, TopicId, HEALING_LEVEL, META_GROUP};
 use net::ConnectionContext;
 use wal::{GroupId, ReplicaId};
 
@@ -15,6 +16,8 @@ use crate::api::groups::Groups;
 use crate::api::{Admin, Host, Leadership, Quorum, Voter};
 use crate::config::Settings;
 use crate::partition::epoch_of;
+use crate::shard::healing::replacement::{self, ReplaceError};
+use crate::shard::healing::revival;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 use crate::shard::{Broker, META_SHARD};
 
@@ -93,6 +96,26 @@ impl Admin for Broker {
         timeout: Duration,
     ) -> Vec<Result<(), MoveError>> {
         Broker::move_leaders(self, moves, timeout).await
+    }
+
+    async fn replace_node(&self, node: NodeId) -> Result<(), ReplaceError> {
+        replacement::order(self, node, false).await.map(drop)
+    }
+
+    async fn elect_unclean(
+        &self,
+        mut groups: Vec<GroupId>,
+    ) -> Result<(Vec<GroupId>, Vec<GroupId>), SubmitError> {
+        let stalled = revival::stalled(self, groups.clone(), None, revival::PATIENCE).await;
+        if stalled.as_ref().is_none_or(|stalled| !stalled.is_empty()) {
+            self.image().require_level(HEALING_LEVEL, "an unclean election")?;
+        }
+        let stalled = stalled.unwrap_or_default();
+        let all: BTreeSet<GroupId> = stalled.iter().map(|it| it.group).collect();
+        groups.retain(|group| !all.contains(group));
+        let (kept, lost): (Vec<_>, Vec<_>) = stalled.into_iter().partition(|it| it.keep.is_some());
+        revival::revive(self, &kept).await?;
+        Ok((lost.iter().map(|it| it.group).collect(), groups))
     }
 
     async fn raise_format_level(&self, level: u16, only_check: bool) -> Result<(), SubmitError> {

@@ -34,8 +34,8 @@ pub use error::ConfigError;
 pub use file_option::{file_option, FileOption};
 pub use layers::{BrokerView, Source, Synonym};
 pub use options::{
-    Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions, Method,
-    Options, PeerOptions, ReplicationOptions,
+    Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,
+    HealingOptions, Method, Options, PeerOptions, ReplicationOptions,
 };
 pub use topic::{CleanupPolicy, Compression, TimestampType, TopicConfig};
 

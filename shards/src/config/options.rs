@@ -160,11 +160,42 @@ impl Default for ReplicationOptions {
     }
 }
 
+/// What a cluster mends without an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HealingOptions {
+    /// A node with an empty data folder takes the place of the member with its id.
+    pub replace_nodes: bool,
+    /// A damaged replica is copied again from the others.
+    pub refill_replicas: bool,
+    /// How fast all shards together read their segments to find damage; 0 if they do not.
+    pub scan_bytes_per_second: u64,
+    /// Replicas are moved to racks that have none of their partition.
+    pub repair_racks: bool,
+    /// After its removal, this node sets its data aside and joins as a new one. Pods are started again by themselves.
+    pub rejoins: bool,
+    /// Nobody has set this node's id, so it may take another one until it has voted or joined.
+    pub may_change_id: bool,
+}
+
+impl Default for HealingOptions {
+    fn default() -> Self {
+        HealingOptions {
+            replace_nodes: true,
+            refill_replicas: true,
+            scan_bytes_per_second: 4 << 20,
+            repair_racks: false,
+            rejoins: false,
+            may_change_id: false,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Options {
     /// None for a node that stands alone.
     pub cluster: Option<ClusterOptions>,
     pub replication: ReplicationOptions,
+    pub healing: HealingOptions,
     pub security: SecurityOptions,
     pub data_dir: PathBuf,
     pub bind_addr: IpAddr,
@@ -249,6 +280,7 @@ impl Options {
         Options {
             cluster: None,
             replication: ReplicationOptions::default(),
+            healing: HealingOptions::default(),
             security: SecurityOptions::default(),
             data_dir,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),

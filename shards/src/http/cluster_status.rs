@@ -50,6 +50,8 @@ pub async fn status(broker: &Broker) -> Value {
             "version": releases.get(&node.id).map(|it| &it.version),
             "format_level_max": releases.get(&node.id).map(|it| it.format_level_max),
             "leads": led_by(node.id),
+            "rack": node.rack,
+            "stands_by": image.stands_by(node.id),
             "leaving": image.is_leaving(node.id).then(|| leaving(broker, node.id)),
         })
     });
@@ -62,6 +64,8 @@ pub async fn status(broker: &Broker) -> Value {
     let size = image.brokers().len();
     let nodes: Vec<Value> = nodes.chain(missing).collect();
     let reachable = nodes.iter().filter(|node| node["reachable"] == true).count();
+    let waiting: Vec<&Value> = nodes.iter().filter(|node| node["stands_by"] == true).collect();
+    let waiting_up = waiting.iter().filter(|node| node["reachable"] == true).count();
     let controller =
         broker.leadership(META_GROUP).leader.filter(|node| broker.nodes().is_alive(*node));
     json!({
@@ -71,7 +75,7 @@ pub async fn status(broker: &Broker) -> Value {
         "format_level": image.format_level(),
         "size": size,
         "reachable": reachable,
-        "has_quorum": reachable > size / 2,
+        "has_quorum": reachable - waiting_up > (size - waiting.len()) / 2,
         "nodes": nodes,
         "partitions": {
             "count": count,

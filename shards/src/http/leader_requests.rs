@@ -1,8 +1,8 @@
-//! `POST /admin/transfer-leader` and `POST /admin/rebalance`: an operator moves leaderships.
+//! `POST /admin/transfer-leader`, and the leaders' part of `POST /admin/rebalance`: an operator moves leaderships.
 //!
 //! The parameters are in the query, in a form or in a JSON object: `topic`, `partition`, `from` and `to`,
 //! all optional. Without topic and `from`, the node that is asked gives away all that it leads, as before
-//! work on its machine. `rebalance` has none: every partition returns to its first replica.
+//! work on its machine.
 //!
 //! The answer is JSON: what has moved, and what could not, with the reason. If anything could not, its
 //! status is 503.
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use metadata::{Image, NodeId, META_GROUP};
 use net::{HttpAnswer, HttpRequest};
-use serde_json::json;
+use serde_json::{json, Value};
 use wal::GroupId;
 
 use super::json;
@@ -78,23 +78,32 @@ pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
         }
         moves.push((led, choice));
     }
-    carry_out(broker, moves, true).await
+    let (moved, failed) = carry_out(broker, moves, true).await;
+    let status = if failed.is_empty() { 200 } else { 503 };
+    json(status, &json!({ "moved": moved, "failed": failed }))
 }
 
-pub async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
-    if !request.query.is_empty() || !request.body.is_empty() {
-        return HttpAnswer::text(400, "this request has no parameters\n");
-    }
+/// Returns every partition to its first replica. Gives those that have moved, and those that could not.
+pub async fn return_leaders(broker: &Broker) -> (Vec<Value>, Vec<Value>) {
     let to_first = |led: Led| {
         let first = *led.replicas.first()?;
         let choice = choose(&led, Some(first), &BTreeMap::new());
         (led.group != META_GROUP && led.leader != Some(first)).then_some((led, choice))
     };
-    let all = every_partition(broker, &broker.image());
-    carry_out(broker, all.into_iter().filter_map(to_first).collect(), false).await
+    let image = broker.image();
+    // A first replica that is still being filled takes over by itself.
+    let rests = |led: &Led| {
+        image.partition_by_group(led.group).is_none_or(|it| it.partition.moving.is_none())
+    };
+    let all = every_partition(broker, &image);
+    carry_out(broker, all.into_iter().filter(rests).filter_map(to_first).collect(), false).await
 }
 
-async fn carry_out(broker: &Broker, moves: Vec<(Led, Choice)>, is_kept: bool) -> HttpAnswer {
+async fn carry_out(
+    broker: &Broker,
+    moves: Vec<(Led, Choice)>,
+    is_kept: bool,
+) -> (Vec<Value>, Vec<Value>) {
     let wanted = moves.iter().filter_map(|(led, choice)| {
         let to = *choice.as_ref().ok()?;
         Some(LeaderMove { group: led.group, to, is_kept })
@@ -115,8 +124,7 @@ async fn carry_out(broker: &Broker, moves: Vec<(Led, Choice)>, is_kept: bool) ->
             ),
         }
     }
-    let status = if failed.is_empty() { 200 } else { 503 };
-    json(status, &json!({ "moved": moved, "failed": failed }))
+    (moved, failed)
 }
 
 /// All that has a leader, `__meta` first.

@@ -55,7 +55,7 @@ fn obstacle(
     let leader = broker.leadership(partition.group).leader;
     let wanted: Vec<NodeId> = partition.wanted().iter().map(|replica| replica.node).collect();
     if leader.is_none_or(|leader| !broker.nodes().is_alive(leader)) {
-        return Some("has no leader: start the nodes that have its replicas".to_owned());
+        return Some("has no leader: start the nodes that have its replicas, or run `chronik-server partition recover`".to_owned());
     }
     if wanted.contains(&node) {
         let is_free = able.iter().any(|new| !wanted.contains(new));

@@ -4,24 +4,25 @@
 //! node=3                all its replicas move to other nodes, then it is no member any more
 //! node=3&action=cancel  it stays, and keeps what it still has
 //! node=3&action=replace it is dead, and what it had is given up: the next node 3 gets its replicas
+//! …&accept_loss=true    also if partitions have no majority without it
 //! ```
 //! The answer comes at once, before the first replica has moved. `GET /cluster/status` shows how far it is. A
 //! request that cannot work is refused with what to change.
 
-use metadata::{Command, DrainStep, NodeId, SubmitError};
+use metadata::{Command, DrainStep, MetaError, NodeId, SubmitError};
 use net::{HttpAnswer, HttpRequest};
 use serde_json::json;
 
 use super::json;
 use super::parameters;
-use crate::api::cluster::unregister_broker::replace;
+use crate::shard::healing::replacement::{self, ReplaceError};
 use crate::shard::Broker;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     Drain,
     Cancel,
-    Replace,
+    Replace { accepts_loss: bool },
 }
 
 pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
@@ -32,12 +33,7 @@ pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let step = match action {
         Action::Drain => DrainStep::Begin,
         Action::Cancel => DrainStep::Cancel,
-        Action::Replace => {
-            return match replace(broker, node).await {
-                Ok(()) => json(200, &json!({ "node": node.0, "removed": true })),
-                Err(reason) => HttpAnswer::text(409, format!("{reason}\n")),
-            };
-        }
+        Action::Replace { accepts_loss } => return replace(broker, node, accepts_loss).await,
     };
     match broker.submit(Command::Drain { node, step }).await {
         Ok(_) => json(200, &json!({ "node": node.0, "leaving": action == Action::Drain })),
@@ -46,17 +42,47 @@ pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     }
 }
 
+async fn replace(broker: &Broker, node: NodeId, accepts_loss: bool) -> HttpAnswer {
+    let reason = if broker.nodes().may_serve(&broker.image(), node) {
+        format!(
+            "node {node} is running: without --replace its replicas are moved to other nodes first; \
+             --replace is for a node that has lost its data"
+        )
+    } else {
+        match replacement::order(broker, node, accepts_loss).await {
+            Ok(losses) => {
+                return json(200, &json!({ "node": node.0, "removed": true, "losses": losses }))
+            }
+            Err(ReplaceError::Submit(SubmitError::Refused(MetaError::UnknownBroker(_)))) => {
+                format!("Broker ID {node} is not currently registered")
+            }
+            Err(error) => error.to_string(),
+        }
+    };
+    HttpAnswer::text(409, format!("{reason}\n"))
+}
+
 fn parse(request: &HttpRequest) -> Result<(NodeId, Action), String> {
-    let (mut node, mut action) = (None, Action::Drain);
+    let (mut node, mut action, mut accepts_loss) = (None, Action::Drain, false);
     for (name, value) in parameters::of(request)? {
         match (name.as_str(), value.as_str()) {
             ("node", value) => node = Some(NodeId(parameters::number("node", value)?)),
             ("action", "drain") => action = Action::Drain,
             ("action", "cancel") => action = Action::Cancel,
-            ("action", "replace") => action = Action::Replace,
+            ("action", "replace") => action = Action::Replace { accepts_loss: false },
+            ("accept_loss", value) => accepts_loss = parameters::flag(&name, value)?,
             ("action", _) => return Err("`action` is drain, cancel or replace".to_owned()),
-            _ => return Err(format!("`{name}` is unknown: the parameters are node and action")),
+            _ => {
+                return Err(format!(
+                    "`{name}` is unknown: the parameters are node, action and accept_loss"
+                ))
+            }
         }
+    }
+    match &mut action {
+        Action::Replace { accepts_loss: accepts } => *accepts = accepts_loss,
+        _ if accepts_loss => return Err("`accept_loss` needs `action=replace`".to_owned()),
+        _ => {}
     }
     Ok((node.ok_or("`node` is missing: the id of the node that is to leave")?, action))
 }

@@ -20,8 +20,11 @@ mod cluster_status;
 mod leader_requests;
 mod leaving;
 mod member_requests;
+mod moves;
 pub mod orders;
 mod parameters;
+mod rebalance;
+mod recovery;
 mod upgrade;
 
 use std::net::IpAddr;
@@ -29,6 +32,7 @@ use std::net::IpAddr;
 use metadata::NodeId;
 use net::{HttpAnswer, HttpRequest};
 
+use crate::api::Admin;
 use crate::config::{Options, SecurityOptions};
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::replicas::synced::lagging;
@@ -41,8 +45,13 @@ const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that change something.
-const CHANGES: [&str; 4] =
-    ["/admin/transfer-leader", "/admin/rebalance", "/cluster/remove", "/cluster/upgrade"];
+const CHANGES: [&str; 5] = [
+    "/admin/transfer-leader",
+    "/admin/rebalance",
+    "/admin/recover-partition",
+    "/cluster/remove",
+    "/cluster/upgrade",
+];
 /// The paths that monitors read.
 const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
@@ -62,7 +71,8 @@ pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
     let is_change = CHANGES.contains(&request.path.as_str());
     match (request.path.as_str(), request.method.as_str()) {
         ("/admin/transfer-leader", "POST") => leader_requests::transfer(&broker, &request).await,
-        ("/admin/rebalance", "POST") => leader_requests::rebalance(&broker, &request).await,
+        ("/admin/rebalance", "POST") => rebalance::rebalance(&broker, &request).await,
+        ("/admin/recover-partition", "POST") => recovery::recover(&broker, &request).await,
         ("/cluster/remove", "POST") => member_requests::remove(&broker, &request).await,
         ("/cluster/upgrade", "POST") => upgrade::upgrade(&broker, &request).await,
         _ if is_change => HttpAnswer::text(405, "this is a change: use POST\n"),
@@ -74,6 +84,7 @@ pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
         ("/health/ready", _) => ready(&broker).await,
         ("/health/synced", _) => synced(&broker),
         ("/health", _) => health(&broker).await,
+        ("/cluster/moves", _) => moves::moves(&broker, &request).await,
         ("/cluster/status", _) => json(200, &cluster_status::status(&broker).await),
         _ => HttpAnswer::text(
             404,
@@ -88,8 +99,7 @@ async fn carry_out(broker: &Broker, order: Order) -> HttpAnswer {
         match broker.nodes().membership().and_then(|membership| membership.orders.clone()) {
             Some(orders) => order.carry_out(orders).await,
             None => Err(
-                "this node stands alone: start it with `bootstrap`, `join` or [[peers]], and an \
-                         empty data folder"
+                "this node stands alone: start it with `bootstrap` or [[peers]], so that others can join it"
                     .to_owned(),
             ),
         }
@@ -209,6 +219,8 @@ struct Health {
     is_disk_full: bool,
     /// Members of the cluster that cannot be reached, and whether the others are a majority.
     unreachable: (Vec<NodeId>, bool),
+    /// The partitions with a replica here that refuse records with acks=all for lack of replicas, and one of them.
+    below_minimum: (usize, String),
     /// By topic and partition.
     faults: Vec<PartitionFault>,
 }
@@ -224,7 +236,14 @@ impl Health {
         faults.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let is_disk_full = broker.is_disk_full() || full.contains(&true);
         let unreachable = broker.nodes().unreachable(&broker.image());
-        Health { is_stopping: broker.is_stopping(), is_disk_full, unreachable, faults }
+        let below_minimum = below_minimum(broker);
+        Health {
+            is_stopping: broker.is_stopping(),
+            is_disk_full,
+            unreachable,
+            below_minimum,
+            faults,
+        }
     }
 
     fn code(&self) -> u16 {
@@ -251,6 +270,13 @@ impl Health {
             };
             format!("node {} cannot be reached: {effect}", nodes.join(", node "))
         });
+        let (count, first) = &self.below_minimum;
+        let below = (*count > 0).then(|| {
+            format!(
+                "{count} partition(s) have fewer replicas than they need to take records, for example {first}: a \
+                 majority of the replicas must run, and min.insync.replicas of them be in sync"
+            )
+        });
         let describe = |fault: &PartitionFault| {
             let PartitionFault { topic, partition, offline, reason } = fault;
             let what = if *offline { "is offline" } else { "has records that cannot be read" };
@@ -259,8 +285,35 @@ impl Health {
         let shown = self.faults.iter().take(FAULTS_SHOWN_MAX).map(describe);
         let more = self.faults.len().saturating_sub(FAULTS_SHOWN_MAX);
         let more = (more > 0).then(|| format!("{more} more partitions are damaged"));
-        full.into_iter().chain(lost).chain(shown).chain(more).collect()
+        full.into_iter().chain(lost).chain(below).chain(shown).chain(more).collect()
     }
+}
+
+/// Counts the partitions with a replica here whose other replicas are too few, and names the first. An election
+/// alone does not count.
+fn below_minimum(broker: &Broker) -> (usize, String) {
+    let (image, nodes, mut found) = (broker.image(), broker.nodes(), (0, String::new()));
+    for topic in image.topics() {
+        let minimum = broker.topic_config(topic.id).map_or(1, |it| it.min_insync_replicas as usize);
+        for (number, partition) in
+            topic.partitions.iter().enumerate().filter(|(_, it)| it.is_on(broker.node_id()))
+        {
+            let led = broker.leadership(partition.group);
+            let counts = |node: NodeId| {
+                let is_in_sync = led.leader.is_none() || led.in_sync.contains(&node);
+                is_in_sync && nodes.is_alive(node) && !nodes.is_offline(node, partition.group)
+            };
+            let usable = partition.replicas.iter().filter(|replica| counts(replica.node)).count();
+            if usable < partition.needed_in_sync(minimum) && image.ruler(partition.group).is_none()
+            {
+                if found.0 == 0 {
+                    found.1 = format!("partition {number} of topic {}", topic.name);
+                }
+                found.0 += 1;
+            }
+        }
+    }
+    found
 }
 
 #[cfg(test)]

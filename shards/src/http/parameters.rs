@@ -26,6 +26,10 @@ pub fn number(name: &str, value: &str) -> Result<i32, String> {
     number.ok_or_else(|| format!("`{name}` is a number, not `{value}`"))
 }
 
+pub fn flag(name: &str, value: &str) -> Result<bool, String> {
+    value.parse().map_err(|_| format!("`{name}` is true or false, not `{value}`"))
+}
+
 /// `a=1&b=2`. No legal value has a character that must be escaped.
 fn form(text: &str) -> Result<Vec<(String, String)>, String> {
     let pairs = text.split('&').filter(|pair| !pair.is_empty());

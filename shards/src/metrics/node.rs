@@ -7,6 +7,7 @@ use rt::{IoBackend, ProcessUsage, Space};
 
 use crate::config::Acknowledge;
 use crate::metrics::{Kind, Labels, Samples};
+use crate::shard::membership::racks;
 use crate::shard::Broker;
 
 /// How many nodes of the cluster can be reached, this one included, and how many there are.
@@ -21,6 +22,8 @@ pub struct Node {
     members: usize,
     reachable: usize,
     topics: usize,
+    moving: usize,
+    in_too_few_racks: usize,
     format_level: u16,
     acknowledge: Acknowledge,
     /// With the reason for it. A simulated node has none.
@@ -45,6 +48,13 @@ impl Node {
             certificate_expires_s: acceptors.map(|it| it.keystore.expires_s).min(),
             reachable,
             topics: broker.image().topics().len(),
+            moving: broker
+                .image()
+                .topics()
+                .flat_map(|it| &it.partitions)
+                .filter(|it| it.moving.is_some())
+                .count(),
+            in_too_few_racks: racks::concentrated(&broker.image()).count(),
             format_level: broker.image().format_level(),
             acknowledge: broker.options().acknowledge,
             io_backend: broker
@@ -64,6 +74,10 @@ impl Node {
         let reachable = self.reachable as f64;
         gauge("cluster_quorum_size", "Members that are reachable now.", reachable);
         gauge("chronik_topics", "Topics, internal ones included.", self.topics as f64);
+        let help = "Partitions of the cluster whose replicas move or are refilled.";
+        gauge("chronik_partitions_moving", help, self.moving as f64);
+        let help = "Partitions of the cluster whose replicas could be in more racks.";
+        gauge("chronik_partitions_in_too_few_racks", help, self.in_too_few_racks as f64);
         let help = "The format level of the cluster, as this node knows it.";
         gauge("chronik_format_level", help, self.format_level.into());
         let help = "The highest format level that this node supports.";

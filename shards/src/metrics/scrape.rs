@@ -124,6 +124,10 @@ fn replication(broker: &Broker, samples: &mut Samples) {
     };
     let help = "Partitions that the shard has begun to lead.";
     add("chronik_raft_elections_won_total", help, None, broker.stats().elections_won());
+    let help = "Damaged replicas that were given up, to be filled again from the others.";
+    add("chronik_replicas_refilled_total", help, None, broker.stats().refills());
+    let help = "Bytes of segments that the scan for damage has verified.";
+    add("chronik_scan_bytes_total", help, None, broker.stats().scanned_bytes());
     for (purpose, traffic) in &stats.traffic {
         let label = Some(("purpose", *purpose));
         let help = "Bytes from other nodes, by purpose of the connection.";
@@ -186,11 +190,9 @@ impl InSync {
         in_sync.retain(|node| nodes.is_alive(*node));
         let image = broker.image();
         let replicas = image.partition_by_group(group).map_or(1, |it| it.partition.replicas.len());
-        // Whatever the topic says, nothing is committed without a majority. New replicas have no vote yet.
-        let moving = image.partition_by_group(group).and_then(|it| it.partition.moving.as_ref());
-        let voters = moving.map_or(replicas, |it| it.from.len().min(it.to.len()));
-        let needed =
-            (partition.config().min_insync_replicas as usize).min(voters).max(voters / 2 + 1);
+        let minimum = partition.config().min_insync_replicas as usize;
+        let placed = image.partition_by_group(group).filter(|_| image.ruler(group).is_none());
+        let needed = placed.map_or(1, |it| it.partition.needed_in_sync(minimum));
         InSync { replicas: in_sync.len(), assigned: replicas, is_enough: in_sync.len() >= needed }
     }
 }

@@ -34,8 +34,8 @@ impl Partition {
         tracing::error!(
             topic,
             partition,
-            "some records cannot be read: {reason}; if files are damaged, stop the broker and run \
-             `chronik-server repair`"
+            "some records cannot be read: {reason}; if files are damaged and no other replica can refill this one, \
+             stop the broker and run `chronik-server repair`"
         );
         if let ReadError::Damaged { offset, .. } | ReadError::Wal { offset, .. } = *error {
             self.unreadable = Some(Unreadable { offset, reason });

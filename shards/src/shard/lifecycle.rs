@@ -21,9 +21,12 @@ use crate::config::{Options, ReplicationOptions};
 use crate::shard::broker::Parts;
 use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{Controller, MetaArchive};
+use crate::shard::healing::{refill, scan};
 use crate::shard::leaders::hand_over::hand_over;
 use crate::shard::leaders::{leaderships, pulse, reach};
-use crate::shard::membership::{draining, growth, members, reassignments};
+use crate::shard::membership::{
+    draining, growth, members, pace, racks, reassignments, standing_by,
+};
 use crate::shard::node_requests::{tell_leaders, NodeRequests};
 use crate::shard::nodes::{Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
@@ -104,13 +107,7 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
         let forgetful = broker.clone();
         let checkpointed = async move |version| forgetful.forget_buried_everywhere(version).await;
         if nodes.network().is_some() {
-            shard.spawn(catch_up(broker.clone())).detach();
-            shard.spawn(tell_leaders(broker.clone())).detach();
-            shard.spawn(members::follow(broker.clone())).detach();
-            shard.spawn(growth::follow(broker.clone())).detach();
-            shard.spawn(draining::follow(broker.clone())).detach();
-            shard.spawn(reach::follow(broker.clone())).detach();
-            shard.spawn(synced::watch(broker.clone())).detach();
+            start_node_tasks(&broker);
         }
         shard.spawn(controller.run(data, install, checkpointed)).detach();
     }
@@ -122,9 +119,30 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
         shard.spawn(leaderships::watch_replicas(broker.clone())).detach();
         shard.spawn(reassignments::follow(broker.clone())).detach();
         shard.spawn(pulse::watch(broker.clone())).detach();
+        shard.spawn(refill::follow(broker.clone())).detach();
+    }
+    if broker.options().healing.scan_bytes_per_second > 0 {
+        shard.spawn(scan::follow(broker.clone())).detach();
     }
     crate::shard::replicas::upkeep::start(&broker);
     Ok(broker)
+}
+
+/// What shard 0 does for a member of a cluster.
+fn start_node_tasks(broker: &Broker) {
+    let shard = broker.shard();
+    shard.spawn(catch_up(broker.clone())).detach();
+    shard.spawn(tell_leaders(broker.clone())).detach();
+    shard.spawn(members::follow(broker.clone())).detach();
+    shard.spawn(growth::follow(broker.clone())).detach();
+    shard.spawn(draining::follow(broker.clone())).detach();
+    shard.spawn(reach::follow(broker.clone())).detach();
+    shard.spawn(synced::watch(broker.clone())).detach();
+    shard.spawn(standing_by::follow(broker.clone())).detach();
+    shard.spawn(pace::lift_when_done(broker.clone())).detach();
+    if broker.options().healing.repair_racks {
+        shard.spawn(racks::follow(broker.clone())).detach();
+    }
 }
 
 fn groups_options(options: &ReplicationOptions) -> GroupsOptions {

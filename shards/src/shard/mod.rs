@@ -8,6 +8,7 @@ pub mod broker;
 pub mod controller;
 pub(crate) mod coordination;
 pub mod disk_failure;
+pub mod healing;
 pub(crate) mod leaders;
 pub mod lifecycle;
 pub(crate) mod membership;

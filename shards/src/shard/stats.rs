@@ -18,6 +18,8 @@ pub struct Stats {
     records_in: Cell<u64>,
     bytes_out: Cell<u64>,
     elections_won: Cell<u64>,
+    refills: Cell<u64>,
+    scanned_bytes: Cell<u64>,
     over_total_max: Cell<u64>,
     over_address_max: Cell<u64>,
     blocked_compactions: Cell<(usize, usize)>,
@@ -34,6 +36,8 @@ impl Default for Stats {
             records_in: Cell::default(),
             bytes_out: Cell::default(),
             elections_won: Cell::default(),
+            refills: Cell::default(),
+            scanned_bytes: Cell::default(),
             over_total_max: Cell::default(),
             over_address_max: Cell::default(),
             blocked_compactions: Cell::default(),
@@ -58,6 +62,24 @@ impl Stats {
 
     pub fn elections_won(&self) -> u64 {
         self.elections_won.get()
+    }
+
+    /// A damaged replica has given way to a new one.
+    pub fn count_refill(&self) {
+        self.refills.set(self.refills.get() + 1);
+    }
+
+    pub fn refills(&self) -> u64 {
+        self.refills.get()
+    }
+
+    /// The scan for damage has found so many bytes to be whole.
+    pub fn count_scanned(&self, bytes: u64) {
+        self.scanned_bytes.set(self.scanned_bytes.get() + bytes);
+    }
+
+    pub fn scanned_bytes(&self) -> u64 {
+        self.scanned_bytes.get()
     }
 
     /// The cleaner has looked at all partitions: the number in which it has failed, and the number

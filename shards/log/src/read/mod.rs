@@ -9,6 +9,7 @@ pub(crate) mod entries;
 pub(crate) mod index_rebuild;
 pub(crate) mod lookup;
 pub(crate) mod segment_identity;
+mod verify;
 
 use bytes::Bytes;
 use net::batch::HEADER_BYTES;

@@ -5,11 +5,12 @@
 
 use kafka_protocol::messages::unregister_broker_request::UnregisterBrokerRequest;
 use kafka_protocol::messages::unregister_broker_response::UnregisterBrokerResponse;
-use metadata::{Command, MetaError, NodeId, SubmitError};
+use metadata::{MetaError, NodeId, SubmitError};
 use net::ErrorCode;
 
-use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
+use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
+use crate::shard::healing::replacement::ReplaceError;
 
 pub async fn handle<A: Admin>(
     admin: &A,
@@ -24,18 +25,6 @@ pub async fn handle<A: Admin>(
     }
 }
 
-/// The same for an operator who does not speak Kafka's protocol. An error says what to change.
-pub async fn replace<A: Admin>(admin: &A, node: NodeId) -> Result<(), String> {
-    if admin.is_alive(node) {
-        return Err(format!(
-            "node {node} is running: without --replace its replicas are moved to other nodes first; \
-             --replace is for a node that has lost its data"
-        ));
-    }
-    let text = |refusal: Refusal| refusal.message.unwrap_or_else(|| format!("{:?}", refusal.code));
-    unregister(admin, node).await.map_err(text)
-}
-
 async fn unregister<A: Admin>(admin: &A, node: NodeId) -> Result<(), Refusal> {
     let unknown = || {
         let message = format!("Broker ID {node} is not currently registered");
@@ -48,9 +37,12 @@ async fn unregister<A: Admin>(admin: &A, node: NodeId) -> Result<(), Refusal> {
         let message = format!("Broker {node} is alive; stop it before you unregister it.");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
-    match admin.submit(Command::UnregisterBroker { node }, SUBMIT_TIMEOUT).await {
-        Ok(_) => Ok(()),
-        Err(SubmitError::Refused(MetaError::UnknownBroker(_))) => Err(unknown()),
-        Err(error) => Err(error.into()),
+    match admin.replace_node(node).await {
+        Ok(()) => Ok(()),
+        Err(ReplaceError::Submit(SubmitError::Refused(MetaError::UnknownBroker(_)))) => {
+            Err(unknown())
+        }
+        Err(ReplaceError::Submit(error)) => Err(error.into()),
+        Err(error) => Err(Refusal::new(ErrorCode::InvalidRequest, error.to_string())),
     }
 }

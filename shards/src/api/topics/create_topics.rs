@@ -182,7 +182,8 @@ fn place(
     partitions: i32,
     replicas: i16,
 ) -> Result<Vec<Assignment>, Refusal> {
-    let replicas = if replicas == -1 { config.default_replication_factor } else { replicas };
+    let replicas =
+        if replicas == -1 { placer.possible(config.default_replication_factor) } else { replicas };
     if replicas <= 0 {
         let message = "Replication factor must be larger than 0, or -1 to use the default value.";
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
@@ -241,17 +242,28 @@ fn new_topic_id<A: Admin>(admin: &A, image: &Image) -> TopicId {
 async fn submit<A: Admin>(admin: &A, plan: &mut Plan<NewTopic>, timeout: Duration) {
     let topics = plan.iter_mut().map(|(_, topic)| topic);
     items::submit(admin, topics, timeout, |topics| Command::CreateTopics { topics }).await;
+    let default =
+        BrokerConfig::resolve(admin.settings(), &admin.image()).default_replication_factor;
+    let nodes = admin.image().staying().count();
+    for topic in plan.iter().filter_map(|(_, topic)| topic.as_ref().ok()) {
+        let (name, replicas) = (&topic.name, topic.partitions.first().map_or(0, Vec::len));
+        if replicas == nodes && (replicas as i16) < default && !metadata::is_internal(name) {
+            tracing::warn!(
+                "topic {name} has {replicas} replica(s), because the cluster has no more nodes: when more have \
+                 joined, run `chronik-server cluster rebalance --replication-factor {default}`"
+            );
+        }
+        if replicas == 2 {
+            tracing::warn!(
+                "topic {name} has 2 replicas: both must run for a write, so the failure of one node stops \
+                 writes; 3 replicas survive it"
+            );
+        }
+    }
 }
 
 fn created<A: Admin>(admin: &A, version: i16, topic: NewTopic) -> CreatableTopicResult {
     let replicas = topic.partitions.first().map_or(0, Vec::len);
-    if replicas == 2 {
-        tracing::warn!(
-            "topic {} has 2 replicas: both must run for a write, so the failure of one node stops writes; \
-             3 replicas survive it",
-            topic.name
-        );
-    }
     let result = CreatableTopicResult::default()
         .with_name(TopicName(text(&topic.name)))
         .with_error_message(None)

@@ -1,11 +1,12 @@
 //! ElectLeaders (key 43), versions 0 to 2. KIP-183, KIP-460.
 //!
-//! A preferred election returns partitions to their first replicas. An unclean one has nothing to do while
-//! a partition has a leader, and is refused otherwise: Raft elects a leader as soon as a majority of the
-//! replicas runs, and any other one could lack acknowledged records. An unknown type of election is refused as Kafka
+//! A preferred election returns partitions to their first replicas. An unclean one has a partition without a
+//! majority go on with the best replica that runs, which may lack acknowledged records
+//! (`shard/healing/revival.rs`). An unknown type of election is refused as Kafka
 //! does it: by the request's code and by that of each partition that is named, and not at all where
 //! the list of partitions is empty.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_protocol::messages::elect_leaders_request::ElectLeadersRequest;
@@ -13,7 +14,7 @@ use kafka_protocol::messages::elect_leaders_response::{
     ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
 use kafka_protocol::messages::TopicName;
-use metadata::{Image, NodeId, Partition};
+use metadata::{GroupId, Image, NodeId, Partition, SubmitError};
 use net::ErrorCode;
 
 use crate::api::admin::{Admin, Leadership};
@@ -27,6 +28,7 @@ const UNCLEAN: i8 = 1;
 enum Election {
     Answer(ErrorCode, String),
     Move(LeaderMove),
+    Unclean(GroupId),
 }
 
 pub async fn handle<A: Admin>(admin: &A, request: ElectLeadersRequest) -> ElectLeadersResponse {
@@ -56,10 +58,11 @@ pub async fn handle<A: Admin>(admin: &A, request: ElectLeadersRequest) -> ElectL
         });
         elections.collect::<Vec<_>>()
     };
-    let elections: Vec<Vec<Election>> = asked.iter().map(elect).collect();
+    let mut elections: Vec<Vec<Election>> = asked.iter().map(elect).collect();
+    elect_unclean(admin, &mut elections).await;
     let moves = elections.iter().flatten().filter_map(|election| match election {
         Election::Move(wanted) => Some(*wanted),
-        Election::Answer(..) => None,
+        Election::Answer(..) | Election::Unclean(_) => None,
     });
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let moved = admin.move_leaders(&moves.collect::<Vec<_>>(), timeout).await;
@@ -67,6 +70,7 @@ pub async fn handle<A: Admin>(admin: &A, request: ElectLeadersRequest) -> ElectL
     let results = asked.into_iter().zip(elections).filter_map(|((topic, numbers), elections)| {
         let answers = elections.into_iter().map(|election| match election {
             Election::Answer(code, message) => (code, Some(message)),
+            Election::Unclean(_) => (ErrorCode::None, None),
             Election::Move(_) => outcome(moved.next().expect("a result for each move")),
         });
         let listed = numbers.into_iter().zip(answers);
@@ -85,6 +89,42 @@ pub async fn handle<A: Admin>(admin: &A, request: ElectLeadersRequest) -> ElectL
     ElectLeadersResponse::default()
         .with_error_code(code.code())
         .with_replica_election_results(results.collect())
+}
+
+/// Carries the unclean elections out. Those that do not take place become answers.
+async fn elect_unclean<A: Admin>(admin: &A, elections: &mut [Vec<Election>]) {
+    let groups = elections.iter().flatten().filter_map(|election| match election {
+        Election::Unclean(group) => Some(*group),
+        _ => None,
+    });
+    let groups: BTreeSet<GroupId> = groups.collect();
+    if groups.is_empty() {
+        return;
+    }
+    let elected = admin.elect_unclean(groups.into_iter().collect()).await;
+    let sets =
+        |(lost, led): (Vec<_>, Vec<_>)| (BTreeSet::from_iter(lost), BTreeSet::from_iter(led));
+    let elected: Result<_, SubmitError> = elected.map(sets);
+    let none = "No replica of the partition runs. Start its nodes; `chronik-server partition recover` lets it \
+                begin empty.";
+    for election in elections.iter_mut().flatten() {
+        let Election::Unclean(group) = *election else { continue };
+        *election = match &elected {
+            Err(error) => {
+                Election::Answer(ErrorCode::EligibleLeadersNotAvailable, error.to_string())
+            }
+            Ok((lost, _)) if lost.contains(&group) => {
+                Election::Answer(ErrorCode::EligibleLeadersNotAvailable, none.to_owned())
+            }
+            Ok((_, led)) if led.contains(&group) => not_needed(),
+            Ok(_) => continue,
+        };
+    }
+}
+
+fn not_needed() -> Election {
+    let message = "Leader election not needed for topic partition.";
+    Election::Answer(ErrorCode::ElectionNotNeeded, message.to_owned())
 }
 
 fn every_partition(image: &Image) -> Vec<(TopicName, Vec<i32>)> {
@@ -115,13 +155,12 @@ fn election<A: Admin>(admin: &A, image: &Image, topic: &str, number: i32, kind: 
     let leader = known.leader.filter(|node| admin.is_alive(*node));
     let first = partition.wanted().first().map(|replica| replica.node);
     match (kind, leader, first) {
-        (UNCLEAN, None, _) => Election::Answer(
-            ErrorCode::EligibleLeadersNotAvailable,
-            format!(
-                "An unclean election could lose acknowledged records, so there is none. {}",
-                what_elects(partition)
-            ),
-        ),
+        // The last leader is shown while it has no majority.
+        (UNCLEAN, ..)
+            if leader.is_none() || 2 * known.in_sync.len() <= partition.replicas.len() =>
+        {
+            Election::Unclean(partition.group)
+        }
         (PREFERRED, None, _) => {
             Election::Answer(ErrorCode::PreferredLeaderNotAvailable, what_elects(partition))
         }
@@ -136,10 +175,7 @@ fn election<A: Admin>(admin: &A, image: &Image, topic: &str, number: i32, kind: 
                 ),
             }
         }
-        _ => Election::Answer(
-            ErrorCode::ElectionNotNeeded,
-            "Leader election not needed for topic partition.".to_owned(),
-        ),
+        _ => not_needed(),
     }
 }
 

@@ -18,6 +18,9 @@ pub(super) struct Placer<'a> {
     /// How many partitions each broker is to lead, with those that this has assigned.
     leads: Vec<usize>,
     spread: Spread<'a>,
+    /// The members of a cluster that can get replicas, also those that have not registered yet. None for a broker
+    /// that stands alone.
+    members: Option<usize>,
 }
 
 impl Placer<'_> {
@@ -25,12 +28,20 @@ impl Placer<'_> {
         let brokers: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
         let leads = leaderships(image, &brokers);
         let are_alive = brokers.iter().map(|broker| is_alive(*broker)).collect();
-        Placer { brokers, are_alive, leads, spread: Spread::of(image) }
+        let stays = |node| !image.is_leaving(node) && !image.stands_by(node);
+        let is_cluster = image.brokers().any(|broker| broker.raft_endpoint().is_some());
+        let members = is_cluster.then(|| image.members().filter(|it| stays(it.node)).count());
+        Placer { brokers, are_alive, leads, spread: Spread::of(image), members }
+    }
+
+    /// The default number of replicas, or fewer until the cluster has enough nodes.
+    pub fn possible(&self, default: i16) -> i16 {
+        self.members.map_or(default, |members| default.min(members.max(1) as i16))
     }
 
     /// Assigns `partitions` new partitions to `replicas` brokers each.
     pub fn place(&mut self, partitions: usize, replicas: i16) -> Result<Vec<Assignment>, Refusal> {
-        let Placer { brokers, are_alive, leads, spread } = self;
+        let Placer { brokers, are_alive, leads, spread, .. } = self;
         let wanted = usize::try_from(replicas).unwrap_or_default();
         if wanted > brokers.len() || brokers.is_empty() {
             let message = format!(
@@ -108,7 +119,7 @@ mod tests {
     fn brokers_that_are_down_get_replicas_only_if_they_are_needed() {
         let (brokers, spread) = ([1, 2, 3].map(NodeId).to_vec(), Spread::default());
         let are_alive = vec![true, false, true];
-        let mut placer = Placer { brokers, are_alive, leads: vec![0; 3], spread };
+        let mut placer = Placer { brokers, are_alive, leads: vec![0; 3], spread, members: None };
         let mut place = |replicas| {
             let placed = placer.place(3, replicas).unwrap_or_else(|_| panic!("there are enough"));
             placed.iter().map(|nodes| nodes.iter().map(|node| node.0).collect()).collect()

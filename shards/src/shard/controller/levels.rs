@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use metadata::{Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL};
+use metadata::{
+    Command, MetaError, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, HEALING_LEVEL,
+};
 use replication::{CallError, Place};
 use wal::Fields;
 
@@ -56,6 +58,28 @@ impl Release {
 }
 
 impl Broker {
+    /// The cluster has reached this format level: this shard uses its formats, and refuses nodes that lack them.
+    pub fn use_format_level(&self, level: u16) {
+        let Some(network) = self.nodes().network() else { return };
+        network.demand_level(level);
+        if level >= HEALING_LEVEL {
+            self.groups().mark_terms();
+            if self.options().healing.replace_nodes {
+                network.hear_successors();
+            }
+        }
+    }
+
+    /// Whether a node with an empty data folder can take the place of a member without an operator.
+    pub fn replaces_nodes(&self) -> bool {
+        self.options().healing.replace_nodes && self.image().format_level() >= HEALING_LEVEL
+    }
+
+    /// Whether the damaged replicas of this node are filled again without an operator.
+    pub(crate) fn refills(&self) -> bool {
+        self.options().healing.refill_replicas && self.image().format_level() >= HEALING_LEVEL
+    }
+
     /// What these nodes run, as far as they answer within `patience`.
     pub async fn releases(
         &self,

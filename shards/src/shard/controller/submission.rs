@@ -63,7 +63,7 @@ pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, S
 pub(crate) async fn propose_here(broker: &Broker, command: Bytes) -> Result<Placed, Unplaced> {
     let controller = broker.controller();
     let checked = levels::check(broker, &command).await.map_err(Unplaced::Failed)?;
-    if let Command::UnregisterBroker { node } = checked {
+    if let Command::UnregisterBroker { node } | Command::ReplaceNode { node, .. } = checked {
         // The node that was asked may have lost only its own connection to that one.
         if broker.nodes().is_alive(node) {
             let reason = format!("broker {node} is alive; stop it before you unregister it");

@@ -21,8 +21,7 @@ const PARTITIONS_MAX: usize = 1_000;
 pub(crate) async fn follow(broker: Broker) {
     loop {
         broker.shard().sleep(INTERVAL).await;
-        let status = broker.groups().status(META_GROUP);
-        if !status.is_some_and(|status| status.is_leader) || !broker.controller().is_current() {
+        if !super::decides(&broker) {
             continue;
         }
         for node in broker.image().leaving().collect::<Vec<_>>() {

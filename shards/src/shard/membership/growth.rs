@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use metadata::{Assignment, Command, GroupId, Image, NodeId, META_GROUP};
+use metadata::{Assignment, Command, GroupId, Image, NodeId};
 
 use super::spread::Spread;
 use crate::shard::Broker;
@@ -24,8 +24,7 @@ pub(crate) async fn follow(broker: Broker) {
 
 /// Begins the moves that are due, if this node leads `__meta`; the partitions' leaders carry them out.
 async fn grow(broker: &Broker) {
-    let status = broker.groups().status(META_GROUP);
-    if !status.is_some_and(|status| status.is_leader) || !broker.controller().is_current() {
+    if !super::decides(broker) {
         return;
     }
     let image = broker.image();
@@ -57,7 +56,7 @@ fn due(
         // Its replicas move first.
         return Vec::new();
     }
-    let nodes: Vec<NodeId> = image.brokers().map(|broker| broker.id).collect();
+    let nodes: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
     let internal = image.topics().filter(|topic| topic.is_internal());
     let partitions = internal.flat_map(|topic| {
         topic.partitions.iter().enumerate().map(|it| (it, replicas(&topic.name)))

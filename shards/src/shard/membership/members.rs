@@ -135,7 +135,11 @@ fn next_steps(
         return vec![MembershipStep::Learner(*new)];
     }
     let able = |follower: &&Follower| {
-        !follower.is_voter && is_alive(follower.replica) && is_member(&follower.replica.0)
+        let mut standing_by = image.standing_by().filter_map(|node| image.member(node));
+        !follower.is_voter
+            && is_alive(follower.replica)
+            && is_member(&follower.replica.0)
+            && standing_by.all(|member| member.replica != follower.replica)
     };
     let mut able: Vec<&Follower> = followers.iter().filter(able).collect();
     able.sort_by_key(|follower| Reverse(follower.matched));

@@ -1,8 +1,22 @@
 //! Changes of membership: nodes join and leave `__meta`, and replicas move between nodes.
 
+pub(crate) mod balance;
 pub mod draining;
 pub(crate) mod growth;
 pub(crate) mod members;
+pub(crate) mod pace;
+pub(crate) mod racks;
 pub(crate) mod reassignments;
 pub mod removal;
 pub(crate) mod spread;
+pub(crate) mod standing_by;
+
+use metadata::META_GROUP;
+
+use crate::shard::Broker;
+
+/// Whether this node leads `__meta`, and has all that was decided. On shard 0.
+fn decides(broker: &Broker) -> bool {
+    let status = broker.groups().status(META_GROUP);
+    status.is_some_and(|status| status.is_leader) && broker.controller().is_current()
+}

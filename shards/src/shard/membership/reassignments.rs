@@ -12,11 +12,12 @@
 
 use std::time::Duration;
 
-use metadata::{Command, Image, Partition, Replica};
+use metadata::{Command, Image, Partition, Replica, Ruler};
 use raft::driver::{Follower, MembershipStep, Status};
 use raft::eraftpb::ConfState;
-use wal::{GroupId, ReplicaId};
+use wal::{GroupId, Owner, ReplicaId};
 
+use super::pace;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;
 
@@ -24,6 +25,11 @@ use crate::shard::Broker;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Partitions of one shard that get new replicas at the same time: producers and consumers come first.
 const MOVES_MAX: usize = 8;
+/// The same for partitions below this size, which take messages rather than bytes.
+const SMALL_MOVES_MAX: usize = 64;
+const SMALL_BYTES: u64 = 256 << 10;
+/// Moves that a shard finishes in one turn.
+const FINISHED_MAX: usize = 64;
 
 /// What a move needs next.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,57 +45,86 @@ enum Step {
     Wait,
 }
 
+/// The partitions of this shard that get a new replica now.
+#[derive(Default)]
+struct UnderWay {
+    large: usize,
+    small: usize,
+}
+
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
-    let mut moving = Vec::new();
-    let mut version = 0;
+    let (mut moving, mut version, mut looked_at) = (Vec::new(), 0, broker.shard().now());
     loop {
         broker.shard().sleep(INTERVAL).await;
-        let (image, mut under_way) = (broker.image(), 0);
+        let (image, now) = (broker.image(), broker.shard().now());
         if std::mem::replace(&mut version, image.version()) != image.version() {
             moving = groups_that_move(&image);
+            if image.move_bytes_per_second().is_none() {
+                broker.groups().limit_reads(Default::default(), 0);
+            }
         }
-        for group in moving.iter().copied() {
-            if !broker.partition(group).is_some_and(|partition| partition.borrow().is_leader()) {
-                continue;
-            }
-            let Some(located) = image.partition_by_group(group) else { continue };
-            let partition = located.partition;
-            let Some(membership) = broker.groups().membership(group) else { continue };
-            let own = partition.replica_on(broker.node_id()).map(|replica| replica.id);
-            let followers = broker.groups().followers(group);
-            let Some(status) = broker.groups().status(group) else { continue };
-            // A learner whose node has failed takes no place.
-            under_way += usize::from(followers.iter().any(|it| !it.is_voter && it.is_active));
-            let is_alive = |replica: &Replica| broker.nodes().is_alive(replica.node);
-            let steps = match next_step(partition, own, &membership, &followers, &status, is_alive)
-            {
-                Step::Add(_) if under_way >= MOVES_MAX => continue,
-                Step::Add(id) => {
-                    under_way += 1;
-                    vec![MembershipStep::Learner(id)]
-                }
-                Step::Promote(id, None) => vec![MembershipStep::Voter(id)],
-                Step::Promote(id, Some(dead)) => {
-                    vec![MembershipStep::Voter(id), MembershipStep::Remove(dead)]
-                }
-                Step::Remove(id) => vec![MembershipStep::Remove(id)],
-                Step::HandOver(to) => {
-                    hand_over(&broker, group, to);
-                    continue;
-                }
-                Step::Finish => {
-                    finish(&broker, group, partition).await;
-                    continue;
-                }
-                Step::Wait => continue,
-            };
-            // An earlier change may be under way, or the replica lacks too much still.
-            if let Err(error) = broker.groups().propose_membership(group, &steps) {
-                tracing::debug!("the replicas of {group} do not change yet: {error}");
-            }
+        let time = now.saturating_since(std::mem::replace(&mut looked_at, now));
+        pace::allow(&broker, &image, &moving, time);
+        let mut under_way = UnderWay::default();
+        let done =
+            moving.iter().filter_map(|group| advance(&broker, &image, *group, &mut under_way));
+        let finishing: Vec<_> =
+            done.take(FINISHED_MAX).map(|command| broker.submit(command)).collect();
+        // All at once, so that they share the writes of `__meta`.
+        for error in rt::join_all(finishing).await.into_iter().filter_map(Result::err) {
+            tracing::debug!("a move is not finished yet: {error}");
         }
     }
+}
+
+/// Takes the next step of a move, if that is up to this shard. Returns the command that finishes it, once it is done.
+fn advance(
+    broker: &Broker,
+    image: &Image,
+    group: GroupId,
+    under_way: &mut UnderWay,
+) -> Option<Command> {
+    let (here, groups) = (broker.partition(group)?, broker.groups());
+    if let Some(Ruler { replica, term }) = image.ruler(group) {
+        groups.rule_alone(Owner { group, replica }, term);
+    }
+    let status = groups.status(group).filter(|_| here.borrow().is_leader())?;
+    // Its leadership from before the revival must not take the move for done.
+    let is_revived = image.ruler(group).is_none_or(|ruler| status.term > ruler.term);
+    let partition = image.partition_by_group(group).filter(|_| is_revived)?.partition;
+    let (membership, followers) = (groups.membership(group)?, groups.followers(group));
+    let (count, count_max) = match here.borrow().log().size_bytes() < SMALL_BYTES {
+        true => (&mut under_way.small, SMALL_MOVES_MAX),
+        false => (&mut under_way.large, MOVES_MAX),
+    };
+    // A learner whose node has failed takes no place.
+    *count += usize::from(followers.iter().any(|it| !it.is_voter && it.is_active));
+    let own = partition.replica_on(broker.node_id()).map(|replica| replica.id);
+    let is_alive = |replica: &Replica| broker.nodes().is_alive(replica.node);
+    let steps = match next_step(partition, own, &membership, &followers, &status, is_alive) {
+        Step::Add(_) if *count >= count_max => return None,
+        Step::Add(id) => {
+            *count += 1;
+            vec![MembershipStep::Learner(id)]
+        }
+        Step::Promote(id, None) => vec![MembershipStep::Voter(id)],
+        Step::Promote(id, Some(dead)) => {
+            vec![MembershipStep::Voter(id), MembershipStep::Remove(dead)]
+        }
+        Step::Remove(id) => vec![MembershipStep::Remove(id)],
+        Step::HandOver(to) => {
+            hand_over(broker, group, to);
+            return None;
+        }
+        Step::Finish => return Some(Command::FinishMove { group, began: partition.move_began() }),
+        Step::Wait => return None,
+    };
+    // An earlier change may be under way, or the replica lacks too much still.
+    if let Err(error) = groups.propose_membership(group, &steps) {
+        tracing::debug!("the replicas of {group} do not change yet: {error}");
+    }
+    None
 }
 
 fn groups_that_move(image: &Image) -> Vec<GroupId> {
@@ -121,7 +156,8 @@ fn next_step(
     }
     if wanted.iter().any(is_new) {
         let is_learner = |id: &&ReplicaId| now.learners.contains(&id.0) && is_active(id);
-        let dead = surplus.iter().copied().find(|id| !is_active(id));
+        let is_given_up = |id: &ReplicaId| partition.replicas.iter().all(|it| it.id != *id);
+        let dead = surplus.iter().copied().find(|id| !is_active(id) || is_given_up(id));
         let caught_up = wanted.iter().find(is_learner);
         return caught_up.map_or(Step::Wait, |id| Step::Promote(*id, dead));
     }
@@ -145,13 +181,6 @@ fn next_step(
         None if surplus.is_empty() => Step::Wait,
         // One that lags would have to catch up first, and nobody could write meanwhile.
         None => wanted.iter().find(has_all).map_or(Step::Wait, |id| Step::HandOver(*id)),
-    }
-}
-
-async fn finish(broker: &Broker, group: GroupId, partition: &Partition) {
-    let Some(began) = partition.moving.as_ref().map(|moving| moving.began) else { return };
-    if let Err(error) = broker.submit(Command::FinishMove { group, began }).await {
-        tracing::debug!("the move of {group} is not finished yet: {error}");
     }
 }
 

@@ -1,5 +1,5 @@
-//! Chooses the node for another replica of a partition. New partitions, removals of nodes and the growth of
-//! internal topics all ask here. Pure; any shard.
+//! Chooses the node for another replica of a partition. New partitions, removals of nodes, the repair of racks
+//! and topics that grow all ask here. Pure; any shard.
 //!
 //! In this order, the choice prefers: a rack with few replicas of the partition, a node with few replicas, a node
 //! that follows this leader in few partitions, and the next higher id. So the work of a node that fails is shared by
@@ -9,10 +9,35 @@ use std::collections::BTreeMap;
 
 use metadata::{Assignment, Image, NodeId};
 
+/// The racks of the nodes that have one.
+#[derive(Default)]
+pub(crate) struct Racks<'a>(BTreeMap<NodeId, &'a str>);
+
+impl<'a> Racks<'a> {
+    pub fn of(image: &'a Image) -> Racks<'a> {
+        Racks(image.brokers().filter_map(|it| Some((it.id, it.rack.as_deref()?))).collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// How many of `nodes` are in the rack of a node, if it has one.
+    pub fn beside(&self, node: NodeId, nodes: &[NodeId]) -> usize {
+        let rack = self.0.get(&node);
+        nodes.iter().filter(|it| rack.is_some() && self.0.get(it) == rack).count()
+    }
+
+    /// In how many racks these nodes are.
+    pub fn count(&self, nodes: &[NodeId]) -> usize {
+        (0..nodes.len()).filter(|at| self.beside(nodes[*at], &nodes[..*at]) == 0).count()
+    }
+}
+
 /// How the replicas of a cluster are distributed, with the choices that were made since.
 #[derive(Default)]
 pub(crate) struct Spread<'a> {
-    racks: BTreeMap<NodeId, &'a str>,
+    racks: Racks<'a>,
     replicas: BTreeMap<NodeId, usize>,
     /// In how many partitions of a leader a node has a replica.
     follows: BTreeMap<(NodeId, NodeId), usize>,
@@ -22,8 +47,7 @@ pub(crate) struct Spread<'a> {
 
 impl<'a> Spread<'a> {
     pub fn of(image: &'a Image) -> Spread<'a> {
-        let racks = image.brokers().filter_map(|it| Some((it.id, it.rack.as_deref()?))).collect();
-        let mut spread = Spread { racks, ..Spread::default() };
+        let mut spread = Spread { racks: Racks::of(image), ..Spread::default() };
         for partition in image.topics().flat_map(|topic| &topic.partitions) {
             let nodes: Assignment = partition.wanted().iter().map(|replica| replica.node).collect();
             for (place, node) in nodes.iter().enumerate() {
@@ -38,9 +62,7 @@ impl<'a> Spread<'a> {
     pub fn choose(&mut self, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
         let leader = nodes.first().copied();
         let rank = |node: &NodeId| {
-            let rack = self.racks.get(node);
-            let in_rack =
-                nodes.iter().filter(|it| rack.is_some() && self.racks.get(it) == rack).count();
+            let in_rack = self.racks.beside(*node, nodes);
             let follows = leader.and_then(|leader| self.follows.get(&(leader, *node)));
             let replicas = self.replicas.get(node);
             (
@@ -54,6 +76,23 @@ impl<'a> Spread<'a> {
         let chosen = able.iter().copied().filter(|node| !nodes.contains(node)).min_by_key(rank)?;
         self.count(nodes, chosen);
         Some(chosen)
+    }
+
+    /// Moves replicas that share their rack to nodes of `able` in racks that have none. Returns whether any has moved.
+    pub fn widen(&mut self, nodes: &mut [NodeId], able: &[NodeId]) -> bool {
+        let before = self.racks.count(nodes);
+        for at in (1..nodes.len()).rev() {
+            if self.racks.beside(nodes[at], &nodes[..at]) == 0 {
+                continue;
+            }
+            let free: Vec<NodeId> =
+                able.iter().copied().filter(|it| self.racks.beside(*it, nodes) == 0).collect();
+            if let Some(new) = self.choose(nodes, &free) {
+                self.replicas.entry(nodes[at]).and_modify(|count| *count -= 1);
+                nodes[at] = new;
+            }
+        }
+        self.racks.count(nodes) > before
     }
 
     /// Counts a replica on `node`, after those on `before`.
@@ -90,7 +129,7 @@ mod tests {
         let all: Vec<NodeId> = (1..=racks.len() as i32).map(NodeId).collect();
         let racks =
             all.iter().copied().zip(racks.iter().copied()).filter(|(_, rack)| !rack.is_empty());
-        let mut spread = Spread { racks: racks.collect(), ..Spread::default() };
+        let mut spread = Spread { racks: Racks(racks.collect()), ..Spread::default() };
         let leaders: Vec<NodeId> = all.iter().copied().cycle().take(partitions).collect();
         leaders.iter().for_each(|leader| spread.count(&[], *leader));
         let place = |leader: NodeId| {

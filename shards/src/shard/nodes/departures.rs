@@ -13,13 +13,17 @@ use rt::Instant;
 /// The default of Kafka's `broker.session.timeout.ms`.
 const SHOWN_FOR: Duration = Duration::from_secs(9);
 
-/// None for a node that is up. Nodes that were never up are missing.
 #[derive(Default)]
-pub struct Departures(RefCell<BTreeMap<NodeId, Option<Instant>>>);
+pub struct Departures {
+    /// None for a node that is up. Nodes that were never up are missing.
+    left: RefCell<BTreeMap<NodeId, Option<Instant>>>,
+    /// When this shard has first seen each member, with its present data folder.
+    known: RefCell<BTreeMap<NodeId, Instant>>,
+}
 
 impl Departures {
     pub fn note(&self, node: NodeId, is_up: bool, now: Instant) {
-        let mut nodes = self.0.borrow_mut();
+        let mut nodes = self.left.borrow_mut();
         if is_up {
             nodes.insert(node, None);
         } else if let Some(since) = nodes.get_mut(&node) {
@@ -27,9 +31,18 @@ impl Departures {
         }
     }
 
+    pub fn note_new(&self, member: NodeId, now: Instant) {
+        self.known.borrow_mut().insert(member, now);
+    }
+
+    /// Since when this shard could have heard of a member.
+    pub fn known_since(&self, member: NodeId) -> Option<Instant> {
+        self.known.borrow().get(&member).copied()
+    }
+
     /// Whether a node is up, or was a short while ago.
     pub fn is_shown(&self, node: NodeId, now: Instant) -> bool {
         let is_recent = |since: Instant| now.saturating_since(since) < SHOWN_FOR;
-        self.0.borrow().get(&node).is_some_and(|since| since.is_none_or(is_recent))
+        self.left.borrow().get(&node).is_some_and(|since| since.is_none_or(is_recent))
     }
 }

@@ -11,6 +11,7 @@ pub mod orders;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use metadata::{Image, Member, NodeId, Replica, META_GROUP, META_OWNER};
 use replication::{ClusterId, Network, NodeUuid, Peer};
@@ -79,8 +80,8 @@ pub fn raft_address(host: &str, port: u16) -> String {
 /// forgotten votes and acknowledged records, which the others count on.
 pub fn replacement(node: NodeId) -> String {
     format!(
-        "stop this node, remove it from the cluster (`chronik-server cluster remove {} --replace`) and start it \
-         with an empty data folder; never restore the folder of a cluster's node from a backup",
+        "stop this node and start it with an empty data folder. If the cluster refuses it then, run `chronik-server \
+         cluster remove {} --replace` first; never restore the folder of a cluster's node from a backup",
         node.0
     )
 }
@@ -242,6 +243,14 @@ impl Nodes {
         node == self.inner.own || self.network().is_some_and(|net| net.is_up(node))
     }
 
+    /// For how long nothing has come from a member, as far as this process has run.
+    pub fn silent_for(&self, node: NodeId, now: Instant) -> Duration {
+        let heard = self.network().and_then(|network| network.last_heard(node));
+        let since = self.inner.departures.known_since(node).filter(|_| !self.is_alive(node));
+        since
+            .map_or(Duration::ZERO, |since| now.saturating_since(since.max(heard.unwrap_or(since))))
+    }
+
     pub fn note_synced(&self) {
         self.inner.has_synced.set(true);
     }
@@ -260,7 +269,9 @@ impl Nodes {
     pub fn unreachable(&self, image: &Image) -> (Vec<NodeId>, bool) {
         let members = image.brokers().map(|broker| broker.id);
         let down: Vec<NodeId> = members.filter(|node| !self.is_alive(*node)).collect();
-        let has_majority = 2 * down.len() < image.brokers().len().max(1);
+        let votes = |node: &NodeId| !image.stands_by(*node);
+        let voters = image.brokers().filter(|broker| votes(&broker.id)).count();
+        let has_majority = 2 * down.iter().filter(|node| votes(node)).count() < voters.max(1);
         (down, has_majority || self.inner.decides_alone.get())
     }
 
@@ -391,7 +402,8 @@ impl Nodes {
             return known;
         }
         let Some(located) = image.partition_by_group(group) else { return vec![self.inner.own] };
-        let is_whole = |it: &&Replica| it.node == self.inner.own || !located.partition.is_new(**it);
+        let is_filled = |it: Replica| located.partition.is_new(it) || image.ruler(group).is_some();
+        let is_whole = |it: &&Replica| it.node == self.inner.own || !is_filled(**it);
         let nodes = located.partition.replicas.iter().filter(is_whole).map(|replica| replica.node);
         let mut alive: Vec<NodeId> = nodes.filter(|node| self.is_alive(*node)).collect();
         alive.sort_unstable();

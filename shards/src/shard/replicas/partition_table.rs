@@ -3,7 +3,7 @@
 //! `placement.rs` updates it when the metadata changes; all others only look up partitions.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -42,6 +42,8 @@ pub(crate) struct Inner {
     /// Records that the log has lost and that no earlier start has handled; the first image does.
     pub(crate) lost: Cell<Option<Damage>>,
     pub(crate) offline: RefCell<BTreeMap<GroupId, String>>,
+    /// Those of them that have another history than their leader.
+    pub(super) diverged: RefCell<BTreeSet<GroupId>>,
     /// See [`PartitionTable::has_strangers`].
     pub(super) strangers: Cell<bool>,
     /// Notified by a partition that must be taken offline.
@@ -67,6 +69,7 @@ impl PartitionTable {
             recovered: RefCell::new(recovered),
             lost: Cell::new(lost),
             offline: RefCell::new(BTreeMap::new()),
+            diverged: RefCell::default(),
             strangers: Cell::new(false),
             alarm: Notify::new(),
             elections: Elections::new(),
@@ -104,6 +107,21 @@ impl PartitionTable {
     /// Groups of this shard that are offline, with the reason.
     pub fn offline(&self) -> BTreeMap<GroupId, String> {
         self.inner.offline.borrow().clone()
+    }
+
+    /// The groups whose replicas here are damaged, and have nothing that the others could not give back.
+    pub(crate) fn refillable(&self) -> Vec<GroupId> {
+        let (offline, diverged) = (self.inner.offline.borrow(), self.inner.diverged.borrow());
+        let partitions = self.inner.storage.partitions().borrow();
+        let unreadable = partitions.iter().filter(|(_, it)| it.borrow().unreadable().is_some());
+        let damaged = offline.keys().chain(unreadable.map(|(group, _)| group));
+        damaged.filter(|group| !diverged.contains(group)).copied().collect()
+    }
+
+    pub(super) fn note_damage(&self, group: GroupId, damage: &Damage) {
+        if matches!(damage, Damage::Diverged { .. }) {
+            self.inner.diverged.borrow_mut().insert(group);
+        }
     }
 
     /// The partitions of this shard that are not served whole, as far as anybody has tried to read them.

@@ -148,8 +148,11 @@ impl Broker {
         }
         self.inner.image.replace(image.clone());
         if old.format_level() != image.format_level() {
-            self.nodes().network().into_iter().for_each(|it| it.demand_level(image.format_level()));
+            self.use_format_level(image.format_level());
             self.inner.level_raised.notify_all();
+        }
+        for new in image.members().filter(|new| old.member(new.node) != Some(new)) {
+            self.nodes().departures().note_new(new.node, self.shard().now());
         }
         // Another shard may lead new partitions already, and this one had no image with their replicas.
         self.nodes().tell_news();
@@ -240,7 +243,10 @@ impl PartitionTable {
             let placed = if same { Vec::new() } else { self.placed_here(topic, node) };
             for placed in placed.into_iter().filter(|placed| !names(new, placed.owner)) {
                 let group = placed.owner.group;
-                self.inner.offline.borrow_mut().remove(&group);
+                self.inner.diverged.borrow_mut().remove(&group);
+                if self.inner.offline.borrow_mut().remove(&group).is_some() {
+                    broker.shard().spawn(tell_offline(broker.clone())).detach();
+                }
                 let partition = self.inner.storage.partitions().borrow_mut().remove(&group);
                 let returns =
                     new.partition_by_group(group).is_some_and(|it| it.partition.is_on(node));
@@ -351,7 +357,10 @@ impl PartitionTable {
         let refused = match &recovered {
             None if known => Some(MISSING.to_owned()),
             None => self.fence_if_lost(broker, owner).await,
-            Some(replica) => replica.damaged.as_ref().map(|damage| damage.to_string()),
+            Some(replica) => replica.damaged.as_ref().map(|damage| {
+                self.note_damage(owner.group, damage);
+                damage.to_string()
+            }),
         };
         let result = match refused {
             Some(reason) => Err(reason),
@@ -379,6 +388,11 @@ impl PartitionTable {
             return;
         }
         let remedy = match broker.nodes().network() {
+            Some(_) if broker.refills() && !inner.diverged.borrow().contains(&owner.group) => {
+                "it is filled again as soon as the other replicas are healthy. If there are none, stop the broker \
+                 and run `chronik-server repair`"
+                    .to_owned()
+            }
             Some(_) => format!(
                 "if the topic has other replicas, they have the records: {}. If it has not, stop the \
                  broker and run `chronik-server repair`",
@@ -395,8 +409,7 @@ impl PartitionTable {
         let of = broker.clone();
         let told = async move {
             of.note_lost(vec![owner.group]).await;
-            let tell = |broker: Broker| async move { broker.nodes().tell_again() };
-            of.call(META_SHARD, tell).await;
+            tell_offline(of).await;
         };
         broker.shard().spawn(told).detach();
     }
@@ -428,7 +441,9 @@ impl PartitionTable {
                 let error = StartError::metadata_damaged(&damage, broker.nodes());
                 broker.controller().end(End::Damaged(error.to_string()));
             }
-            if let Some(partition) = self.partition(owner.group) {
+            let partition = self.partition(owner.group);
+            if let Some(partition) = partition.filter(|it| it.borrow().identity().owner == owner) {
+                self.note_damage(owner.group, &damage);
                 partition.borrow_mut().fail(damage.to_string());
             }
         }
@@ -607,6 +622,11 @@ impl PartitionTable {
             !done
         });
     }
+}
+
+/// Has the other nodes told which replicas of this one cannot be used.
+async fn tell_offline(broker: Broker) {
+    broker.call(META_SHARD, |broker| async move { broker.nodes().tell_again() }).await;
 }
 
 /// Whether the metadata have this replica.

@@ -1,0 +1,166 @@
+//! `POST /admin/rebalance`: partitions return to their first replicas, and nodes without a replica get their share.
+//!
+//! ```text
+//! replicas=true          all nodes are balanced, by count and bytes
+//! replication_factor=3   partitions with fewer replicas get so many
+//! rate=BYTES             all moves together copy at most so much in a second, until they are done; 0 for no limit
+//! dry_run=true           only the plan
+//! action=cancel          the moves under way are taken back, except those of a removal
+//! ```
+//! The answer comes when the leaders have moved, and the moves of replicas have begun. `GET /cluster/moves` shows how
+//! far they are. Any shard.
+
+use std::collections::BTreeMap;
+
+use metadata::{
+    Assignment, Command, GroupId, Image, NodeId, Outcome, StandByStep, SubmitError, HEALING_LEVEL,
+};
+use net::{HttpAnswer, HttpRequest};
+use serde_json::{json, Value};
+
+use super::{json, leader_requests, parameters};
+use crate::api::Admin;
+use crate::shard::healing::survey::Survey;
+use crate::shard::membership::balance::{self, Wish};
+use crate::shard::membership::{draining, pace, standing_by};
+use crate::shard::Broker;
+
+/// Partitions in one command, so that it is never too long.
+const PARTITIONS_MAX: usize = 1_000;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Asked {
+    wish: Wish,
+    rate: Option<u64>,
+    is_dry: bool,
+    cancels: bool,
+}
+
+type Moves = Vec<(GroupId, Assignment)>;
+
+pub async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+    let answered = match parse(request) {
+        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
+        Ok(asked) if asked.cancels => cancel(broker).await,
+        Ok(asked) => begin(broker, asked).await,
+    };
+    answered.unwrap_or_else(|error| {
+        let status = if matches!(error, SubmitError::Refused(_)) { 409 } else { 503 };
+        HttpAnswer::text(status, format!("{error}\n"))
+    })
+}
+
+async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError> {
+    let image = broker.image();
+    let waiting: Vec<NodeId> =
+        image.standing_by().filter(|node| broker.nodes().is_alive(*node)).collect();
+    let able = [draining::able(broker, &image), waiting.clone()].concat();
+    if let Some(replicas) = asked.wish.replicas.filter(|replicas| *replicas > able.len()) {
+        let nodes = able.len();
+        let text = format!("{replicas} replicas need as many nodes that run and have space, and there are {nodes}\n");
+        return Ok(HttpAnswer::text(409, text));
+    }
+    if asked.rate.is_some() {
+        image.require_level(HEALING_LEVEL, "a rate for moves")?;
+    }
+    let has_work =
+        asked.wish != Wish::default() || able.iter().any(|node| !image.has_replicas_on(*node));
+    let sizes = if has_work { sizes(broker, &image).await } else { BTreeMap::new() };
+    let moves = balance::plan(&image, &sizes, &able, asked.wish);
+    let replicas: Vec<Value> = moves.iter().filter_map(|it| describe(&image, &sizes, it)).collect();
+    let (mut moved, mut failed) = (Vec::new(), Vec::new());
+    if !asked.is_dry {
+        (moved, failed) = leader_requests::return_leaders(broker).await;
+        for node in waiting {
+            standing_by::take(broker, node, StandByStep::End).await?;
+        }
+        if let Some(bytes_per_second) = asked.rate {
+            broker.submit(Command::LimitMoves { bytes_per_second }).await?;
+        }
+        submit(broker, &moves).await?;
+    }
+    let status = if failed.is_empty() { 200 } else { 503 };
+    Ok(json(status, &json!({ "moved": moved, "failed": failed, "replicas": replicas })))
+}
+
+/// The bytes of the partitions that have a leader. Older releases do not tell them.
+async fn sizes(broker: &Broker, image: &Image) -> BTreeMap<GroupId, u64> {
+    let groups: Vec<GroupId> =
+        image.topics().flat_map(|it| &it.partitions).map(|it| it.group).collect();
+    let survey = Survey::of(broker, image, &groups).await;
+    let size = |group| match survey.leader(group) {
+        Some((_, report)) => Some((group, report.bytes)),
+        None => broker.leadership(group).leader.filter(|_| survey.is_refused).map(|_| (group, 0)),
+    };
+    groups.into_iter().filter_map(size).collect()
+}
+
+fn describe(
+    image: &Image,
+    sizes: &BTreeMap<GroupId, u64>,
+    (group, to): &(GroupId, Assignment),
+) -> Option<Value> {
+    let found = image.partition_by_group(*group)?;
+    let copies = to.iter().filter(|node| !found.partition.is_on(**node)).count() as u64;
+    Some(json!({
+        "topic": &*found.topic.name,
+        "partition": found.number,
+        "from": found.partition.replicas.iter().map(|replica| replica.node.0).collect::<Vec<_>>(),
+        "to": to.iter().map(|node| node.0).collect::<Vec<_>>(),
+        "bytes": copies * sizes.get(group)?,
+    }))
+}
+
+async fn cancel(broker: &Broker) -> Result<HttpAnswer, SubmitError> {
+    let image = broker.image();
+    let partitions =
+        image.topics().flat_map(|topic| &topic.partitions).filter(|it| pace::changes_nodes(it));
+    let free =
+        partitions.filter(|it| !it.replicas.iter().any(|replica| image.is_leaving(replica.node)));
+    let moves: Moves = free.map(|partition| (partition.group, Vec::new())).collect();
+    Ok(json(200, &json!({ "cancelled": submit(broker, &moves).await? })))
+}
+
+/// Returns how many of the moves the metadata have taken. A topic may have been deleted meanwhile.
+async fn submit(broker: &Broker, moves: &Moves) -> Result<usize, SubmitError> {
+    let mut taken = 0;
+    for some in moves.chunks(PARTITIONS_MAX) {
+        if let Outcome::Each(results) =
+            broker.submit(Command::MoveReplicas { partitions: some.to_vec() }).await?
+        {
+            taken += results.iter().flatten().count();
+        }
+    }
+    Ok(taken)
+}
+
+fn parse(request: &HttpRequest) -> Result<Asked, String> {
+    let mut asked = Asked::default();
+    for (name, value) in parameters::of(request)? {
+        match name.as_str() {
+            "replicas" => asked.wish.all_nodes = parameters::flag(&name, &value)?,
+            "replication_factor" => {
+                asked.wish.replicas = Some(parameters::number(&name, &value)? as usize)
+            }
+            "rate" => {
+                asked.rate = Some(
+                    value
+                        .parse()
+                        .map_err(|_| format!("`rate` is a number of bytes, not `{value}`"))?,
+                );
+            }
+            "dry_run" => asked.is_dry = parameters::flag(&name, &value)?,
+            "action" if value == "cancel" => asked.cancels = true,
+            "action" => return Err("the only `action` is cancel".to_owned()),
+            _ => {
+                let known =
+                    "the parameters are replicas, replication_factor, rate, dry_run and action";
+                return Err(format!("`{name}` is unknown: {known}"));
+            }
+        }
+    }
+    match asked.cancels && asked != (Asked { cancels: true, ..Asked::default() }) {
+        true => Err("`action=cancel` takes no other parameter".to_owned()),
+        false => Ok(asked),
+    }
+}

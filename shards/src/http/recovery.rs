@@ -1,0 +1,120 @@
+//! `POST /admin/recover-partition`: partitions without a majority go on with what is left of them.
+//!
+//! ```text
+//! topic=NAME[&partition=N]     says what each replica has, and what a recovery would do; changes nothing
+//! …&confirm=TOKEN              recovers them, if the outcome is still the one that had this token
+//! ```
+//! Without `partition`, all partitions of the topic that have no majority are meant. Any shard.
+
+use metadata::{NodeId, HEALING_LEVEL};
+use net::{HttpAnswer, HttpRequest};
+use serde_json::{json, Value};
+
+use super::{json, parameters};
+use crate::shard::healing::revival::{self, Condition, Report, Stalled};
+use crate::shard::Broker;
+
+#[derive(Default)]
+struct Asked {
+    topic: String,
+    partition: Option<i32>,
+    confirm: Option<String>,
+}
+
+pub async fn recover(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+    let refuse =
+        |status, reason: &dyn std::fmt::Display| HttpAnswer::text(status, format!("{reason}\n"));
+    let Asked { topic, partition, confirm } = match parse(request) {
+        Ok(asked) => asked,
+        Err(mistake) => return refuse(400, &mistake),
+    };
+    let image = broker.image();
+    if broker.nodes().network().is_none() {
+        return refuse(409, &"this broker stands alone: stop it, and run `chronik-server repair`");
+    }
+    if let Err(error) = image.require_level(HEALING_LEVEL, "the recovery of a partition") {
+        return refuse(409, &error);
+    }
+    let numbered = image.topic(&topic).into_iter().flat_map(|topic| (0..).zip(&topic.partitions));
+    let meant = numbered.filter(|(number, _)| partition.is_none_or(|meant| meant == *number));
+    let groups: Vec<_> = meant.map(|(_, partition)| partition.group).collect();
+    if groups.is_empty() {
+        let number = partition.map(|it| format!("partition {it} of ")).unwrap_or_default();
+        return refuse(404, &format!("there is no {number}topic {}", topic.escape_debug()));
+    }
+    let stalled =
+        revival::stalled(broker, groups, None, revival::PATIENCE).await.unwrap_or_default();
+    let token = token(&stalled);
+    if confirm.as_ref().is_some_and(|confirmed| *confirmed != token) {
+        return refuse(
+            409,
+            &"the replicas have changed meanwhile, and nothing is recovered: look at them again",
+        );
+    }
+    if confirm.is_some() {
+        if let Err(error) = revival::revive(broker, &stalled).await {
+            return refuse(503, &error);
+        }
+    }
+    let partitions: Vec<Value> = stalled.iter().map(describe).collect();
+    json(
+        200,
+        &json!({ "partitions": partitions, "confirm": token, "recovered": confirm.is_some() }),
+    )
+}
+
+/// Stands for the partitions and the replicas that stay.
+fn token(stalled: &[Stalled]) -> String {
+    let choice = |it: &Stalled| format!("{} {:?} {};", it.group, it.keep, it.may_lose);
+    format!(
+        "{:08x}",
+        rt::crc32c_append(0, stalled.iter().map(choice).collect::<String>().as_bytes())
+    )
+}
+
+fn describe(stalled: &Stalled) -> Value {
+    let replica = |(node, report): &(NodeId, Option<Report>)| {
+        let running = report.as_ref().filter(|it| it.condition != Condition::Offline);
+        json!({
+            "node": node.0,
+            "state": match report.as_ref().map(|report| report.condition) {
+                None => "silent",
+                Some(Condition::Whole) => "whole",
+                Some(Condition::Unreadable) => "damaged",
+                Some(Condition::Offline) => "offline",
+            },
+            "high_watermark": running.map(|it| it.high_watermark),
+            "leader_epoch": running.map(|it| it.last_entry.0 .0),
+            "bytes": running.map(|it| it.bytes),
+            "trouble": report.as_ref().map(|it| &it.trouble).filter(|it| !it.is_empty()),
+        })
+    };
+    json!({
+        "topic": &*stalled.topic,
+        "partition": stalled.number,
+        "replicas": stalled.replicas.iter().map(replica).collect::<Vec<_>>(),
+        "keep": stalled.keep.map(|node| node.0),
+        "may_lose_records": stalled.may_lose,
+        "outcome": stalled.outcome(),
+    })
+}
+
+fn parse(request: &HttpRequest) -> Result<Asked, String> {
+    let mut asked = Asked::default();
+    for (name, value) in parameters::of(request)? {
+        match name.as_str() {
+            "topic" => asked.topic = value,
+            "partition" => asked.partition = Some(parameters::number(&name, &value)?),
+            "confirm" => asked.confirm = Some(value),
+            _ => {
+                return Err(format!(
+                    "`{name}` is unknown: the parameters are topic, partition and confirm"
+                ))
+            }
+        }
+    }
+    match asked.topic.is_empty() {
+        true => Err("`topic` is missing".to_owned()),
+        false => Ok(asked),
+    }
+}

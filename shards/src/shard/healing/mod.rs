@@ -1,0 +1,9 @@
+//! What the cluster does about replicas that are damaged or lost: by itself, or when an operator accepts the loss.
+//!
+//! The metadata do not know which replicas are healthy, so every decision begins with a survey of them.
+
+pub(crate) mod refill;
+pub mod replacement;
+pub mod revival;
+pub(crate) mod scan;
+pub(crate) mod survey;

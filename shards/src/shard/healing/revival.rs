@@ -1,0 +1,167 @@
+//! Lets partitions go on that have lost their majority: with the best replica that runs, or empty. Any shard.
+//!
+//! The metadata name the replica that stays, and give all others new ids. That replica makes itself the only voter,
+//! and the new ones are filled as in any move (`membership/reassignments.rs`). Records may be lost, so the callers
+//! need an operator's consent, unless [`Stalled::may_lose`] is false.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::{Assignment, Command, Image, NodeId, Outcome, Revival, SubmitError, HEALING_LEVEL};
+use wal::{GroupId, Term};
+
+use super::survey::Survey;
+pub use super::survey::{Condition, Report};
+use crate::shard::membership::{draining, spread::Spread};
+use crate::shard::Broker;
+
+/// An election takes less time. Only a partition that has no majority for so long counts as stalled.
+pub const PATIENCE: Duration = Duration::from_secs(4);
+const PAUSE: Duration = Duration::from_millis(250);
+/// No replica that is given up has had so many elections since the others have heard of one.
+const TERMS_SKIPPED: u64 = 1_000;
+/// Partitions in one command, so that it is never too long.
+const PARTITIONS_MAX: usize = 500;
+
+/// A partition without a majority, and what is left of it.
+#[derive(Clone, Debug)]
+pub struct Stalled {
+    pub topic: Arc<str>,
+    pub number: i32,
+    pub group: GroupId,
+    began: u64,
+    /// Each node that has a replica, with its report if it has answered.
+    pub replicas: Vec<(NodeId, Option<Report>)>,
+    /// The node whose replica stays; none if the partition begins empty.
+    pub keep: Option<NodeId>,
+    /// Whether acknowledged records may be on the other replicas only.
+    pub may_lose: bool,
+}
+
+impl Stalled {
+    /// What is left of a partition without the replica on a node.
+    pub(super) fn of(
+        image: &Image,
+        survey: &Survey,
+        group: GroupId,
+        without: Option<NodeId>,
+    ) -> Option<Stalled> {
+        let found = image.partition_by_group(group)?;
+        let report = |node| survey.report(group, node).filter(|_| Some(node) != without).cloned();
+        let nodes = found.partition.replicas.iter().map(|replica| replica.node);
+        let replicas: Vec<_> = nodes.map(|node| (node, report(node))).collect();
+        let running = replicas.iter().filter_map(|(node, report)| Some((*node, report.as_ref()?)));
+        let running = running.filter(|(_, report)| report.condition != Condition::Offline);
+        let best = running.clone().min_by_key(|(_, it)| (Reverse(it.last_entry), it.condition));
+        // A majority has every acknowledged record. During a move it is not known who has voted.
+        let is_missing_majority = 2 * (replicas.len() - running.count()) > replicas.len();
+        let is_damaged = best.is_some_and(|(_, report)| report.condition != Condition::Whole);
+        Some(Stalled {
+            topic: found.topic.name.clone(),
+            number: found.number,
+            group,
+            began: found.partition.move_began(),
+            keep: best.map(|(node, _)| node),
+            may_lose: is_missing_majority || is_damaged || found.partition.moving.is_some(),
+            replicas,
+        })
+    }
+
+    /// The members that have not answered, other than one that is given up.
+    pub fn silent(&self, image: &Image, without: Option<NodeId>) -> Vec<NodeId> {
+        let silent =
+            self.replicas.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node);
+        silent.filter(|node| Some(*node) != without && image.member(*node).is_some()).collect()
+    }
+
+    fn kept(&self) -> Option<&Report> {
+        self.replicas.iter().find(|(node, _)| Some(*node) == self.keep)?.1.as_ref()
+    }
+
+    /// What a revival does to the partition, for operators.
+    pub fn outcome(&self) -> String {
+        let name = format!("partition {} of topic {}", self.number, self.topic);
+        match self.keep.zip(self.kept()) {
+            None => format!("{name} begins empty, and all its records are lost"),
+            Some((node, report)) if self.may_lose => format!(
+                "{name} goes on with the replica on node {node}, and records from offset {} on may be lost",
+                report.high_watermark
+            ),
+            Some((node, _)) => {
+                format!("{name} goes on with the replica on node {node}, which has every acknowledged record")
+            }
+        }
+    }
+}
+
+/// The partitions among `groups` that have no majority without a node, after `patience` at the latest. `None` if a
+/// node runs a release that cannot say.
+pub async fn stalled(
+    broker: &Broker,
+    mut groups: Vec<GroupId>,
+    without: Option<NodeId>,
+    patience: Duration,
+) -> Option<Vec<Stalled>> {
+    let until = broker.shard().now() + patience;
+    loop {
+        let image = broker.image();
+        let survey = Survey::of(broker, &image, &groups).await;
+        if survey.is_refused {
+            return None;
+        }
+        groups.retain(|group| !survey.has_majority(*group, without, Condition::Unreadable));
+        if groups.is_empty() || broker.shard().now() >= until {
+            let left = |group| Stalled::of(&image, &survey, group, without);
+            return Some(groups.into_iter().filter_map(left).collect());
+        }
+        broker.shard().sleep(PAUSE).await;
+    }
+}
+
+/// Has the partitions go on as [`Stalled::outcome`] says. After an error some of them may do so.
+pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitError> {
+    for some in stalled.chunks(PARTITIONS_MAX) {
+        let image = broker.image();
+        image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
+        let (able, mut spread) = (draining::able(broker, &image), Spread::of(&image));
+        let revival = |it: &Stalled| {
+            let (group, began, keep) = (it.group, it.began, it.kept().map(|report| report.replica));
+            let nodes = if keep.is_none() {
+                new_place(&image, group, &able, &mut spread)
+            } else {
+                Vec::new()
+            };
+            Revival { group, began, keep, nodes }
+        };
+        let partitions = some.iter().map(revival).collect();
+        let reports =
+            some.iter().flat_map(|it| &it.replicas).filter_map(|(_, report)| report.as_ref());
+        let term = reports.map(|report| report.term).fold(image.epochs_max(), Term::max);
+        let command = Command::RevivePartitions { term: Term(term.0 + TERMS_SKIPPED), partitions };
+        let Outcome::Each(results) = broker.submit(command).await? else { continue };
+        for (stalled, _) in some.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+            tracing::warn!("{}", stalled.outcome());
+        }
+        results.into_iter().collect::<Result<(), _>>()?;
+    }
+    Ok(())
+}
+
+/// Where a partition begins empty: on those of its nodes that run, and on others in place of the rest.
+fn new_place(
+    image: &Image,
+    group: GroupId,
+    able: &[NodeId],
+    spread: &mut Spread<'_>,
+) -> Assignment {
+    let wanted =
+        image.partition_by_group(group).map(|it| it.partition.wanted()).unwrap_or_default();
+    let mut nodes: Assignment =
+        wanted.iter().map(|it| it.node).filter(|it| able.contains(it)).collect();
+    while nodes.len() < wanted.len() {
+        let Some(node) = spread.choose(&nodes, able) else { break };
+        nodes.push(node);
+    }
+    nodes
+}

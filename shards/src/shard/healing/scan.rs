@@ -1,0 +1,72 @@
+//! Reads the segments of a shard slowly, again and again, so that damage is found while other replicas can mend it.
+
+use std::time::Duration;
+
+use log::{Offset, ReadError};
+
+use crate::partition::PartitionRef;
+use crate::shard::Broker;
+
+/// What is read at a time.
+const STEP_BYTES: u64 = 256 << 10;
+/// What a step counts for at least, since it opens a file.
+const STEP_MIN_BYTES: u64 = 32 << 10;
+/// A start has other things to read.
+const FIRST_PAUSE: Duration = Duration::from_secs(15);
+/// The pause after a pass is so many times as long as the pass, within these limits.
+const PAUSE_FACTOR: u32 = 100;
+const PAUSE_MIN: Duration = Duration::from_secs(60);
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    let shard = broker.shard();
+    let rate = broker.options().healing.scan_bytes_per_second.div_ceil(shard.count().into());
+    shard.sleep(FIRST_PAUSE).await;
+    while !broker.is_stopping() {
+        let began = shard.now();
+        let mut groups: Vec<_> = broker
+            .partition_table()
+            .partitions()
+            .iter()
+            .map(|it| it.borrow().identity().owner.group)
+            .collect();
+        // A node that is restarted often must not always read the same partitions.
+        let first = shard.wall_ms().unsigned_abs() as usize % groups.len().max(1);
+        groups.rotate_left(first);
+        for partition in groups.into_iter().filter_map(|group| broker.partition(group)) {
+            scan(&broker, &partition, rate).await;
+            shard.yield_now().await;
+        }
+        let took = shard.now().saturating_since(began);
+        shard.sleep((took * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
+}
+
+async fn scan(broker: &Broker, partition: &PartitionRef, rate: u64) {
+    let (mut from, end) = (Offset(0), Offset(partition.borrow().high_watermark()));
+    // Producers may be faster than the scan.
+    while from < end && !broker.is_stopping() {
+        let log = partition.borrow().log().clone();
+        if partition.borrow().failure().is_some() || partition.borrow().is_deleted() {
+            return;
+        }
+        let (next, bytes) = match log.verify(from, STEP_BYTES).await {
+            Ok(Some(read)) => read,
+            // A snapshot may have replaced the log meanwhile.
+            Err(error @ ReadError::Damaged { .. }) if partition.borrow().log().is_same(&log) => {
+                return partition.borrow_mut().note_unreadable(&error);
+            }
+            Err(ReadError::Io(error)) => {
+                return tracing::warn!("the scan for damage cannot read a segment: {error}");
+            }
+            Ok(None) | Err(_) => return,
+        };
+        from = next;
+        broker.stats().count_scanned(bytes);
+        broker
+            .shard()
+            .sleep(Duration::from_secs_f64(bytes.max(STEP_MIN_BYTES) as f64 / rate as f64))
+            .await;
+    }
+}

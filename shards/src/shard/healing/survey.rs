@@ -1,0 +1,239 @@
+//! Asks the nodes of some partitions what their replicas have. Any shard asks, and shard 0 answers for its node.
+//!
+//! ```text
+//! call 10  question: list<group u64>
+//!          answer:   list<{group u64, replica u64, condition u8: 0 whole | 1 unreadable | 2 offline, term u64,
+//!                    term and index of the last entry u64 u64, high watermark i64, bytes u64, trouble str,
+//!                    voters u32, list<node i32 of a voter that runs>}>; only a leader names voters
+//! ```
+//! Numbers are little-endian. A replica that is not open yet is missing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes};
+use metadata::{Image, NodeId};
+use replication::{CallError, Place};
+use wal::{FieldError, Fields, GroupId, Index, ReplicaId, Term};
+
+use crate::shard::{Broker, META_SHARD};
+
+pub(crate) const SURVEY: u16 = 10;
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Groups in one question, and the length of a text in the answer, so that it fits into a call.
+const GROUPS_MAX: usize = 500;
+const TROUBLE_MAX_CHARS: usize = 300;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    #[default]
+    Whole = 0,
+    /// It runs, but some of its records cannot be read.
+    Unreadable = 1,
+    Offline = 2,
+}
+
+/// What one replica says of itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    pub replica: ReplicaId,
+    pub condition: Condition,
+    pub term: Term,
+    /// Of two logs, Raft prefers the one with the higher pair.
+    pub last_entry: (Term, Index),
+    pub high_watermark: i64,
+    pub bytes: u64,
+    /// Why it is not whole, or takes no entries.
+    pub trouble: String,
+    /// 0 unless it leads.
+    pub voters: usize,
+    pub live_voters: Vec<NodeId>,
+}
+
+/// The reports of the replicas that have answered.
+#[derive(Debug, Default)]
+pub struct Survey {
+    reports: BTreeMap<GroupId, BTreeMap<NodeId, Report>>,
+    /// A node runs a release that does not know the question.
+    pub is_refused: bool,
+}
+
+impl Survey {
+    pub async fn of(broker: &Broker, image: &Image, groups: &[GroupId]) -> Survey {
+        let mut asked = BTreeMap::<NodeId, Vec<GroupId>>::new();
+        for found in groups.iter().filter_map(|group| image.partition_by_group(*group)) {
+            let nodes = found.partition.replicas.iter().map(|replica| replica.node);
+            for node in nodes.filter(|node| broker.nodes().is_alive(*node)) {
+                asked.entry(node).or_default().push(found.partition.group);
+            }
+        }
+        let ask = |(node, groups)| (node, broker.shard().spawn(ask(broker.clone(), node, groups)));
+        let mut survey = Survey::default();
+        for (node, asking) in asked.into_iter().map(ask).collect::<Vec<_>>() {
+            let (reports, failure) = asking.await;
+            survey.is_refused |= matches!(failure, Some(CallError::Refused(_)));
+            // The metadata of that node may be older or newer.
+            let is_known = |(group, report): &(GroupId, Report)| {
+                let placed =
+                    image.partition_by_group(*group).and_then(|it| it.partition.replica_on(node));
+                placed.is_some_and(|placed| placed.id == report.replica)
+            };
+            for (group, report) in reports.into_iter().filter(is_known) {
+                survey.reports.entry(group).or_default().insert(node, report);
+            }
+        }
+        survey
+    }
+
+    pub fn report(&self, group: GroupId, node: NodeId) -> Option<&Report> {
+        self.reports.get(&group)?.get(&node)
+    }
+
+    pub fn leader(&self, group: GroupId) -> Option<(NodeId, &Report)> {
+        let leaders = self.reports.get(&group)?.iter().filter(|(_, report)| report.voters > 0);
+        leaders.max_by_key(|(_, report)| report.term).map(|(node, report)| (*node, report))
+    }
+
+    /// Whether a partition has a leader, and a majority of voters that are at least in this condition, without the
+    /// replica on a node.
+    pub fn has_majority(&self, group: GroupId, without: Option<NodeId>, least: Condition) -> bool {
+        let counts = |node: &&NodeId| {
+            Some(**node) != without
+                && self.report(group, **node).is_some_and(|report| report.condition <= least)
+        };
+        self.leader(group).is_some_and(|(_, leader)| {
+            2 * leader.live_voters.iter().filter(counts).count() > leader.voters
+        })
+    }
+}
+
+type Reports = Vec<(GroupId, Report)>;
+
+async fn ask(broker: Broker, node: NodeId, groups: Vec<GroupId>) -> (Reports, Option<CallError>) {
+    let Some(network) = broker.nodes().network().filter(|_| node != broker.node_id()) else {
+        return (reports(&broker, groups).await, None);
+    };
+    let mut all = Vec::new();
+    for some in groups.chunks(GROUPS_MAX) {
+        let mut question = (some.len() as u32).to_le_bytes().to_vec();
+        some.iter().for_each(|group| question.put_u64_le(group.0));
+        match network.call(node, Place::Shard(META_SHARD), SURVEY, question.into(), PATIENCE).await
+        {
+            Ok(answer) => all.extend(decode(&answer).unwrap_or_default()),
+            Err(error) => return (all, Some(error)),
+        }
+    }
+    (all, None)
+}
+
+pub(crate) async fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let groups = Fields::new(question).list(|fields| fields.u64().map(GroupId)).ok()?;
+    let groups = Some(groups).filter(|groups| groups.len() <= GROUPS_MAX)?;
+    Some(encode(&reports(broker, groups).await))
+}
+
+async fn reports(broker: &Broker, groups: Vec<GroupId>) -> Reports {
+    let of_shard = move |broker: Broker| {
+        let (image, offline) = (broker.image(), broker.partition_table().offline());
+        let own = groups.iter().filter(|group| broker.shard_of(**group) == broker.shard().id());
+        let report =
+            |group: &GroupId| Some((*group, report(&broker, &image, *group, offline.get(group))?));
+        std::future::ready(own.filter_map(report).collect::<Reports>())
+    };
+    broker.call_all(of_shard).await.into_iter().flatten().collect()
+}
+
+fn report(
+    broker: &Broker,
+    image: &Image,
+    group: GroupId,
+    offline: Option<&String>,
+) -> Option<Report> {
+    let short = |text: &str| text.chars().take(TROUBLE_MAX_CHARS).collect();
+    if let Some(reason) = offline {
+        let replica = image.partition_by_group(group)?.partition.replica_on(broker.node_id())?.id;
+        let (condition, trouble) = (Condition::Offline, short(reason));
+        return Some(Report { replica, condition, trouble, ..Report::default() });
+    }
+    let (partition, status) = (broker.partition(group)?, broker.groups().status(group)?);
+    let (partition, (last_term, refusal)) = (partition.borrow(), broker.groups().standing(group)?);
+    let membership = broker.groups().membership(group).filter(|_| status.is_leader);
+    // While the membership is joint, it takes two majorities.
+    let voters = membership.filter(|it| it.voters_outgoing.is_empty()).unwrap_or_default().voters;
+    let nodes = voters.iter().filter_map(|id| broker.nodes().node_of(image, group, ReplicaId(*id)));
+    Some(Report {
+        replica: status.replica,
+        condition: partition.unreadable().map_or(Condition::Whole, |_| Condition::Unreadable),
+        term: status.term,
+        last_entry: (last_term, status.last_index),
+        high_watermark: partition.high_watermark(),
+        bytes: partition.log().size_bytes(),
+        trouble: partition.unreadable().or(refusal).map(short).unwrap_or_default(),
+        voters: voters.len(),
+        live_voters: nodes.filter(|node| broker.nodes().is_alive(*node)).collect(),
+    })
+}
+
+fn encode(reports: &Reports) -> Bytes {
+    let mut out = (reports.len() as u32).to_le_bytes().to_vec();
+    for (group, report) in reports {
+        out.put_u64_le(group.0);
+        out.put_u64_le(report.replica.0);
+        out.put_u8(report.condition as u8);
+        let (term, index) = report.last_entry;
+        [report.term.0, term.0, index.0].into_iter().for_each(|number| out.put_u64_le(number));
+        out.put_i64_le(report.high_watermark);
+        out.put_u64_le(report.bytes);
+        out.put_u32_le(report.trouble.len() as u32);
+        out.put_slice(report.trouble.as_bytes());
+        out.put_u32_le(report.voters as u32);
+        out.put_u32_le(report.live_voters.len() as u32);
+        report.live_voters.iter().for_each(|node| out.put_i32_le(node.0));
+    }
+    out.into()
+}
+
+fn decode(answer: &[u8]) -> Result<Reports, FieldError> {
+    Fields::new(answer).list(|fields| {
+        let group = GroupId(fields.u64()?);
+        let report = Report {
+            replica: ReplicaId(fields.u64()?),
+            condition: match fields.u8()? {
+                0 => Condition::Whole,
+                1 => Condition::Unreadable,
+                _ => Condition::Offline,
+            },
+            term: Term(fields.u64()?),
+            last_entry: (Term(fields.u64()?), Index(fields.u64()?)),
+            high_watermark: fields.i64()?,
+            bytes: fields.u64()?,
+            trouble: fields.string()?,
+            voters: fields.u32()? as usize,
+            live_voters: fields.list(|fields| fields.i32().map(NodeId))?,
+        };
+        Ok((group, report))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_majority_counts_voters_that_have_answered_and_are_healthy() {
+        let (group, live_voters) = (GroupId(7), [1, 2, 3].map(NodeId).to_vec());
+        let leader = Report { voters: 3, live_voters, bytes: 9, ..Report::default() };
+        let damaged =
+            Report { condition: Condition::Unreadable, trouble: "bit".into(), ..Report::default() };
+        let reports = vec![(group, leader.clone()), (group, damaged.clone())];
+        assert_eq!(decode(&encode(&reports)), Ok(reports));
+        let reports = [(group, [(NodeId(1), leader), (NodeId(2), damaged)].into())].into();
+        let survey = Survey { reports, is_refused: false };
+        assert!(survey.has_majority(group, Some(NodeId(3)), Condition::Unreadable));
+        assert!(!survey.has_majority(group, Some(NodeId(3)), Condition::Whole));
+        assert!(
+            !survey.has_majority(group, Some(NodeId(2)), Condition::Unreadable),
+            "node 3 is silent"
+        );
+    }
+}

@@ -1,0 +1,69 @@
+//! Partitions that are in fewer racks than they could be, because a rack was down or missing when they were placed.
+//!
+//! A metric counts them. With `rack.repair`, the leader of `__meta` moves their replicas to racks that have been up
+//! for five minutes. That is not the default, since it would undo assignments that an operator has chosen.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::{Assignment, Command, GroupId, Image, NodeId, Partition};
+use rt::Instant;
+
+use super::draining::able;
+use super::spread::{Racks, Spread};
+use crate::shard::Broker;
+
+/// Between two looks at the image.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// For so long a node must have been up before it gets such a replica.
+const SETTLED_AFTER: Duration = Duration::from_secs(300);
+/// Partitions in one command, so that it is never too long.
+const PARTITIONS_MAX: usize = 1_000;
+
+fn nodes_of(partition: &Partition) -> Assignment {
+    partition.wanted().iter().map(|replica| replica.node).collect()
+}
+
+/// The partitions that could be in more racks.
+pub(crate) fn concentrated(image: &Image) -> impl Iterator<Item = &Partition> {
+    let racks = Racks::of(image);
+    let all = racks.count(&image.staying().map(|broker| broker.id).collect::<Vec<_>>());
+    let has_racks = !racks.is_empty();
+    let partitions = image.topics().filter(move |_| has_racks).flat_map(|topic| &topic.partitions);
+    partitions.filter(move |partition| {
+        let nodes = nodes_of(partition);
+        racks.count(&nodes) < nodes.len().min(all)
+    })
+}
+
+/// Runs on shard 0 for as long as it lives.
+pub(crate) async fn follow(broker: Broker) {
+    let mut up_since = BTreeMap::<NodeId, Instant>::new();
+    loop {
+        broker.shard().sleep(INTERVAL).await;
+        let (image, now) = (broker.image(), broker.shard().now());
+        let since = |node| (node, up_since.get(&node).copied().unwrap_or(now));
+        up_since = able(&broker, &image).into_iter().map(since).collect();
+        if !super::decides(&broker) {
+            continue;
+        }
+        let settled =
+            up_since.iter().filter(|(_, since)| now.saturating_since(**since) >= SETTLED_AFTER);
+        let partitions = repairs(&image, &settled.map(|(node, _)| *node).collect::<Vec<_>>());
+        let count = partitions.len();
+        if count > 0 && broker.submit(Command::MoveReplicas { partitions }).await.is_ok() {
+            tracing::info!("{count} partitions get replicas in racks that have none of them");
+        }
+    }
+}
+
+fn repairs(image: &Image, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
+    let mut spread = None;
+    let repair = |partition: &Partition| {
+        let mut nodes = nodes_of(partition);
+        let spread = spread.get_or_insert_with(|| Spread::of(image));
+        spread.widen(&mut nodes, able).then_some((partition.group, nodes))
+    };
+    let resting = concentrated(image).filter(|partition| partition.moving.is_none());
+    resting.filter_map(repair).take(PARTITIONS_MAX).collect()
+}
