@@ -3,22 +3,25 @@
 //! ever had; only then may that replica exist.
 //!
 //! So a node that has lost its data folder is never taken for the one that it was: the replica that has
-//! voted and acknowledged entries is gone, and the new one would not know of them.
+//! voted and acknowledged entries is gone, and the new one would not know of them. It can only ask for that
+//! member to be given up (`shards::replacement`).
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use founding::{Address, Body, Message, Peer, Sender};
+use founding::{Address, Body, Message, Peer, Replaces, Sender};
 use replication::{AskError, ConnectError, Network, Refusal};
 use rt::local::oneshot;
 use rt::{Instant, Shard};
 use shards::config::PeerOptions;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
-    Command, Endpoint, Image, MetaError, SubmitError, META_GROUP, RAFT_ENDPOINT,
+    Command, Endpoint, Image, MetaError, StandByStep, SubmitError, HEALING_LEVEL, META_GROUP,
+    RAFT_ENDPOINT,
 };
 use shards::nodes::raft_address;
 use shards::removal::has_member;
+use shards::replacement::{self, ReplaceError};
 use shards::Broker;
 use uuid::Uuid;
 use wal::{NodeId, ReplicaId};
@@ -30,6 +33,8 @@ use crate::places::Contacts;
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 /// Between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The same while this node waits to replace a member. Each question makes the cluster look at its replicas.
+const REPLACEMENT_PAUSE: Duration = Duration::from_secs(1);
 /// When the log first says why the node waits, and how often it does then.
 const FIRST_REPORT: Duration = Duration::from_secs(5);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,28 +61,55 @@ pub struct Admitted {
     pub members: Vec<Peer>,
 }
 
+/// What a new node asks for, besides being admitted.
+#[derive(Clone, Copy)]
+pub struct Wish {
+    pub replaces: Replaces,
+    pub stands_by: bool,
+}
+
+impl Wish {
+    /// Older releases know only the plain question, so the other one is asked only if it makes a difference.
+    fn question(self, is_taken: bool) -> Body {
+        let Wish { replaces, stands_by } = self;
+        match stands_by || is_taken && replaces != Replaces::Nobody {
+            true => Body::Apply { replaces, stands_by },
+            false => Body::Admit,
+        }
+    }
+}
+
 /// Asks the other nodes, one after the other, until one says that the cluster has admitted this one.
 pub async fn ask(
     shard: &Shard,
     network: &Network,
     contacts: &Contacts,
-    question: Message,
+    (mut question, wish): (Message, Wish),
     waiting: &Reason,
 ) -> Result<Admitted, FormationError> {
     let own = question.from.node;
     // The first round often comes too early.
     let mut report_at = shard.now() + FIRST_REPORT;
     let mut taken = Taken::default();
+    question.body = wish.question(false);
     loop {
-        let mut reasons = Vec::new();
+        let (mut reasons, mut waits) = (Vec::new(), None);
         for address in &contacts.all() {
             let reason = match network.ask(address, question.encode(), ASK_LIMIT).await {
                 Ok(reply) => match Message::decode(&reply.body).map(|message| message.body) {
                     Ok(Body::Admitted { replica, members }) => {
                         return Ok(Admitted { replica, members });
                     }
+                    Ok(Body::Waits { reason }) => {
+                        (waits, taken) = (Some(reason), Taken::default());
+                        break;
+                    }
                     Ok(Body::OtherUuid { node, .. }) if node == own => {
-                        return Err(FormationError::Taken(own));
+                        question.body = wish.question(true);
+                        if question.body == Body::Admit || taken.is_certain(shard) {
+                            return Err(FormationError::Taken(own));
+                        }
+                        "it knows this id with another data folder".to_owned()
                     }
                     Ok(_) => "it is no member".to_owned(),
                     Err(error) => error.to_string(),
@@ -89,16 +121,23 @@ pub async fn ask(
             };
             reasons.push(format!("{address}: {reason}"));
         }
-        let text = format!(
-            "the cluster has not admitted this node yet: a majority of its members must run ({})",
-            reasons.join("; ")
-        );
+        let pause = if waits.is_some() { REPLACEMENT_PAUSE } else { PAUSE };
+        let text = match waits {
+            Some(reason) => format!(
+                "the cluster knows node {own} with another data folder, and this node waits to take its place: {}",
+                reason.replace(|it: char| it.is_control() && it != '\n', " ")
+            ),
+            None => format!(
+                "the cluster has not admitted this node yet: a majority of its members must run ({})",
+                reasons.join("; ")
+            ),
+        };
         if shard.now() >= report_at {
             report_at = shard.now() + REPORT_INTERVAL;
             tracing::warn!("{text}");
         }
         waiting.set(text);
-        shard.sleep(PAUSE).await;
+        shard.sleep(pause).await;
     }
 }
 
@@ -115,11 +154,11 @@ pub fn is_too_old(error: &AskError) -> bool {
 /// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
 pub async fn answer(
     broker: Broker,
-    from: Sender,
+    (from, wish): (Sender, Wish),
     mut answer: Message,
     asker: oneshot::Sender<Option<Bytes>>,
 ) {
-    let body = admit(&broker, &from).await;
+    let body = admit(&broker, &from, wish).await;
     let encoded = body.map(|body| {
         answer.body = body;
         answer.encode()
@@ -128,7 +167,7 @@ pub async fn answer(
     let _ = asker.send(encoded);
 }
 
-async fn admit(broker: &Broker, from: &Sender) -> Option<Body> {
+async fn admit(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
     let (node, node_uuid) = (from.node, from.uuid);
     let known = broker.image().member(node).is_some_and(|member| member.uuid == node_uuid);
     // Without a leader the metadata may be old, and the sender may be the one that leads.
@@ -144,7 +183,14 @@ async fn admit(broker: &Broker, from: &Sender) -> Option<Body> {
         };
     }
     if !known {
-        match broker.submit(Command::AdmitNode { node, node_uuid }).await {
+        if let Some(refusal) = make_room(broker, from, wish).await {
+            return Some(refusal);
+        }
+        let command = match wish.stands_by && broker.image().format_level() >= HEALING_LEVEL {
+            true => Command::StandBy { node, node_uuid, step: StandByStep::Admit },
+            false => Command::AdmitNode { node, node_uuid },
+        };
+        match broker.submit(command).await {
             Ok(_) => tracing::info!("Node {node} is admitted to the cluster"),
             Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => tracing::warn!(
                 "node {node} is not admitted: a member with this id has another data folder; remove the \
@@ -163,6 +209,30 @@ async fn admit(broker: &Broker, from: &Sender) -> Option<Body> {
     note_place(broker, from);
     register(broker, from).await?;
     Some(Body::Admitted { replica: member.replica, members: members(broker) })
+}
+
+/// Gives up the member that has the id of a new node, if that is allowed. Otherwise returns the answer.
+async fn make_room(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
+    let (node, image) = (from.node, broker.image());
+    let known = image.member(node).filter(|_| broker.replaces_nodes())?.uuid;
+    let is_meant = match wish.replaces {
+        Replaces::Nobody => false,
+        Replaces::AtSameAddress => address_of(broker, &image, node).is_some_and(|old| {
+            (&old.host, old.raft_port) == (&from.address.host, from.address.raft_port)
+        }),
+        Replaces::Anywhere => true,
+    };
+    // Two nodes that run with one id are a mistake. The second one must not wait for the first one's next restart.
+    if !is_meant || broker.nodes().is_alive(node) {
+        return Some(Body::OtherUuid { node, known });
+    }
+    match replacement::allow(broker, node).await {
+        // Another member was faster.
+        Ok(()) | Err(ReplaceError::Submit(SubmitError::Refused(MetaError::UnknownBroker(_)))) => {
+            None
+        }
+        Err(error) => Some(Body::Waits { reason: error.to_string() }),
+    }
 }
 
 /// The list names the founders, and need not change when one of them is replaced. So a node that has come later is

@@ -8,28 +8,29 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use founding::{
-    Address, Body, Cluster, Config, Decision, Effects, Founders, Founding, Level, Message, Stored,
-    TICK,
+    Address, Body, Cluster, Config, Decision, Effects, Founders, Founding, Level, Message,
+    Replaces, Stored, TICK,
 };
-use replication::{AskError, Identity, LocalFuture, Network, NodeUuid};
+use replication::{AskError, ConnectError, Identity, LocalFuture, Network, NodeUuid, Refusal};
 use rt::local::{channel, oneshot};
 use rt::{Dir, Shard};
+use shards::config::PeerOptions;
 use shards::connections::orders::Order;
 use shards::connections::waiting::Reason;
 use shards::nodes::raft_address;
 use shards::orders::Outcome;
 use shards::Broker;
-use thiserror::Error;
 use wal::NodeId;
 
-use crate::admission::{self, Admitted, Taken};
+use crate::admission::{self, Admitted, Taken, Wish};
 use crate::census::{Census, Reading};
+pub use crate::formation_error::FormationError;
+use crate::growth;
 use crate::places::Places;
 use crate::signs::Signs;
 
@@ -45,52 +46,12 @@ const LISTEN_TIME: Duration = Duration::from_secs(2);
 const TELL_TICKS: u8 = 10;
 /// How often a member looks for others that it does not reach.
 const LOOK_TICKS: u8 = 10;
+/// For how long a node that is called by members waits until one of them says where it is.
+const GREETING_LIMIT: Duration = Duration::from_secs(3);
+/// How messages name the member that has greeted this node.
+const CALLER: &str = "a member that knows this node";
 /// For how long a node that has joined, and has no metadata yet, asks again where the members are.
 const REMINDER_LIMIT: Duration = Duration::from_secs(10);
-
-/// Why the node belongs to no cluster.
-#[derive(Debug, Error)]
-pub enum FormationError {
-    #[error("the file `{FILE}` of the data folder: {0}")]
-    File(#[from] io::Error),
-    #[error(
-        "the file `{FILE}` of the data folder is damaged ({0}); restore the folder from a backup of the \
-         same node, or start with an empty one"
-    )]
-    Damaged(String),
-    #[error(transparent)]
-    Start(#[from] founding::StartError),
-    #[error("the gossip address {0} (UDP) cannot be bound: {1}; choose another gossip.bind")]
-    GossipPort(SocketAddr, io::Error),
-    #[error("retry_join: {0}")]
-    Provider(String),
-    #[error("the Raft port {0} cannot be bound: {1}; choose another kafka_port, or raft_port in [[peers]]")]
-    RaftPort(u16, io::Error),
-    #[error(
-        "node {0} is a member of the cluster already, with another data folder than this one: start it \
-         with that folder, give this node a node_id that was never used, or remove the old node {0} from \
-         the cluster first (`chronik-server cluster remove {0} --replace`)"
-    )]
-    Taken(NodeId),
-    #[error(
-        "this data folder belongs to a broker that stands alone, and this version cannot make it a \
-         member of a cluster: start with an empty folder, or without bootstrap, join and [[peers]]"
-    )]
-    Alone,
-    #[error(
-        "node {0} belongs to a cluster that knows this node, so this node founds no other one: if it has lost \
-         its data folder, remove it from the cluster (`chronik-server cluster remove --replace`), and start it with \
-         `join` instead of `bootstrap`"
-    )]
-    KnownTo(NodeId),
-    #[error("this node belongs to no cluster after {0:?}, which is bootstrap_timeout_ms: {1}")]
-    TimedOut(Duration, String),
-    #[error(
-        "this data folder belongs to a member of the cluster {0}: set bootstrap, join or [[peers]] as \
-         at its first start"
-    )]
-    Member(String),
-}
 
 /// Takes the answer to a question; none refuses it.
 type Asker = oneshot::Sender<Option<Bytes>>;
@@ -104,6 +65,8 @@ pub enum Input {
     Taken,
     /// A member of a cluster calls this node.
     Member(NodeId),
+    /// A listed node serves clients, and has no Raft port.
+    StandsAlone(NodeId),
     /// A node is at this address; `None` for this one.
     Heard(String, Option<(NodeId, NodeUuid)>),
     /// A question to this address has failed.
@@ -133,6 +96,13 @@ pub struct Formed {
     pub admitted: Option<Admitted>,
 }
 
+impl Formed {
+    fn new(cluster: Cluster, mut question: Message, admitted: Option<Admitted>) -> Formed {
+        question.from.cluster = Some(cluster.reference());
+        Formed { cluster, question, admitted }
+    }
+}
+
 /// Takes the questions of other nodes.
 #[derive(Clone)]
 pub struct Inbox {
@@ -158,27 +128,52 @@ impl replication::Founding for Inbox {
 }
 
 /// A node that founds a cluster alone has nobody to ask whether it did so before, with a disk that it has lost.
-/// The other nodes of that cluster still look for it, so it listens to them first.
+/// The other nodes of that cluster still look for it, so it listens to them first. Returns whether one has greeted it.
 async fn listen(
     shard: &Shard,
-    inbox: &Inbox,
-    inputs: &mut channel::Receiver<Input>,
-) -> Result<(), FormationError> {
-    let (until, mut kept) = (shard.now() + LISTEN_TIME, Vec::new());
+    (inbox, inputs): (&Inbox, &mut Inputs),
+    (own, wish): (NodeId, Wish),
+) -> Result<bool, FormationError> {
+    let (mut until, mut kept, mut caller) = (shard.now() + LISTEN_TIME, Vec::new(), None);
+    let mut is_greeted = false;
     while let rt::Either::Left(Some(input)) =
         rt::either(inputs.recv(), shard.sleep_until(until)).await
     {
         match input {
-            Input::Member(node) => return Err(FormationError::KnownTo(node)),
+            Input::Member(node) if wish.replaces == Replaces::Nobody => {
+                return Err(FormationError::KnownTo(node))
+            }
+            Input::Member(node) if caller.is_none() => {
+                (caller, until) = (Some(node), shard.now() + GREETING_LIMIT)
+            }
+            Input::Question(message, _) if is_greeting(&message, own) => {
+                is_greeted = true;
+                kept.push(Input::Found(CALLER, [address_of(&message)].into()));
+            }
             // These get no answer: their senders repeat them.
-            Input::Question(..) | Input::Order(..) => {}
+            Input::Question(..) | Input::Order(..) | Input::Member(_) => {}
             // Methods of discovery report each finding only once.
             other => kept.push(other),
         }
     }
+    if let Some(node) = caller.filter(|_| !is_greeted) {
+        return Err(FormationError::KnownTo(node));
+    }
     // The channel is empty now, so they keep their order.
     kept.into_iter().for_each(|input| inbox.send(input));
-    Ok(())
+    Ok(is_greeted)
+}
+
+/// Whether a member of a cluster looks for this node, as for a member that it has lost.
+fn is_greeting(message: &Message, own: NodeId) -> bool {
+    message.body == Body::Hello
+        && message.from.cluster.is_some()
+        && message.to == own
+        && message.from.node != own
+}
+
+fn address_of(message: &Message) -> String {
+    raft_address(&message.from.address.host, message.from.address.raft_port)
 }
 
 impl Inbox {
@@ -253,6 +248,9 @@ pub struct Knowledge {
     pub places: Places,
     /// A member that has metadata needs nobody to tell it where the others are.
     pub has_metadata: bool,
+    pub wish: Wish,
+    /// The node gives up if another one has its id, and tries again with another.
+    pub may_change_id: bool,
 }
 
 /// Talks to the other nodes until this one belongs to a cluster, however long that takes, and answers
@@ -265,33 +263,33 @@ pub async fn form(
     (inbox, mut inputs): (Inbox, Inputs),
     reason: &Reason,
 ) -> Result<Formed, FormationError> {
-    let Knowledge { config, stored, places, has_metadata } = knowledge;
-    if founds_alone(&config) && stored.is_none() {
-        listen(shard, &inbox, &mut inputs).await?;
+    let Knowledge { mut config, stored, places, has_metadata, wish, may_change_id } = knowledge;
+    let is_new = stored.is_none();
+    if founds_alone(&config)
+        && is_new
+        && listen(shard, (&inbox, &mut inputs), (config.node, wish)).await?
+    {
+        config.founders = Founders::Others;
     }
     let (own, uuid, founders) = (config.node, config.uuid, config.founders);
-    let addresses = listed_addresses(&config);
-    let contacts = places.contacts();
-    contacts.add(addresses.values().cloned());
+    let (listed, contacts) = (listed_others(&config), places.contacts());
+    contacts.add(listed.values().map(|peer| raft_address(&peer.host, peer.raft_port)));
     let known = stored.as_ref().and_then(Stored::cluster);
     let joined = known.filter(|cluster| !cluster.names(own, uuid)).cloned();
     let census = Census::new((own, NodeUuid(uuid.into_bytes())), places.own().to_owned());
-    let signs = Signs::new(shard.now(), stored.is_none() && !founds_alone(&config));
+    let signs = Signs::new(shard.now(), is_new && !founds_alone(&config));
     let (mut machine, effects) = Founding::start(config, stored)?;
     machine.set_barred(signs.bar_founding(shard.now()));
     let question = machine.message(own, Body::Admit);
-    let formed = |cluster: Cluster, admitted| {
-        let mut question = question.clone();
-        question.from.cluster = Some(cluster.reference());
-        Formed { cluster, question, admitted }
-    };
+    let formed = |cluster, admitted| Formed::new(cluster, question.clone(), admitted);
     let (decided, decision) = rt::oneshot();
     let driver = Driver {
         node: own,
         shard: shard.clone(),
         data: data.clone(),
         network: network.clone(),
-        addresses,
+        listed,
+        may_change_id: may_change_id && is_new,
         places,
         census,
         hellos: Rc::default(),
@@ -311,7 +309,7 @@ pub async fn form(
             return Ok(formed(cluster, None));
         }
         contacts.add(addresses_of(&cluster));
-        let reminded = admission::ask(shard, network, &contacts, question.clone(), reason);
+        let reminded = admission::ask(shard, network, &contacts, (question.clone(), wish), reason);
         // The members may need this one to decide anything.
         let reminded = shard.timeout(REMINDER_LIMIT, reminded).await.ok().transpose()?;
         return Ok(formed(cluster, reminded));
@@ -321,19 +319,20 @@ pub async fn form(
         Decision::Join { cluster, .. } => {
             tracing::info!("The cluster {} exists: node {own} joins it", cluster.nodes());
             contacts.add(addresses_of(&cluster));
-            let question = question.clone();
+            let question = (question.clone(), wish);
             let admitted = admission::ask(shard, network, &contacts, question, reason).await?;
             Ok(formed(cluster, Some(admitted)))
         }
     }
 }
 
-/// The Raft addresses of the other nodes in the list.
-fn listed_addresses(config: &Config) -> BTreeMap<NodeId, String> {
-    let others = config.peers.iter().filter(|peer| peer.node != config.node);
-    others
-        .map(|peer| (peer.node, raft_address(&peer.address.host, peer.address.raft_port)))
-        .collect()
+/// The other nodes in the list.
+fn listed_others(config: &Config) -> BTreeMap<NodeId, PeerOptions> {
+    let others = config.peers.iter().filter(|peer| peer.node != config.node).cloned();
+    let options = |founding::Peer { node, address: Address { host, kafka_port, raft_port } }| {
+        (node, PeerOptions { node, host, kafka_port, raft_port })
+    };
+    others.map(options).collect()
 }
 
 fn founds_alone(config: &Config) -> bool {
@@ -356,8 +355,9 @@ pub struct Driver {
     pub shard: Shard,
     data: Dir,
     pub network: Network,
-    /// Of the listed nodes.
-    addresses: BTreeMap<NodeId, String>,
+    listed: BTreeMap<NodeId, PeerOptions>,
+    /// Until it has promised anything.
+    may_change_id: bool,
     /// Of nodes that are not listed.
     pub places: Places,
     /// Empty unless the service records say who founds the cluster.
@@ -402,6 +402,12 @@ impl Driver {
                 return;
             }
             effects = match rt::either(inputs.recv(), self.shard.sleep_until(tick_at)).await {
+                rt::Either::Left(Some(Input::Failed(_, error)))
+                    if self.may_change_id && has_same_id(&error) =>
+                {
+                    // It ends here, because a vote would make the id final.
+                    return self.give_up(FormationError::IdInUse(self.node));
+                }
                 rt::Either::Left(Some(input)) => self.take(input, &mut machine, &mut asker),
                 rt::Either::Left(None) => return,
                 rt::Either::Right(()) => {
@@ -426,40 +432,82 @@ impl Driver {
         }
     }
 
-    fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
-        match &input {
-            Input::Member(node) => self.signs.called_by(*node, self.shard.now()),
-            Input::Taken => self.signs.refused(self.shard.now()),
-            Input::Failed(_, error) if admission::is_too_old(error) => {
-                self.signs.refused(self.shard.now())
+    fn give_up(&mut self, error: FormationError) {
+        if let Some(decided) = self.decided.take() {
+            let _ = decided.send(Err(error));
+        }
+    }
+
+    /// Takes note of what an input says about a cluster that may exist already.
+    fn look_for_signs(&mut self, input: &Input) {
+        let now = self.shard.now();
+        match input {
+            Input::Member(node) => self.signs.called_by(*node, now),
+            Input::Taken => self.signs.refused(now),
+            Input::StandsAlone(node) => self.signs.stands_alone(*node),
+            Input::Heard(_, Some((node, _))) => self.signs.answered(*node),
+            Input::Failed(_, error) if admission::is_too_old(error) => self.signs.refused(now),
+            Input::Failed(address, AskError::Connect(error)) if error.is_refused_by_machine() => {
+                let is_there =
+                    |peer: &&PeerOptions| raft_address(&peer.host, peer.raft_port) == *address;
+                let peer = self.listed.values().find(is_there).filter(|_| self.decided.is_some());
+                let Some(peer) = peer.cloned() else { return };
+                let (shard, inbox) = (self.shard.clone(), self.inbox.clone());
+                let looking = async move {
+                    if growth::serves(&shard, &peer).await {
+                        inbox.send(Input::StandsAlone(peer.node));
+                    }
+                };
+                self.shard.spawn(looking).detach();
             }
             _ => {}
         }
+    }
+
+    /// Has the metadata decide about a node that asks to be admitted.
+    fn admit(&self, message: Message, machine: &Founding, sender: Asker) {
+        let wish = match message.body {
+            Body::Apply { replaces, stands_by } => Wish { replaces, stands_by },
+            _ => Wish { replaces: Replaces::Nobody, stands_by: false },
+        };
+        let answer = machine.message(message.from.node, Body::Admit);
+        if let Some(broker) = self.broker.clone() {
+            self.shard
+                .spawn(admission::answer(broker, (message.from, wish), answer, sender))
+                .detach();
+        }
+    }
+
+    fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
+        self.look_for_signs(&input);
         machine.set_barred(self.signs.bar_founding(self.shard.now()));
         match input {
             Input::Answer(message) => return machine.receive(message),
-            Input::Question(Message { from, body: Body::Admit, .. }, sender) => {
-                let answer = machine.message(from.node, Body::Admit);
-                if let Some(broker) = self.broker.clone() {
-                    self.shard.spawn(admission::answer(broker, from, answer, sender)).detach();
-                }
+            Input::Question(
+                message @ Message { body: Body::Admit | Body::Apply { .. }, .. },
+                sender,
+            ) => {
+                self.admit(message, machine, sender);
             }
             Input::Question(message, sender) => {
                 self.places.called(&message.from, self.shard.now());
+                if is_greeting(&message, self.node) {
+                    self.note_found();
+                    if self.decided.is_some() && machine.only_join() {
+                        self.places.found(CALLER, [address_of(&message)].into());
+                    }
+                }
                 *asker = Some(sender);
                 return machine.receive(message);
             }
             Input::Taken if self.taken.is_certain(&self.shard) => {
-                if let Some(decided) = self.decided.take() {
-                    let _ = decided.send(Err(FormationError::Taken(self.node)));
-                }
+                self.give_up(FormationError::Taken(self.node))
             }
-            Input::Member(node) if machine.is_held() => {
-                if let Some(decided) = self.decided.take() {
-                    let _ = decided.send(Err(FormationError::KnownTo(node)));
-                }
+            // A greeting may follow.
+            Input::Member(node) if machine.is_held() && self.taken.is_certain(&self.shard) => {
+                self.give_up(FormationError::KnownTo(node));
             }
-            Input::Taken | Input::Member(_) => {}
+            Input::Taken | Input::Member(_) | Input::StandsAlone(_) => {}
             Input::Order(order, sender) => return self.obey(order, machine, sender),
             Input::Heard(place, node) => {
                 self.census.answered(&place, node, self.shard.now());
@@ -526,7 +574,8 @@ impl Driver {
         }
     }
 
-    /// Members say no hello any more. One that is not reached may have moved.
+    /// Members say no hello any more. One that is not reached may have moved, or have lost its data folder and with it
+    /// the addresses of the others.
     fn look_for_members(&mut self, machine: &Founding) {
         let Some(broker) = &self.broker else { return };
         self.until_look = self.until_look.saturating_sub(1);
@@ -536,6 +585,13 @@ impl Driver {
         self.until_look = LOOK_TICKS;
         let hello = machine.message(self.node, Body::Hello).encode();
         let places = self.places.unreached(|node| broker.nodes().is_alive(node));
+        let image = broker.image();
+        let is_lost = |node| image.member(node).is_some() && !broker.nodes().is_alive(node);
+        for peer in broker.nodes().peers(&image).into_iter().filter(|peer| is_lost(peer.node)) {
+            if broker.replaces_nodes() {
+                self.ask(peer.address, machine.message(peer.node, Body::Hello).encode());
+            }
+        }
         self.greet(places, &hello);
     }
 
@@ -548,6 +604,9 @@ impl Driver {
     /// Who belongs to the cluster is a matter of its metadata once there are some.
     fn note_members(&self, machine: &mut Founding) {
         let Some(image) = self.broker.as_ref().map(Broker::image) else { return };
+        if self.broker.as_ref().is_some_and(Broker::replaces_nodes) {
+            machine.welcome_successors();
+        }
         if image.is_founded() {
             machine.set_members(image.members().map(|it| (it.node, it.uuid)).collect());
         }
@@ -556,6 +615,7 @@ impl Driver {
     async fn carry_out(&mut self, effects: Effects, asker: Option<Asker>) -> io::Result<()> {
         let Effects { persist, reply, send, hello, log, decision } = effects;
         if let Some(stored) = persist {
+            self.may_change_id = false;
             self.data.replace(FILE, &stored.encode()).await?;
         }
         if let Some(asker) = asker {
@@ -563,10 +623,10 @@ impl Driver {
             let _ = asker.send(reply.map(|reply| reply.encode()));
         }
         for (node, message) in send {
-            if let Some(address) =
-                self.addresses.get(&node).or_else(|| self.places.address_of(node))
-            {
-                self.ask(address.clone(), message.encode());
+            let listed =
+                self.listed.get(&node).map(|peer| raft_address(&peer.host, peer.raft_port));
+            if let Some(address) = listed.or_else(|| self.places.address_of(node).cloned()) {
+                self.ask(address, message.encode());
             }
         }
         if let Some(hello) = hello {
@@ -635,6 +695,10 @@ impl Driver {
             }
         }
     }
+}
+
+fn has_same_id(error: &AskError) -> bool {
+    matches!(error, AskError::Connect(ConnectError::Refused { refusal: Refusal::SameId, .. }))
 }
 
 /// The network's part of the same node, on any shard.

@@ -9,10 +9,13 @@
 
 mod admission;
 mod alone;
+mod aside;
 mod census;
 mod discovery;
 mod faults;
 mod formation;
+mod formation_error;
+mod growth;
 mod identity;
 mod level;
 mod membership;
@@ -225,6 +228,9 @@ async fn prepare(
     data: &Dir,
     options: &Options,
 ) -> Result<(Prepared, String), StartError> {
+    if options.cluster.is_some() {
+        aside::set_aside(data).await?;
+    }
     let layout = Layout::open(shard, data, shard.count()).await?;
     let node_uuid = Uuid::from_bytes(layout.node);
     let node_id = options.settings.node().0;
@@ -268,7 +274,8 @@ async fn migrate(
     flush: Flush,
 ) -> Result<Layout, StartError> {
     // A start that is refused anyway leaves the folder to the old release.
-    if options.cluster.is_some() && identity.founded && needs_migration(data, &layout).await? {
+    let is_refused = options.cluster.as_ref().is_some_and(|cluster| !growth::is_wanted(cluster));
+    if is_refused && identity.founded && needs_migration(data, &layout).await? {
         return Err(FormationError::Alone.into());
     }
     let (node, uuid) = (NodeId(identity.node_id), identity.node_uuid);
@@ -303,7 +310,9 @@ async fn start_shard(
         founded: prepared.identity.founded,
         membership,
     };
-    Ok(lifecycle::start(start).await?)
+    let broker = lifecycle::start(start).await?;
+    broker.use_format_level(prepared.identity.format_level);
+    Ok(broker)
 }
 
 /// Logs the result of reading the write-ahead log.

@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use founding::{Address, Cluster, ConfigError, Founders, Message, Peer, PeerSet, Stored};
+use founding::{Address, Cluster, ConfigError, Founders, Message, Peer, PeerSet, Replaces, Stored};
 use replication::{ClusterId, Network, NodeUuid};
 use rt::{Dir, Shard};
 use shards::config::{Bootstrap, ClusterOptions, Options, PeerOptions, ReplicationOptions};
@@ -12,11 +12,12 @@ use shards::metadata::{Endpoint, Member, NodeId, META_OWNER, RAFT_ENDPOINT};
 use shards::nodes::{founding_replica, raft_address, Membership};
 use uuid::Uuid;
 
+use crate::admission::Wish;
 use crate::discovery::{Finder, Own};
 use crate::formation::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
 use crate::identity::Identity;
 use crate::places::{Places, Search, JOIN};
-use crate::{Prepared, StartError};
+use crate::{aside, growth, Prepared, StartError};
 
 /// What shard 0 has before it serves.
 pub struct Joined {
@@ -46,10 +47,13 @@ pub async fn join(
         };
     };
     if prepared.identity.founded && known.is_none() {
-        return Err(FormationError::Alone.into());
+        if !growth::is_wanted(cluster) {
+            return Err(FormationError::Alone.into());
+        }
+        growth::check_folder(shard, data, &prepared.layout).await?;
     }
     let channel = (inbox.clone(), inputs);
-    let finding = find(shard, data, options, &prepared.identity, stored, reason, channel);
+    let finding = find(shard, data, options, &mut prepared.identity, stored, reason, channel);
     let finding = Box::pin(finding);
     let (formed, network) = match cluster.founding_limit {
         None => finding.await?,
@@ -68,6 +72,7 @@ pub async fn join(
         identity.store(data).await?;
         inbox.joined().await;
     }
+    aside::note_joined(data).await?;
     prepared.cluster = Some(formed.cluster);
     Ok(Some(Joined { network, inbox, question: formed.question }))
 }
@@ -77,8 +82,8 @@ async fn find(
     shard: &Shard,
     data: &Dir,
     options: &Options,
-    identity: &Identity,
-    stored: Option<Stored>,
+    identity: &mut Identity,
+    mut stored: Option<Stored>,
     reason: &Reason,
     channel: (Inbox, Inputs),
 ) -> Result<(Formed, Network), StartError> {
@@ -99,11 +104,17 @@ async fn find(
         None => None,
     };
     let places = places(&own, cluster, finder.as_ref());
+    let wish = wish(options, known.is_none() && aside::rejoins(data).await?);
+    let founders = founders_of(cluster, finder.as_ref());
     let config = founding::Config {
         cluster_name: cluster.name.clone(),
         node,
         uuid: identity.node_uuid,
-        founders: founders_of(cluster, finder.as_ref()),
+        founders: if wish.stands_by && founders != Founders::Listed {
+            Founders::Others
+        } else {
+            founders
+        },
         manual: cluster.bootstrap == Bootstrap::Manual,
         peers: cluster.peers.iter().map(listed).collect(),
         gaps: places.gaps(shard.now()),
@@ -112,18 +123,39 @@ async fn find(
     config.check().map_err(wrong)?;
     known.iter().for_each(|known| warn_of_newcomers(known, &config));
     let inbox = channel.0.clone();
-    let cluster_id = known.map(|known| known.id);
+    let grows = identity.founded && known.is_none();
+    let cluster_id = known.map(|known| known.id).or(grows.then_some(identity.cluster_id));
     if cluster_id.is_some() {
         inbox.note_member();
     }
     let network = open_network(shard, options, identity, cluster_id, Some(&inbox))?;
-    let knowledge = Knowledge { config, stored, places, has_metadata: identity.founded };
+    if grows {
+        Box::pin(growth::begin((shard, data, &network), (cluster, &config), identity)).await?;
+        stored = formation::stored(data).await?;
+    }
+    let (has_metadata, may_change_id) = (identity.founded, options.healing.may_change_id);
+    let knowledge = Knowledge { config, stored, places, has_metadata, wish, may_change_id };
     if let Some(finder) = finder {
         shard.spawn(finder.watch(shard.clone(), network.clone(), inbox)).detach();
     }
     let forming = Box::pin(formation::form(shard, data, &network, knowledge, channel, reason));
-    let formed = forming.await?;
-    Ok((formed, network))
+    match forming.await {
+        Err(FormationError::Taken(node))
+            if may_change_id && formation::stored(data).await?.is_none() =>
+        {
+            Err(FormationError::IdInUse(node).into())
+        }
+        formed => Ok((formed?, network)),
+    }
+}
+
+fn wish(options: &Options, stands_by: bool) -> Wish {
+    let replaces = match options.healing {
+        healing if !healing.replace_nodes => Replaces::Nobody,
+        healing if healing.may_change_id => Replaces::AtSameAddress,
+        _ => Replaces::Anywhere,
+    };
+    Wish { replaces, stands_by }
 }
 
 fn founders_of(cluster: &ClusterOptions, finder: Option<&Finder>) -> Founders {
@@ -161,7 +193,7 @@ fn warn_of_newcomers(cluster: &Cluster, config: &founding::Config) {
     let newcomers: PeerSet = listed.iter().filter(|node| !founders.contains(*node)).collect();
     // A node that has joined without a list has one with only itself.
     let has_list = config.founders == Founders::Listed && listed.len() > 1;
-    if has_list && newcomers.len() >= listed.majority() {
+    if has_list && cluster.epoch != Cluster::GROWN_EPOCH && newcomers.len() >= listed.majority() {
         tracing::warn!(
             "[[peers]] lists more new nodes, {newcomers}, than founding members of this cluster, {founders}: \
              set `join` on the new nodes, or they found a second cluster when they cannot reach this one"
@@ -171,10 +203,11 @@ fn warn_of_newcomers(cluster: &Cluster, config: &founding::Config) {
 
 /// The founding members of the cluster, or this node if it stands alone.
 pub fn founders(prepared: &Prepared) -> Vec<Member> {
+    let has_grown = prepared.cluster.as_ref().is_some_and(|it| it.epoch == Cluster::GROWN_EPOCH);
     let founder = |member: &founding::Member| Member {
         node: member.node,
         uuid: member.uuid,
-        replica: founding_replica(member.node),
+        replica: if has_grown { META_OWNER.replica } else { founding_replica(member.node) },
     };
     let own = &prepared.identity;
     match &prepared.cluster {

@@ -6,8 +6,10 @@
 use std::time::Duration;
 
 use founding::{Body, Message};
-use shards::metadata::META_GROUP;
+use shards::metadata::{HEALING_LEVEL, META_GROUP};
 use shards::{Broker, End};
+
+use crate::aside;
 
 /// Between two looks, and between two rounds of questions.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -36,8 +38,26 @@ pub async fn watch(broker: Broker, question: Message) {
             let asked = membership.network.ask(&peer.address, question.clone(), ASK_LIMIT).await;
             let answer = asked.ok().and_then(|reply| Message::decode(&reply.body).ok());
             if answer.is_some_and(|answer| answer.body == Body::Removed) {
+                note(&broker).await;
                 return broker.controller().end(End::Removed);
             }
         }
+    }
+}
+
+/// Prepares a pod for joining again.
+async fn note(broker: &Broker) {
+    let healing = broker.options().healing;
+    if !healing.rejoins
+        || !healing.replace_nodes
+        || broker.controller().image().format_level() < HEALING_LEVEL
+    {
+        return;
+    }
+    match aside::note_removal(broker.shard(), broker.data()).await {
+        Ok(()) => tracing::info!(
+            "if this pod is started again, it sets its data aside and joins as a new node"
+        ),
+        Err(error) => tracing::warn!("the removal cannot be noted in the data folder: {error}"),
     }
 }

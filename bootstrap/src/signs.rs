@@ -3,6 +3,7 @@
 //! A node that has lost its data folder looks like a new one, and so do all founding members if they lose theirs
 //! together. But the other members of their cluster still call them, and refuse their questions. Pure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rt::Instant;
@@ -17,12 +18,18 @@ pub struct Signs {
     until: Instant,
     /// The latest sign, as a sentence for operators.
     latest: Option<String>,
+    /// Listed nodes that have served clients without a Raft port, and have not answered at one since.
+    alone: BTreeSet<NodeId>,
 }
 
 impl Signs {
     /// A node that has voted before has listened before.
     pub fn new(now: Instant, listens: bool) -> Signs {
-        Signs { until: if listens { now + LISTEN_TIME } else { now }, latest: None }
+        Signs {
+            until: if listens { now + LISTEN_TIME } else { now },
+            latest: None,
+            alone: BTreeSet::new(),
+        }
     }
 
     pub fn called_by(&mut self, member: NodeId, now: Instant) {
@@ -34,16 +41,30 @@ impl Signs {
         self.note("a member of a cluster refuses this node".to_owned(), now);
     }
 
+    pub fn stands_alone(&mut self, node: NodeId) {
+        self.alone.insert(node);
+    }
+
+    pub fn answered(&mut self, node: NodeId) {
+        self.alone.remove(&node);
+    }
+
     fn note(&mut self, sign: String, now: Instant) {
         (self.until, self.latest) = (now + MEMORY, Some(sign));
     }
 
     pub fn bar_founding(&self, now: Instant) -> bool {
-        now < self.until
+        now < self.until || !self.alone.is_empty()
     }
 
     /// What to add to the reason for which the node waits.
     pub fn summary(&self, now: Instant) -> Option<String> {
+        if let Some(node) = self.alone.first() {
+            return Some(format!(
+                "\n  node {node} has served clients on its own, so this node founds no other cluster: start node \
+                 {node} with the same [[peers]], and this one joins it"
+            ));
+        }
         let latest = self.latest.as_ref().filter(|_| self.bar_founding(now));
         latest.map(|sign| {
             format!(

@@ -2,7 +2,8 @@
 #   kubectl create namespace kafka && kubectl -n kafka apply -f chronik.yaml
 # Clients in the cluster connect to chronik.kafka.svc:9092.
 # To add brokers: kubectl -n kafka scale statefulset chronik --replicas=5. CHRONIK_BOOTSTRAP_EXPECT stays as it is: the first
-# three pods found the cluster, and pods with higher numbers only join it.
+# three pods found the cluster, and pods with higher numbers only join it. `chronik-server cluster rebalance` gives them their share.
+# To remove a broker: `chronik-server cluster remove` with its node id, and then scale down.
 apiVersion: v1
 kind: Service
 metadata:

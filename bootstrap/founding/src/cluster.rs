@@ -10,7 +10,8 @@ use crate::peers::{Address, PeerSet};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cluster {
     pub id: Uuid,
-    /// 1 after a normal founding. A forced founding, after the loss of a majority, increases it.
+    /// 1 after a normal founding. A forced founding, after the loss of a majority, increases it. See also
+    /// [`Cluster::GROWN_EPOCH`].
     pub epoch: u64,
     /// The first voters, by ascending node id.
     pub members: Vec<Member>,
@@ -33,6 +34,8 @@ pub struct ClusterRef {
 
 impl Cluster {
     pub const FIRST_EPOCH: u64 = 1;
+    /// That of a cluster whose only founding member has stood alone before, and has kept its replica of `__meta`.
+    pub const GROWN_EPOCH: u64 = 0;
 
     pub fn reference(&self) -> ClusterRef {
         ClusterRef { id: self.id, epoch: self.epoch }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use wal::{FieldError, Fields, NodeId, ReplicaId};
 
 use crate::cluster::{Cluster, ClusterRef, Member};
-use crate::message::{Body, Message, Sender};
+use crate::message::{Body, Message, Replaces, Sender};
 use crate::peers::{id_byte, Address, Peer, PeerSet};
 use crate::stored::{Ballot, Stored};
 
@@ -142,6 +142,8 @@ fn kind(body: &Body) -> u8 {
         Body::Admitted { .. } => 11,
         Body::Removed => 12,
         Body::Invite { .. } => 13,
+        Body::Apply { .. } => 14,
+        Body::Waits { .. } => 15,
     }
 }
 
@@ -163,6 +165,13 @@ fn put_body(out: &mut BytesMut, body: &Body) {
         }
         Body::Accepted { ballot } | Body::Behind { promised: ballot } => put_ballot(out, *ballot),
         Body::Invite { cluster } => put_cluster(out, cluster),
+        Body::Apply { replaces, stands_by } => {
+            out.put_slice(&[*replaces as u8, (*stands_by).into()])
+        }
+        Body::Waits { reason } => {
+            out.put_u32_le(reason.len() as u32);
+            out.put_slice(reason.as_bytes());
+        }
         Body::Founded { cluster, founder } => {
             out.put_u8((*founder).into());
             put_cluster(out, cluster);
@@ -355,6 +364,18 @@ fn read_body(fields: &mut Fields<'_>, kind: u8) -> Result<Body, DecodeError> {
         }
         12 => Body::Removed,
         13 => Body::Invite { cluster: read_cluster(fields)? },
+        14 => {
+            let replaces = match fields.u8()? {
+                0 => Replaces::Nobody,
+                1 => Replaces::AtSameAddress,
+                2 => Replaces::Anywhere,
+                found => {
+                    return Err(DecodeError::Value { what: "wish to replace", found: found.into() })
+                }
+            };
+            Body::Apply { replaces, stands_by: fields.bool()? }
+        }
+        15 => Body::Waits { reason: fields.string()? },
         _ => return Err(DecodeError::Value { what: "message kind", found: kind.into() }),
     })
 }

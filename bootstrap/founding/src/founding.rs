@@ -136,6 +136,8 @@ pub struct Founding {
     pub(crate) released: bool,
     /// See [`Founding::set_barred`].
     pub(crate) barred: bool,
+    /// See [`Founding::welcome_successors`].
+    welcomes_successors: bool,
     pub(crate) stage: Stage,
     /// The highest ballot that this node knows and has not promised.
     pub(crate) ahead: Ballot,
@@ -222,6 +224,7 @@ impl Founding {
             hearsay: BTreeMap::new(),
             released: false,
             barred: false,
+            welcomes_successors: false,
             stage: Stage::Waiting,
             ahead: Ballot::default(),
             hold: 0,
@@ -339,6 +342,12 @@ impl Founding {
         self.barred = barred;
     }
 
+    /// From now on this member tells a node with the id of another one, and a new UUID, that the cluster exists. The
+    /// metadata decide whether it may take that one's place.
+    pub fn welcome_successors(&mut self) {
+        self.welcomes_successors = true;
+    }
+
     /// Whether there may be nodes that this one has not heard of.
     pub(crate) fn may_be_incomplete(&self) -> bool {
         let has_gaps = !self.gaps.unknown.is_empty() && !self.broken(Mutation::GapsIgnored);
@@ -439,8 +448,10 @@ impl Founding {
             }
             Body::Invite { .. } => return Some(Body::Here { asked: self.config.node }),
             // A node that is no member has nothing to say about it.
-            Body::Admit => return Some(Body::Here { asked: self.config.node }),
-            Body::Admitted { .. } | Body::Removed => {}
+            Body::Admit | Body::Apply { .. } => {
+                return Some(Body::Here { asked: self.config.node })
+            }
+            Body::Admitted { .. } | Body::Removed | Body::Waits { .. } => {}
         }
         None
     }
@@ -452,11 +463,12 @@ impl Founding {
         let (node, ours) = (from.node, cluster.reference());
         let Some(theirs) = from.cluster else {
             let known = members.get(&node).copied();
-            if let Some(known) = known.filter(|known| *known != from.uuid) {
+            let other = known.filter(|known| *known != from.uuid);
+            if let Some(known) = other.filter(|_| !self.welcomes_successors) {
                 self.report(Trouble::OtherUuid { node }, out);
                 return Some(Body::OtherUuid { node, known });
             }
-            let founder = known.is_some() && cluster.names(node, from.uuid);
+            let founder = known == Some(from.uuid) && cluster.names(node, from.uuid);
             return Some(Body::Founded { cluster: cluster.clone(), founder });
         };
         if theirs != ours {

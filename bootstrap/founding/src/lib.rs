@@ -34,7 +34,7 @@ pub use config::{check_peers, Config, ConfigError, Founders};
 pub use effects::{Decision, Effects, Level, Line};
 pub use founding::{Founding, Gaps, StartError, MEMORY_MS, TICK};
 pub use gate::PeerState;
-pub use message::{Body, Message, Sender};
+pub use message::{Body, Message, Replaces, Sender};
 pub use named::{Named, NAMED_MIN};
 pub use peers::{Address, Peer, PeerSet};
 pub use status::{Phase, Status};

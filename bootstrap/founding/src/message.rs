@@ -66,11 +66,27 @@ pub enum Body {
     /// Question of a member to a node that waits for an operator: will you join this cluster? It answers with
     /// [`Body::Admit`] if it will.
     Invite { cluster: Cluster },
+    /// Question: as [`Body::Admit`], from format level 2 on. With `stands_by`, the asker wants no replica and no vote.
+    Apply { replaces: Replaces, stands_by: bool },
+    /// Answer: the asker cannot take the place of the member with its id yet, for this reason.
+    Waits { reason: String },
+}
+
+/// Whether a new node would take the place of a silent member that has its id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Replaces {
+    Nobody = 0,
+    /// Only if that one had the same address: the id is a guess.
+    AtSameAddress = 1,
+    Anywhere = 2,
 }
 
 impl Body {
     pub fn is_question(&self) -> bool {
-        use Body::{Accept, Admit, Hello, Invite, Prepare};
-        matches!(self, Hello | Prepare { .. } | Accept { .. } | Admit | Invite { .. })
+        use Body::{Accept, Admit, Apply, Hello, Invite, Prepare};
+        matches!(
+            self,
+            Hello | Prepare { .. } | Accept { .. } | Admit | Invite { .. } | Apply { .. }
+        )
     }
 }

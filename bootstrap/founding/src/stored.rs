@@ -57,6 +57,15 @@ impl Stored {
         }
     }
 
+    /// For a node that has stood alone: it is the only founding member of a cluster with the id that it had.
+    pub fn grown(config: &Config) -> Stored {
+        let member =
+            Member { node: config.node, uuid: config.uuid, address: config.address().clone() };
+        let cluster =
+            Cluster { id: config.cluster_id, epoch: Cluster::GROWN_EPOCH, members: vec![member] };
+        Stored { cluster: Some(cluster), ..Stored::new(config) }
+    }
+
     /// After the loss of all other nodes: the same node in a cluster with a new id, of which it is the only
     /// founding member. The others, should they return, are refused. `None` if it belongs to no cluster.
     pub fn alone(&self, id: Uuid, address: Address) -> Option<Stored> {

@@ -1,0 +1,67 @@
+//! How a pod that was removed from its cluster joins again. On shard 0.
+//!
+//! Kubernetes starts it again with its old volume. The node notes its removal in the file `removed`, which names a
+//! folder. The next start moves all its data there, and renames the file to `rejoins`. While that file exists, the
+//! node founds no cluster, and asks to stand by. Every step can be repeated, and no data is deleted.
+
+use std::io;
+
+use rt::{Dir, Shard};
+use wal::layout::WAL_FOLDER;
+
+use crate::{formation, identity};
+
+const REMOVED: &str = "removed";
+const REJOINS: &str = "rejoins";
+/// What makes up a node. An operator may keep other files beside it.
+const DATA: [&str; 7] = [
+    identity::FILE,
+    formation::FILE,
+    "layout",
+    WAL_FOLDER,
+    shards::shard::controller::FOLDER,
+    shards::storage::FOLDER,
+    shards::repair::ASIDE_FOLDER,
+];
+
+pub async fn note_removal(shard: &Shard, data: &Dir) -> io::Result<()> {
+    let folder = format!("{REMOVED}-{}", identity::random_uuid(shard));
+    data.replace(REMOVED, folder.as_bytes()).await
+}
+
+/// Sets the data aside if the node was removed.
+pub async fn set_aside(data: &Dir) -> io::Result<()> {
+    if !data.exists(REMOVED).await? {
+        return Ok(());
+    }
+    let name = String::from_utf8_lossy(&data.read(REMOVED).await?).into_owned();
+    let aside = data.make_subdir(&name).await?;
+    for name in DATA {
+        if data.exists(name).await? {
+            data.rename_into(name, &aside, name).await?;
+        }
+    }
+    aside.sync().await?;
+    data.sync().await?;
+    data.rename(REMOVED, REJOINS).await?;
+    data.sync().await?;
+    tracing::warn!(
+        "this node was removed from its cluster, and joins it as a new one. Its old data is in {}; delete that \
+         folder when you no longer need it",
+        aside.path().display()
+    );
+    Ok(())
+}
+
+pub async fn rejoins(data: &Dir) -> io::Result<bool> {
+    data.exists(REJOINS).await
+}
+
+/// The node is a member again.
+pub async fn note_joined(data: &Dir) -> io::Result<()> {
+    if rejoins(data).await? {
+        data.unlink(REJOINS).await?;
+        data.sync().await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,59 @@
+//! Why a node belongs to no cluster. Every message says what to do about it.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use thiserror::Error;
+use wal::NodeId;
+
+use crate::formation::FILE;
+
+/// Why the node belongs to no cluster.
+#[derive(Debug, Error)]
+pub enum FormationError {
+    #[error("the file `{FILE}` of the data folder: {0}")]
+    File(#[from] io::Error),
+    #[error(
+        "the file `{FILE}` of the data folder is damaged ({0}); restore the folder from a backup of the \
+         same node, or start with an empty one"
+    )]
+    Damaged(String),
+    #[error(transparent)]
+    Start(#[from] founding::StartError),
+    #[error("the gossip address {0} (UDP) cannot be bound: {1}; choose another gossip.bind")]
+    GossipPort(SocketAddr, io::Error),
+    #[error("retry_join: {0}")]
+    Provider(String),
+    #[error("the Raft port {0} cannot be bound: {1}; choose another kafka_port, or raft_port in [[peers]]")]
+    RaftPort(u16, io::Error),
+    #[error(
+        "node {0} is a member of the cluster already, with another data folder than this one: start it \
+         with that folder, give this node a node_id that was never used, or remove the old node {0} from \
+         the cluster first (`chronik-server cluster remove {0} --replace`)"
+    )]
+    Taken(NodeId),
+    #[error(
+        "this data folder belongs to a broker that stands alone, so it cannot join another cluster: start it \
+         with `bootstrap` or [[peers]] and let the others join it, or start with an empty folder"
+    )]
+    Alone,
+    #[error("this broker has stood alone, and cannot become the first member of a cluster: {0}")]
+    NotGrown(String),
+    /// Only for a node that may change its id. It has promised nothing, and can be started again with another one.
+    #[error("another node has the id {0}: set node_id")]
+    IdInUse(NodeId),
+    #[error(
+        "node {0} belongs to a cluster that knows this node, so this node founds no other one: if it has lost \
+         its data folder, remove it from the cluster (`chronik-server cluster remove --replace`), and start it with \
+         `join` instead of `bootstrap`"
+    )]
+    KnownTo(NodeId),
+    #[error("this node belongs to no cluster after {0:?}, which is bootstrap_timeout_ms: {1}")]
+    TimedOut(Duration, String),
+    #[error(
+        "this data folder belongs to a member of the cluster {0}: set bootstrap, join or [[peers]] as \
+         at its first start"
+    )]
+    Member(String),
+}

@@ -1,0 +1,92 @@
+//! How a broker that has stood alone becomes the first member of a cluster, with all its data. On shard 0.
+//!
+//! It takes itself for the only founding member, and keeps its cluster id and its replica of `__meta`. The others
+//! join it. They must not found a cluster of their own first, so nodes with a list look whether a listed one serves
+//! clients without a Raft port.
+
+use std::time::Duration;
+
+use founding::{Config, Stored};
+use replication::{AskError, ConnectError, Network, Refusal};
+use rt::{Dir, Shard, ShardId};
+use shards::config::{Bootstrap, ClusterOptions, PeerOptions};
+use shards::metadata::{FORMAT_LEVEL, META_OWNER};
+use shards::nodes::raft_address;
+use wal::layout::Layout;
+
+use crate::formation::{self, FormationError};
+use crate::identity::Identity;
+use crate::StartError;
+
+/// For how long another node is waited for. Those that wait for this one listen for a second before they vote.
+const ASK_LIMIT: Duration = Duration::from_millis(700);
+
+/// Whether these settings make a node the first of a cluster. With others it would have to give its data up.
+pub fn is_wanted(cluster: &ClusterOptions) -> bool {
+    let is_founder = cluster.join.is_empty() && cluster.bootstrap == Bootstrap::No;
+    cluster.discovery.is_none() && (cluster.bootstrap == Bootstrap::Alone || is_founder)
+}
+
+/// Refuses the folder of a member that has only lost the file `founding`.
+pub async fn check_folder(shard: &Shard, data: &Dir, layout: &Layout) -> Result<(), StartError> {
+    let log = layout.wal_dir(data, ShardId(0)).await?;
+    let read = shards::offline::metadata(shard, data, &log).await;
+    let image =
+        read.map_err(|error| FormationError::NotGrown(error.to_string()))?.map(|it| it.image);
+    let mut brokers = image.iter().flat_map(|image| image.brokers());
+    let mut members = image.iter().flat_map(|image| image.members());
+    match brokers.all(|it| it.raft_endpoint().is_none())
+        && members.all(|it| it.replica == META_OWNER.replica)
+    {
+        true => Ok(()),
+        false => Err(FormationError::Damaged("it is missing".to_owned()).into()),
+    }
+}
+
+/// Makes the folder that of a member, unless a node that it names belongs to another cluster. `network` presents this
+/// node as a member already.
+pub async fn begin(
+    (shard, data, network): (&Shard, &Dir, &Network),
+    (cluster, config): (&ClusterOptions, &Config),
+    identity: &mut Identity,
+) -> Result<(), StartError> {
+    let others = cluster.peers.iter().filter(|peer| peer.node != config.node);
+    let others = others
+        .map(|peer| raft_address(&peer.host, peer.raft_port))
+        .chain(cluster.join.iter().cloned());
+    let ask = |address: String| {
+        let network = network.clone();
+        // The handshake tells all that matters.
+        shard.spawn(
+            async move { (network.ask(&address, Default::default(), ASK_LIMIT).await, address) },
+        )
+    };
+    for asking in others.map(ask).collect::<Vec<_>>() {
+        if let (
+            Err(AskError::Connect(ConnectError::Refused { refusal: Refusal::Cluster, .. })),
+            address,
+        ) = asking.await
+        {
+            let reason = format!(
+                "the node at {address} belongs to another cluster. If that cluster has no records, stop its nodes, \
+                 and start them with empty data folders after this one"
+            );
+            return Err(FormationError::NotGrown(reason).into());
+        }
+    }
+    // Releases below this level would take the founding member's replica for another one.
+    (identity.format_level, identity.metadata_replica) = (FORMAT_LEVEL, Some(META_OWNER.replica));
+    identity.store(data).await?;
+    data.replace(formation::FILE, &Stored::grown(config).encode()).await?;
+    tracing::info!(
+        "This broker has stood alone, and is now the first member of a cluster: others can join it"
+    );
+    Ok(())
+}
+
+/// Whether a broker serves clients at the Kafka address of a listed node. A listener with TLS or SASL does not say.
+pub async fn serves(shard: &Shard, peer: &PeerOptions) -> bool {
+    let url = format!("http://{}/health/ready", raft_address(&peer.host, peer.kafka_port));
+    let answer = net::http_client::get(shard, &url, ASK_LIMIT).await;
+    answer.is_ok_and(|answer| answer.status == 200 && answer.body.starts_with(b"ready"))
+}
