@@ -16,6 +16,7 @@ mod old_folder;
 mod options;
 mod order;
 mod output;
+mod partition;
 mod produce;
 mod repair;
 mod standalone;
@@ -41,6 +42,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure>
     match matches.subcommand() {
         Some(("standalone", matches)) => standalone::run(matches),
         Some(("topic", matches)) => topic::run(matches),
+        Some(("partition", matches)) => partition::run(matches),
         Some(("group", matches)) => group::run(matches),
         Some(("transaction", matches)) => transaction::run(matches),
         Some(("produce", matches)) => produce::run(matches),
@@ -105,6 +107,7 @@ fn command() -> Command {
         .max_term_width(100)
         .subcommand(standalone::command())
         .subcommand(topic::command())
+        .subcommand(partition::command())
         .subcommand(group::command())
         .subcommand(transaction::command())
         .subcommand(produce::command())

@@ -57,6 +57,16 @@ pub fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     }
 }
 
+/// A value of a broker's answer, without what could control a terminal. `-` for none.
+pub fn plain(value: &serde_json::Value) -> String {
+    match value {
+        serde_json::Value::Null => "-".into(),
+        serde_json::Value::String(text) => text.replace(char::is_control, " "),
+        serde_json::Value::Array(items) => list(items.iter().map(plain)),
+        other => other.to_string(),
+    }
+}
+
 /// The text, or `-` where there is none.
 pub fn or_dash(text: Option<impl fmt::Display>) -> String {
     text.map_or("-".into(), |text| text.to_string())

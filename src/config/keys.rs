@@ -1,14 +1,12 @@
 //! The table of all options, in the order of the reference.
 
 use rt::IoBackend;
-use shards::config::{
-    file_option, Acknowledge, Bootstrap, Definition, FileOption, FlushMode, Rule, Type,
-};
+use shards::config::{Acknowledge, Bootstrap, FlushMode};
 use shards::nodes::RAFT_PORT;
 
-use super::registry::{Default, Key, Section, Target};
-use super::value::{Kind, Value};
-use super::Config;
+use super::declare::{kafka, key};
+use super::registry::{Default, Key, Section};
+use super::value::Kind;
 
 const BOOTSTRAP: [(&str, Bootstrap); 3] =
     [("false", Bootstrap::No), ("true", Bootstrap::Alone), ("manual", Bootstrap::Manual)];
@@ -22,84 +20,6 @@ const IO_BACKEND: [(&str, Option<IoBackend>); 3] =
 const MIB: i64 = 1 << 20;
 const LONG: i64 = i64::MAX;
 const INT: i64 = i32::MAX as i64;
-
-const fn key(
-    section: Section,
-    name: &'static str,
-    kind: Kind,
-    default: Default,
-    doc: &'static str,
-    set: fn(&mut Config, &Value),
-) -> Key {
-    Key {
-        name,
-        aliases: &[],
-        environment: &[],
-        section,
-        kind,
-        default,
-        in_cluster: None,
-        doc,
-        target: Target::Field(set),
-    }
-}
-
-/// An option that is a broker configuration of Kafka, where an underscore stands for a dot. Everything
-/// about it is declared in the broker's own table.
-const fn kafka(section: Section, name: &'static str) -> Key {
-    let FileOption { definition, default } = file_option(name);
-    let default = match default {
-        Some(text) if !text.is_empty() => Default::Is(text),
-        _ => Default::Unset("nothing is set"),
-    };
-    Key {
-        name,
-        aliases: &[],
-        environment: &[],
-        section,
-        kind: kind_of(definition),
-        default,
-        in_cluster: None,
-        doc: definition.documentation,
-        target: Target::Kafka(definition.name),
-    }
-}
-
-/// How the configuration file writes the values of a broker configuration. Sizes and times have their
-/// unit at the end of the name; -1 is the only negative one, and means no limit.
-const fn kind_of(definition: &Definition) -> Kind {
-    let (min, max) = definition.range();
-    let limit_min = if min < -1 { -1 } else { min };
-    match (definition.kind, definition.rule) {
-        (Type::Boolean, _) => Kind::Bool,
-        (Type::List, _) => Kind::Text,
-        (_, Rule::OneOf(words)) => Kind::Choice(words),
-        (Type::Int | Type::Short | Type::Long, _) => match last_word(definition.name) {
-            b"bytes" => Kind::Bytes { min: limit_min, max },
-            b"ms" => Kind::Millis { min: limit_min, max },
-            b"minutes" => Kind::Minutes { min: limit_min, max },
-            _ => Kind::Integer { min, max },
-        },
-        _ => Kind::Text,
-    }
-}
-
-impl Key {
-    /// The default of a node that belongs to a cluster.
-    const fn in_cluster(self, default: &'static str) -> Key {
-        Key { in_cluster: Some(default), ..self }
-    }
-}
-
-/// What follows the last dot of a name.
-const fn last_word(name: &str) -> &[u8] {
-    let name = name.as_bytes();
-    let mut at = name.len();
-    while at > 0 && name[at - 1] != b'.' {
-        at -= 1;
-    }
-    name.split_at(at).1
-}
 
 /// Where nodes listen for gossip unless something else is set.
 pub const GOSSIP_PORT: u16 = 7946;
@@ -292,6 +212,40 @@ pub static KEYS: &[Key] = &[
         Default::Is("500"),
         "How often leaders look which replicas are in sync. Not more than isr.max_lag_ms.",
         |config, value| config.replication.lag_check_interval = value.millis(),
+    ),
+    key(
+        Section::Cluster,
+        "heal.replace_nodes",
+        Kind::Bool,
+        Default::Is("true"),
+        "A node with an empty data folder takes the place of the member with its id, once that has been silent for \
+         30 seconds and no partition needs it. A pod that was removed joins again as a new node.",
+        |config, value| config.healing.replace_nodes = value.flag(),
+    ),
+    key(
+        Section::Cluster,
+        "heal.refill_replicas",
+        Kind::Bool,
+        Default::Is("true"),
+        "A damaged replica on this node is deleted and copied again, while the other replicas are healthy.",
+        |config, value| config.healing.refill_replicas = value.flag(),
+    ),
+    key(
+        Section::Cluster,
+        "heal.scan_rate_bytes",
+        Kind::Bytes { min: 0, max: LONG },
+        Default::Is("4194304"),
+        "How much of its segments this node reads in a second, in the background, to find damage. 0 switches that off.",
+        |config, value| config.healing.scan_bytes_per_second = value.number(),
+    ),
+    key(
+        Section::Cluster,
+        "rack.repair",
+        Kind::Bool,
+        Default::Is("false"),
+        "Replicas move to racks that have none of their partition, once those have been up for five minutes. This \
+         also undoes assignments that you have chosen.",
+        |config, value| config.healing.repair_racks = value.flag(),
     ),
     key(
         Section::Cluster,

@@ -6,6 +6,7 @@
 
 mod cluster;
 pub mod data_dir;
+mod declare;
 mod file;
 mod keys;
 mod listeners;
@@ -25,12 +26,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rt::IoBackend;
-use shards::config::{Acknowledge, Bootstrap, FlushMode, PeerOptions, ReplicationOptions};
+use shards::config::{
+    Acknowledge, Bootstrap, FlushMode, HealingOptions, PeerOptions, ReplicationOptions,
+};
 use shards::metadata::NodeId;
 
 pub use cluster::EXPECT_ADVICE;
 pub use keys::KEYS;
 pub use listeners::Listener;
+pub use node_id::another_node_id;
 pub use reference::{listing, reference};
 pub use registry::{nearest_of, not_yet, Default, Key, Target};
 pub use sizing::Sizing;
@@ -66,6 +70,7 @@ pub struct Config {
     pub cluster_name: String,
     pub peers: Vec<PeerOptions>,
     pub replication: ReplicationOptions,
+    pub healing: HealingOptions,
     pub bootstrap: Bootstrap,
     pub force_bootstrap: bool,
     /// `HOST:PORT` of nodes whose cluster this one joins.
@@ -600,6 +605,7 @@ impl Config {
             cluster_name: String::new(),
             peers: Vec::new(),
             replication: ReplicationOptions::default(),
+            healing: HealingOptions::default(),
             bootstrap: Bootstrap::No,
             force_bootstrap: false,
             join: Vec::new(),

@@ -1,9 +1,10 @@
 //! The id of a member of a cluster whose settings give none.
 //!
-//! It must be the same at every start, and should differ from those of all other nodes without asking them. So it is
-//! that of the data folder, or follows from the name or address of the node. Two nodes can still get the same one:
-//! they refuse each other then, and say that one of them needs `node_id`. Runs on the main thread before any shard.
+//! It is that of the data folder. A new node first tries one that follows from its name or address, so that it
+//! finds its place again after the loss of its disk. If another node has that id, it draws others until the cluster
+//! takes one. Runs on the main thread, while no shard runs.
 
+use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, ToSocketAddrs};
 
 use super::Config;
@@ -24,6 +25,12 @@ impl Config {
         self.node_id = id;
         Some(format!("node_id is not set: this is node {id}, which follows from {source}"))
     }
+}
+
+/// Any id from 1 on but this one. Two nodes with the same id must not both take the same next one.
+pub fn another_node_id(taken: i32) -> i32 {
+    let draw = || (RandomState::new().hash_one(taken) % 255 + 1) as i32;
+    std::iter::repeat_with(draw).find(|id| *id != taken).expect("it draws for ever")
 }
 
 /// The id, and what it follows from.

@@ -98,3 +98,21 @@ pub async fn of_any(
     }
     Err(tried.hint("name a running broker with --bootstrap-server HOST:PORT"))
 }
+
+/// The same for a request whose answer is JSON. Any other answer is the broker's reason for a refusal.
+pub async fn json_of_any(
+    shard: &Shard,
+    bootstrap: &str,
+    method: &str,
+    path: &str,
+) -> Result<serde_json::Value, Failure> {
+    let Answer { status, body } = of_any(shard, bootstrap, method, path).await?;
+    serde_json::from_str(&body).map_err(|_| {
+        let failure =
+            Failure::new(if status == 400 { Exit::Usage } else { Exit::Failed }, body.trim());
+        match status == 405 || body.starts_with("this request has no parameters") {
+            true => failure.hint("the broker runs an older release: upgrade the cluster first"),
+            false => failure,
+        }
+    })
+}

@@ -1,4 +1,4 @@
-//! `chronik-server cluster transfer-leader` and `rebalance`: which node leads which partition.
+//! `chronik-server cluster transfer-leader`: which node leads which partition.
 //!
 //! The broker that is asked does it all (`POST /admin/transfer-leader`); here its answer is shown. Column names
 //! are an interface.
@@ -40,11 +40,6 @@ pub fn transfer_command() -> Command {
         .group(ArgGroup::new("what").args(["from", "topic"]).required(true).multiple(true))
 }
 
-pub fn rebalance_command() -> Command {
-    Command::new("rebalance")
-        .about("Return each partition to its first replica, so that all nodes lead equally many")
-}
-
 pub fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
     let number = |name| matches.get_one::<u32>(name).map(|number| format!("{name}={number}"));
     let topic = matches.get_one::<String>("topic").map(|topic| format!("topic={topic}"));
@@ -55,10 +50,6 @@ pub fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
     let parameters = [topic, number("partition"), number("from"), number("to")];
     let parameters: Vec<String> = parameters.into_iter().flatten().collect();
     ask(matches, format!("/admin/transfer-leader?{}", parameters.join("&")))
-}
-
-pub fn rebalance(matches: &ArgMatches) -> Result<(), Failure> {
-    ask(matches, "/admin/rebalance".to_owned())
 }
 
 fn ask(matches: &ArgMatches, path: String) -> Result<(), Failure> {
@@ -72,12 +63,22 @@ fn ask(matches: &ArgMatches, path: String) -> Result<(), Failure> {
 
 /// What to print, and the failure if a partition has not moved.
 fn report(answer: &Answer) -> Result<(String, Option<Failure>), Failure> {
-    let lists = serde_json::from_str::<Value>(&answer.body).ok();
-    let list = |name: &str| lists.as_ref().and_then(|lists| lists[name].as_array());
-    let (Some(moved), Some(failed)) = (list("moved"), list("failed")) else {
-        let exit = if answer.status == 400 { Exit::Usage } else { Exit::Failed };
-        return Err(Failure::new(exit, answer.body.trim()));
-    };
+    match serde_json::from_str::<Value>(&answer.body)
+        .ok()
+        .filter(|lists| lists["failed"].is_array())
+    {
+        Some(lists) => Ok(describe(&lists)),
+        None => {
+            let exit = if answer.status == 400 { Exit::Usage } else { Exit::Failed };
+            Err(Failure::new(exit, answer.body.trim()))
+        }
+    }
+}
+
+/// The same for an answer that has the lists `moved` and `failed`.
+pub fn describe(lists: &Value) -> (String, Option<Failure>) {
+    let [moved, failed] =
+        ["moved", "failed"].map(|name| lists[name].as_array().map_or(&[][..], Vec::as_slice));
     let text = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
     let mut out = match (moved.len(), failed.len()) {
         (0, 0) => "nothing to move: the leaders are there already\n".to_owned(),
@@ -96,7 +97,7 @@ fn report(answer: &Answer) -> Result<(String, Option<Failure>), Failure> {
         }
     }
     if failed.is_empty() {
-        return Ok((out, None));
+        return (out, None);
     }
     let message = format!("{} partition(s) keep their leaders", failed.len());
     let describe =
@@ -106,7 +107,7 @@ fn report(answer: &Answer) -> Result<(String, Option<Failure>), Failure> {
         .take(NAMED_MAX)
         .map(describe)
         .fold(Failure::new(Exit::Failed, message), |failure, detail| failure.detail(detail));
-    Ok((out, Some(failure.hint("`chronik-server cluster status` shows which nodes are down"))))
+    (out, Some(failure.hint("`chronik-server cluster status` shows which nodes are down")))
 }
 
 #[cfg(test)]

@@ -9,9 +9,10 @@ use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use rt::Shard;
 use serde_json::Value;
 
+use super::progress::{self as moves, Bar};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
-use crate::cli::output::print;
+use crate::cli::output::{plain, print};
 use crate::failure::{Exit, Failure};
 
 /// Between two looks at the progress.
@@ -86,6 +87,7 @@ pub fn remove_command() -> Command {
             flag("replace", "Give up what a dead node had: the next node with its id gets its replicas")
                 .conflicts_with_all(["cancel", "no-wait"]),
         )
+        .arg(flag("accept-loss", "Also if partitions have no majority without it").requires("replace"))
 }
 
 pub fn remove(matches: &ArgMatches) -> Result<(), Failure> {
@@ -97,13 +99,20 @@ pub fn remove(matches: &ArgMatches) -> Result<(), Failure> {
         (_, true) => ("replace", false),
         _ => ("drain", !is("no-wait")),
     };
+    let accepts = if is("accept-loss") { "&accept_loss=true" } else { "" };
     on_shard(move |shard| async move {
         let witnesses = if waits { witnesses(&shard, &bootstrap, node).await } else { Vec::new() };
-        let path = format!("/cluster/remove?node={node}&action={action}");
+        let path = format!("/cluster/remove?node={node}&action={action}{accepts}");
         let answer = http::of_any(&shard, &bootstrap, "POST", &path).await?;
         if answer.status != 200 {
             return Err(Failure::new(Exit::Failed, answer.body.trim()));
         }
+        let losses = serde_json::from_str::<Value>(&answer.body).unwrap_or_default();
+        losses["losses"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .for_each(|loss| print(&format!("{}\n", plain(loss))));
         match action {
             "cancel" => print(&format!("node {node} stays in the cluster\n")),
             "replace" => print(&format!(
@@ -145,9 +154,13 @@ async fn ask(shard: &Shard, witnesses: &[String], node: u32) -> Result<Progress,
 
 /// Shows the progress until the node has left or stays.
 async fn follow(shard: &Shard, witnesses: &[String], node: u32) -> Result<(), Failure> {
-    let mut shown = String::new();
+    let (mut shown, mut bar) = (String::new(), Bar::default());
     loop {
-        match ask(shard, witnesses, node).await? {
+        let progress = ask(shard, witnesses, node).await;
+        if !matches!(&progress, Ok(Progress::Leaving(text)) if *text == shown) {
+            bar.end();
+        }
+        match progress? {
             Progress::Left => {
                 print(&format!("node {node} has left the cluster: its process ends\n"));
                 return Ok(());
@@ -164,6 +177,11 @@ async fn follow(shard: &Shard, witnesses: &[String], node: u32) -> Result<(), Fa
             }
             Progress::Leaving(_) => {}
         }
+        let asked = moves::ask(shard, witnesses, &format!("?node={node}")).await;
+        asked
+            .iter()
+            .filter(|moves| moves["partitions"] != 0)
+            .for_each(|moves| bar.show(moves, shard.now()));
         shard.sleep(INTERVAL).await;
     }
 }

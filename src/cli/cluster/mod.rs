@@ -1,10 +1,12 @@
 //! `chronik-server cluster`: the nodes of a running cluster, the partitions that lack replicas, who leads them
-//! (`leaders.rs`), who belongs to it (`members.rs`), and its format level (`upgrade.rs`).
+//! (`leaders.rs`), where their replicas are (`rebalance.rs`), who belongs to it (`members.rs`), and its format level (`upgrade.rs`).
 //!
 //! Any node answers, so the command also works while others are down. Column names are an interface.
 
 mod leaders;
 mod members;
+mod progress;
+mod rebalance;
 mod upgrade;
 
 use std::fmt::Write as _;
@@ -36,12 +38,12 @@ pub fn command() -> Command {
              cluster has no majority or a partition has no leader: then some records are refused.",
         );
     with_bootstrap(Command::new("cluster"))
-        .about("Show the state of a cluster, say who belongs to it, move leaders, and upgrade it")
+        .about("Show the state of a cluster, say who belongs to it, move leaders and replicas, and upgrade it")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(status)
         .subcommand(leaders::transfer_command())
-        .subcommand(leaders::rebalance_command())
+        .subcommand(rebalance::command())
         .subcommand(members::init_command())
         .subcommand(members::join_command())
         .subcommand(members::remove_command())
@@ -56,7 +58,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             on_shard(move |shard| status(shard, bootstrap))
         }
         Some(("transfer-leader", matches)) => leaders::transfer(matches),
-        Some(("rebalance", matches)) => leaders::rebalance(matches),
+        Some(("rebalance", matches)) => rebalance::run(matches),
         Some(("init", matches)) => members::init(matches),
         Some(("join", matches)) => members::join(matches),
         Some(("remove", matches)) => members::remove(matches),
@@ -72,6 +74,10 @@ struct Membership {
     missing: Vec<(i64, String)>,
     /// Those that are being removed, each with its progress.
     leaving: Vec<(i64, String)>,
+    /// Those that have no replica and no vote until somebody rebalances.
+    standing_by: Vec<i64>,
+    /// A paragraph about the replicas that move.
+    moves: String,
     releases: upgrade::Releases,
 }
 
@@ -94,7 +100,12 @@ async fn status(shard: Shard, bootstrap: String) -> Result<(), Failure> {
                         eprintln!("{NO_RELEASES}");
                     }
                     note_unreachable(&mut cluster, &body);
-                    return show(&cluster, &topics, &membership(&body));
+                    let moves = if body.is_null() {
+                        String::new()
+                    } else {
+                        moves(&shard, &bootstrap).await
+                    };
+                    return show(&cluster, &topics, &Membership { moves, ..membership(&body) });
                 }
                 Err(failure) => failure,
             },
@@ -105,6 +116,16 @@ async fn status(shard: Shard, bootstrap: String) -> Result<(), Failure> {
         }
     }
     Err(failed.expect("a text has at least one part"))
+}
+
+async fn moves(shard: &Shard, bootstrap: &str) -> String {
+    let brokers: Vec<String> = bootstrap.split(',').map(str::to_owned).collect();
+    let moves = progress::ask(shard, &brokers, "").await.filter(|moves| moves["partitions"] != 0);
+    moves.map_or(String::new(), |moves| {
+        let left = progress::bytes(moves["bytes_left"].as_u64().unwrap_or_default());
+        let (partitions, waiting) = (&moves["partitions"], progress::waiting(&moves));
+        format!("\nthe replicas of {partitions} partitions move or are refilled, with {left} to go\n{waiting}")
+    })
 }
 
 /// Null if there is no answer.
@@ -149,6 +170,11 @@ fn membership(body: &Value) -> Membership {
     let progress = |node: &Value| members::describe(&node["leaving"]);
     Membership {
         releases: upgrade::Releases::of(body),
+        standing_by: nodes()
+            .filter(|node| node["stands_by"] == true)
+            .filter_map(|node| node["id"].as_i64())
+            .collect(),
+        moves: String::new(),
         missing: missing.filter_map(|node| Some((node["id"].as_i64()?, address(node)))).collect(),
         leaving: leaving.filter_map(|node| Some((node["id"].as_i64()?, progress(node)))).collect(),
     }
@@ -185,7 +211,13 @@ fn text(
     let nodes = cluster.brokers.len();
     let up = cluster.brokers.iter().filter(|broker| !broker.is_fenced).count();
     let (id, controller) = (&cluster.cluster_id, cluster.controller_id.0);
-    let needed = nodes / 2 + 1;
+    let stands_by = |broker: &&DescribeClusterBroker| {
+        membership.standing_by.contains(&broker.broker_id.0.into())
+    };
+    let waiting = cluster.brokers.iter().filter(stands_by);
+    let needed = (nodes - waiting.clone().count()) / 2
+        + 1
+        + waiting.filter(|broker| !broker.is_fenced).count();
     // Without a majority there is none, whatever the protocol needs to name.
     let controller = if up < needed { "-".to_owned() } else { controller.to_string() };
     let mut out = format!("cluster {id}: {up} of {nodes} nodes up, controller {controller}\n\n");
@@ -201,6 +233,7 @@ fn text(
     for (id, progress) in &membership.leaving {
         let _ = write!(out, "\nnode {id} is leaving: {progress}");
     }
+    out += &membership.moves;
     let (lacking, all_led) = lacking(&partitions);
     (out + &lacking, all_led && up >= needed)
 }
@@ -227,6 +260,7 @@ fn nodes_table(
             match membership.leaving.iter().any(|(leaving, _)| *leaving == i64::from(id.0)) {
                 _ if broker.is_fenced => "down",
                 true => "leaving",
+                false if membership.standing_by.contains(&id.0.into()) => "standby",
                 false => "up",
             }
             .into(),
@@ -273,7 +307,10 @@ fn lacking(partitions: &[(String, &MetadataResponsePartition)]) -> (String, bool
                 write!(out, "\n{} of {all} partitions {what}:\n\n{}", found.len(), named(found));
         }
     };
-    add(&offline, "have no leader: clients wait");
+    add(
+        &offline,
+        "have no leader: clients wait until their nodes are started, or for `partition recover`",
+    );
     add(&behind, "work, but lack replicas in sync");
     (out, offline.is_empty())
 }
@@ -341,6 +378,7 @@ mod tests {
                 { "id": 2, "version": "0.1.0", "format_level_max": 0 },
                 { "id": 3, "version": null, "format_level_max": null },
             ]})),
+            ..Membership::default()
         };
         let (shown, is_serving) = text(&cluster, &topics, &membership);
         let expected = "\

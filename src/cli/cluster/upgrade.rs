@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
 use crate::cli::confirm;
-use crate::cli::output::print;
+use crate::cli::output::{plain, print};
 use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
@@ -73,11 +73,6 @@ fn ask(matches: &ArgMatches, query: &str) -> Result<Value, Failure> {
         .hint("install the new release on all nodes first")),
         _ => Err(Failure::new(Exit::Failed, body.trim())),
     }
-}
-
-/// A broker's text, without what could control a terminal.
-fn plain(text: &Value) -> String {
-    text.as_str().unwrap_or("-").replace(char::is_control, " ")
 }
 
 /// What the nodes run, as `GET /cluster/status` says. A broker of version 0.1.0 says nothing of it.

@@ -1,19 +1,24 @@
 //! What a start falls back to when a choice that the broker has made for the operator does not work.
 //!
-//! A default must never keep a node from starting that could start without it. Both failures happen
+//! A default must never keep a node from starting that could start without it. These failures happen
 //! before the node serves or changes its data, so it can try again. An explicit setting is never
 //! replaced. Runs on the main thread, while no shard of the broker runs.
 
-use bootstrap::StartError;
+use std::time::Duration;
+
+use bootstrap::{FormationError, StartError};
 use rt::preflight::{Finding, Severity};
 use rt::uring::LaunchError;
 use wal::layout::{Layout, LayoutError};
 
 use crate::batches::Batches;
 use crate::cli::client::connect::on_shard;
-use crate::config::{Config, Sizing};
+use crate::config::{another_node_id, Config, Sizing};
 use crate::failure::{Exit, Failure};
 use crate::host::backend::Backend;
+
+/// io_uring releases a socket a moment after it is closed.
+const SOCKET_PAUSE: Duration = Duration::from_millis(300);
 
 /// The choices with which the shards are started.
 pub struct Attempt {
@@ -28,6 +33,8 @@ pub enum Setback {
     Launch(LaunchError),
     /// The logs could not be moved to another number of shards. The old ones are unchanged.
     Move(Failure),
+    /// Another node has the id that this one has tried.
+    IdInUse,
     Final(Failure),
 }
 
@@ -39,13 +46,14 @@ impl Setback {
                 Setback::Move(failure)
             }
             StartError::Layout(_) if error.is_no_space() => Setback::Move(failure),
+            StartError::Formation(FormationError::IdInUse(_)) => Setback::IdInUse,
             _ => Setback::Final(failure),
         }
     }
 }
 
 impl Attempt {
-    /// Changes the choice that has caused the setback, or gives up. Each one changes at most once.
+    /// Changes the choice that has caused the setback, or gives up. Only the id changes more than once.
     pub fn retreat(&mut self, setback: Setback) -> Result<(), Failure> {
         match setback {
             Setback::Launch(error) if self.backend == Backend::Available => {
@@ -61,6 +69,16 @@ impl Attempt {
             }
             Setback::Launch(error) => Err(Failure::new(Exit::Machine, error.to_string())
                 .hint("`chronik-server doctor` shows what to change on this machine")),
+            Setback::IdInUse => {
+                let taken = self.config.node_id;
+                self.config.node_id = another_node_id(taken);
+                tracing::info!(
+                    "another node has the id {taken}: this one tries {}",
+                    self.config.node_id
+                );
+                std::thread::sleep(SOCKET_PAUSE);
+                Ok(())
+            }
             Setback::Move(failure) if self.sizing.follows_quota => self.keep_shards(failure),
             Setback::Move(failure) | Setback::Final(failure) => Err(failure),
         }

@@ -15,7 +15,9 @@ use rt::preflight::Severity;
 use rt::signals::Signal;
 use rt::thread_channel::{channel, ThreadReceiver, ThreadSender};
 use rt::{uring, IoBackend, Shard};
-use shards::config::{Acknowledge, ListenerOptions, Options, SecurityOptions, Settings};
+use shards::config::{
+    Acknowledge, HealingOptions, ListenerOptions, Options, SecurityOptions, Settings,
+};
 use shards::metadata::NodeId;
 use shards::META_SHARD;
 
@@ -215,7 +217,7 @@ fn serve(backend: IoBackend, launch: uring::Options, start: Start) -> Result<(),
     let running = uring::launch_on(backend, launch, main).map_err(Setback::Launch)?;
     // Each shard has a copy of `main`, and drops its sender with its last future.
     let setback = match outcomes.iter().find_map(Result::err) {
-        Some(setback @ Setback::Move(_)) => {
+        Some(setback @ (Setback::Move(_) | Setback::IdInUse)) => {
             // The other shards wait for the first one, and have opened nothing.
             running.stop();
             Some(setback)
@@ -421,6 +423,11 @@ fn broker_options(
     Ok(Options {
         cluster: config.cluster(),
         replication: config.replication,
+        healing: HealingOptions {
+            rejoins: config.is_pod,
+            may_change_id: config.lacks_node_id,
+            ..config.healing
+        },
         bind_addr: bound.ip(),
         kafka_port: bound.port(),
         admin_port: config.admin_port,

@@ -1,0 +1,154 @@
+//! `chronik-server cluster rebalance`: leaders return to their places, and nodes get their share of the replicas.
+//!
+//! A broker makes the plan and begins it (`POST /admin/rebalance`), and the moves go on if this command ends. Column
+//! names are an interface.
+
+use std::time::Duration;
+
+use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use rt::Shard;
+use serde_json::Value;
+
+use super::leaders;
+use super::progress::{self, Bar};
+use crate::cli::client::connect::{bootstrap, on_shard};
+use crate::cli::client::http;
+use crate::cli::output::{plain, print, Table};
+use crate::config::Kind;
+use crate::failure::{Exit, Failure};
+
+/// Between two looks at the progress.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The progress is given up when no broker has shown it for so long.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// Moves that are named while they begin; a dry run names all.
+const NAMED_MAX: usize = 20;
+
+pub fn command() -> Command {
+    let flag = |name: &'static str, help: &'static str| {
+        Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+    };
+    let rate = |text: &str| {
+        Kind::Bytes { min: 0, max: i64::MAX }.parse(text).map(|bytes| bytes.to_string())
+    };
+    Command::new("rebalance")
+        .about("Return each partition to its first replica, and give nodes that have no replica their share")
+        .long_about(
+            "Return each partition to its first replica, and give nodes that have no replica their share. The command \
+             shows the plan and the progress. If it is interrupted, the moves go on, and the same command shows them \
+             again.",
+        )
+        .arg(flag("replicas", "Balance all nodes, by the number of their replicas and by bytes"))
+        .arg(
+            Arg::new("replication-factor")
+                .long("replication-factor")
+                .value_name("N")
+                .value_parser(value_parser!(u8).range(1..=64))
+                .help("Give all partitions with fewer replicas so many"),
+        )
+        .arg(
+            Arg::new("rate")
+                .long("rate")
+                .value_name("BYTES")
+                .value_parser(rate)
+                .help("What all moves together may copy in a second, such as 50MiB; 0 for no limit"),
+        )
+        .arg(flag("dry-run", "Show which replicas would move, and change nothing"))
+        .arg(flag("no-wait", "Do not wait until the replicas have moved"))
+        .arg(
+            flag("cancel", "Take back the moves that are under way, except those of a removal")
+                .conflicts_with_all(["replicas", "replication-factor", "rate", "dry-run", "no-wait"]),
+        )
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (is_dry, cancels, waits) =
+        (matches.get_flag("dry-run"), matches.get_flag("cancel"), !matches.get_flag("no-wait"));
+    let parameters = [
+        matches.get_flag("replicas").then(|| "replicas=true".to_owned()),
+        matches
+            .get_one::<u8>("replication-factor")
+            .map(|count| format!("replication_factor={count}")),
+        matches.get_one::<String>("rate").map(|rate| format!("rate={rate}")),
+        is_dry.then(|| "dry_run=true".to_owned()),
+        cancels.then(|| "action=cancel".to_owned()),
+    ];
+    let path = format!(
+        "/admin/rebalance?{}",
+        parameters.into_iter().flatten().collect::<Vec<_>>().join("&")
+    );
+    let bootstrap = bootstrap(matches);
+    on_shard(move |shard| async move {
+        let answer = http::json_of_any(&shard, &bootstrap, "POST", &path).await?;
+        let replicas = answer["replicas"].as_array().map_or(&[][..], Vec::as_slice);
+        if cancels {
+            print(&format!("{} move(s) taken back\n", answer["cancelled"]));
+            return Ok(());
+        }
+        if is_dry {
+            print(&format!("{}nothing has been changed\n", plan(replicas, usize::MAX)));
+            return Ok(());
+        }
+        let (text, failure) = leaders::describe(&answer);
+        if replicas.is_empty() || answer["moved"] != Value::Array(Vec::new()) {
+            print(&text);
+        }
+        if !replicas.is_empty() {
+            print(&plan(replicas, NAMED_MAX));
+        }
+        if waits {
+            follow(&shard, &bootstrap, !replicas.is_empty()).await?;
+        }
+        failure.map_or(Ok(()), Err)
+    })
+}
+
+fn plan(replicas: &[Value], named_max: usize) -> String {
+    if replicas.is_empty() {
+        return "no replica needs to move\n".to_owned();
+    }
+    let mut table = Table::new(&["TOPIC", "PARTITION", "FROM", "TO", "BYTES"]);
+    for it in replicas.iter().take(named_max) {
+        table.row(["topic", "partition", "from", "to", "bytes"].map(|name| plain(&it[name])));
+    }
+    let more = replicas.len().checked_sub(named_max).filter(|more| *more > 0);
+    let more = more.map(|more| format!("and {more} more\n")).unwrap_or_default();
+    let bytes = progress::bytes(replicas.iter().filter_map(|it| it["bytes"].as_u64()).sum());
+    format!(
+        "the replicas of {} partitions change, and {bytes} are copied:\n\n{table}{more}\n",
+        replicas.len()
+    )
+}
+
+/// Shows the progress until nothing moves. Unless it `has_begun` moves itself, it does not stay for those that wait.
+async fn follow(shard: &Shard, bootstrap: &str, has_begun: bool) -> Result<(), Failure> {
+    let (brokers, mut bar) =
+        (bootstrap.split(',').map(str::to_owned).collect::<Vec<_>>(), Bar::default());
+    let (mut heard_at, mut has_shown) = (shard.now(), has_begun);
+    while shard.now().saturating_since(heard_at) < SILENCE_MAX {
+        match progress::ask(shard, &brokers, "").await {
+            None if !has_shown => return Ok(()),
+            None => {}
+            Some(moves) if moves["partitions"] == 0 => {
+                if has_shown {
+                    bar.show(&moves, shard.now());
+                    bar.end();
+                    print("no replica moves any more\n");
+                }
+                return Ok(());
+            }
+            Some(moves) => {
+                bar.show(&moves, shard.now());
+                if !has_begun && !progress::waiting(&moves).is_empty() {
+                    bar.end();
+                    return Ok(());
+                }
+                (heard_at, has_shown) = (shard.now(), true);
+            }
+        }
+        shard.sleep(INTERVAL).await;
+    }
+    bar.end();
+    Err(Failure::new(Exit::Failed, "no broker shows how far the moves are")
+        .hint("they continue: ask another node with `cluster status -b HOST:PORT`"))
+}

@@ -1,0 +1,108 @@
+//! `chronik-server partition recover`: lets partitions go on that have lost their majority for good.
+//!
+//! A broker asks the replicas and chooses (`POST /admin/recover-partition`). Here the operator sees what it has found,
+//! and agrees. Column names are an interface.
+
+use std::fmt::Write as _;
+
+use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use serde_json::Value;
+
+use super::client::connect::{bootstrap, on_shard, with_bootstrap};
+use super::client::http;
+use super::confirm;
+use super::output::{plain, print, Table};
+use crate::failure::{Exit, Failure};
+
+pub fn command() -> Command {
+    let numbers = value_parser!(u32).range(..=i32::MAX as i64);
+    let dry_run = Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue);
+    let recover = Command::new("recover")
+        .about("Let partitions go on whose majority is lost for good")
+        .long_about(
+            "Let partitions go on whose majority is lost for good. The command shows what each replica has, says what \
+             may be lost, and asks. A partition keeps the best replica that runs, or begins empty on nodes that run. \
+             All its other replicas are deleted, also those on nodes that are only down: start these instead, if you \
+             can.",
+        )
+        .arg(Arg::new("topic").value_name("TOPIC").required(true).help("The topic"))
+        .arg(
+            Arg::new("partition")
+                .value_name("PARTITION")
+                .value_parser(numbers)
+                .help("Its number [default: all partitions of the topic that have no majority]"),
+        )
+        .arg(dry_run.help("Show the replicas and what would happen, and change nothing"))
+        .arg(confirm::flag("Accept the loss without a question"));
+    with_bootstrap(Command::new("partition"))
+        .about("Recover partitions that have lost their majority")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommand(recover)
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (_, matches) = matches.subcommand().expect("required");
+    let topic = matches.get_one::<String>("topic").expect("required");
+    if !topic.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
+        return Err(Failure::new(Exit::Usage, format!("{topic:?} is not the name of a topic")));
+    }
+    let partition =
+        matches.get_one::<u32>("partition").map(|number| format!("&partition={number}"));
+    let path = format!("/admin/recover-partition?topic={topic}{}", partition.unwrap_or_default());
+    let ask = |path: String| {
+        let bootstrap = bootstrap(matches);
+        on_shard(
+            move |shard| async move { http::json_of_any(&shard, &bootstrap, "POST", &path).await },
+        )
+    };
+    let found = ask(path.clone())?;
+    let partitions = found["partitions"].as_array().map_or(&[][..], Vec::as_slice);
+    if partitions.is_empty() {
+        print("nothing to recover: a majority of the replicas runs\n");
+        return Ok(());
+    }
+    print(&describe(partitions));
+    if matches.get_flag("dry-run") {
+        print("nothing has been changed\n");
+        return Ok(());
+    }
+    if !confirm::is_given(matches) {
+        let refusal =
+            Failure::new(Exit::Failed, "nothing has been changed").hint("--yes accepts this");
+        confirm::ask("Recover now?", refusal)?;
+    }
+    ask(format!("{path}&confirm={}", plain(&found["confirm"])))?;
+    print(&format!(
+        "{} partition(s) recovered: `cluster status` shows how their replicas are filled\n",
+        partitions.len()
+    ));
+    Ok(())
+}
+
+fn describe(partitions: &[Value]) -> String {
+    let mut table =
+        Table::new(&["PARTITION", "NODE", "STATE", "END-OFFSET", "EPOCH", "BYTES", "KEPT"]);
+    let mut notes = String::new();
+    for partition in partitions {
+        let _ = writeln!(notes, "{}", plain(&partition["outcome"]));
+        for replica in partition["replicas"].as_array().into_iter().flatten() {
+            let [node, state, end, epoch, bytes] =
+                ["node", "state", "high_watermark", "leader_epoch", "bytes"]
+                    .map(|name| plain(&replica[name]));
+            let is_kept = replica["node"] == partition["keep"];
+            let _ = match state.as_str() {
+                "silent" => writeln!(notes, "  node {node} does not answer: if it returns later, its replica is deleted"),
+                "offline" => writeln!(
+                    notes,
+                    "  the replica on node {node} is deleted, and `chronik-server repair` there may save records of it: {}",
+                    plain(&replica["trouble"])
+                ),
+                _ => Ok(()),
+            };
+            let kept = if is_kept { "yes" } else { "no" }.to_owned();
+            table.row([plain(&partition["partition"]), node, state, end, epoch, bytes, kept]);
+        }
+    }
+    format!("{table}\n{notes}\n")
+}
