@@ -6,8 +6,10 @@
 
 mod disk;
 mod groups;
+mod growing;
 mod links;
 mod nodes;
+mod operator;
 mod replicas;
 mod verifiable;
 

@@ -232,7 +232,7 @@ fn another_replica_sends_what_the_leader_cannot_read() {
     assert!(disk.flip_bits(first.unwrap(), 1_000, 1));
     table.cluster.revive(away);
     table.settle();
-    assert_eq!(table.metric(leader, "chronik_partition_damaged"), 1.0);
+    assert_eq!(table.metric(leader, "chronik_replicas_refilled_total"), 1.0);
     assert!(table.has_copy(away));
     assert_eq!(table.read(away), "b a");
 }

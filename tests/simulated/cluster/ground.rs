@@ -175,6 +175,19 @@ impl Cluster {
         lost
     }
 
+    /// Flips a bit in the first batch of each segment file of a broker that does not run. Gives their number.
+    pub fn damage_segments(&self, node: usize) -> usize {
+        let disk = self.disk(node);
+        let is_segment = |file: &PathBuf| {
+            file.starts_with("/data/topics") && file.extension().is_some_and(|it| it == "log")
+        };
+        disk.files()
+            .into_iter()
+            .filter(is_segment)
+            .filter(|file| disk.flip_bits(file, 65, 4))
+            .count()
+    }
+
     /// Gives a broker that does not run another disk.
     pub fn replace_disk(&self, node: usize, disk: &DiskImage) {
         self.world.disk(self.nodes[node - 1]).replace(disk);

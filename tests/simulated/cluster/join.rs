@@ -116,7 +116,7 @@ fn a_node_that_has_moved_is_found_again() {
 }
 
 /// The founder has lost its disk, and is started as it was the first time. Its cluster goes on without it, and
-/// it founds no second one.
+/// it joins that instead of founding a second one.
 #[test]
 fn a_founder_without_its_disk_founds_nothing() {
     for_seeds("--test simulated cluster::join::", 4, |seed| {
@@ -127,8 +127,7 @@ fn a_founder_without_its_disk_founds_nothing() {
         cluster.wipe(1);
         cluster.world.run_for(Duration::from_millis(cluster.world.random() % 20_000));
         cluster.restart(1);
-        let reason = cluster.await_refusal_of(1);
-        assert!(reason.contains("start it with `join` instead of `bootstrap`"), "{reason}");
+        cluster.await_start_of(1, 2);
         cluster.id();
     });
 }

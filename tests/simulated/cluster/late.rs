@@ -117,7 +117,7 @@ fn a_join_survives_every_crash() {
     });
 }
 
-/// A node without its data folder is another node: it has lost votes and records. It is refused, whether the
+/// A node without its data folder is another node: it has lost votes and records. Unless nodes are replaced, it is refused, whether the
 /// old one was a founder or came late, and the cluster goes on; the old one is welcome.
 #[test]
 fn a_node_that_has_lost_its_disk_is_refused() {
@@ -125,7 +125,7 @@ fn a_node_that_has_lost_its_disk_is_refused() {
         let late = 1 + seed as usize % NODES;
         let mut times = [Duration::ZERO; NODES];
         times[late - 1] = Duration::from_secs(4);
-        let cluster = Cluster::started_at(seed, &times);
+        let cluster = Cluster::tuned(seed, &times, |options| options.healing.replace_nodes = false);
         cluster.await_starts(1);
         cluster.client(move |client| async move { use_all(&client, late).await });
         for wiped in [late, late % NODES + 1] {

@@ -18,7 +18,7 @@ use crate::cluster::write;
 pub const OFFSETS: &str = "__consumer_offsets";
 const PAUSE: Duration = Duration::from_millis(50);
 const PREFERRED: i8 = 0;
-const UNCLEAN: i8 = 1;
+pub const UNCLEAN: i8 = 1;
 const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;
 const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
 
@@ -39,8 +39,21 @@ impl ClusterClient {
         String::from_utf8_lossy(&answer).into_owned()
     }
 
+    /// Waits until the answer to a GET contains a text, also if the node does not listen yet.
+    pub async fn shows(&self, node: usize, path: &str, text: &str) -> String {
+        loop {
+            if self.shard.connect(SocketAddr::new(self.addresses[node - 1], PORT)).await.is_ok() {
+                let answer = self.request(node, "GET", path).await;
+                if answer.contains(text) {
+                    return answer;
+                }
+            }
+            self.shard.sleep(4 * PAUSE).await;
+        }
+    }
+
     /// Elects leaders of all partitions; gives the error code of each that needed it.
-    async fn elect(&self, node: usize, kind: i8) -> Vec<i16> {
+    pub async fn elect(&self, node: usize, kind: i8) -> Vec<i16> {
         let request = ElectLeadersRequest::default().with_election_type(kind);
         let request = request.with_topic_partitions(None).with_timeout_ms(10_000);
         let topics = self.call(node, &request, 2).await.replica_election_results;
@@ -77,16 +90,16 @@ fn an_operator_moves_leaders_and_they_stay() {
     });
 }
 
-/// An election by fewer than a majority could lose records: nobody can ask for one.
+/// It takes a majority of the metadata to give replicas up.
 #[test]
-fn an_unclean_election_is_refused() {
+fn an_unclean_election_is_refused_without_a_majority_of_the_nodes() {
     let cluster = with_records(5, 1);
     cluster.crash(2, CrashKind::Kill);
     cluster.crash(3, CrashKind::Kill);
     cluster.world.run_for(Duration::from_secs(5));
     cluster.client(|client| async move {
         let codes = client.elect(1, UNCLEAN).await;
-        assert_eq!(codes, [ELIGIBLE_LEADERS_NOT_AVAILABLE; 2]);
+        assert_eq!(codes, [ELIGIBLE_LEADERS_NOT_AVAILABLE; 3]);
         let codes = client.elect(1, PREFERRED).await;
         assert_eq!(codes, [PREFERRED_LEADER_NOT_AVAILABLE; 2]);
         let answer = client.post(1, "/admin/transfer-leader").await;

@@ -155,8 +155,7 @@ fn a_founder_that_asks_itself_founds_nothing() {
     assert_eq!(cluster.id(), id);
     cluster.world.set_name("all", Some(cluster.node(3)));
     [2, 3].into_iter().for_each(|node| cluster.restart(node));
-    let reason = cluster.await_refusal_of(1);
-    assert!(reason.contains("node 1 is a member of the cluster already"), "{reason}");
+    cluster.await_start_of(1, 2);
     assert_eq!(cluster.id(), id);
 }
 
@@ -171,8 +170,7 @@ fn lose_a_founder(cluster: &Cluster) {
     cluster.world.run_for(Duration::from_secs(60));
     assert_eq!(cluster.id(), id);
     cluster.world.heal_all();
-    let reason = cluster.await_refusal_of(1);
-    assert!(reason.contains("node 1 is a member of the cluster already"), "{reason}");
+    cluster.await_start_of(1, 2);
     assert_eq!(cluster.id(), id);
 }
 

@@ -64,7 +64,7 @@ fn founders_without_their_disks_found_nothing_while_a_member_runs() {
         if lost.len() == 3 {
             cluster.client(|client| async move {
                 let health = client.request(1, "GET", "/health").await;
-                assert!(health.contains("belongs to a cluster that knows this node"), "{health}");
+                assert!(health.contains("this node waits to take its place"), "{health}");
             });
         }
     }

@@ -1,0 +1,134 @@
+//! A cluster without a list, as an operator builds it up and mends it with the commands.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::support::{eventually, http, ports, run, Broker};
+
+/// A node on loopback, whose Raft port follows its Kafka port. It may not serve yet.
+pub fn node(port: u16, flags: &[&str]) -> Broker {
+    Broker::begin_in(&std::env::temp_dir(), &[&own_flags(&port.to_string())[..], flags].concat())
+}
+
+/// A Kafka port with the next one, which is the Raft port of a node without a list.
+pub fn reserve_pair() -> u16 {
+    std::iter::repeat_with(ports::reserve).find(|port| ports::reserve() == port + 1).unwrap()
+}
+
+fn own_flags(port: &str) -> [&str; 6] {
+    ["--kafka-port", port, "--advertised-addr", "127.0.0.1", "--shards", "1"]
+}
+
+pub fn raft_address(port: u16) -> String {
+    format!("127.0.0.1:{}", port + 1)
+}
+
+/// Whether a command has succeeded at a broker, and all that it has printed.
+pub fn command(port: u16, line: &str) -> (bool, String) {
+    let address = format!("127.0.0.1:{port}");
+    let done = run(&line.split(' ').chain(["-b", &address]).collect::<Vec<_>>());
+    (
+        done.status.success(),
+        String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned(),
+    )
+}
+
+pub fn succeeds(port: u16, line: &str) -> String {
+    let (is_done, said) = command(port, line);
+    assert!(is_done, "{line}: {said}");
+    said
+}
+
+pub fn json(port: u16, path: &str) -> Value {
+    serde_json::from_str(&http::get(port, path).body).unwrap_or_default()
+}
+
+/// Flips a bit in the first batch of each segment below a folder, and counts them.
+pub fn damage_segments(folder: &Path) -> usize {
+    let damage = |path: std::path::PathBuf| {
+        if path.is_dir() {
+            return damage_segments(&path);
+        }
+        let is_segment = path.extension().is_some_and(|it| it == "log");
+        let mut bytes = if is_segment { std::fs::read(&path).unwrap() } else { Vec::new() };
+        let Some(byte) = bytes.get_mut(65) else { return 0 };
+        *byte ^= 4;
+        std::fs::write(&path, bytes).unwrap();
+        1
+    };
+    std::fs::read_dir(folder).unwrap().map(|entry| damage(entry.unwrap().path())).sum()
+}
+
+fn produce(port: u16, topic: &str) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "a\nb\nc\n").unwrap();
+    let mut command = crate::support::chronik();
+    command
+        .args(["produce", topic, "-b", &format!("127.0.0.1:{port}")])
+        .stdin(file.reopen().unwrap());
+    assert!(crate::support::output(&mut command).status.success());
+}
+
+fn records(port: u16, topic: &str) -> usize {
+    let said = succeeds(port, &format!("consume {topic} --from-beginning -e"));
+    said.lines().filter(|line| line.len() == 1).count()
+}
+
+#[test]
+fn one_broker_becomes_four_and_survives_a_lost_disk() {
+    let ports = [(); 4].map(|()| reserve_pair());
+    let ([first, second, third, fourth], join) = (ports, raft_address(ports[0]));
+    // The id that the second node tries first.
+    let id = (second.wrapping_sub(9092) as u8).wrapping_add(1).to_string();
+    let mut one = node(first, &["--node-id", &id]);
+    one.wait_until_ready();
+    succeeds(first, "topic create orders --partitions 4");
+    produce(first, "orders");
+    one.terminate();
+    one.restart_with(
+        &[&own_flags(&first.to_string())[..], &["--node-id", &id, "--bootstrap"]].concat(),
+    );
+    assert!(succeeds(first, "topic create early").contains("1 replica"));
+    one.wait_for_line("cluster rebalance --replication-factor 3");
+
+    let mut others = [second, third].map(|port| node(port, &["--join", &join]));
+    others.iter_mut().for_each(Broker::wait_until_ready);
+    others[0].wait_for_line(&format!("another node has the id {id}"));
+    let said = succeeds(second, "cluster rebalance --replication-factor 3 --rate 10MiB");
+    assert!(
+        said.contains("the replicas of 5 partitions change")
+            && said.contains("no replica moves any more"),
+        "{said}"
+    );
+    let mut new = node(fourth, &["--join", &join, "--rack", "b"]);
+    new.wait_until_ready();
+    assert!(succeeds(fourth, "cluster rebalance --dry-run")
+        .contains("the replicas of 3 partitions change"));
+    eventually("the new node gets its share", || command(fourth, "cluster rebalance").0);
+    assert!(succeeds(first, "cluster rebalance --dry-run").contains("no replica needs to move"));
+
+    succeeds(first, "topic create pairs --partitions 4 --replication-factor 2");
+    succeeds(first, "topic create singles --partitions 4 --replication-factor 1");
+    produce(first, "pairs");
+    one.kill();
+    std::fs::remove_dir_all(one.data_dir()).unwrap();
+    let recover =
+        |flag: &str| command(fourth, format!("partition recover pairs {flag}").trim_end());
+    let (is_done, said) = recover("");
+    assert!(
+        !is_done && said.contains("has every acknowledged record") && said.contains("--yes"),
+        "{said}"
+    );
+    assert!(recover("--yes").0);
+    let (is_done, said) = command(fourth, &format!("cluster remove {id} --replace"));
+    assert!(!is_done && said.contains("of topic singles begins empty"), "{said}");
+    succeeds(fourth, &format!("cluster remove {id} --replace --accept-loss"));
+    one.restart_with(
+        &[&own_flags(&first.to_string())[..], &["--node-id", &id, "--join", &raft_address(fourth)]]
+            .concat(),
+    );
+    eventually("all are refilled", || json(first, "/cluster/moves")["partitions"] == 0);
+    assert_eq!([records(first, "orders"), records(first, "pairs")], [3, 3]);
+    produce(first, "singles");
+}

@@ -1,0 +1,254 @@
+//! Lost disks, damaged replicas and partitions without a majority.
+
+use std::time::Duration;
+
+use rt::sim::{for_seeds, CrashKind};
+use shards::config::Options;
+
+use crate::cluster::client::ClusterClient;
+use crate::cluster::elections::with_records;
+use crate::cluster::ground::{joining, Cluster};
+use crate::cluster::operators::UNCLEAN;
+use crate::cluster::write;
+
+const SECOND: Duration = Duration::from_secs(1);
+const REPLACE: &str = "/cluster/remove?node=3&action=replace";
+
+type Tune = fn(&mut Options);
+
+/// A cluster with one partition of five records on these nodes.
+fn with_partition(seed: u64, nodes: usize, on: &'static [i32], tune: Tune) -> Cluster {
+    let cluster = Cluster::tuned(seed, &vec![Duration::ZERO; nodes], tune);
+    cluster.await_starts(1);
+    cluster.client(move |client| async move {
+        client.acquainted(nodes).await;
+        client.shows(1, "/cluster/status", r#""format_level":2"#).await;
+        assert_eq!(client.create(1, "spread", 1, 1).await, 0);
+        client.assign(1, "spread", 0, on).await;
+        client.moved(1, on).await;
+        for offset in 0..5 {
+            assert_eq!(
+                client.produce(on[0] as usize, "spread", 0, &".".repeat(3_000)).await,
+                (0, offset)
+            );
+        }
+    });
+    cluster.world.run_for(SECOND);
+    cluster
+}
+
+impl ClusterClient {
+    /// Waits until these nodes are in sync and nothing moves, and checks that each has so many records.
+    async fn whole(&self, nodes: &[i32], records: i32) {
+        let asked = nodes[0] as usize;
+        self.shows(asked, "/cluster/moves", r#""partitions":0"#).await;
+        self.in_sync(asked, "spread", nodes).await;
+        self.shard.sleep(SECOND).await;
+        for node in nodes {
+            let fetched = self.fetch(*node as usize, "spread", 0, 0, 11).await;
+            assert_eq!((fetched.code, fetched.records), (0, records), "node {node}");
+        }
+    }
+
+    /// Recovers the topic as the command does. Gives the plan, and whether the recovery was confirmed.
+    async fn recover(&self, asked: usize) -> (String, bool) {
+        let path = "/admin/recover-partition?topic=spread";
+        let plan = self.post(asked, path).await;
+        let token = &plan.split_once(r#""confirm":""#).expect("a token").1[..8];
+        let done = self.post(asked, &format!("{path}&confirm={token}")).await;
+        (plan, done.contains(r#""recovered":true"#))
+    }
+}
+
+/// The first node of the second cluster would found another one, and knows no address of the others.
+#[test]
+fn a_node_with_an_empty_disk_takes_its_own_place_after_thirty_seconds() {
+    let ways: [fn(usize, usize) -> Options; 2] = [crate::cluster::ground::options, joining];
+    for founded in ways {
+        let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], founded);
+        cluster.await_starts(1);
+        cluster.client(|client| async move {
+            client.voters(1, 3).await;
+            assert_eq!(client.create(1, "spread", 3, 3).await, 0);
+            write(&client, 1, 0..5).await;
+        });
+        cluster.world.run_for(SECOND);
+        cluster.wipe(1);
+        cluster.restart(1);
+        cluster.world.run_for(28 * SECOND);
+        assert_eq!((cluster.starts_of(1), cluster.take_refusals()), (1, Vec::new()));
+        cluster.client(|client| async move { drop(client.shows(1, "/health", "of 30 s").await) });
+        cluster.await_start_of(1, 2);
+        cluster.client(|client| async move {
+            client.whole(&[1, 2, 3], 5).await;
+            client.voters(2, 3).await;
+        });
+        cluster.id();
+    }
+}
+
+#[test]
+fn a_setting_keeps_the_empty_node_out() {
+    let options = |node, nodes| {
+        let mut options = joining(node, nodes);
+        options.healing.replace_nodes = false;
+        options
+    };
+    let cluster = Cluster::with_options(2, &[Duration::ZERO; 3], options);
+    cluster.await_starts(1);
+    cluster.client(|client| async move { client.voters(1, 3).await });
+    for (node, advice) in [(3, "cluster remove 3 --replace"), (1, "`join` instead of `bootstrap`")]
+    {
+        let disk = cluster.wipe(node);
+        cluster.restart(node);
+        assert!(cluster.await_refusal_of(node as i32).contains(advice));
+        cluster.replace_disk(node, &disk);
+        cluster.revive(node);
+    }
+}
+
+#[test]
+fn an_empty_node_waits_while_a_partition_needs_its_predecessor() {
+    for_seeds("cluster::accepted_loss", 2, |seed| {
+        let cluster = with_partition(seed, 3, &[3, 1], |_| {});
+        cluster.wipe(3);
+        cluster.restart(3);
+        cluster.client(|client| async move {
+            client.shows(1, "/health", "fewer replicas than they need").await;
+            let health = client.shows(3, "/health", "--accept-loss").await;
+            assert!(health.contains("node 1, which has every acknowledged record"), "{health}");
+            assert!(client.post(2, REPLACE).await.starts_with("HTTP/1.1 409"));
+            let answer = client.post(2, &format!("{REPLACE}&accept_loss=true")).await;
+            assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        });
+        cluster.client(|client| async move {
+            client.whole(&[1, 3], 5).await;
+            client.moved(1, &[3, 1]).await;
+            write(&client, 1, 5..6).await;
+        });
+    });
+}
+
+#[test]
+fn a_partition_that_had_only_the_lost_replica_begins_empty() {
+    let cluster = with_partition(3, 3, &[3], |_| {});
+    cluster.wipe(3);
+    cluster.world.run_for(SECOND);
+    cluster.client(|client| async move {
+        let refusal = client.post(1, REPLACE).await;
+        assert!(refusal.contains("partition 0 of topic spread begins empty"), "{refusal}");
+        let answer = client.post(1, &format!("{REPLACE}&accept_loss=true")).await;
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        write(&client, 1, 0..1).await;
+    });
+    cluster.revive(3);
+}
+
+/// The metadata alone would allow it: the partition has two other replicas.
+#[test]
+fn a_node_is_not_given_up_while_another_replica_is_down() {
+    let cluster = with_partition(4, 5, &[1, 2, 3], |_| {});
+    cluster.wipe(3);
+    cluster.crash(2, CrashKind::Kill);
+    cluster.world.run_for(SECOND);
+    cluster.client(|client| async move {
+        let refusal = client.post(4, REPLACE).await;
+        assert!(refusal.contains("waits until node 2 is started"), "{refusal}");
+    });
+    cluster.revive(2);
+    cluster.client(|client| async move { client.unregister(4, 3).await });
+}
+
+/// The replica that stays loses its power at some step of becoming the only voter. The others return afterwards.
+#[test]
+fn a_recovery_keeps_the_best_replica_through_a_crash() {
+    for_seeds("cluster::recovery", 12, |seed| {
+        let cluster = with_partition(seed, 5, &[1, 2, 3], |_| {});
+        cluster.crash(2, CrashKind::Kill);
+        cluster.client(|client| async move { write(&client, 1, 5..7).await });
+        cluster.crash(1, CrashKind::Kill);
+        cluster.world.run_for(3 * SECOND);
+        let asked = cluster.begin_client(move |client| async move {
+            if seed % 2 == 0 {
+                let (plan, is_done) = client.recover(4).await;
+                assert!(
+                    is_done && plan.contains("replica on node 3, and records from offset"),
+                    "{plan}"
+                );
+            } else {
+                assert_eq!(client.elect(4, UNCLEAN).await, [0]);
+            }
+        });
+        assert!(cluster.world.run_until(|_| asked.get(), 30 * SECOND));
+        let at = cluster.disk(3).operations() + 1 + seed;
+        cluster.world.crash_at_disk_operation(cluster.node(3), at, CrashKind::PowerCut);
+        assert!(cluster.world.run_until(|world| !world.is_running(cluster.node(3)), 30 * SECOND));
+        cluster.revive(3);
+        cluster.client(|client| async move {
+            client.shows(4, "/cluster/moves", "node 1, which cannot be reached").await;
+            client.in_sync(4, "spread", &[3]).await;
+            client.shard.sleep(SECOND).await;
+            write(&client, 4, 7..8).await;
+        });
+        (1..=2).for_each(|node| cluster.revive(node));
+        cluster.client(|client| async move { client.whole(&[1, 2, 3], 8).await });
+        cluster.crash(3, CrashKind::Kill);
+        cluster.client(|client| async move {
+            client.leaders_but(4, "spread", 3).await;
+            write(&client, 4, 8..9).await;
+        });
+    });
+}
+
+#[test]
+fn a_partition_with_a_majority_is_not_recovered() {
+    let cluster = with_records(5, 2);
+    cluster.crash(3, CrashKind::Kill);
+    cluster.client(|client| async move {
+        assert!(client.recover(1).await.0.contains(r#""partitions":[]"#));
+        let unplanned = client.post(1, "/admin/recover-partition?topic=spread&confirm=1").await;
+        assert!(unplanned.starts_with("HTTP/1.1 409"), "{unplanned}");
+        assert_eq!(client.elect(1, UNCLEAN).await, [0; 0]);
+    });
+}
+
+/// Nobody reads the records, so only the scan can find the damage. Node 1 leads.
+#[test]
+fn a_damaged_replica_is_found_and_refilled() {
+    for (on, sorted, damaged) in
+        [(&[1, 2, 3][..], &[1, 2, 3][..], 1), (&[1, 2], &[1, 2], 1), (&[1, 2], &[1, 2], 2)]
+    {
+        let cluster = with_partition(6, 3, on, |_| {});
+        cluster.stop(damaged);
+        assert_eq!(cluster.damage_segments(damaged), 1);
+        cluster.revive(damaged);
+        cluster.world.run_for(30 * SECOND);
+        cluster.client(move |client| async move {
+            let metrics = client.request(damaged, "GET", "/metrics").await;
+            let refilled = |line: &&str| {
+                line.starts_with("chronik_replicas_refilled_total") && line.ends_with(" 1")
+            };
+            assert_eq!(metrics.lines().filter(refilled).count(), 1, "{on:?}");
+            client.whole(sorted, 5).await;
+        });
+    }
+}
+
+/// Each of them may have what the others cannot read.
+#[test]
+fn damaged_replicas_stay_without_a_healthy_majority_or_if_a_setting_says_so() {
+    let settings: [(Tune, &[usize]); 2] =
+        [(|_| {}, &[1, 2]), (|options| options.healing.refill_replicas = false, &[1])];
+    for (tune, damaged) in settings {
+        let cluster = with_partition(7, 3, &[3, 1, 2], tune);
+        damaged.iter().for_each(|node| cluster.stop(*node));
+        for node in damaged {
+            assert_eq!(cluster.damage_segments(*node), 1);
+            cluster.restart(*node);
+        }
+        cluster.world.run_for(40 * SECOND);
+        cluster.client(|client| async move {
+            assert!(client.request(1, "GET", "/health").await.contains("cannot be read"));
+        });
+    }
+}

@@ -1,0 +1,146 @@
+//! How the operator follows the advice of the nodes, until the cluster is whole again.
+
+use super::{Operator, Partitions, NODES, OTHER};
+use crate::cluster::client::{end_request, fetch_request};
+use crate::cluster::clients::TOPIC;
+
+/// How often the operator looks at a cluster without faults, a second apart, before it gives up.
+const LOOKS_MAX: usize = 150;
+/// In so many looks in a row the cluster must be whole.
+const CALM_LOOKS: usize = 4;
+
+impl Operator {
+    pub(super) fn follow_advice(&mut self) -> Result<(), String> {
+        for (node, said) in self.stage.cluster.take_refusals() {
+            let node = node as usize;
+            let is_pod =
+                self.settings.borrow().are_pods && said.contains("was removed from the cluster");
+            self.steps.push(format!("node {node} has ended: {said:.80}"));
+            if said.contains("with an empty data folder") {
+                self.settings.borrow_mut().joins.insert(node);
+                if !is_pod {
+                    self.stage.cluster.wipe(node);
+                }
+            } else if !said.contains("is a member of the cluster already")
+                && !said.contains("knows this node")
+            {
+                return Err(format!("ENDED: node {node}: {said}"));
+            }
+        }
+        self.lost =
+            self.lost.filter(|(node, starts, _)| self.stage.cluster.starts_of(*node) == *starts);
+        let Some((node, _, is_patient)) = self.lost else { return Ok(()) };
+        let advice = match is_patient {
+            true => self.http_at(node, "GET", "/health".to_owned()),
+            false => self.remove(node, "replace"),
+        };
+        // Another replica has every record of the topics that are checked, so nothing may be lost.
+        if advice.contains("--accept-loss") {
+            self.remove(node, "replace&accept_loss=true");
+        }
+        Ok(())
+    }
+
+    /// Recovers the partitions that have no majority, if all members answer.
+    fn recover(&mut self) {
+        let moves = self.http("GET", "/cluster/moves".to_owned());
+        if !moves.contains("partition recover") {
+            return;
+        }
+        for topic in [TOPIC, OTHER, "__consumer_offsets"] {
+            let path = format!("/admin/recover-partition?topic={topic}");
+            let plan = self.post(path.clone());
+            let token = plan.split_once(r#""confirm":""#).map(|(_, rest)| &rest[..8]);
+            if let Some(token) =
+                token.filter(|_| plan.contains("outcome") && !plan.contains("silent"))
+            {
+                self.post(format!("{path}&confirm={token}"));
+            }
+        }
+    }
+
+    /// Ends the faults, and waits until all nodes are members, nothing moves, and all replicas are in sync.
+    pub(super) fn calm(&mut self) -> Result<Partitions, String> {
+        let (mut calm_looks, mut seen, mut ends) = (0, String::new(), Vec::new());
+        for look in 0..LOOKS_MAX {
+            self.stage.heal();
+            self.follow_advice()?;
+            self.stage.restart_stopped();
+            self.stage.run_for(1_000, 1_000)?;
+            let status = self.http("GET", "/cluster/status".to_owned());
+            if status.contains(r#""stands_by":true"#) {
+                self.post("/admin/rebalance".to_owned());
+            } else if status.contains("has no other node to go to") {
+                (1..=NODES).for_each(|node| drop(self.remove(node, "cancel")));
+            }
+            if look % 10 == 9 {
+                self.recover();
+            }
+            let Some((partitions, moves)) = self.partitions() else { continue };
+            let is_whole =
+                partitions.iter().all(|(_, it)| it.isr_nodes.len() == it.replica_nodes.len());
+            let is_busy =
+                moves || status.contains("blocked_by") || status.contains(r#""stands_by":true"#);
+            let is_calm =
+                status.contains(r#""reachable":5"#) && is_whole && !is_busy && self.lost.is_none();
+            calm_looks = if is_calm { calm_looks + 1 } else { 0 };
+            match calm_looks {
+                1 => ends = self.ends(&partitions),
+                CALM_LOOKS => return self.check_in_sync(&partitions, ends).map(|()| partitions),
+                _ => {}
+            }
+            let line = |(topic, it): &(String, _)| format!("\n{topic}: {it:?}");
+            seen = format!("{status}{}", partitions.iter().map(line).collect::<String>());
+        }
+        let moves = self.http("GET", "/cluster/moves".to_owned());
+        let health = |node| {
+            self.http_at(node, "GET", "/health".to_owned())
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let health: Vec<String> = (1..=NODES).map(health).collect();
+        Err(format!(
+            "STUCK: the cluster does not become whole: {seen}\n{moves}\n{}",
+            health.join("\n")
+        ))
+    }
+
+    /// Where the leaders say that the partitions of the topic end.
+    fn ends(&self, partitions: &Partitions) -> Vec<i64> {
+        let of_topic = partitions.iter().filter(|(topic, _)| topic == TOPIC);
+        let end = |(number, leader): (usize, usize)| {
+            self.ask(move |client, _| async move {
+                let answer = client.ask(leader, &end_request(TOPIC, number), 5).await.ok()?;
+                Some(answer.topics[0].partitions[0].offset)
+            })
+        };
+        of_topic
+            .map(|(_, it)| it.leader_id.0 as usize)
+            .enumerate()
+            .map(|it| end(it).unwrap_or(0))
+            .collect()
+    }
+
+    /// A replica that has been shown in sync for seconds has what its leader had before.
+    fn check_in_sync(&self, partitions: &Partitions, ends: Vec<i64>) -> Result<(), String> {
+        let of_topic = partitions.iter().filter(|(topic, _)| topic == TOPIC);
+        for (number, ((_, partition), end)) in of_topic.zip(ends).enumerate() {
+            for node in partition.isr_nodes.iter().map(|node| node.0 as usize) {
+                let has = self.ask(move |client, _| async move {
+                    let answer = client
+                        .ask(node, &fetch_request(TOPIC, number, (end - 1).max(0)), 11)
+                        .await
+                        .ok()?;
+                    let told = &answer.responses[0].partitions[0];
+                    (told.error_code == 0).then_some(told.high_watermark)
+                });
+                if has.is_some_and(|has| has < end) {
+                    return Err(format!("BEHIND: node {node} is in sync with {has:?} of {end} in partition {number}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
