@@ -204,6 +204,11 @@ impl Running {
         Ok(())
     }
 
+    /// Deletes the data folder of a Chronik broker that has ended.
+    pub fn lose_disk(&self) -> Result<(), PerfError> {
+        remove(&self.folder.join("data"))
+    }
+
     /// Starts a new process on the folder of one that has ended. Returns the time of that start.
     pub fn begin_again(&mut self) -> Result<Instant, PerfError> {
         let begin = Instant::now();

@@ -33,7 +33,7 @@ pub const RETURN_FIGURES: &[Figure] = &[
     figure("caught_up_s", "in sync after, s", 0),
 ];
 
-const PARTITIONS: usize = 6;
+pub(super) const PARTITIONS: usize = 6;
 /// How often each of the two loads of `catch-up` runs, before the node stops and after its return.
 const SAMPLES: usize = 4;
 const LOADS_MAX: usize = 40;
@@ -69,28 +69,33 @@ pub fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     cluster.end(3, Signal::KILL)?;
     // The load generator must find the new leaders.
     std::thread::sleep(Duration::from_secs(2));
-    let (wanted, mut missed) = (turn.scaled(10 << 20), 0.0);
-    // In several loads, since the records for a leader that has moved are refused.
-    for _ in 0..LOADS_MAX {
-        let records = wanted.saturating_sub(missed as u64).min(wanted / 8 + 1);
-        if records == 0 {
-            break;
-        }
-        let flags = format!(
-            "--topic load --batch-size 1000000 --warm-up 0 --duration 3600 --records {records}"
-        );
-        missed += produced(
-            &turn.loadgen(&cluster.address(), &flags.split(' ').collect::<Vec<_>>())?,
-            "records_total",
-        )?;
-    }
-    figures.insert("missed_gb".to_owned(), missed / f64::from(1 << 20));
+    figures.insert("missed_gb".to_owned(), fill(turn, &cluster, "load")?);
     let begin = Instant::now();
     cluster.begin_again(3)?;
     figures.extend(sample(turn, &cluster, "during")?);
     cluster.wait_until_whole("load", PARTITIONS)?;
     figures.insert("caught_up_s".to_owned(), begin.elapsed().as_secs_f64());
     Ok(figures)
+}
+
+/// Writes 10 GB, and returns how many it has become.
+pub(super) fn fill(turn: &mut Turn<'_>, cluster: &Cluster, topic: &str) -> Result<f64, PerfError> {
+    let (wanted, mut written) = (turn.scaled(10 << 20), 0.0);
+    // In several loads, since the records for a leader that has moved are refused.
+    for _ in 0..LOADS_MAX {
+        let records = wanted.saturating_sub(written as u64).min(wanted / 8 + 1);
+        if records == 0 {
+            break;
+        }
+        let flags = format!(
+            "--topic {topic} --batch-size 1000000 --warm-up 0 --duration 3600 --records {records}"
+        );
+        written += produced(
+            &turn.loadgen(&cluster.address(), &flags.split(' ').collect::<Vec<_>>())?,
+            "records_total",
+        )?;
+    }
+    Ok(written / f64::from(1 << 20))
 }
 
 /// Runs a light and a full load in turns, and returns their medians. Each load is short, because

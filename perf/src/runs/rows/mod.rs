@@ -4,6 +4,7 @@ mod cluster;
 mod cost;
 mod endurance;
 mod exactly_once;
+mod healing;
 pub mod idle;
 mod latency;
 mod peak;
@@ -352,6 +353,39 @@ pub static ROWS: &[Row] = &[
         subjects: OURS,
         figures: endurance::RETURN_FIGURES,
         run: endurance::returning_node,
+    },
+    Row {
+        name: "refill",
+        alias: None,
+        title: "a node that has lost 10 GB gets them again",
+        how: "loadgen at full speed, and a stream of 200 records/s, before, meanwhile and afterwards",
+        target: ">= 80% of the throughput; no partition silent for 1 s",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: healing::COPY_FIGURES,
+        run: healing::refill,
+    },
+    Row {
+        name: "move",
+        alias: None,
+        title: "10 GB are copied to new replicas",
+        how: "the same loads, while `cluster rebalance` raises two replicas to three",
+        target: ">= 80% of the throughput; no partition silent for 1 s",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: healing::COPY_FIGURES,
+        run: healing::moves,
+    },
+    Row {
+        name: "refill-empty",
+        alias: None,
+        title: "a node with 2,000 empty partitions loses its disk",
+        how: "SIGKILL, and a start with an empty folder; the cluster replaces it by itself",
+        target: "whole within 45 s of its start",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: healing::EMPTY_FIGURES,
+        run: healing::refill_empty,
     },
     Row {
         name: "fail-over",
