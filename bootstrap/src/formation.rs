@@ -41,7 +41,7 @@ const ASK_LIMIT: Duration = Duration::from_secs(2);
 /// So many unanswered hellos to places may be on their way. Gossip without a key may name hundreds that do not exist.
 const HELLOS_MAX: usize = 64;
 /// For how long a node listens that is about to found a cluster alone. Others call a lost one more often.
-const LISTEN_TIME: Duration = Duration::from_secs(2);
+pub const LISTEN_TIME: Duration = Duration::from_secs(2);
 /// How often a node that has moved says so.
 const TELL_TICKS: u8 = 10;
 /// How often a member looks for others that it does not reach.

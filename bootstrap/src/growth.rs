@@ -43,7 +43,7 @@ pub async fn check_folder(shard: &Shard, data: &Dir, layout: &Layout) -> Result<
     }
 }
 
-/// Makes the folder that of a member, unless a node that it names belongs to another cluster. `network` presents this
+/// Makes the folder that of a member, unless a node of another cluster answers or calls. `network` presents this
 /// node as a member already.
 pub async fn begin(
     (shard, data, network): (&Shard, &Dir, &Network),
@@ -62,17 +62,32 @@ pub async fn begin(
         )
     };
     for asking in others.map(ask).collect::<Vec<_>>() {
-        if let (
-            Err(AskError::Connect(ConnectError::Refused { refusal: Refusal::Cluster, .. })),
-            address,
-        ) = asking.await
-        {
-            let reason = format!(
+        let (Err(AskError::Connect(error)), address) = asking.await else { continue };
+        let reason = match error {
+            ConnectError::Refused { refusal: Refusal::Cluster, .. } => format!(
                 "the node at {address} belongs to another cluster. If that cluster has no records, stop its nodes, \
                  and start them with empty data folders after this one"
-            );
-            return Err(FormationError::NotGrown(reason).into());
-        }
+            ),
+            ConnectError::Refused { ref peer, .. } if peer.cluster.is_none() => continue,
+            ConnectError::Refused { .. } | ConnectError::Tls { .. } => {
+                format!("the node at {address} may belong to another cluster: {error}")
+            }
+            _ => continue,
+        };
+        return Err(FormationError::NotGrown(reason).into());
+    }
+    // Without a list nobody can be asked. But the members of a cluster keep calling a node that they have lost.
+    if cluster.peers.len() <= 1 {
+        shard.sleep(formation::LISTEN_TIME).await;
+    }
+    let refused = network.stats().handshakes_refused;
+    if [Refusal::Cluster, Refusal::Version]
+        .iter()
+        .any(|why| refused.get(why.name()).is_some_and(|n| *n > 0))
+    {
+        let reason = "a node of another cluster calls it. If this node was a member of that cluster, start it with an \
+                      empty data folder";
+        return Err(FormationError::NotGrown(reason.to_owned()).into());
     }
     // Releases below this level would take the founding member's replica for another one.
     (identity.format_level, identity.metadata_replica) = (FORMAT_LEVEL, Some(META_OWNER.replica));

@@ -92,7 +92,7 @@ fn describe(partitions: &[Value]) -> String {
                     .map(|name| plain(&replica[name]));
             let is_kept = replica["node"] == partition["keep"];
             let _ = match state.as_str() {
-                "silent" => writeln!(notes, "  node {node} does not answer: if it returns later, its replica is deleted"),
+                "silent" => writeln!(notes, "  node {node} does not answer: make sure that it has stopped. If it returns later, its replica is deleted"),
                 "offline" => writeln!(
                     notes,
                     "  the replica on node {node} is deleted, and `chronik-server repair` there may save records of it: {}",

@@ -43,21 +43,14 @@ pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
 }
 
 async fn replace(broker: &Broker, node: NodeId, accepts_loss: bool) -> HttpAnswer {
-    let reason = if broker.nodes().may_serve(&broker.image(), node) {
-        format!(
-            "node {node} is running: without --replace its replicas are moved to other nodes first; \
-             --replace is for a node that has lost its data"
-        )
-    } else {
-        match replacement::order(broker, node, accepts_loss).await {
-            Ok(losses) => {
-                return json(200, &json!({ "node": node.0, "removed": true, "losses": losses }))
-            }
-            Err(ReplaceError::Submit(SubmitError::Refused(MetaError::UnknownBroker(_)))) => {
-                format!("Broker ID {node} is not currently registered")
-            }
-            Err(error) => error.to_string(),
+    let reason = match replacement::order(broker, node, accepts_loss).await {
+        Ok(losses) => {
+            return json(200, &json!({ "node": node.0, "removed": true, "losses": losses }))
         }
+        Err(ReplaceError::Submit(SubmitError::Refused(MetaError::UnknownBroker(_)))) => {
+            format!("Broker ID {node} is not currently registered")
+        }
+        Err(error) => error.to_string(),
     };
     HttpAnswer::text(409, format!("{reason}\n"))
 }

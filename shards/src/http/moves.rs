@@ -61,7 +61,7 @@ impl<'a> Progress<'a> {
             };
         };
         let wanted = of.partition.wanted();
-        let new = wanted.iter().map(|it| it.node).filter(|node| !leader.live_voters.contains(node));
+        let new = wanted.iter().filter(|it| !leader.live_voters.contains(&it.id)).map(|it| it.node);
         let lacks =
             |node| leader.bytes.saturating_sub(survey.report(group, node).map_or(0, |it| it.bytes));
         let obstacle = |node: NodeId| match survey.report(group, node) {

@@ -41,6 +41,7 @@ use raft::Groups;
 use rt::{Instant, Notify};
 use wal::{Index, Owner, Term};
 
+pub(crate) use self::unreadable::Verification;
 pub use append::{AppendError, Appended, Full};
 pub use traffic::Traffic;
 pub use transactions::Ticket;
@@ -105,6 +106,7 @@ pub struct Partition {
     unreadable: Option<Unreadable>,
     /// When this replica last gave up its leadership for that reason.
     handed_over: Option<Instant>,
+    pub(crate) verification: Verification,
     /// Why this replica cannot continue and must be taken offline.
     failure: Option<String>,
     /// Notified when there is a failure.
@@ -158,6 +160,7 @@ impl Partition {
             deleted: false,
             unreadable: None,
             handed_over: None,
+            verification: Verification::Unknown,
             failure: None,
             alarm,
             elections,

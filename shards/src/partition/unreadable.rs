@@ -20,6 +20,15 @@ pub(super) struct Unreadable {
     reason: String,
 }
 
+/// Whether a replica has read all its records for another one, which is to be filled from it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Verification {
+    #[default]
+    Unknown,
+    Running,
+    Passed(Instant),
+}
+
 impl Partition {
     /// A read has failed because of the partition's own data. Consumers ask for the same records again
     /// and again, so the log gets each reason once.

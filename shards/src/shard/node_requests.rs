@@ -17,6 +17,7 @@
 //! call 8        how far a replica is, for the compaction of another one (`compaction.rs`)
 //! call 9        which release a node runs (`levels.rs`)
 //! call 10       what the replicas of a node have (`survey.rs`)
+//! call 11       whether a replica can read all its records (`source.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -37,7 +38,7 @@ use super::controller::decided::DECIDED;
 use super::controller::levels::{Release, RELEASE};
 use super::controller::submission::{encode_placed, propose_here, PROPOSE};
 use super::coordination::leader_calls;
-use super::healing::survey;
+use super::healing::{source, survey};
 use super::leaders::pulse::HANGS;
 use super::leaders::{leader_moves, leaderships, reach};
 use super::nodes::RemoteLeader;
@@ -130,6 +131,7 @@ impl Handlers for NodeRequests {
                     leader_calls::answer(&broker, kind, &body).await
                 }
                 survey::SURVEY => survey::answer(&broker, &body).await,
+                source::VERIFY => source::answer(&broker, &body),
                 RELEASE => Some(Release::own().encode()),
                 compaction::PROGRESS => compaction::answer(&broker, &body),
                 controller::PIECE if broker.shard().id() == META_SHARD => {

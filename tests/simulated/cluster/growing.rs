@@ -231,3 +231,27 @@ fn a_removed_pod_stands_by_until_it_gets_replicas_or_goes_away() {
         });
     });
 }
+
+/// After the loss of its disk, the node is started once without the settings of its cluster.
+#[test]
+fn a_former_member_that_has_stood_alone_founds_no_second_cluster() {
+    let ways: [fn(usize, usize) -> Options; 2] = [options, joining];
+    for founded in ways {
+        let is_member = Rc::new(Cell::new(true));
+        let told = is_member.clone();
+        let options = move |node, nodes| {
+            let options = founded(node, nodes);
+            Options { cluster: options.cluster.clone().filter(|_| told.get()), ..options }
+        };
+        let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], options);
+        cluster.await_starts(1);
+        cluster.client(|client| async move { client.voters(1, 3).await });
+        cluster.wipe(1);
+        is_member.set(false);
+        cluster.revive(1);
+        cluster.stop(1);
+        is_member.set(true);
+        cluster.restart(1);
+        assert!(cluster.await_refusal_of(1).contains("another cluster"));
+    }
+}

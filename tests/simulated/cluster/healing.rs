@@ -234,18 +234,73 @@ fn a_damaged_replica_is_found_and_refilled() {
     }
 }
 
+#[test]
+fn two_damaged_replicas_of_three_are_refilled_one_after_the_other() {
+    let cluster = with_partition(8, 3, &[1, 2, 3], |_| {});
+    damage(&cluster, &[1, 2]);
+    cluster.world.run_for(50 * SECOND);
+    cluster.client(|client| async move { client.whole(&[1, 2, 3], 5).await });
+}
+
+/// Only the damage on node 1 is found at first, because nobody reads on node 2.
+#[test]
+fn a_damaged_replica_stays_if_the_other_one_only_seems_whole() {
+    let cluster =
+        with_partition(9, 3, &[1, 2], |options| options.healing.scan_bytes_per_second = 0);
+    damage(&cluster, &[1, 2]);
+    cluster.client(|client| async move {
+        client.in_sync(1, "spread", &[1, 2]).await;
+        assert_ne!(client.fetch(1, "spread", 0, 0, 11).await.code, 0);
+        client.shows(2, "/health", "cannot be read").await;
+        client.shard.sleep(10 * SECOND).await;
+        assert!(client.request(1, "GET", "/health").await.contains("cannot be read"));
+    });
+}
+
+#[test]
+fn an_unclean_election_does_not_take_the_empty_target_of_a_move() {
+    let cluster = with_partition(10, 3, &[3], |_| {});
+    cluster.stop(3);
+    cluster.client(|client| async move {
+        client.assign(1, "spread", 0, &[2]).await;
+        client.shard.sleep(2 * SECOND).await;
+        assert_eq!(client.elect(1, UNCLEAN).await, [83]);
+    });
+    cluster.revive(3);
+    cluster.client(|client| async move { client.whole(&[2], 5).await });
+}
+
+#[test]
+fn a_node_that_returns_while_it_is_given_up_keeps_its_partitions() {
+    let cluster = with_partition(11, 3, &[3], |_| {});
+    cluster.stop(3);
+    cluster.world.run_for(SECOND);
+    let answered = cluster.begin_client(|client| async move {
+        let answer = client.post(1, &format!("{REPLACE}&accept_loss=true")).await;
+        assert!(answer.contains("node 3 is running"), "{answer}");
+    });
+    cluster.world.run_for(SECOND);
+    cluster.revive(3);
+    assert!(cluster.world.run_until(|_| answered.get(), 30 * SECOND));
+    cluster.client(|client| async move { client.whole(&[3], 5).await });
+}
+
+fn damage(cluster: &Cluster, nodes: &[usize]) {
+    nodes.iter().for_each(|node| cluster.stop(*node));
+    for node in nodes {
+        assert_eq!(cluster.damage_segments(*node), 1);
+        cluster.restart(*node);
+    }
+}
+
 /// Each of them may have what the others cannot read.
 #[test]
-fn damaged_replicas_stay_without_a_healthy_majority_or_if_a_setting_says_so() {
+fn damaged_replicas_stay_without_a_whole_one_or_if_a_setting_says_so() {
     let settings: [(Tune, &[usize]); 2] =
-        [(|_| {}, &[1, 2]), (|options| options.healing.refill_replicas = false, &[1])];
+        [(|_| {}, &[1, 2, 3]), (|options| options.healing.refill_replicas = false, &[1])];
     for (tune, damaged) in settings {
         let cluster = with_partition(7, 3, &[3, 1, 2], tune);
-        damaged.iter().for_each(|node| cluster.stop(*node));
-        for node in damaged {
-            assert_eq!(cluster.damage_segments(*node), 1);
-            cluster.restart(*node);
-        }
+        damage(&cluster, damaged);
         cluster.world.run_for(40 * SECOND);
         cluster.client(|client| async move {
             assert!(client.request(1, "GET", "/health").await.contains("cannot be read"));

@@ -6,4 +6,5 @@ pub(crate) mod refill;
 pub mod replacement;
 pub mod revival;
 pub(crate) mod scan;
+pub(crate) mod source;
 pub(crate) mod survey;

@@ -1,7 +1,7 @@
 //! Has the damaged replicas of this shard give way to new ones, which are filled from the others.
 //!
 //! A damaged replica may still have records that no other one can read, and its files are deleted. So it goes only
-//! while a majority of the voters is whole without it, or while it is one of two and the other is whole. A replica
+//! when a replica with all committed records has read them (`source.rs`): the leader, or the other one of two. A replica
 //! with another history than its leader stays for an operator to look at.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,8 @@ use rt::Instant;
 use wal::GroupId;
 
 use super::revival::{self, Stalled};
-use super::survey::{Condition, Survey};
+use super::source;
+use super::survey::{Condition, Report, Survey};
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;
 
@@ -61,12 +62,19 @@ async fn refill(
     let Some((found, report)) = image.partition_by_group(group).zip(report) else {
         return Ok(false);
     };
-    if survey.has_majority(group, Some(own), Condition::Whole) {
-        if report.voters > 0 {
-            let others = report.live_voters.iter().filter_map(|node| survey.report(group, *node));
-            let heir =
-                others.filter(|it| it.condition == Condition::Whole).max_by_key(|it| it.last_entry);
+    let is_whole = |report: &Report| report.condition == Condition::Whole;
+    let is_source = async |node| match survey.report(group, node).filter(|it| is_whole(it)) {
+        Some(report) => source::is_verified(broker, group, (node, report.replica)).await,
+        None => false,
+    };
+    let leader = survey.leader(group).filter(|_| survey.has_majority(group, Some(own)));
+    if let Some((leader, _)) = leader {
+        if leader == own {
+            let heirs = survey.voters(group).map(|(_, it)| it).filter(|it| is_whole(it));
+            let heir = heirs.max_by_key(|it| it.last_entry);
             heir.into_iter().for_each(|heir| hand_over(broker, group, heir.replica));
+        }
+        if !is_source(leader).await {
             return Ok(false);
         }
         let began = found.partition.move_began();
@@ -76,6 +84,9 @@ async fn refill(
         let Some(left) = left.filter(|it| it.replicas.len() == 2 && !it.may_lose) else {
             return Ok(false);
         };
+        if !is_source(left.keep.unwrap_or(own)).await {
+            return Ok(false);
+        }
         revival::revive(broker, &[left]).await?;
     }
     broker.stats().count_refill();

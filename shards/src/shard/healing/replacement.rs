@@ -1,8 +1,9 @@
 //! Gives up what a dead node had, so that a node with its id and an empty data folder can take its place. Any shard.
 //!
-//! That loses nothing if each of its partitions has a healthy majority without it. Otherwise an operator must accept
+//! That loses nothing if each of its partitions has a working majority without it. Otherwise an operator must accept
 //! the loss. The successor gets new replicas, which vote when they have caught up.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{Command, MetaError, NodeId, SubmitError, HEALING_LEVEL};
@@ -28,6 +29,18 @@ pub enum ReplaceError {
     Needed { node: NodeId, losses: Vec<String> },
     #[error("node {node} has been silent for {} of {} s", .silent.as_secs(), SILENCE.as_secs())]
     TooSoon { node: NodeId, silent: Duration },
+    #[error(
+        "{count} partition(s) have no majority without node {node}, such as one of topic {topic}, and none can be \
+         recovered below format level {HEALING_LEVEL}. Start their nodes, or delete these topics"
+    )]
+    NeededForGood { node: NodeId, count: usize, topic: Arc<str> },
+    #[error(
+        "node {0} is running: without --replace its replicas are moved to other nodes first; --replace is for a node \
+         that has lost its data"
+    )]
+    Running(NodeId),
+    #[error("{count} partition(s) were recovered without node {node}, but the node is still a member: {error}")]
+    Halfway { node: NodeId, count: usize, error: SubmitError },
     #[error("node {0} is being removed")]
     Leaving(NodeId),
     #[error(transparent)]
@@ -69,9 +82,27 @@ async fn give_up(
     let image = broker.image();
     let unknown = SubmitError::Refused(MetaError::UnknownBroker(node));
     let node_uuid = image.member(node).ok_or(unknown)?.uuid;
+    let check_silent = || match broker.nodes().may_serve(&broker.image(), node) {
+        true => Err(ReplaceError::Running(node)),
+        false => Ok(()),
+    };
+    check_silent()?;
     let groups = partitions_on(&image, node).map(|partition| partition.group).collect();
     // Among older releases, only the metadata decide.
     let stalled = revival::stalled(broker, groups, Some(node), patience).await.unwrap_or_default();
+    // It may have been paused.
+    check_silent()?;
+    if image.format_level() < HEALING_LEVEL {
+        if let Some(first) = stalled.first().filter(|_| !accepts_loss) {
+            return Err(ReplaceError::NeededForGood {
+                node,
+                count: stalled.len(),
+                topic: first.topic.clone(),
+            });
+        }
+        broker.submit(Command::UnregisterBroker { node }).await?;
+        return Ok(Vec::new());
+    }
     // A member that is only down may have more records than those that answer.
     let waits_for = |it: &Stalled| it.silent(&image, Some(node)).first().copied();
     let describe = |it: &Stalled| {
@@ -87,14 +118,14 @@ async fn give_up(
     if !stalled.is_empty() && !accepts_loss {
         return Err(ReplaceError::Needed { node, losses });
     }
-    if image.format_level() < HEALING_LEVEL && stalled.is_empty() {
-        broker.submit(Command::UnregisterBroker { node }).await?;
-        return Ok(losses);
-    }
-    image.require_level(HEALING_LEVEL, "--accept-loss").map_err(SubmitError::from)?;
     let complete: Vec<Stalled> = stalled.into_iter().filter(|it| waits_for(it).is_none()).collect();
     revival::revive(broker, &complete).await?;
-    broker.submit(Command::ReplaceNode { node, node_uuid }).await?;
+    broker.submit(Command::ReplaceNode { node, node_uuid }).await.map_err(
+        |error| match complete.len() {
+            0 => error.into(),
+            count => ReplaceError::Halfway { node, count, error },
+        },
+    )?;
     tracing::warn!(
         "the data of node {node} is given up: the next node with this id gets its replicas"
     );

@@ -8,7 +8,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{Assignment, Command, Image, NodeId, Outcome, Revival, SubmitError, HEALING_LEVEL};
+use metadata::{
+    Assignment, Command, Image, NodeId, Outcome, Replica, Revival, SubmitError, HEALING_LEVEL,
+};
 use wal::{GroupId, Term};
 
 use super::survey::Survey;
@@ -52,8 +54,18 @@ impl Stalled {
         let nodes = found.partition.replicas.iter().map(|replica| replica.node);
         let replicas: Vec<_> = nodes.map(|node| (node, report(node))).collect();
         let running = replicas.iter().filter_map(|(node, report)| Some((*node, report.as_ref()?)));
-        let running = running.filter(|(_, report)| report.condition != Condition::Offline);
-        let best = running.clone().min_by_key(|(_, it)| (Reverse(it.last_entry), it.condition));
+        let is_unfilled = |report: &Report| {
+            let is_new = |it: &Replica| it.id == report.replica && found.partition.is_new(*it);
+            (report.high_watermark, report.bytes) == (0, 0)
+                && found.partition.replicas.iter().any(is_new)
+        };
+        let running =
+            running.filter(|(_, it)| it.condition != Condition::Offline && !is_unfilled(it));
+        // No other replica can be filled from a damaged one.
+        let best = running.clone().min_by_key(|(_, it)| (it.condition, Reverse(it.last_entry)));
+        let is_behind = best.is_some_and(|(_, best)| {
+            running.clone().any(|(_, it)| it.last_entry > best.last_entry)
+        });
         // A majority has every acknowledged record. During a move it is not known who has voted.
         let is_missing_majority = 2 * (replicas.len() - running.count()) > replicas.len();
         let is_damaged = best.is_some_and(|(_, report)| report.condition != Condition::Whole);
@@ -63,7 +75,10 @@ impl Stalled {
             group,
             began: found.partition.move_began(),
             keep: best.map(|(node, _)| node),
-            may_lose: is_missing_majority || is_damaged || found.partition.moving.is_some(),
+            may_lose: is_missing_majority
+                || is_behind
+                || is_damaged
+                || found.partition.moving.is_some(),
             replicas,
         })
     }
@@ -84,12 +99,17 @@ impl Stalled {
         let name = format!("partition {} of topic {}", self.number, self.topic);
         match self.keep.zip(self.kept()) {
             None => format!("{name} begins empty, and all its records are lost"),
+            Some((node, report)) if report.condition != Condition::Whole => format!(
+                "{name} goes on with the damaged replica on node {node}, which needs `chronik-server repair`; its \
+                 unreadable records are lost, and those from offset {} on may be",
+                report.high_watermark
+            ),
             Some((node, report)) if self.may_lose => format!(
                 "{name} goes on with the replica on node {node}, and records from offset {} on may be lost",
                 report.high_watermark
             ),
             Some((node, _)) => {
-                format!("{name} goes on with the replica on node {node}, which has every acknowledged record")
+                format!("{name} goes on with the replica on node {node}, which has every acknowledged record (acks=all)")
             }
         }
     }
@@ -110,7 +130,7 @@ pub async fn stalled(
         if survey.is_refused {
             return None;
         }
-        groups.retain(|group| !survey.has_majority(*group, without, Condition::Unreadable));
+        groups.retain(|group| !survey.has_majority(*group, without));
         if groups.is_empty() || broker.shard().now() >= until {
             let left = |group| Stalled::of(&image, &survey, group, without);
             return Some(groups.into_iter().filter_map(left).collect());

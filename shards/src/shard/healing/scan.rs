@@ -18,6 +18,12 @@ const PAUSE_FACTOR: u32 = 100;
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
+#[derive(Clone, Copy)]
+pub(super) enum Pace {
+    BytesPerSecond(u64),
+    HalfOfTheTime,
+}
+
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let shard = broker.shard();
@@ -35,7 +41,7 @@ pub(crate) async fn follow(broker: Broker) {
         let first = shard.wall_ms().unsigned_abs() as usize % groups.len().max(1);
         groups.rotate_left(first);
         for partition in groups.into_iter().filter_map(|group| broker.partition(group)) {
-            scan(&broker, &partition, rate).await;
+            scan(&broker, &partition, Pace::BytesPerSecond(rate)).await;
             shard.yield_now().await;
         }
         let took = shard.now().saturating_since(began);
@@ -43,30 +49,43 @@ pub(crate) async fn follow(broker: Broker) {
     }
 }
 
-async fn scan(broker: &Broker, partition: &PartitionRef, rate: u64) {
+/// Returns whether all segments of a partition were read without a fault.
+pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, pace: Pace) -> bool {
     let (mut from, end) = (Offset(0), Offset(partition.borrow().high_watermark()));
+    let (shard, log) = (broker.shard(), partition.borrow().log().clone());
+    // A snapshot may replace the log meanwhile.
+    let is_current = || {
+        let partition = partition.borrow();
+        partition.failure().is_none() && !partition.is_deleted() && partition.log().is_same(&log)
+    };
     // Producers may be faster than the scan.
-    while from < end && !broker.is_stopping() {
-        let log = partition.borrow().log().clone();
-        if partition.borrow().failure().is_some() || partition.borrow().is_deleted() {
-            return;
+    while from < end {
+        if broker.is_stopping() || !is_current() {
+            return false;
         }
+        let began = shard.now();
         let (next, bytes) = match log.verify(from, STEP_BYTES).await {
             Ok(Some(read)) => read,
-            // A snapshot may have replaced the log meanwhile.
-            Err(error @ ReadError::Damaged { .. }) if partition.borrow().log().is_same(&log) => {
-                return partition.borrow_mut().note_unreadable(&error);
+            Ok(None) => break,
+            Err(error @ ReadError::Damaged { .. }) if is_current() => {
+                partition.borrow_mut().note_unreadable(&error);
+                return false;
             }
             Err(ReadError::Io(error)) => {
-                return tracing::warn!("the scan for damage cannot read a segment: {error}");
+                tracing::warn!("the scan for damage cannot read a segment: {error}");
+                return false;
             }
-            Ok(None) | Err(_) => return,
+            Err(_) => return false,
         };
         from = next;
         broker.stats().count_scanned(bytes);
-        broker
-            .shard()
-            .sleep(Duration::from_secs_f64(bytes.max(STEP_MIN_BYTES) as f64 / rate as f64))
-            .await;
+        let pause = match pace {
+            Pace::BytesPerSecond(rate) => {
+                Duration::from_secs_f64(bytes.max(STEP_MIN_BYTES) as f64 / rate as f64)
+            }
+            Pace::HalfOfTheTime => shard.now().saturating_since(began),
+        };
+        shard.sleep(pause).await;
     }
+    true
 }

@@ -4,7 +4,7 @@
 //! call 10  question: list<group u64>
 //!          answer:   list<{group u64, replica u64, condition u8: 0 whole | 1 unreadable | 2 offline, term u64,
 //!                    term and index of the last entry u64 u64, high watermark i64, bytes u64, trouble str,
-//!                    voters u32, list<node i32 of a voter that runs>}>; only a leader names voters
+//!                    voters u32, list<replica u64 of a voter that runs>}>; only a leader names voters
 //! ```
 //! Numbers are little-endian. A replica that is not open yet is missing.
 
@@ -47,7 +47,7 @@ pub struct Report {
     pub trouble: String,
     /// 0 unless it leads.
     pub voters: usize,
-    pub live_voters: Vec<NodeId>,
+    pub live_voters: Vec<ReplicaId>,
 }
 
 /// The reports of the replicas that have answered.
@@ -94,16 +94,17 @@ impl Survey {
         leaders.max_by_key(|(_, report)| report.term).map(|(node, report)| (*node, report))
     }
 
-    /// Whether a partition has a leader, and a majority of voters that are at least in this condition, without the
-    /// replica on a node.
-    pub fn has_majority(&self, group: GroupId, without: Option<NodeId>, least: Condition) -> bool {
-        let counts = |node: &&NodeId| {
-            Some(**node) != without
-                && self.report(group, **node).is_some_and(|report| report.condition <= least)
-        };
-        self.leader(group).is_some_and(|(_, leader)| {
-            2 * leader.live_voters.iter().filter(counts).count() > leader.voters
-        })
+    /// The replicas that vote and run, according to their leader and themselves.
+    pub fn voters(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
+        let live = self.leader(group).map_or(&[][..], |(_, leader)| &leader.live_voters);
+        let reports = self.reports.get(&group).into_iter().flatten().map(|(node, it)| (*node, it));
+        reports.filter(|(_, it)| it.condition != Condition::Offline && live.contains(&it.replica))
+    }
+
+    /// Whether a partition has a leader, and a majority of voters without the replica on a node.
+    pub fn has_majority(&self, group: GroupId, without: Option<NodeId>) -> bool {
+        let others = self.voters(group).filter(|(node, _)| Some(*node) != without).count();
+        self.leader(group).is_some_and(|(_, leader)| 2 * others > leader.voters)
     }
 }
 
@@ -160,7 +161,9 @@ fn report(
     let membership = broker.groups().membership(group).filter(|_| status.is_leader);
     // While the membership is joint, it takes two majorities.
     let voters = membership.filter(|it| it.voters_outgoing.is_empty()).unwrap_or_default().voters;
-    let nodes = voters.iter().filter_map(|id| broker.nodes().node_of(image, group, ReplicaId(*id)));
+    let is_alive = |id: &ReplicaId| {
+        broker.nodes().node_of(image, group, *id).is_some_and(|node| broker.nodes().is_alive(node))
+    };
     Some(Report {
         replica: status.replica,
         condition: partition.unreadable().map_or(Condition::Whole, |_| Condition::Unreadable),
@@ -170,7 +173,7 @@ fn report(
         bytes: partition.log().size_bytes(),
         trouble: partition.unreadable().or(refusal).map(short).unwrap_or_default(),
         voters: voters.len(),
-        live_voters: nodes.filter(|node| broker.nodes().is_alive(*node)).collect(),
+        live_voters: voters.iter().copied().map(ReplicaId).filter(is_alive).collect(),
     })
 }
 
@@ -188,7 +191,7 @@ fn encode(reports: &Reports) -> Bytes {
         out.put_slice(report.trouble.as_bytes());
         out.put_u32_le(report.voters as u32);
         out.put_u32_le(report.live_voters.len() as u32);
-        report.live_voters.iter().for_each(|node| out.put_i32_le(node.0));
+        report.live_voters.iter().for_each(|id| out.put_u64_le(id.0));
     }
     out.into()
 }
@@ -209,7 +212,7 @@ fn decode(answer: &[u8]) -> Result<Reports, FieldError> {
             bytes: fields.u64()?,
             trouble: fields.string()?,
             voters: fields.u32()? as usize,
-            live_voters: fields.list(|fields| fields.i32().map(NodeId))?,
+            live_voters: fields.list(|fields| fields.u64().map(ReplicaId))?,
         };
         Ok((group, report))
     })
@@ -220,20 +223,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_counts_voters_that_have_answered_and_are_healthy() {
-        let (group, live_voters) = (GroupId(7), [1, 2, 3].map(NodeId).to_vec());
-        let leader = Report { voters: 3, live_voters, bytes: 9, ..Report::default() };
-        let damaged =
-            Report { condition: Condition::Unreadable, trouble: "bit".into(), ..Report::default() };
+    fn a_majority_counts_the_voters_that_have_answered() {
+        let (group, live_voters) = (GroupId(7), [1, 2, 3].map(ReplicaId).to_vec());
+        let of = |id| Report { replica: ReplicaId(id), ..Report::default() };
+        let leader = Report { voters: 3, live_voters, bytes: 9, ..of(1) };
+        let damaged = Report { condition: Condition::Unreadable, trouble: "bit".into(), ..of(2) };
         let reports = vec![(group, leader.clone()), (group, damaged.clone())];
         assert_eq!(decode(&encode(&reports)), Ok(reports));
-        let reports = [(group, [(NodeId(1), leader), (NodeId(2), damaged)].into())].into();
-        let survey = Survey { reports, is_refused: false };
-        assert!(survey.has_majority(group, Some(NodeId(3)), Condition::Unreadable));
-        assert!(!survey.has_majority(group, Some(NodeId(3)), Condition::Whole));
-        assert!(
-            !survey.has_majority(group, Some(NodeId(2)), Condition::Unreadable),
-            "node 3 is silent"
-        );
+        let reports = [(NodeId(1), leader), (NodeId(2), damaged), (NodeId(3), of(4))];
+        let survey = Survey { reports: [(group, reports.into())].into(), is_refused: false };
+        assert!(survey.has_majority(group, Some(NodeId(3))));
+        assert!(!survey.has_majority(group, Some(NodeId(2))), "node 3 has a new replica by now");
     }
 }

@@ -1,0 +1,61 @@
+//! The replica from which a damaged one is to be filled reads all its records first. Until somebody has read them,
+//! a replica only seems whole, and the damaged one may have the last good copy.
+//!
+//! ```text
+//! call 11  question: group u64, replica u64; it goes to the shard of the group, and is repeated
+//!          answer:   1 if that replica has just been read without a fault, else 0 (u8)
+//! ```
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::NodeId;
+use replication::Place;
+use wal::{Fields, GroupId, ReplicaId};
+
+use super::scan::{scan, Pace};
+use crate::partition::Verification;
+use crate::shard::Broker;
+
+pub(crate) const VERIFY: u16 = 11;
+const PATIENCE: Duration = Duration::from_secs(2);
+/// For so long the result holds.
+const VALID_FOR: Duration = Duration::from_secs(10);
+/// For so long after a question the leadership does not return to a first replica, which may be the damaged one.
+const KEPT_FOR: Duration = Duration::from_secs(10);
+
+/// Whether a replica on another node has just read all its records. If not, it begins to.
+pub(super) async fn is_verified(
+    broker: &Broker,
+    group: GroupId,
+    (node, replica): (NodeId, ReplicaId),
+) -> bool {
+    let Some(network) = broker.nodes().network() else { return false };
+    let question = [group.0, replica.0].into_iter().flat_map(u64::to_le_bytes).collect();
+    let answer = network.call(node, Place::Group(group), VERIFY, question, PATIENCE).await;
+    answer.is_ok_and(|answer| answer[..] == [1])
+}
+
+pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let mut fields = Fields::new(question);
+    let (group, replica) = (GroupId(fields.u64().ok()?), ReplicaId(fields.u64().ok()?));
+    let partition =
+        broker.partition(group).filter(|it| it.borrow().identity().owner.replica == replica)?;
+    let now = broker.shard().now();
+    if !broker.nodes().is_kept(group, now + KEPT_FOR) {
+        broker.nodes().keep(group, Some(now + KEPT_FOR));
+    }
+    let state = partition.borrow().verification;
+    let is_verified = matches!(state, Verification::Passed(at) if now < at + VALID_FOR);
+    if !is_verified && state != Verification::Running {
+        partition.borrow_mut().verification = Verification::Running;
+        let (shard, broker) = (broker.shard(), broker.clone());
+        let verifying = async move {
+            let is_whole = scan(&broker, &partition, Pace::HalfOfTheTime).await;
+            let passed = is_whole.then(|| Verification::Passed(broker.shard().now()));
+            partition.borrow_mut().verification = passed.unwrap_or_default();
+        };
+        shard.spawn(verifying).detach();
+    }
+    Some(Bytes::copy_from_slice(&[is_verified.into()]))
+}
