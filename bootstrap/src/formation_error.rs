@@ -53,7 +53,7 @@ pub enum FormationError {
     TimedOut(Duration, String),
     #[error(
         "this data folder belongs to a member of the cluster {0}: set bootstrap, join or [[peers]] as \
-         at its first start"
+         when it became one"
     )]
     Member(String),
 }

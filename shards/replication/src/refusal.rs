@@ -114,8 +114,8 @@ impl Refusal {
             }
             Refusal::Uuid => format!(
                 "its cluster knows node id {} with another UUID (was the data folder of this node \
-                 deleted?); remove node {} from the cluster first, or give this node another \
-                 node_id",
+                 deleted?); unless the cluster replaces it by itself, remove node {} from the cluster \
+                 first, or give this node another node_id",
                 own.node, own.node
             ),
             Refusal::Address => format!("the address is that of node {node}; correct it"),

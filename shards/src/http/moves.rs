@@ -7,7 +7,7 @@ use net::{HttpAnswer, HttpRequest};
 use serde_json::{json, Value};
 
 use super::{json, parameters};
-use crate::shard::healing::survey::Survey;
+use crate::shard::healing::survey::{Condition, Survey};
 use crate::shard::Broker;
 
 /// So many moves are described, those that wait first. All of them are counted.
@@ -52,7 +52,7 @@ impl<'a> Progress<'a> {
         of: AddressedPartition<'a>,
     ) -> Progress<'a> {
         let group = of.partition.group;
-        let Some((_, leader)) = survey.leader(group) else {
+        let Some((source, leader)) = survey.leader(group) else {
             let advice = "a leader: start the nodes that have its replicas, or run `chronik-server partition recover`";
             return Progress {
                 of,
@@ -81,10 +81,13 @@ impl<'a> Progress<'a> {
             }
             _ => None,
         };
+        let damage = (leader.condition != Condition::Whole).then(|| {
+            format!("the damaged replica on node {source}: stop that node, and run `chronik-server repair`")
+        });
         Progress {
             of,
             bytes_left: new.clone().map(lacks).sum(),
-            waits_for: new.into_iter().find_map(obstacle),
+            waits_for: damage.or_else(|| new.into_iter().find_map(obstacle)),
         }
     }
 

@@ -63,9 +63,7 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     if asked.rate.is_some() {
         image.require_level(HEALING_LEVEL, "a rate for moves")?;
     }
-    let has_work =
-        asked.wish != Wish::default() || able.iter().any(|node| !image.has_replicas_on(*node));
-    let sizes = if has_work { sizes(broker, &image).await } else { BTreeMap::new() };
+    let sizes = sizes(broker, &image).await;
     let moves = balance::plan(&image, &sizes, &able, asked.wish);
     let replicas: Vec<Value> = moves.iter().filter_map(|it| describe(&image, &sizes, it)).collect();
     let (mut moved, mut failed) = (Vec::new(), Vec::new());
@@ -140,7 +138,9 @@ fn parse(request: &HttpRequest) -> Result<Asked, String> {
         match name.as_str() {
             "replicas" => asked.wish.all_nodes = parameters::flag(&name, &value)?,
             "replication_factor" => {
-                asked.wish.replicas = Some(parameters::number(&name, &value)? as usize)
+                let count =
+                    Some(parameters::number(&name, &value)? as usize).filter(|count| *count > 0);
+                asked.wish.replicas = Some(count.ok_or("`replication_factor` is at least 1")?);
             }
             "rate" => {
                 asked.rate = Some(

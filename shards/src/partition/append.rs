@@ -211,7 +211,8 @@ impl Partition {
 pub(super) fn descriptor_of(header: &BatchHeader) -> Descriptor {
     Descriptor {
         base_offset: header.base_offset,
-        records: header.record_count as u32,
+        // The placeholder of a repair has one record, and takes the offsets of all that were lost.
+        records: (header.last_offset_delta as u32).saturating_add(1),
         // A frame is at most 100 MiB, so this fits.
         length: header.size_bytes() as u32,
         crc: header.crc,

@@ -16,8 +16,8 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use log::{
-    Beginning, Compacted, CopyLimits, EntryContent, EpochStart, Local, Offset, PartitionLog,
-    ProducerChanges, StoredEntry,
+    Beginning, Compacted, CopyLimits, EntriesError, EntryContent, EpochStart, Local, Offset,
+    PartitionLog, ProducerChanges, ReadError, StoredEntry,
 };
 use net::batch::BatchHeader;
 use raft::{Archive, ArchivedEntry, EntriesRead, EntryKind, Offer, Prepared, TermsRead, Wanted};
@@ -63,11 +63,13 @@ pub(super) struct Successors {
     replicas: Rc<dyn Replicas>,
     /// By their parts of the checkpoint, all of which differ.
     prepared: Rc<RefCell<BTreeMap<Bytes, Successor>>>,
+    /// Why entries could not be read for another replica.
+    pub fault: Rc<RefCell<Option<ReadError>>>,
 }
 
 impl Successors {
     pub fn new(replicas: Rc<dyn Replicas>) -> Successors {
-        Successors { replicas, prepared: Rc::default() }
+        Successors { replicas, prepared: Rc::default(), fault: Rc::default() }
     }
 
     pub fn lack_space(&self, group: GroupId, voters: &dyn Fn() -> Vec<u64>) -> bool {
@@ -123,7 +125,7 @@ impl Archive for LogArchive {
     }
 
     fn read(&self, wanted: Wanted) -> EntriesRead {
-        Box::pin(read(self.log.clone(), wanted))
+        Box::pin(read(self.log.clone(), wanted, self.successors.fault.clone()))
     }
 
     fn terms(&self) -> TermsRead {
@@ -134,7 +136,7 @@ impl Archive for LogArchive {
             if let Some((_, first)) = terms.first_mut().filter(|(_, first)| *first == start.next())
             {
                 let wanted = Wanted { from: *first, last: *first, max_bytes: 0 };
-                let entries = read(log, wanted).await?;
+                let entries = read(log, wanted, Rc::default()).await?;
                 if entries.iter().any(|entry| entry.kind != EntryKind::Empty) {
                     // It does not begin its term.
                     *first = start;
@@ -170,10 +172,19 @@ impl Archive for LogArchive {
     }
 }
 
-async fn read(log: PartitionLog, wanted: Wanted) -> Result<Vec<ArchivedEntry>, String> {
+async fn read(
+    log: PartitionLog,
+    wanted: Wanted,
+    fault: Rc<RefCell<Option<ReadError>>>,
+) -> Result<Vec<ArchivedEntry>, String> {
     let Wanted { from, last, max_bytes } = wanted;
-    let entries = log.read_entries(from, last, max_bytes).await;
-    let entries = entries.map_err(|error| error.to_string())?;
+    let entries = log.read_entries(from, last, max_bytes).await.map_err(|error| {
+        let reason = error.to_string();
+        if let EntriesError::Read(error) = error {
+            fault.replace(Some(error));
+        }
+        reason
+    })?;
     entries.into_iter().map(archived).collect()
 }
 

@@ -51,6 +51,13 @@ impl Partition {
         }
     }
 
+    /// Takes note of damage that a read for another replica has found.
+    pub fn note_failed_copy(&mut self) {
+        if let Some(error) = self.successors.as_ref().and_then(|it| it.fault.take()) {
+            self.note_unreadable(&error);
+        }
+    }
+
     /// Whether another replica is to lead now, because this one cannot read what a third one lacks.
     pub fn may_hand_over(&mut self, now: Instant) -> bool {
         let is_due = self.handed_over.is_none_or(|last| last + HAND_OVER_INTERVAL <= now);

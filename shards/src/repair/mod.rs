@@ -3,7 +3,7 @@
 //!
 //! For a stopped broker, whose data folder the caller has locked. [`Site::open`] and [`Site::survey`]
 //! read and change nothing; [`Site::repair`] does what the survey says. A partition with several
-//! replicas is not repaired: its other replicas have the records. On one shard, for the logs of all.
+//! voters is not repaired: its other replicas have the records. On one shard, for the logs of all.
 
 mod alone;
 mod entries;
@@ -214,11 +214,17 @@ impl Site {
             }
         };
         let Some((faults, loss, remedy)) = found else { return Ok(None) };
-        let remedy = match placed.replicas.len() {
-            1 => remedy,
-            replicas => Remedy::None(format!(
-                "it has {replicas} replicas: replace the one of this node, which gets the records \
-                 from the others"
+        let is_voter =
+            |id| log.replicas.get(&owner).is_some_and(|it| raft::driver::is_voter(id, &it.replica));
+        // The others are still being filled from this one.
+        let is_source =
+            placed.replicas.iter().all(|it| is_voter(it.id) == (it.id == owner.replica));
+        let remedy = match (placed.replicas.len(), remedy) {
+            (1, remedy) => remedy,
+            (_, Remedy::Repair(plan)) if is_source && plan.keeps_entries => Remedy::Repair(plan),
+            (replicas, _) => Remedy::None(format!(
+                "it has {replicas} replicas: start the broker, and the cluster fills this one again from a whole \
+                 one. If there is none, reassign the partition to one of its nodes alone, and repair it there"
             )),
         };
         let topic = topic.name.clone();

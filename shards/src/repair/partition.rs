@@ -70,6 +70,8 @@ pub struct Plan {
     segments: Option<LogSurvey>,
     /// Nothing but closed segments is damaged.
     only_closed: bool,
+    /// Only segments are damaged, so the log of entries stays what other replicas know it to be.
+    pub(super) keeps_entries: bool,
     base: Base,
     /// Raft's part of the checkpoint.
     head: Bytes,
@@ -105,7 +107,7 @@ impl Plan {
 
     /// The segment that was being written is closed: another entry may follow its last batch now.
     fn closes(&self) -> bool {
-        let needed = self.segments.as_ref().is_some_and(LogSurvey::needs_checkpoint);
+        let needed = self.segments.as_ref().is_some_and(must_close);
         needed || !self.restated.is_empty()
     }
 }
@@ -136,8 +138,8 @@ struct Findings {
 }
 
 impl Findings {
-    /// Restarts the replica after the last batch in its segments. Only a partition with one replica
-    /// is repaired, so this one is the voter.
+    /// Restarts the replica after the last batch in its segments. That is done only to a partition with one
+    /// replica, so this one is the voter.
     fn without_checkpoint(segments: LogSurvey) -> Findings {
         let ((index, term), identity) = (segments.flushed(), segments.identity());
         let voter = identity.owner.replica;
@@ -400,7 +402,9 @@ impl Site {
         let (batches, found): (Vec<FoundBatch>, Vec<Place>) = found.into_iter().unzip();
         let mut mended = mend(base, &entries, &batches, end_in_doubt)
             .map_err(|why| format!("its log contradicts itself: {why}"))?;
-        let needs_checkpoint = segments.as_ref().is_some_and(LogSurvey::needs_checkpoint);
+        let needs_checkpoint = segments.as_ref().is_some_and(must_close);
+        let keeps_entries =
+            matches!(damaged, None | Some(Damage::UnderRepair)) && !mended.changes_entries();
         let only_closed = damaged.is_none() && !needs_checkpoint && !mended.changes_entries();
         if needs_checkpoint || mended.changes_entries() {
             mended.restate_staged(&entries);
@@ -425,8 +429,18 @@ impl Site {
         let term = terms.into_iter().max().unwrap_or_default().next();
         let is_fenced = damaged.is_some();
         let restated = mended.restated;
-        let plan =
-            Plan { identity, segments, only_closed, base, head, restated, found, is_fenced, term };
+        let plan = Plan {
+            identity,
+            segments,
+            only_closed,
+            keeps_entries,
+            base,
+            head,
+            restated,
+            found,
+            is_fenced,
+            term,
+        };
         Ok((plan, loss))
     }
 
@@ -548,6 +562,11 @@ impl Site {
             false => Ok(raft::payload_of(&body)),
         }
     }
+}
+
+/// Placeholders are not the entries that were there, so a checkpoint must say that none is read back from them.
+fn must_close(segments: &LogSurvey) -> bool {
+    segments.needs_checkpoint() || !segments.lost().is_empty()
 }
 
 fn loss(segments: Option<&LogSurvey>, mended: &Mended) -> Loss {

@@ -77,6 +77,10 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         "/admin/rebalance?{}",
         parameters.into_iter().flatten().collect::<Vec<_>>().join("&")
     );
+    let more = match matches.get_flag("replicas") {
+        true => "",
+        false => "`--replicas` also balances the nodes that have some replicas\n",
+    };
     let bootstrap = bootstrap(matches);
     on_shard(move |shard| async move {
         let answer = http::json_of_any(&shard, &bootstrap, "POST", &path).await?;
@@ -87,6 +91,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         }
         if is_dry {
             print(&format!("{}nothing has been changed\n", plan(replicas, usize::MAX)));
+            print(if replicas.is_empty() { more } else { "" });
             return Ok(());
         }
         let (text, failure) = leaders::describe(&answer);
@@ -95,6 +100,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         }
         if !replicas.is_empty() {
             print(&plan(replicas, NAMED_MAX));
+            print("the moves go on if this command is interrupted; `--cancel` takes them back\n");
+        } else {
+            print(more);
         }
         if waits {
             follow(&shard, &bootstrap, !replicas.is_empty()).await?;

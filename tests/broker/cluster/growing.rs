@@ -61,8 +61,12 @@ pub fn damage_segments(folder: &Path) -> usize {
 }
 
 fn produce(port: u16, topic: &str) {
+    produce_lines(port, topic, "a\nb\nc\n");
+}
+
+fn produce_lines(port: u16, topic: &str, lines: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), "a\nb\nc\n").unwrap();
+    std::fs::write(file.path(), lines).unwrap();
     let mut command = crate::support::chronik();
     command
         .args(["produce", topic, "-b", &format!("127.0.0.1:{port}")])
@@ -131,4 +135,43 @@ fn one_broker_becomes_four_and_survives_a_lost_disk() {
     eventually("all are refilled", || json(first, "/cluster/moves")["partitions"] == 0);
     assert_eq!([records(first, "orders"), records(first, "pairs")], [3, 3]);
     produce(first, "singles");
+}
+
+/// The lost batch has three records, and its placeholder one.
+#[test]
+fn a_copy_waits_for_the_repair_of_its_only_source() {
+    let [first, second] = [(); 2].map(|()| reserve_pair());
+    let mut one = node(first, &["--bootstrap"]);
+    one.wait_until_ready();
+    succeeds(first, "topic create orders --partitions 1");
+    produce(first, "orders");
+    produce_lines(first, "orders", &".".repeat(10_000));
+    produce(first, "orders");
+    one.terminate();
+    assert_eq!(damage_segments(&one.data_dir().join("topics")), 1);
+    one.restart();
+    let mut two = node(second, &["--node-id", "2", "--join", &raft_address(first)]);
+    two.wait_until_ready();
+    succeeds(first, "cluster rebalance --replication-factor 2 --no-wait");
+    eventually("the move says why it waits", || {
+        json(first, "/cluster/moves").to_string().contains("chronik-server repair")
+    });
+    one.terminate();
+    assert!(run(&["repair", "--yes", "--data-dir", one.data_dir().to_str().unwrap()])
+        .status
+        .success());
+    one.restart();
+    eventually("it is copied", || json(first, "/cluster/moves")["partitions"] == 0);
+
+    // Two replicas stop now, and that must show.
+    two.kill();
+    eventually("the dead one is not in sync", || {
+        json(first, "/cluster/status")["partitions"]["under_replicated"] == 1
+    });
+    two.restart();
+    eventually("the copy leads", || {
+        command(first, "cluster transfer-leader --topic orders --to 2").0
+    });
+    let read = records(second, "orders");
+    assert!((3..6).contains(&read), "{read}");
 }

@@ -295,7 +295,12 @@ fn look_at(
     }
     if !partition.borrow().is_replicated() || !partition.borrow().is_leader() {
         broker.groups().hurry(group, false);
-        return None;
+        // Without a majority, it may still be shown as the leader.
+        let mut nodes =
+            broker.nodes().known_in_sync(group).filter(|_| partition.borrow().is_isolated())?;
+        nodes.retain(|node| broker.nodes().is_alive(*node));
+        known.remove(&group);
+        return Some((nodes, None));
     }
     let (now, status) = (broker.shard().now(), broker.groups().status(group)?);
     let (term, end) = (status.term, status.last_index);

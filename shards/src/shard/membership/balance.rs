@@ -19,7 +19,7 @@ const GRAIN_BYTES: u64 = 1 << 20;
 const TOLERANCE_DIVISOR: u64 = 10;
 const EXCHANGES_MAX: usize = 200;
 
-/// What an operator asks for. Without anything, nodes that have no replica get their share.
+/// What an operator asks for. Without anything, nodes that have no replica of a client's topic get their share.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Wish {
     /// All nodes get the same number of replicas and leaders, and about the same bytes.
@@ -66,7 +66,7 @@ pub(crate) fn plan(
     wish: Wish,
 ) -> Vec<(GroupId, Assignment)> {
     let mut plan = Plan::new(image, items(image, sizes, able, wish), able);
-    let is_empty = |node: &NodeId| wish.replicas.is_none() && plan.loads[node].items.is_empty();
+    let is_empty = |node: &NodeId| wish.replicas.is_none() && plan.loads[node].of_clients == 0;
     let takers: Vec<NodeId> =
         able.iter().copied().filter(|node| wish.all_nodes || is_empty(node)).collect();
     plan.even_counts(&takers, |load| load.of_clients, |item| !item.is_internal);

@@ -86,6 +86,7 @@ fn advance(
     under_way: &mut UnderWay,
 ) -> Option<Command> {
     let (here, groups) = (broker.partition(group)?, broker.groups());
+    here.borrow_mut().note_failed_copy();
     if let Some(Ruler { replica, term }) = image.ruler(group) {
         groups.rule_alone(Owner { group, replica }, term);
     }
