@@ -414,6 +414,11 @@ impl Partition {
         self.replica_on(node).is_some()
     }
 
+    /// The nodes of [`Partition::wanted`], in the same order.
+    pub fn wanted_nodes(&self) -> Assignment {
+        self.wanted().iter().map(|replica| replica.node).collect()
+    }
+
     /// How many replicas must be in sync for a write with acks=all, if the topic asks for `minimum`. Nothing is
     /// committed without a majority, and new replicas have no vote yet.
     pub fn needed_in_sync(&self, minimum: usize) -> usize {

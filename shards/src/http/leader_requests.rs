@@ -144,7 +144,7 @@ fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
         (0..).zip(&topic.partitions).map(move |(number, partition)| (topic, number, partition))
     });
     let partitions = partitions.map(|(topic, number, partition)| {
-        let replicas: Vec<NodeId> = partition.wanted().iter().map(|it| it.node).collect();
+        let replicas = partition.wanted_nodes();
         let in_sync = broker.leadership(partition.group).in_sync;
         let able = replicas.iter().filter(|node| in_sync.contains(node)).copied();
         Led {

@@ -53,7 +53,7 @@ fn obstacle(
     node: NodeId,
 ) -> Option<String> {
     let leader = broker.leadership(partition.group).leader;
-    let wanted: Vec<NodeId> = partition.wanted().iter().map(|replica| replica.node).collect();
+    let wanted = partition.wanted_nodes();
     if leader.is_none_or(|leader| !broker.nodes().is_alive(leader)) {
         return Some("has no leader: start the nodes that have its replicas, or run `chronik-server partition recover`".to_owned());
     }

@@ -22,11 +22,8 @@ use super::{json, leader_requests, parameters};
 use crate::api::Admin;
 use crate::shard::healing::survey::Survey;
 use crate::shard::membership::balance::{self, Wish};
-use crate::shard::membership::{draining, pace, standing_by};
+use crate::shard::membership::{draining, pace, standing_by, MOVED_PARTITIONS_MAX};
 use crate::shard::Broker;
-
-/// Partitions in one command, so that it is never too long.
-const PARTITIONS_MAX: usize = 1_000;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Asked {
@@ -122,7 +119,7 @@ async fn cancel(broker: &Broker) -> Result<HttpAnswer, SubmitError> {
 /// Returns how many of the moves the metadata have taken. A topic may have been deleted meanwhile.
 async fn submit(broker: &Broker, moves: &Moves) -> Result<usize, SubmitError> {
     let mut taken = 0;
-    for some in moves.chunks(PARTITIONS_MAX) {
+    for some in moves.chunks(MOVED_PARTITIONS_MAX) {
         if let Outcome::Each(results) =
             broker.submit(Command::MoveReplicas { partitions: some.to_vec() }).await?
         {

@@ -86,8 +86,7 @@ fn items(image: &Image, sizes: &BTreeMap<GroupId, u64>, able: &[NodeId], wish: W
     let (mut items, mut spread) = (Vec::new(), Spread::of(image));
     for (place, topic) in image.topics().enumerate() {
         for (number, partition) in topic.partitions.iter().enumerate() {
-            let before: Assignment =
-                partition.wanted().iter().map(|replica| replica.node).collect();
+            let before = partition.wanted_nodes();
             let (group, mut nodes, size) =
                 (partition.group, before.clone(), sizes.get(&partition.group));
             let can_move = size.is_some() && partition.moving.is_none();
@@ -182,6 +181,12 @@ impl<'a> Plan<'a> {
         self.cursor = at + 1;
     }
 
+    /// The replicas of clients' topics that could move from one node to another.
+    fn exchangeable(&self, from: NodeId, to: NodeId) -> impl Iterator<Item = usize> + '_ {
+        let items = self.loads[&from].items.iter().copied();
+        items.filter(move |at| !self.items[*at].is_internal && self.fits(*at, from, to))
+    }
+
     /// Exchanges a large replica of the fullest node for a small one of another node, if that evens them out.
     fn exchange(&mut self) -> Option<()> {
         let (&full, giver) = self.loads.iter().max_by_key(|(_, load)| load.bytes)?;
@@ -191,21 +196,9 @@ impl<'a> Plan<'a> {
         let (large, small, other) = others.into_iter().find_map(|(&other, taker)| {
             let gap = Some(giver.bytes - taker.bytes).filter(|gap| *gap > tolerance)?;
             let bytes = |at: &usize| self.items[*at].bytes;
-            let movable =
-                |at: &usize, from, to| !self.items[*at].is_internal && self.fits(*at, from, to);
-            let small = taker
-                .items
-                .iter()
-                .copied()
-                .filter(|at| movable(at, other, full))
-                .min_by_key(bytes)?;
+            let small = self.exchangeable(other, full).min_by_key(bytes)?;
             let gap_after = |at: &usize| gap.abs_diff(2 * bytes(at).saturating_sub(bytes(&small)));
-            let large = giver
-                .items
-                .iter()
-                .copied()
-                .filter(|at| movable(at, full, other))
-                .min_by_key(gap_after)?;
+            let large = self.exchangeable(full, other).min_by_key(gap_after)?;
             (gap_after(&large) + GRAIN_BYTES < gap).then_some((large, small, other))
         })?;
         self.shift(large, full, other);

@@ -14,8 +14,6 @@ use crate::shard::Broker;
 
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Partitions in one command, so that it is never too long.
-const PARTITIONS_MAX: usize = 1_000;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -86,7 +84,7 @@ pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
 fn replacements(image: &Image, node: NodeId, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
     let mut spread = Spread::of(image);
     let replace = |partition: &Partition| {
-        let nodes: Assignment = partition.wanted().iter().map(|replica| replica.node).collect();
+        let nodes = partition.wanted_nodes();
         let place = nodes.iter().position(|it| *it == node)?;
         let staying: Assignment = nodes.iter().copied().filter(|it| *it != node).collect();
         let new = spread.choose(&staying, able)?;
@@ -94,7 +92,7 @@ fn replacements(image: &Image, node: NodeId, able: &[NodeId]) -> Vec<(GroupId, A
         to[place] = new;
         Some((partition.group, to))
     };
-    partitions_on(image, node).filter_map(replace).take(PARTITIONS_MAX).collect()
+    partitions_on(image, node).filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
 }
 
 #[cfg(test)]

@@ -15,6 +15,9 @@ use metadata::META_GROUP;
 
 use crate::shard::Broker;
 
+/// The most partitions in one `MoveReplicas` command, so that it is never too long.
+pub(crate) const MOVED_PARTITIONS_MAX: usize = 1_000;
+
 /// Whether this node leads `__meta`, and has all that was decided. On shard 0.
 fn decides(broker: &Broker) -> bool {
     let status = broker.groups().status(META_GROUP);

@@ -17,12 +17,6 @@ use crate::shard::Broker;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// For so long a node must have been up before it gets such a replica.
 const SETTLED_AFTER: Duration = Duration::from_secs(300);
-/// Partitions in one command, so that it is never too long.
-const PARTITIONS_MAX: usize = 1_000;
-
-fn nodes_of(partition: &Partition) -> Assignment {
-    partition.wanted().iter().map(|replica| replica.node).collect()
-}
 
 /// The partitions that could be in more racks.
 pub(crate) fn concentrated(image: &Image) -> impl Iterator<Item = &Partition> {
@@ -31,7 +25,7 @@ pub(crate) fn concentrated(image: &Image) -> impl Iterator<Item = &Partition> {
     let has_racks = !racks.is_empty();
     let partitions = image.topics().filter(move |_| has_racks).flat_map(|topic| &topic.partitions);
     partitions.filter(move |partition| {
-        let nodes = nodes_of(partition);
+        let nodes = partition.wanted_nodes();
         racks.count(&nodes) < nodes.len().min(all)
     })
 }
@@ -60,10 +54,10 @@ pub(crate) async fn follow(broker: Broker) {
 fn repairs(image: &Image, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
     let mut spread = None;
     let repair = |partition: &Partition| {
-        let mut nodes = nodes_of(partition);
+        let mut nodes = partition.wanted_nodes();
         let spread = spread.get_or_insert_with(|| Spread::of(image));
         spread.widen(&mut nodes, able).then_some((partition.group, nodes))
     };
     let resting = concentrated(image).filter(|partition| partition.moving.is_none());
-    resting.filter_map(repair).take(PARTITIONS_MAX).collect()
+    resting.filter_map(repair).take(super::MOVED_PARTITIONS_MAX).collect()
 }

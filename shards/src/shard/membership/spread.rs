@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{Assignment, Image, NodeId};
+use metadata::{Image, NodeId};
 
 /// The racks of the nodes that have one.
 #[derive(Default)]
@@ -49,7 +49,7 @@ impl<'a> Spread<'a> {
     pub fn of(image: &'a Image) -> Spread<'a> {
         let mut spread = Spread { racks: Racks::of(image), ..Spread::default() };
         for partition in image.topics().flat_map(|topic| &topic.partitions) {
-            let nodes: Assignment = partition.wanted().iter().map(|replica| replica.node).collect();
+            let nodes = partition.wanted_nodes();
             for (place, node) in nodes.iter().enumerate() {
                 spread.count(&nodes[..place], *node);
             }
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     /// Three replicas of each partition on nodes 1, 2, ... in these racks. The nodes lead in turn.
-    fn placed(racks: &[&'static str], partitions: usize) -> Vec<Assignment> {
+    fn placed(racks: &[&'static str], partitions: usize) -> Vec<metadata::Assignment> {
         let all: Vec<NodeId> = (1..=racks.len() as i32).map(NodeId).collect();
         let racks =
             all.iter().copied().zip(racks.iter().copied()).filter(|(_, rack)| !rack.is_empty());
