@@ -40,7 +40,7 @@ impl Driver {
         is_new
     }
 
-    /// Lets these groups read so many more bytes from their archives, together, and lifts the limit of all others.
+    /// Gives these groups a shared budget of `bytes` for reads from their archives. All other groups have no limit.
     /// What they do not use until the next call is lost, and what they use beyond it is owed.
     pub fn limit_reads(&mut self, groups: BTreeSet<GroupId>, bytes: u64) {
         let owed = if groups.is_empty() { 0 } else { self.limited.1.min(0) };

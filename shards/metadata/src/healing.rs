@@ -17,7 +17,7 @@ use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Image, Partition, Replica, Topic};
 use super::state::State;
 
-/// How a partition goes on without its majority.
+/// The plan for restarting a partition that has lost its majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revival {
     pub group: GroupId,

@@ -10,7 +10,7 @@ use super::{json, parameters};
 use crate::shard::healing::survey::{Condition, Survey};
 use crate::shard::Broker;
 
-/// So many moves are described, those that wait first. All of them are counted.
+/// The most moves that the answer lists. Waiting moves come first, and the totals include all moves.
 const SHOWN_MAX: usize = 100;
 
 struct Progress<'a> {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! replicas=true          all nodes are balanced, by count and bytes
-//! replication_factor=3   partitions with fewer replicas get so many
+//! replication_factor=3   adds replicas until each partition has this number
 //! rate=BYTES             all moves together copy at most so much in a second, until they are done; 0 for no limit
 //! dry_run=true           only the plan
 //! action=cancel          the moves under way are taken back, except those of a removal

@@ -92,7 +92,7 @@ impl Operator {
 }
 
 #[test]
-#[ignore = "it takes two minutes: run tests/broker/cluster/run.sh"]
+#[ignore = "it takes a minute: run tests/broker/cluster/run.sh"]
 fn nothing_acknowledged_is_lost_to_an_operator() {
     let seed = std::env::var("CHRONIK_SEED").ok().and_then(|text| text.parse().ok());
     let seed: usize = seed.unwrap_or_else(|| RandomState::new().hash_one(0) as usize % 1_000);

@@ -1,7 +1,7 @@
 //! Has the damaged replicas of this shard give way to new ones, which are filled from the others.
 //!
-//! A damaged replica may still have records that no other one can read, and its files are deleted. So it goes only
-//! when a replica with all committed records has read them (`source.rs`): the leader, or the other one of two. A replica
+//! A refill deletes the damaged replica, which may hold the last good copy of some records. So the source must first
+//! verify all its own records (`source.rs`). The source is the leader, or the other one of two replicas. A replica
 //! with another history than its leader stays for an operator to look at.
 
 use std::collections::BTreeMap;

@@ -21,7 +21,7 @@ use crate::shard::Broker;
 /// An election takes less time. Only a partition that has no majority for so long counts as stalled.
 pub const PATIENCE: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(250);
-/// No replica that is given up has had so many elections since the others have heard of one.
+/// Added to the highest known term, so that the new term is above any that a lost replica may have reached.
 const TERMS_SKIPPED: u64 = 1_000;
 /// Partitions in one command, so that it is never too long.
 const PARTITIONS_MAX: usize = 500;
@@ -100,16 +100,16 @@ impl Stalled {
         match self.keep.zip(self.kept()) {
             None => format!("{name} begins empty, and all its records are lost"),
             Some((node, report)) if report.condition != Condition::Whole => format!(
-                "{name} goes on with the damaged replica on node {node}, which needs `chronik-server repair`; its \
+                "{name} continues from the damaged replica on node {node}, which needs `chronik-server repair`; its \
                  unreadable records are lost, and those from offset {} on may be",
                 report.high_watermark
             ),
             Some((node, report)) if self.may_lose => format!(
-                "{name} goes on with the replica on node {node}, and records from offset {} on may be lost",
+                "{name} continues from the replica on node {node}, and records from offset {} on may be lost",
                 report.high_watermark
             ),
             Some((node, _)) => {
-                format!("{name} goes on with the replica on node {node}, which has every acknowledged record (acks=all)")
+                format!("{name} continues from the replica on node {node}, which has every acknowledged record (acks=all)")
             }
         }
     }

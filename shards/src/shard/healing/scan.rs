@@ -13,7 +13,7 @@ const STEP_BYTES: u64 = 256 << 10;
 const STEP_MIN_BYTES: u64 = 32 << 10;
 /// A start has other things to read.
 const FIRST_PAUSE: Duration = Duration::from_secs(15);
-/// The pause after a pass is so many times as long as the pass, within these limits.
+/// The pause after a pass is its duration times this factor, within the two limits below.
 const PAUSE_FACTOR: u32 = 100;
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);

@@ -11,7 +11,7 @@ use metadata::{Assignment, GroupId, Image, NodeId};
 
 use super::spread::{Racks, Spread};
 
-/// So many replicas of a node are compared for one move.
+/// The most replicas of a node that are compared for one move.
 const CANDIDATES_MAX: usize = 128;
 /// Sizes that differ by less are taken for equal.
 const GRAIN_BYTES: u64 = 1 << 20;
