@@ -132,7 +132,7 @@ fn one_broker_becomes_four_and_survives_a_lost_disk() {
         &[&own_flags(&first.to_string())[..], &["--node-id", &id, "--join", &raft_address(fourth)]]
             .concat(),
     );
-    eventually("all are refilled", || json(first, "/cluster/moves")["partitions"] == 0);
+    eventually("all are refilled", || json(fourth, "/cluster/moves")["partitions"] == 0);
     assert_eq!([records(first, "orders"), records(first, "pairs")], [3, 3]);
     produce(first, "singles");
 }
@@ -161,7 +161,7 @@ fn a_copy_waits_for_the_repair_of_its_only_source() {
         .status
         .success());
     one.restart();
-    eventually("it is copied", || json(first, "/cluster/moves")["partitions"] == 0);
+    eventually("it is copied", || json(second, "/cluster/moves")["partitions"] == 0);
 
     // Two replicas stop now, and that must show.
     two.kill();
