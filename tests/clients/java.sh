@@ -24,4 +24,7 @@ check "java: administration, idempotent producer, both group protocols, transact
 run java -Xmx256M -cp "$classes:$kafka_lib/*" Client "$broker"
 prints '^java: done$'
 
+check "java: RE2/J agrees with the table of regular expressions"
+run java -Dfile.encoding=UTF-8 -cp "$kafka_lib/*" "$here/java/Expressions.java" "$here/../../shards/coordinators/src/pattern/cases.txt"
+
 summary java

@@ -42,7 +42,7 @@ impl ConsumerGroup {
         self.matches.retain(|expression, _| used.contains(expression));
         for expression in used {
             if !self.matches.contains_key(expression) {
-                let Some(pattern) = Pattern::new(expression) else { continue };
+                let Some(pattern) = Pattern::of_topics(expression) else { continue };
                 let matches = Matches { pattern, version: None, names: BTreeSet::new() };
                 self.matches.insert(expression.clone(), matches);
             }

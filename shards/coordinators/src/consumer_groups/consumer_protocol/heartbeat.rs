@@ -56,7 +56,9 @@ impl Coordinator {
         let Some(regex) = request.regex.as_ref().filter(|it| !it.is_empty()) else { return Ok(()) };
         let group = self.groups.get(request.group.as_str()).and_then(|it| it.consumers.as_ref());
         let is_known = group.is_some_and(|it| it.matches.contains_key(regex));
-        (is_known || Pattern::new(regex).is_some()).then_some(()).ok_or(GroupError::InvalidRegex)
+        (is_known || Pattern::of_topics(regex).is_some())
+            .then_some(())
+            .ok_or(GroupError::InvalidRegex)
     }
 }
 
