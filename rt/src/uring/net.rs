@@ -81,6 +81,8 @@ impl Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         self.incoming.discard();
+        // The ring may hold the socket a moment longer. With SO_REUSEPORT, it would still get new connections.
+        let _ = SockRef::from(&*self.socket).shutdown(std::net::Shutdown::Both);
     }
 }
 
