@@ -25,4 +25,9 @@ for client in franz-go kafka-go; do
     prints "^$client: done\$"
 done
 
+check "kafka-go: a long batch after a removed one"
+compacted_topic "go-table-$$"
+run "$program" offsets "$broker" "go-table-$$"
+prints '^offsets: \[0 2 3\]$'
+
 summary go

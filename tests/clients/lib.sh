@@ -175,3 +175,22 @@ need_kafkajs() {
         touch "$modules/.complete"
     fi
 }
+
+# compacted_topic NAME: in a topic of `broker`, offset 0 is kept, offset 1 is removed, and offset 2 is longer than the 1 MiB that
+# clients fetch. Needs a short log.cleaner.backoff.ms.
+compacted_topic() {
+    need kcat kcat
+    run "$CHRONIK_SERVER" topic create "$1" -b "$broker" --config cleanup.policy=compact --config segment.ms=1000 \
+        --config min.cleanable.dirty.ratio=0.01 --config max.message.bytes=3000000
+    local put=(kcat -b "$broker" -P -t "$1" -K= -X message.max.bytes=3000000)
+    run "${put[@]}" <<<k=kept
+    run "${put[@]}" <<<a=old
+    run "${put[@]}" < <(printf a= && head -c 1100000 /dev/zero | tr '\0' x && echo)
+    sleep 1.5
+    run "${put[@]}" <<<z=last
+    for _ in $(seq 300); do
+        [ "$(kcat -b "$broker" -C -t "$1" -e -q -f '%o ')" = "0 2 3 " ] && return
+        sleep 0.2
+    done
+    wrong "the topic $1 was not compacted"
+}

@@ -15,4 +15,9 @@ check "kafkajs: admin, produce, consume, groups"
 run env NODE_PATH="$modules/node_modules" KAFKAJS_NO_PARTITIONER_WARNING=1 node "$here/node/main.js" "$broker"
 prints '^kafkajs: done$'
 
+check "kafkajs: a long batch after a removed one"
+compacted_topic "node-table-$$"
+run env NODE_PATH="$modules/node_modules" node "$here/node/offsets.js" "$broker" "node-table-$$"
+prints '^offsets: 0 2 3$'
+
 summary node

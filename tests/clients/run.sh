@@ -10,9 +10,11 @@ binary=${1:?usage: run.sh BINARY [SUITE…]}
 shift
 [ $# -gt 0 ] || set -- kcat python go java node kafka-tools
 
+export CHRONIK_SERVER=$binary
 folder=$(mktemp -d)
 # Little space is enough.
-"$binary" standalone --data-dir "$folder/data" --kafka-port 0 --disk-reserve-bytes 0 --wal-budget-bytes 256MiB >"$folder/screen" 2>"$folder/log" &
+"$binary" standalone --data-dir "$folder/data" --kafka-port 0 --disk-reserve-bytes 0 --wal-budget-bytes 256MiB \
+    --log-cleaner-backoff-ms 200 >"$folder/screen" 2>"$folder/log" &
 broker=$!
 stop() {
     kill "$broker" 2>/dev/null

@@ -6,15 +6,18 @@
 pub mod sessions;
 
 use bytes::Bytes;
-use log::{AbortedTransaction, Offset, ReadError, ReadRequest};
+use log::{AbortedTransaction, Offset, PartitionLog, ReadAnswer, ReadError, ReadRequest};
 use metadata::NodeId;
-use net::batch::BatchHeader;
+use net::batch::{BatchHeader, HEADER_BYTES};
 use net::rewrite::is_filler;
 use net::ErrorCode;
 use wal::GroupId;
 
 use crate::partition::{confirm_leader, Partition, PartitionRef};
 use sessions::Ask;
+
+/// How many reads a fetch makes in order to get past batches without records.
+const EMPTY_READS_MAX: usize = 256;
 
 /// Finds a partition of this shard by its group, or returns the error for one that is not
 /// available.
@@ -138,7 +141,7 @@ async fn read_partition(
         max_bytes: max_bytes as u64,
         at_least_one,
     };
-    match log.read(request).await {
+    match read_records(&log, request).await {
         // Retention has removed the records meanwhile, and with them the list of the aborted ones.
         Ok(_) if item.read_committed && request.from < log.log_start() => {
             return FetchedPartition::failed(item.slot, ErrorCode::OffsetOutOfRange)
@@ -168,6 +171,27 @@ async fn read_partition(
         }
     }
     found
+}
+
+/// Reads the log. A batch that compaction has emptied does not count as the one batch that must be returned: some
+/// clients would ask for the same offset for ever.
+async fn read_records(log: &PartitionLog, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+    let is_empty = |batch: &Bytes| {
+        batch.len() == HEADER_BYTES && BatchHeader::parse(batch).is_ok_and(|it| !it.is_control())
+    };
+    let mut answer = log.read(request).await?;
+    for _ in 0..EMPTY_READS_MAX {
+        let goes_on = request.at_least_one && answer.next_offset < request.up_to;
+        if !goes_on || answer.batches.is_empty() || !answer.batches.iter().all(is_empty) {
+            break;
+        }
+        // An error is reported when the consumer gets there.
+        let Ok(next) = log.read(ReadRequest { from: answer.next_offset, ..request }).await else {
+            break;
+        };
+        answer = next;
+    }
+    Ok(answer)
 }
 
 /// What a read begins with and where it must end, or the answer if nothing is read.

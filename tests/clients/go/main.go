@@ -2,6 +2,7 @@
 //
 //	go run . franz-go HOST:PORT
 //	go run . kafka-go HOST:PORT
+//	go run . offsets HOST:PORT TOPIC
 package main
 
 import (
@@ -25,6 +26,10 @@ const count = 2000
 
 func main() {
 	log.SetFlags(0)
+	if len(os.Args) == 4 && os.Args[1] == "offsets" {
+		fmt.Println("offsets:", firstOffsets(os.Args[2], os.Args[3]))
+		return
+	}
 	if len(os.Args) != 3 {
 		log.Fatal("usage: go run . franz-go|kafka-go HOST:PORT")
 	}
@@ -39,6 +44,25 @@ func main() {
 		log.Fatalf("%s: %v", os.Args[1], err)
 	}
 	fmt.Printf("%s: done\n", os.Args[1])
+}
+
+// firstOffsets returns the offsets of up to three records that kafka-go reads within a minute.
+func firstOffsets(address, topic string) []int64 {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	config := segmentio.ReaderConfig{Brokers: []string{address}, Topic: topic, MaxWait: 100 * time.Millisecond}
+	reader := segmentio.NewReader(config)
+	defer reader.Close()
+	var offsets []int64
+	for len(offsets) < 3 {
+		message, err := reader.ReadMessage(ctx)
+		if err != nil {
+			log.Print(err)
+			break
+		}
+		offsets = append(offsets, message.Offset)
+	}
+	return offsets
 }
 
 // complete reports what is missing from, or doubled in, the numbers 0 to count-1.
