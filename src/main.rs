@@ -4,7 +4,6 @@
 //! the command line, exit codes. All of it runs on the main thread, before the shards or beside
 //! them, and serves no client.
 
-mod batches;
 mod cli;
 mod config;
 mod failure;

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use founding::{Cluster, Peer};
 use rt::{Dir, Mesh, Shard, ShardId};
-use shards::config::{batches, BrokerView, FlushMode, Options};
+use shards::config::{FlushMode, Options};
 use shards::connections::waiting::{Reason, WaitingRoom};
 use shards::connections::{listener, users};
 use shards::metadata::{
@@ -202,7 +202,6 @@ async fn start_in_steps(
         while let Err(error) = broker.reserve_epochs().await {
             wait_after(&broker, error).await?;
         }
-        warn_of_batches(&broker);
         Box::pin(users::follow_keys(&broker)).await;
         if let Some(room) = waiting_room {
             room.close().await;
@@ -467,24 +466,6 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
         submit(broker, Command::ChangeAccess { changes }).await?;
     }
     Ok(())
-}
-
-/// Topics may be older than the current budget of the log or number of shards. They work, except
-/// for batches that are too large now.
-fn warn_of_batches(broker: &Broker) {
-    let (options, image) = (broker.options(), broker.image());
-    let shards = broker.shard().count();
-    let limit = options.batch_max_bytes(shards);
-    let beyond = batches::beyond(&image, &BrokerView::new(&options.settings, &image), limit);
-    if !beyond.is_empty() {
-        tracing::warn!(
-            "these topics allow batches that are larger than the write-ahead log accepts ({limit} \
-             bytes with wal_budget_bytes = {} and {shards} shards); larger batches are refused \
-             with MESSAGE_TOO_LARGE: {}",
-            options.wal_budget_bytes,
-            beyond.join(", ")
-        );
-    }
 }
 
 /// Opens the Kafka port on every shard, and the admin port on this one, if it is configured, and

@@ -15,6 +15,7 @@ use crate::limits::{Charge, Network};
 use crate::moving::Departure;
 use crate::stats::add;
 use crate::tls::Transport;
+use crate::unserved::Unserved;
 
 /// Why a connection has no next frame.
 #[derive(Debug, thiserror::Error)]
@@ -152,7 +153,12 @@ impl FrameReader {
         match header::peek(peeked) {
             Ok(_) | Err(HeaderError::UnknownApiVersions { .. } | HeaderError::Refused { .. }) => {}
             Err(_) if self.expected == Expected::BareToken => {}
-            Err(error) => return Err(Ended::Header(error)),
+            Err(error) => {
+                let arrived = &self.buffer[LENGTH_BYTES..whole.min(self.buffer.len())];
+                let unserved = Unserved::of(arrived).filter(|_| error != HeaderError::Malformed);
+                unserved.inspect(|it| it.log(&self.shard, self.stream.socket().peer_addr()));
+                return Err(Ended::Header(error));
+            }
         }
         self.fill(whole, whole, started, idleness).await?;
         self.last_frame_bytes = whole;

@@ -25,6 +25,7 @@ pub mod registry;
 pub mod schema;
 pub mod service;
 pub mod stats;
+mod unserved;
 pub mod wire;
 
 pub use batch::{builder, compress, decompress, record_scan, record_summary, records, rewrite};

@@ -16,7 +16,7 @@ use crate::ErrorCode;
 /// this closes the connection.
 const ANSWER_MAX_BYTES: usize = 256 << 10;
 const CODE: ErrorCode = ErrorCode::UnsupportedVersion;
-/// In flexible versions: an empty string or array, a null one, a null struct, and no tagged fields.
+/// All these APIs are flexible: an empty string or array, a null one, a null struct, and no tagged fields.
 const EMPTY: u8 = 1;
 const NULL: u8 = 0;
 const ABSENT: u8 = 0xff;
@@ -39,7 +39,6 @@ enum Layout {
     Top(fn(i16) -> Vec<u8>),
     PerGroup(fn(i16) -> Vec<u8>),
     GroupOffsets,
-    LogDirs,
     /// Only brokers with share groups send these, and their answers are empty.
     BetweenBrokers,
 }
@@ -52,7 +51,6 @@ const BARE: Layout = Layout::Top(|_| Vec::new());
 /// By key.
 #[rustfmt::skip]
 pub static REFUSED: &[RefusedApi] = &[
-    row(34, "AlterReplicaLogDirs", 1..=2, "There is only one data folder.", Layout::LogDirs),
     row(76, "ShareGroupHeartbeat", 1..=1, SHARE, Layout::Top(|_| [&[NULL][..], &[0; 8], &[ABSENT]].concat())),
     row(77, "ShareGroupDescribe", 1..=1, SHARE, Layout::PerGroup(|_| described(EMPTY, &[]))),
     row(78, "ShareFetch", 1..=2, SHARE, Layout::Top(|_| without_partitions(true))),
@@ -113,8 +111,7 @@ pub(crate) fn answer(frame: &[u8]) -> Result<Bytes, Malformed> {
     let (key, version, _) = (request.i16()?, request.i16()?, request.i32()?);
     let api = find(key, version).ok_or(Malformed)?;
     request.nullable_bytes(LengthWidth::Two)?;
-    let is_flexible = !matches!((&api.layout, version), (Layout::LogDirs, 1));
-    let mut echo = Echo { request, out: BytesMut::new(), is_flexible, reason: api.reason };
+    let mut echo = Echo { request, out: BytesMut::new(), reason: api.reason };
     echo.end_struct()?;
     if !matches!(api.layout, Layout::BetweenBrokers) {
         // The throttle time.
@@ -134,7 +131,6 @@ pub(crate) fn answer(frame: &[u8]) -> Result<Bytes, Malformed> {
             Ok(())
         })?,
         Layout::GroupOffsets => echo.each(Echo::group_offsets)?,
-        Layout::LogDirs => echo.log_dirs()?,
     }
     echo.put_tags();
     Ok(echo.out.freeze())
@@ -144,7 +140,6 @@ pub(crate) fn answer(frame: &[u8]) -> Result<Bytes, Malformed> {
 struct Echo<'a> {
     request: Reader<'a>,
     out: BytesMut,
-    is_flexible: bool,
     reason: &'static str,
 }
 
@@ -162,36 +157,12 @@ impl Echo<'_> {
         self.end_struct()
     }
 
-    /// The request has topics for each folder, and the answer one list of them all.
-    fn log_dirs(&mut self) -> Result<(), Malformed> {
-        let (head, mut topics) = (self.out.split(), 0);
-        for _ in 0..self.count()? {
-            self.request.nullable_bytes(self.width(LengthWidth::Two))?;
-            for _ in 0..self.count()? {
-                topics += 1;
-                self.copy_string()?;
-                self.each(|echo| {
-                    echo.out.put_i32(echo.request.i32()?);
-                    echo.out.put_i16(CODE.code());
-                    echo.put_tags();
-                    Ok(())
-                })?;
-                self.end_struct()?;
-            }
-            self.skip_tags()?;
-        }
-        let list = std::mem::replace(&mut self.out, head);
-        self.put_count(topics);
-        self.out.put_slice(&list);
-        Ok(())
-    }
-
     fn each(
         &mut self,
         element: impl Fn(&mut Self) -> Result<(), Malformed>,
     ) -> Result<(), Malformed> {
         let count = self.count()?;
-        self.put_count(count);
+        put_unsigned_varint(&mut self.out, count as u32 + 1);
         (0..count).try_for_each(|_| self.check_room(0).and_then(|()| element(self)))
     }
 
@@ -199,28 +170,13 @@ impl Echo<'_> {
         (self.out.len() + bytes <= ANSWER_MAX_BYTES).then_some(()).ok_or(Malformed)
     }
 
-    fn width(&self, fixed: LengthWidth) -> LengthWidth {
-        if self.is_flexible {
-            LengthWidth::Compact
-        } else {
-            fixed
-        }
-    }
-
     fn count(&mut self) -> Result<usize, Malformed> {
-        Ok(self.request.length(self.width(LengthWidth::Four))?.unwrap_or(0))
-    }
-
-    fn put_count(&mut self, count: usize) {
-        match self.is_flexible {
-            true => put_unsigned_varint(&mut self.out, count as u32 + 1),
-            false => self.out.put_u32(count as u32),
-        }
+        Ok(self.request.length(LengthWidth::Compact)?.unwrap_or(0))
     }
 
     fn copy_string(&mut self) -> Result<(), Malformed> {
         let mut start = self.request;
-        self.request.nullable_bytes(self.width(LengthWidth::Two))?.ok_or(Malformed)?;
+        self.request.nullable_bytes(LengthWidth::Compact)?.ok_or(Malformed)?;
         let encoded = start.take(self.request.position() - start.position())?;
         self.check_room(encoded.len()).map(|()| self.out.put_slice(encoded))
     }
@@ -231,20 +187,12 @@ impl Echo<'_> {
     }
 
     fn put_tags(&mut self) {
-        self.out.put_bytes(NO_TAGS, self.is_flexible.into());
-    }
-
-    fn skip_tags(&mut self) -> Result<(), Malformed> {
-        if self.is_flexible {
-            self.request.skip_tagged_fields()
-        } else {
-            Ok(())
-        }
+        self.out.put_u8(NO_TAGS);
     }
 
     fn end_struct(&mut self) -> Result<(), Malformed> {
         self.put_tags();
-        self.skip_tags()
+        self.request.skip_tagged_fields()
     }
 }
 
@@ -263,12 +211,9 @@ mod tests {
         for api in REFUSED {
             let Ok(key) = ApiKey::try_from(api.key) else { continue };
             for version in api.versions.clone().filter(|it| *it <= key.valid_versions().max) {
-                // One group or folder "g", with partition 7 of topic "t".
-                let (rest, header_tags): (&[u8], _) = match (api.key, version) {
-                    (34, 1) => (b"\0\0\0\x01\0\x01g\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x07", 0),
-                    _ => (b"\0\x02\x02g\x02\x02t\x02\0\0\0\x07\0\0\0", 1),
-                };
-                let mut body = answer(&frame(api.key, version, rest)).unwrap().slice(header_tags..);
+                // One group "g", with partition 7 of topic "t".
+                let rest = b"\0\x02\x02g\x02\x02t\x02\0\0\0\x07\0\0\0";
+                let mut body = answer(&frame(api.key, version, rest)).unwrap().slice(1..);
                 let shown = format!("{:?}", ResponseKind::decode(key, &mut body, version).unwrap());
                 let has_error = shown.contains("error_code: 35")
                     || matches!(api.layout, Layout::BetweenBrokers);

@@ -87,6 +87,7 @@ pub static APIS: &[Api] = &[
     row(ApiKey::DeleteAcls, 1, 3, 2),
     row(ApiKey::DescribeConfigs, 1, 4, 4),
     row(ApiKey::AlterConfigs, 0, 2, 2),
+    row(ApiKey::AlterReplicaLogDirs, 1, 2, 2),
     row(ApiKey::DescribeLogDirs, 1, 5, 2).codec_until(4),
     row(ApiKey::SaslAuthenticate, 0, 2, 2),
     row(ApiKey::CreatePartitions, 0, 3, 2),

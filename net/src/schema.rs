@@ -177,6 +177,7 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
     (ApiKey::DescribeConfigs, &[array(&[fixed(1), string(), strings()]), fixed(1),
         fixed(1).from(3)]),
     (ApiKey::AlterConfigs, &[array(&[fixed(1), string(), array(&[string(), string()])]), fixed(1)]),
+    (ApiKey::AlterReplicaLogDirs, &[array(&[string(), array(&[string(), fixed_array(4)])])]),
     (ApiKey::DescribeLogDirs, &[array(&[string(), fixed_array(4)])]),
     (ApiKey::SaslAuthenticate, &[bytes()]),
     (ApiKey::CreatePartitions, &[array(&[string(), fixed(4), array(&[fixed_array(4)])]), fixed(4),

@@ -10,6 +10,7 @@
 //! every call is refused, and whoever waits in [`Groups::failure`] stops the process.
 
 mod healing;
+mod room;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -26,8 +27,6 @@ use crate::driver::{
     MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing, ProposeError,
     ReadError, Status, TakeOver, TermsFetch, TransferError, WalJournal, TICK_SLOTS,
 };
-use crate::entry;
-use crate::transport::Incoming;
 use crate::{
     payload_of, ArchiveRef, Descriptor, EntryKind, PayloadError, Proposal, StagingRef, Wanted,
     DESCRIPTOR_BYTES,
@@ -87,6 +86,7 @@ struct Inner {
     /// The log bytes of the entries proposed since the last turn.
     proposed_bytes: Cell<u64>,
     /// See [`Groups::close`].
+    announces_room: Cell<bool>,
     closed: Cell<bool>,
     failed: RefCell<Option<String>>,
     failure: Notify,
@@ -121,6 +121,7 @@ impl Groups {
             commits: Notify::new(),
             turn_max_bytes: TURN_MAX_BYTES.min(body_max_bytes / 2),
             proposed_bytes: Cell::new(0),
+            announces_room: Cell::new(false),
             closed: Cell::new(false),
             failed: RefCell::default(),
             failure: Notify::new(),
@@ -243,6 +244,11 @@ impl Groups {
             // entries when the payload is placed. So earlier entries are written first.
             inner.write();
         }
+        let checked = inner.driver.borrow().must_stage(group, &proposal);
+        if checked == Err(ProposeError::StagingFull) {
+            self.announce_room();
+        }
+        checked?;
         let logged_bytes = match long && inner.would_stage(group, &proposal, payload_bytes) {
             true => EDGES_MAX_BYTES,
             false => payload_bytes,
@@ -272,21 +278,6 @@ impl Groups {
         let placed = self.inner.driver.borrow_mut().propose_membership(group, steps)?;
         self.wake();
         Ok(placed)
-    }
-
-    /// Handles a message from another node. Records for which the log has no room are dropped, as if the
-    /// message was lost: the leader sends them again. Everything else is always accepted.
-    pub fn receive(&self, incoming: Incoming) {
-        if self.inner.failed.borrow().is_none() && self.inner.has_room_for(&incoming) {
-            let lost = self.inner.driver.borrow_mut().receive(incoming);
-            if let Some((owner, damage)) = lost {
-                self.fence(owner, &damage.to_string());
-                if let Err(error) = self.inner.wal.fence_running(owner, damage) {
-                    tracing::warn!(%owner, %error, "the fence of a replica is not in the log");
-                }
-            }
-            self.wake();
-        }
     }
 
     /// Transfers the leadership of a group to another replica. Resolves when that replica leads, or
@@ -642,27 +633,6 @@ async fn await_payload(inner: Rc<Inner>, awaited: Awaited) {
 }
 
 impl Inner {
-    /// Whether the log accepts the records of a message now. They are counted until the next turn, which
-    /// writes them.
-    fn has_room_for(&self, incoming: &Incoming) -> bool {
-        let entries = incoming.message.entries.iter().zip(&incoming.payloads);
-        let records = entries.filter(|(entry, _)| {
-            entry::decode(&entry.data).is_some_and(|(kind, _)| kind == EntryKind::Data)
-        });
-        let bytes: usize = records.map(|(_, payload)| payload.len() + RECORD_BYTES).sum();
-        if bytes == 0 {
-            return true;
-        }
-        // A message may be longer than the whole log: it is accepted while there is some room.
-        let bytes = self.proposed_bytes.get() + (bytes as u64).min(self.turn_max_bytes);
-        let waiting = self.driver.borrow().waiting_bytes();
-        let has_room = self.wal.has_data_room(waiting + bytes);
-        if has_room {
-            self.proposed_bytes.set(bytes);
-        }
-        has_room
-    }
-
     /// Takes one turn: writes records to the log, and leaves the effects to the caller.
     fn write(&self) {
         if self.failed.borrow().is_some() {

@@ -43,6 +43,8 @@ const SEEDS: u64 = 20;
 const ELECTIONS: usize = 10;
 /// Payloads from this length on are staged.
 const LONG_BYTES: usize = 300;
+/// Longer payloads do not fit into the log, so they must be staged.
+const LOGGED_MAX_BYTES: usize = 400;
 
 /// What the test knows of all nodes.
 #[derive(Default)]
@@ -162,7 +164,8 @@ impl Staging for Shelf {
 
     fn would_place(&self, entry: &Appending<'_>) -> bool {
         // Some payloads are refused as if there were no room.
-        !entry.index.0.is_multiple_of(5)
+        let now_ms = self.shard.now().saturating_since(rt::Instant::ZERO).as_millis();
+        !entry.index.0.is_multiple_of(5) || now_ms % 64 < 16
     }
 
     fn place(&self, entry: &Appending<'_>, payload: &[Bytes]) -> Option<Staged> {
@@ -312,7 +315,10 @@ async fn node(
     let identity = Identity { node: [number as u8; 16], shard: ShardId(0), generation: 1 };
     let (wal, recovered) = Wal::open(&shard, dir, options(), identity).await.expect("the log");
     let tick = Duration::from_millis(10);
-    let groups = Groups::new(&shard, wal, GroupsOptions { tick, ..GroupsOptions::default() });
+    let mut options = GroupsOptions { tick, ..GroupsOptions::default() };
+    options.driver.entry_max_bytes = LOGGED_MAX_BYTES as u64;
+    let groups = Groups::new(&shard, wal, options);
+    groups.limit_proposals(u64::MAX);
     let owner = Owner { group: GROUP, replica: ReplicaId(number) };
     let machine = Recorder {
         node: number,
@@ -347,7 +353,7 @@ async fn node(
     loop {
         compare_unread(&groups, owner, &machine).await;
         if machine.borrow().leads.get() {
-            let padding = if shard.random().is_multiple_of(3) { LONG_BYTES } else { 1 };
+            let padding = [LONG_BYTES, LOGGED_MAX_BYTES, 1, 1, 1][shard.random() as usize % 5];
             let text = format!("{number} {} {:padding$}.", shard.random() % 1000, "");
             let payload = [Bytes::from(text)];
             let descriptor = Descriptor { records: 1, ..Descriptor::default() };
@@ -541,7 +547,7 @@ fn followers_that_acknowledge_early_are_revealed() {
     rt::sim::assert_revealed(
         mutation,
         3 * SEEDS,
-        &["DIVERGED", "committed", "Forgotten"],
+        &["DIVERGED", "Diverged", "committed", "Forgotten"],
         |seed| run(seed, Some(mutation)).map(drop),
     );
 }

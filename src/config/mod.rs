@@ -517,13 +517,6 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
     };
     let mut found = group_contradictions(&number);
     found.extend(invalid_kafka_values(config));
-    if number("message_max_bytes") > number("socket_request_max_bytes") {
-        found.push(
-            "message_max_bytes is above socket_request_max_bytes: a request with such a batch \
-             would be refused"
-                .into(),
-        );
-    }
     let (beat, election) = ("raft.heartbeat_interval_ms", "raft.election_timeout_ms");
     if 3 * number(beat) > number(election) {
         found.push(format!(

@@ -161,8 +161,6 @@ fn values_that_contradict_each_other_are_refused() {
     assert!(beat[0].contains("every member would be removed"));
     let assignors = mistakes(&sources(&[("group_consumer_assignors", "range,sticky")], &[]));
     assert!(assignors[0].contains("uniform, range"), "{assignors:?}");
-    let batch = mistakes(&sources(&[("socket_request_max_bytes", "1 MiB")], &[]));
-    assert!(batch[0].contains("would be refused"));
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn consumer_with(address: &str, group: &str, settings: &[(&str, &str)]) -> BaseC
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", address).set("broker.address.family", "v4");
     config.set("group.id", group).set("auto.offset.reset", "earliest");
-    config.set("enable.auto.commit", "false");
+    config.set("enable.auto.commit", "false").set("receive.message.max.bytes", "200000000");
     for (name, value) in settings {
         config.set(*name, *value);
     }

@@ -345,6 +345,7 @@ fn admin(key: ApiKey, version: i16) -> Option<RequestKind> {
         ApiKey::DescribeLogDirs => {
             RequestKind::DescribeLogDirs(DescribeLogDirsRequest::default().with_topics(None))
         }
+        ApiKey::AlterReplicaLogDirs => AlterReplicaLogDirsRequest::default().into(),
         ApiKey::UnregisterBroker => RequestKind::UnregisterBroker(
             UnregisterBrokerRequest::default().with_broker_id(BrokerId(99)),
         ),

@@ -87,6 +87,14 @@ impl WalOptions {
         WalOptions { file_bytes, budget_bytes: self.budget_bytes.max(4 * file_bytes), ..self }
     }
 
+    /// Options with which the log takes records of these lengths at once.
+    pub fn with_room_for(self, bodies: &[u64]) -> WalOptions {
+        let longest = bodies.iter().max().map_or(0, |bytes| bytes + BLOCK_BYTES);
+        let fitted = self.fitted_to(longest);
+        let budget_bytes = fitted.budget_bytes + 2 * bodies.iter().sum::<u64>();
+        WalOptions { first_file_bytes: fitted.file_bytes, budget_bytes, ..fitted }
+    }
+
     /// The longest body that a record of such a log can have.
     pub fn body_max_bytes(&self) -> u64 {
         body_max_bytes(self.file_bytes)

@@ -26,6 +26,7 @@ mod elections;
 mod install;
 mod membership;
 mod messages;
+mod oversized;
 mod pace;
 mod proofs;
 mod reads;
@@ -150,6 +151,8 @@ pub(crate) struct Group {
     campaign: bool,
     /// See [`Group::rule_alone`].
     rules_from: Option<Term>,
+    /// The entry that the next turn removes for the leader of this term (`group/oversized.rs`).
+    conflict: Option<(Index, Term)>,
     /// Why the latest entries from a leader were refused.
     refusal: Option<&'static str>,
     pub queued: bool,
@@ -216,6 +219,7 @@ impl Group {
             standing: (hard_state.term.0, StateRole::Follower, 0),
             campaign: false,
             rules_from: None,
+            conflict: None,
             refusal: None,
             queued: false,
             rests: false,
@@ -252,8 +256,6 @@ impl Group {
         self.check_leads()?;
         let length_bytes: usize = proposal.payload.iter().map(Bytes::len).sum();
         let length = u32::try_from(length_bytes).map_err(|_| ProposeError::TooLarge)?;
-        // This applies to staged entries too, because the staging area may refuse the payload
-        // later.
         if u64::from(length) > options.entry_max_bytes {
             return Err(ProposeError::TooLarge);
         }
@@ -306,11 +308,12 @@ impl Group {
     /// has one payload per entry. Returns `false` if the message must end the replica's rest.
     pub fn step(
         &mut self,
-        message: Message,
-        payloads: Vec<Bytes>,
+        mut message: Message,
+        mut payloads: Vec<Bytes>,
         random: &mut dyn FnMut() -> u64,
     ) -> bool {
         let kind = message.msg_type();
+        self.keep_storable(&mut message, &mut payloads);
         if let Err(reason) = self.admit(&message, &payloads) {
             let (owner, from) = (self.owner, message.from);
             if self.refusal.replace(reason) != Some(reason) {
@@ -360,6 +363,7 @@ impl Group {
         self.place_entries(turn)?;
         self.go_on_installing(turn.effects);
         self.drain(turn)?;
+        self.cut_conflict(turn)?;
         if let Some(term) = self.rules_from.take() {
             self.become_sole_voter(term, turn)?;
         }
@@ -478,16 +482,7 @@ impl Group {
     ) -> Result<RecordNumber, JournalError> {
         let first = Index(entries[0].index);
         if first <= self.log().last() {
-            let term = Term(self.raw.raft.term);
-            let truncate = RecordRef::Truncate { owner: self.owner, from: first, term };
-            let number = self.append(turn, truncate)?;
-            if let Some(staging) = &self.staging {
-                staging.truncated(first);
-                self.truncation = (!turn.broken.reuse_place_early).then_some(number);
-            }
-            self.uncommitted_bytes -= self.raw.mut_store().truncate(first);
-            self.persisted = self.persisted.min(first.previous());
-            turn.effects.calls.push((self.machine.clone(), Call::Truncated(first)));
+            self.truncate(first, turn)?;
         }
         for entry in entries {
             self.write_entry(entry, turn)?;
@@ -496,6 +491,21 @@ impl Group {
             self.write_commit(self.log().last(), turn)?;
         }
         Ok(self.records.last())
+    }
+
+    /// Removes the entries from `first` on from the log.
+    fn truncate(&mut self, first: Index, turn: &mut Turn<'_>) -> Result<(), JournalError> {
+        let term = Term(self.raw.raft.term);
+        let truncate = RecordRef::Truncate { owner: self.owner, from: first, term };
+        let number = self.append(turn, truncate)?;
+        if let Some(staging) = &self.staging {
+            staging.truncated(first);
+            self.truncation = (!turn.broken.reuse_place_early).then_some(number);
+        }
+        self.uncommitted_bytes -= self.raw.mut_store().truncate(first);
+        self.persisted = self.persisted.min(first.previous());
+        turn.effects.calls.push((self.machine.clone(), Call::Truncated(first)));
+        Ok(())
     }
 
     /// Writes the commit index if it has changed, limited to `reach`.

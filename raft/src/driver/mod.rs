@@ -267,7 +267,11 @@ impl Driver {
         proposal: &Proposal<'_>,
     ) -> Result<(Index, Term), ProposeError> {
         let (is_stalled, mut load) = (self.is_stalled, self.load);
-        let options = DriverOptions { entry_max_bytes: self.proposal_max_bytes, ..self.options };
+        let entry_max_bytes = match self.must_stage(group, proposal)? {
+            true => self.proposal_max_bytes,
+            false => self.proposal_max_bytes.min(self.options.entry_max_bytes),
+        };
+        let options = DriverOptions { entry_max_bytes, ..self.options };
         let (key, group) = self.running(group).map_err(refusal)?;
         group.check_disk(is_stalled)?;
         let placed = group.propose(proposal, &options, &mut load)?;
@@ -277,6 +281,33 @@ impl Driver {
         self.load = load;
         self.wake(key);
         Ok(placed)
+    }
+
+    /// Whether the payload is too long for the log. Fails if it cannot be staged now either. A turn must
+    /// follow such a proposal at once.
+    pub fn must_stage(
+        &self,
+        group: GroupId,
+        proposal: &Proposal<'_>,
+    ) -> Result<bool, ProposeError> {
+        let bytes: usize = proposal.payload.iter().map(Bytes::len).sum();
+        if bytes as u64 <= self.options.entry_max_bytes || self.group(group).is_none() {
+            return Ok(false);
+        }
+        let is_allowed = bytes as u64 <= self.proposal_max_bytes
+            && proposal.kind == EntryKind::Data
+            && self.is_long(group, bytes);
+        let length = u32::try_from(bytes).ok().filter(|_| is_allowed);
+        let length = length.ok_or(ProposeError::TooLarge)?;
+        let descriptor = Descriptor { length, ..proposal.descriptor };
+        self.would_stage(group, proposal.kind, descriptor)
+            .then_some(true)
+            .ok_or(ProposeError::StagingFull)
+    }
+
+    /// Whether a message has a payload that is too long for the log. A turn must precede and follow it.
+    pub fn is_oversized(&self, incoming: &Incoming) -> bool {
+        incoming.payloads.iter().any(|it| it.len() as u64 > self.options.entry_max_bytes)
     }
 
     /// Proposes a membership change to a group that this replica leads. The change is complete when
@@ -330,10 +361,10 @@ impl Driver {
         }
     }
 
-    /// From now on, longer payloads are not proposed: the logs of other replicas may have shorter records.
-    /// Entries of other leaders are still accepted as far as they fit into this log.
+    /// Sets the longest payload that is proposed, which every other replica must be able to store. At first it
+    /// is what a record of this log holds. Entries of other leaders are accepted as far as they can be stored.
     pub fn limit_proposals(&mut self, max_bytes: u64) {
-        self.proposal_max_bytes = max_bytes.min(self.options.entry_max_bytes);
+        self.proposal_max_bytes = max_bytes;
     }
 
     /// Sets whether the journal is stalled, that is, does not finish its writes. While it is,

@@ -30,7 +30,7 @@ pub struct DriverOptions {
     /// The maximum payload bytes that are being read from archives or in flight after it. Clients that
     /// begin to write wait behind them. One message is always allowed.
     pub archived_in_flight_max_bytes: u64,
-    /// The longest payload of one entry. It cannot exceed what a record of the log can hold.
+    /// The longest payload that a record of the log holds. Longer ones must be staged.
     pub entry_max_bytes: u64,
     /// The maximum payload bytes of a group's uncommitted entries. One entry is always allowed.
     pub uncommitted_max_bytes: u64,
@@ -99,6 +99,9 @@ pub enum ProposeError {
     /// The log has no room until checkpoints allow it to recycle files. Try again.
     #[error("the write-ahead log has no room for data")]
     LogFull,
+    /// The payload does not fit into a record of the log, and the staging area has no room for it yet. Try again.
+    #[error("the segment has no room for a long entry yet")]
+    StagingFull,
     /// The node is stopping and accepts no more proposals.
     #[error("the node is stopping")]
     Closed,

@@ -199,6 +199,61 @@ fn an_entry_of_a_peer_that_no_record_can_hold_is_refused() {
     assert_eq!(last_index(&mut net, 2), Index(6));
 }
 
+struct NoRoom;
+
+impl chronik_raft::Staging for NoRoom {
+    fn min_bytes(&self) -> u32 {
+        4
+    }
+
+    fn would_place(&self, _: &chronik_raft::Appending<'_>) -> bool {
+        false
+    }
+
+    fn place(&self, _: &chronik_raft::Appending<'_>, _: &[Bytes]) -> Option<chronik_raft::Staged> {
+        None
+    }
+
+    fn truncated(&self, _: Index) {}
+
+    fn read(&self, _: Index, _: wal::Location, _: wal::Pointer) -> chronik_raft::PayloadRead {
+        unreachable!("nothing is staged")
+    }
+}
+
+/// Nothing is staged before a truncation is durable, so the truncation must not wait for the entry.
+#[test]
+fn an_entry_in_the_place_of_an_oversized_one_is_truncated_first() {
+    let mut net = three_voters();
+    let options = DriverOptions { entry_max_bytes: 4, ..DriverOptions::default() };
+    net.node(2).driver = Driver::new(options, Box::new(|| 7));
+    let replica = net.node(2).journal.recovered(owner(2));
+    net.node(2).driver.open(owner(2), &replica, machine()).expect("it is undamaged");
+    net.node(2).driver.set_staging(GROUP, std::rc::Rc::new(NoRoom));
+    // Gives the last index in memory, and the terms of the entries after index 6 on disk.
+    let mut append = |leader: u64, term: u64, entry_term: u64, payload: &'static [u8]| {
+        let descriptor = Descriptor { length: payload.len() as u32, ..Descriptor::default() };
+        let body = chronik_raft::body_of(EntryKind::Data, &descriptor, payload);
+        let data = body.slice(..chronik_raft::DESCRIPTOR_BYTES);
+        let entry =
+            chronik_raft::eraftpb::Entry { index: 7, term: entry_term, data, ..Default::default() };
+        let sent = message(MessageType::MsgAppend, leader, 2);
+        let message = Message { term, index: 6, log_term: 6, entries: vec![entry], ..sent };
+        let payloads = vec![Bytes::from_static(payload)];
+        net.node(2).driver.receive(Incoming { group: GROUP, message, payloads });
+        net.turn(2);
+        while net.sync(2) {}
+        let stored = net.node(2).journal.recovered(owner(2)).entries;
+        let terms = stored.iter().filter(|it| it.index > Index(6)).map(|it| it.term.0);
+        (net.node(2).driver.status(GROUP).expect("the group").last_index.0, Vec::from_iter(terms))
+    };
+    assert_eq!(append(3, 8, 8, b"new"), (7, vec![8]));
+    assert_eq!(append(1, 7, 6, b"of a leader that was replaced"), (7, vec![8]));
+    assert_eq!(append(1, 9, 6, b"longer than four"), (6, vec![]));
+    assert_eq!(append(1, 9, 6, b"longer than four"), (6, vec![]), "there is no room yet");
+    assert_eq!(append(3, 10, 10, b"next"), (7, vec![10]));
+}
+
 /// raft-rs panics on these messages, and a peer must not be able to cause that.
 #[test]
 fn messages_with_an_index_beyond_the_log_are_refused() {

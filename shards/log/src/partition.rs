@@ -102,6 +102,8 @@ pub(super) struct PartitionInner {
     pub syncs: Syncs,
     /// Space for staging is being allocated.
     pub making_room: Cell<bool>,
+    /// The entry of which it was last asked whether it would be staged, and the time in milliseconds.
+    pub asked: Cell<Option<(Index, i64)>>,
     /// Segments whose index was rebuilt by this process. If a read still fails, the segment is
     /// damaged.
     pub rebuilt: RefCell<BTreeSet<Offset>>,
@@ -191,6 +193,7 @@ impl PartitionLog {
             files_turn: Semaphore::new(1),
             syncs: Syncs::default(),
             making_room: Cell::new(false),
+            asked: Cell::new(None),
             rebuilt: RefCell::default(),
         };
         PartitionLog { inner: Rc::new(inner) }

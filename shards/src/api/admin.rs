@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome, SubmitError};
 use net::ConnectionContext;
-use uuid::Uuid;
 
 use crate::config::Settings;
+pub use crate::shard::controller::quorum::{Quorum, Voter};
 use crate::shard::healing::replacement::ReplaceError;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
@@ -96,10 +96,6 @@ pub trait Admin {
     /// none for it.
     fn host(&self, broker: &Broker, context: &ConnectionContext) -> Option<Host>;
 
-    /// The largest record batch that the write-ahead logs of all nodes accept, even if a topic
-    /// allows more.
-    fn batch_max_bytes(&self) -> u64;
-
     /// Sixteen random bytes for a topic id.
     fn entropy(&self) -> [u8; 16];
 
@@ -122,27 +118,6 @@ pub struct Leadership {
 pub struct Host {
     pub name: String,
     pub port: u16,
-}
-
-/// The group of `__meta`, for DescribeQuorum. Offsets are Raft indexes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Quorum {
-    pub leader: Option<NodeId>,
-    pub epoch: i32,
-    pub high_watermark: i64,
-    pub voters: Vec<Voter>,
-    pub observers: Vec<Voter>,
-}
-
-/// One replica of `__meta`. Times are -1 if unknown; the leader's own are now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Voter {
-    pub node: NodeId,
-    /// The node's UUID: a node has one data folder.
-    pub directory: Uuid,
-    pub log_end: i64,
-    pub last_fetch_ms: i64,
-    pub last_caught_up_ms: i64,
 }
 
 /// The timeout of commands whose request has none.

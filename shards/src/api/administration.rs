@@ -19,6 +19,9 @@ pub fn answer(broker: Broker, request: Request, body: RequestKind) -> LocalFutur
         if tokens::is_served(request.api_key) && request.context.is_authenticated() {
             return tokens::handle(broker, request, body).await;
         }
+        if let RequestKind::AlterReplicaLogDirs(body) = &body {
+            return Answer::Message(cluster::alter_replica_log_dirs::handle(&broker, body).into());
+        }
         match answer_of_administration(&broker, &request.context, request.version, body).await {
             Ok(response) => Answer::Message(response),
             Err(_) => Answer::Close { reason: "every API in the registry has a handler" },

@@ -10,12 +10,13 @@ use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::runtime::Coordinators;
 use metadata::{Command, Image, NodeId, Outcome, SubmitError, TopicId, HEALING_LEVEL, META_GROUP};
 use net::ConnectionContext;
-use wal::{GroupId, ReplicaId};
+use wal::GroupId;
 
 use crate::api::groups::Groups;
-use crate::api::{Admin, Host, Leadership, Quorum, Voter};
+use crate::api::{Admin, Host, Leadership, Quorum};
 use crate::config::Settings;
 use crate::partition::epoch_of;
+use crate::shard::controller::quorum;
 use crate::shard::healing::replacement::{self, ReplaceError};
 use crate::shard::healing::revival;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
@@ -144,16 +145,12 @@ impl Admin for Broker {
         Some(Host { name: own.advertised_host.unwrap_or_else(reached), port: own.advertised_port })
     }
 
-    fn batch_max_bytes(&self) -> u64 {
-        Broker::batch_max_bytes(self)
-    }
-
     fn entropy(&self) -> [u8; 16] {
         self.shard().entropy()
     }
 
     async fn quorum(&self) -> Quorum {
-        self.call(META_SHARD, |broker| async move { quorum(&broker) }).await
+        self.call(META_SHARD, |broker| async move { quorum::describe(&broker).await }).await
     }
 }
 
@@ -175,46 +172,6 @@ async fn first_leaders(broker: &Broker, before: &Image, topics: &[TopicId]) {
         while broker.leadership(group).leader.is_none() {
             broker.shard().sleep(ELECTION_CHECK).await;
         }
-    }
-}
-
-/// The replicas of `__meta`, on the shard where this node's is. Only the leader knows how far the others
-/// are.
-fn quorum(broker: &Broker) -> Quorum {
-    let (own, image, groups) = (broker.node_id(), broker.image(), broker.groups());
-    let now_ms = broker.shard().wall_ms();
-    let nobody = || Quorum {
-        leader: None,
-        epoch: -1,
-        high_watermark: -1,
-        voters: Vec::new(),
-        observers: Vec::new(),
-    };
-    let Some(status) = groups.status(META_GROUP) else { return nobody() };
-    let node_of = |replica| broker.nodes().node_of(&image, META_GROUP, replica);
-    let followers = groups.followers(META_GROUP);
-    let replica = |id: &u64| {
-        let node = node_of(ReplicaId(*id))?;
-        let follower = followers.iter().find(|follower| follower.replica.0 == *id);
-        let is_active = node == own || follower.is_some_and(|follower| follower.is_active);
-        let end = if node == own { Some(status.last_index) } else { follower.map(|it| it.matched) };
-        let is_complete = is_active && end.is_some_and(|end| end >= status.commit);
-        let time = |is_now| if is_now { now_ms } else { -1 };
-        Some(Voter {
-            node,
-            directory: image.broker(node).map(|broker| broker.uuid).unwrap_or_default(),
-            log_end: end.map_or(-1, |end| end.0 as i64),
-            last_fetch_ms: time(is_active),
-            last_caught_up_ms: time(is_complete),
-        })
-    };
-    let members = groups.membership(META_GROUP).unwrap_or_default();
-    Quorum {
-        leader: status.leader.and_then(node_of),
-        epoch: epoch_of(status.term),
-        high_watermark: status.commit.0 as i64,
-        voters: members.voters.iter().filter_map(replica).collect(),
-        observers: members.learners.iter().filter_map(replica).collect(),
     }
 }
 

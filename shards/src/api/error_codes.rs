@@ -104,6 +104,7 @@ fn of_partitions(response: &ResponseKind, note: &mut impl FnMut(i16)) {
         R::OffsetForLeaderEpoch(r) => partitions!(r.topics),
         R::DeleteRecords(r) => partitions!(r.topics),
         R::DescribeProducers(r) => partitions!(r.topics),
+        R::AlterReplicaLogDirs(r) => partitions!(r.results),
         R::DescribeQuorum(r) => partitions!(r.topics),
         R::AlterPartitionReassignments(r) => partitions!(r.responses),
         R::ElectLeaders(r) => {

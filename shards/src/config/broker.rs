@@ -239,10 +239,18 @@ pub fn describe_all_brokers(all: &Configs) -> Vec<Described> {
         .collect()
 }
 
+/// How Kafka's keys for listeners, plug-ins and folders begin. No request may change such things here.
+const NODE_KEYS: [&str; 6] =
+    ["config.providers", "cordoned.", "listener.", "metric.reporters", "sasl.", "ssl."];
+
 /// Checks new values of broker keys, for one broker if `one_broker`, else for all.
 pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigError> {
     if let Some(name) = changed.keys().find(|name| key(name).is_none()) {
-        return Err(ConfigError::UnknownBrokerConfig(name.clone()));
+        let is_of_node = NODE_KEYS.iter().any(|prefix| name.starts_with(prefix));
+        return Err(match is_of_node {
+            true => ConfigError::Static(name.clone()),
+            false => ConfigError::UnknownBrokerConfig(name.clone()),
+        });
     }
     let names_of = |refused: fn(Mode) -> bool| -> Option<String> {
         let names: Vec<&str> = changed

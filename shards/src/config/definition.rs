@@ -102,7 +102,8 @@ impl Definition {
                 let number: f64 =
                     text.parse().map_err(|_| refuse("Not a number of type DOUBLE".to_owned()))?;
                 self.fraction(number).map_err(refuse)?;
-                Ok(format!("{number:?}"))
+                // As Java writes an exponent.
+                Ok(format!("{number:?}").replace('e', "E"))
             }
             Type::List => self.list(text),
             Type::String | Type::Class | Type::Password => {

@@ -13,11 +13,6 @@ use wal::{Flush, WalOptions};
 
 use crate::config::{SecurityOptions, Settings};
 
-/// The budget per shard is searched in these steps. With a larger budget than the last step, log
-/// files do not become larger.
-const WAL_BUDGET_STEP_BYTES: u64 = 64 << 20;
-const WAL_BUDGET_STEPS: u64 = 16;
-
 /// How the write-ahead log makes a frame durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushMode {
@@ -225,7 +220,7 @@ pub struct Options {
     /// segments.
     pub cache_bytes: u64,
     /// Batches of at least this size are written directly to their segment (`log::staged_batches`);
-    /// smaller ones are first written to the write-ahead log. `u32::MAX` disables this.
+    /// smaller ones are first written to the write-ahead log, if they fit into it.
     pub staged_min_bytes: u32,
     /// For all shards together: requests and their answers. When it is used up, the broker stops
     /// reading from its connections.
@@ -259,20 +254,9 @@ impl Options {
         }
     }
 
-    /// The largest record batch that the write-ahead log accepts with `shards` shards, even if
-    /// `max.message.bytes` allows more.
+    /// The largest record batch that fits into the write-ahead log with `shards` shards.
     pub fn batch_max_bytes(&self, shards: u16) -> u64 {
         raft::payload_max_bytes(self.wal_options(shards, Flush::Fdatasync).body_max_bytes())
-    }
-
-    /// The smallest `wal_budget_bytes`, rounded up to a step, with which the log accepts batches of
-    /// this size; none if no budget is enough.
-    pub fn wal_budget_for(batch_bytes: u64, shards: u16) -> Option<u64> {
-        let takes = |budget: &u64| {
-            let log = WalOptions::for_shards(*budget, shards);
-            raft::payload_max_bytes(log.body_max_bytes()) >= batch_bytes
-        };
-        (1..=WAL_BUDGET_STEPS).map(|n| n * WAL_BUDGET_STEP_BYTES * u64::from(shards)).find(takes)
     }
 
     /// The defaults for a node with this data folder.

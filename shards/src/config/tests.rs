@@ -46,7 +46,7 @@ fn refused(name: &str, value: &str) -> String {
 #[test]
 fn the_tables_are_sorted_and_sound() {
     let topics: Vec<_> = topic::definitions().collect();
-    assert_eq!(topics.len(), 33);
+    assert_eq!(topics.len(), 37);
     for table in [topics, broker::definitions().collect()] {
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for definition in table {
@@ -480,7 +480,7 @@ fn groups_and_client_metrics_have_rules_too() {
         &configs(&[("streams.num.standby.replicas", "1")]),
         &BrokerView::new(&settings(), &image(&[], &[])),
     );
-    assert_eq!(described.len(), 11);
+    assert_eq!(described.len(), 21);
     let source = |name| described.iter().find(|d| d.definition.name == name).unwrap().source;
     assert_eq!(source("streams.num.standby.replicas"), Source::Group);
     assert_eq!(source("share.isolation.level"), Source::Default);

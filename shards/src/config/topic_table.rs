@@ -38,7 +38,7 @@ const FILES: Effect = Effect::None("segment files and indexes are laid out by th
 const MAX: Option<&str> = Some("9223372036854775807");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 33] = [
+pub static TOPIC_KEYS: [TopicKey; 37] = [
     row("cleanup.policy", Type::List, Some("delete"), Rule::OneOf(&["compact", "delete"]), &[same("log.cleanup.policy")],
         "What happens to old records: 'delete' removes segments by age and size, 'compact' keeps the last record of each key. Both may be given, separated by a comma; nothing at all keeps everything."),
     row("compression.gzip.level", Type::Int, Some("-1"), Rule::GzipLevel, &[same("compression.gzip.level")],
@@ -51,6 +51,8 @@ pub static TOPIC_KEYS: [TopicKey; 33] = [
         "Level used when this topic's records are compressed with zstd by the broker."),
     row("delete.retention.ms", Type::Long, Some("86400000"), Rule::AtLeast(0), &[same("log.cleaner.delete.retention.ms")],
         "How long a compacted topic keeps the marker of a deleted key."),
+    row("errors.deadletterqueue.group.enable", Type::Boolean, Some("false"), Rule::Any, &[],
+        "Whether share groups may write dead letters to this topic.").without(Effect::None("share groups are not supported")),
     row("file.delete.delay.ms", Type::Long, Some("60000"), Rule::AtLeast(0), &[same("log.segment.delete.delay.ms")],
         "How long a file waits between its removal from the log and its deletion.").without(FILES),
     row("flush.messages", Type::Long, MAX, Rule::AtLeast(1), &[same("log.flush.interval.messages")],
@@ -69,6 +71,9 @@ pub static TOPIC_KEYS: [TopicKey; 33] = [
         "Time records are kept locally when a topic also lies in remote storage; -2 follows retention.ms.").without(TIERED),
     row("max.compaction.lag.ms", Type::Long, MAX, Rule::AtLeast(1), &[same("log.cleaner.max.compaction.lag.ms")],
         "Longest time that a record may stay uncompacted."),
+    row("max.decompressed.message.bytes", Type::Int, Some("2147483639"), Rule::Between(1, 2_147_483_639), &[same("max.decompressed.message.bytes")],
+        "Largest size of a record after decompression.")
+        .without(Effect::None("the broker decompresses a batch up to 32 MiB, or eight times its size")),
     row("max.message.bytes", Type::Int, Some("1048588"), Rule::AtLeast(0), &[same("message.max.bytes")],
         "Largest record batch accepted, after compression, with the 12 bytes of its offset and length."),
     row("message.timestamp.after.max.ms", Type::Long, Some("3600000"), Rule::AtLeast(0), &[same("log.message.timestamp.after.max.ms")],
@@ -85,6 +90,10 @@ pub static TOPIC_KEYS: [TopicKey; 33] = [
         "In-sync replicas that a write with acks=all needs; never more than the topic has replicas."),
     row("preallocate", Type::Boolean, Some("false"), Rule::Any, &[same("log.preallocate")],
         "Whether a segment file gets its full size when it is created.").without(FILES),
+    row("remote.copy.lag.bytes", Type::Long, Some("-1"), Rule::AtLeast(-1), &[same("log.remote.copy.lag.bytes")],
+        "Bytes that must follow a segment before it is copied to tiered storage.").without(TIERED),
+    row("remote.copy.lag.ms", Type::Long, Some("0"), Rule::AtLeast(-1), &[same("log.remote.copy.lag.ms")],
+        "Age at which a segment is copied to tiered storage.").without(TIERED),
     row("remote.log.copy.disable", Type::Boolean, Some("false"), Rule::Any, &[],
         "Whether a topic stops copying new segments to remote storage.").without(TIERED),
     row("remote.log.delete.on.disable", Type::Boolean, Some("false"), Rule::Any, &[],

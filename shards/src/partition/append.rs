@@ -61,10 +61,10 @@ pub enum AppendError {
     /// There is no room at the moment.
     #[error("the write-ahead log cannot accept more data now: {0}")]
     Full(Full),
-    /// The batch does not fit into a file of each node's write-ahead log, even if the topic allows it.
+    /// The batch is longer than a request may be, or than the log of a node holds that may run an older release.
     #[error(
-        "the batch exceeds the largest record that the write-ahead logs of all brokers accept; raise \
-         wal_budget_bytes"
+        "the batch is longer than 100 MiB, or than the write-ahead log of one broker accepts below \
+         format level 2; `chronik-server cluster upgrade` raises the level"
     )]
     TooLarge,
     /// The log has failed, and the broker is about to stop.
@@ -104,6 +104,9 @@ pub enum Full {
     /// The group has the maximum of uncommitted bytes.
     #[error("too many bytes of the partition are not committed yet")]
     Group,
+    /// The batch is too long for the write-ahead log, and its segment has no room yet.
+    #[error("the disk has no room for such a long batch")]
+    Segment,
     /// Too many appends wait for one of the above.
     #[error("too many appends wait for room in the log")]
     Backlog,
@@ -245,6 +248,7 @@ fn append_error(error: ProposeError) -> AppendError {
         | ProposeError::Stalled => AppendError::NotLeader,
         ProposeError::LogFull => AppendError::Full(Full::Log),
         ProposeError::TooMuchUncommitted => AppendError::Full(Full::Group),
+        ProposeError::StagingFull => AppendError::Full(Full::Segment),
         ProposeError::TooLarge => AppendError::TooLarge,
         failed @ (ProposeError::Fenced | ProposeError::LogFailed) => {
             AppendError::Failed(failed.to_string())

@@ -72,8 +72,9 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn cost_bytes(&self) -> u64 {
-        self.batch.bytes.len() as u64 + WAITING_OVERHEAD_BYTES
+    /// The longest batches must be able to wait too. They count fully in the memory of requests.
+    fn cost_bytes(&self, max_bytes: u64) -> u64 {
+        (self.batch.bytes.len() as u64).min(max_bytes / 2) + WAITING_OVERHEAD_BYTES
     }
 }
 
@@ -207,7 +208,7 @@ impl Queue {
 
     /// False if there is no room for it.
     fn push(&mut self, waiting: Waiting) -> bool {
-        let fits = self.bytes + waiting.cost_bytes() <= self.max_bytes;
+        let fits = self.bytes + waiting.cost_bytes(self.max_bytes) <= self.max_bytes;
         if fits {
             self.keep(waiting);
         }
@@ -216,11 +217,11 @@ impl Queue {
 
     fn note(&mut self, full: Full) {
         self.log_is_full |= full == Full::Log;
-        self.group_is_full |= full == Full::Group;
+        self.group_is_full |= matches!(full, Full::Group | Full::Segment);
     }
 
     fn keep(&mut self, waiting: Waiting) {
-        self.bytes += waiting.cost_bytes();
+        self.bytes += waiting.cost_bytes(self.max_bytes);
         self.groups.insert(waiting.group);
         self.waiting.push_back(waiting);
     }

@@ -259,7 +259,10 @@ impl Site {
         for (number, plans) in by_shard {
             let metadata = self.mended.as_ref().filter(|_| number == crate::META_SHARD);
             let needs_log = metadata.is_some() || plans.iter().any(|plan| plan.needs_log());
-            let wal = if needs_log { Some(self.open_log(number, options).await?) } else { None };
+            let wal = match needs_log {
+                true => Some(self.open_log_for(&plans, number, options).await?),
+                false => None,
+            };
             let outcome = self.repair_all(metadata, &plans, wal.as_ref(), &aside).await;
             let is_whole = damaged.iter().filter(|partition| shard_of(partition) == number).count()
                 == plans.len();
@@ -273,6 +276,23 @@ impl Site {
             outcome?;
         }
         Ok(aside.used())
+    }
+
+    /// A repair puts staged batches into the log, and they may be longer than its files.
+    async fn open_log_for(
+        &self,
+        plans: &[&Plan],
+        number: ShardId,
+        options: WalOptions,
+    ) -> Result<Wal, RepairError> {
+        let wal = self.open_log(number, options).await?;
+        match self.restated_lengths(plans, &wal).await {
+            Ok(lengths) if lengths.iter().all(|it| *it <= wal.body_max_bytes()) => Ok(wal),
+            lengths => {
+                close_log(wal).await?;
+                self.open_log(number, options.with_room_for(&lengths?)).await
+            }
+        }
     }
 
     async fn open_log(&self, number: ShardId, options: WalOptions) -> Result<Wal, RepairError> {

@@ -483,6 +483,21 @@ impl Site {
         Ok(())
     }
 
+    /// The lengths of the entries that these repairs put into the log.
+    pub(super) async fn restated_lengths(
+        &self,
+        plans: &[&Plan],
+        wal: &Wal,
+    ) -> Result<Vec<u64>, RepairError> {
+        let mut lengths = Vec::new();
+        for plan in plans.iter().filter(|plan| plan.needs_log()) {
+            for Restated { index, term, content } in &plan.restated {
+                lengths.push(self.body(plan, wal, *index, *term, content).await?.len() as u64);
+            }
+        }
+        Ok(lengths)
+    }
+
     /// Puts the missing entries into the log, durably.
     async fn restate(&self, plan: &Plan, wal: &Wal) -> Result<(), RepairError> {
         let owner = plan.identity.owner;

@@ -403,9 +403,10 @@ impl Broker {
         self.inner.topic_configs.borrow().get(&topic).cloned()
     }
 
-    /// The data folder, as the operator named it.
+    /// The data folder. Kafka's tools take only absolute paths.
     pub fn data_folder(&self) -> String {
-        self.options().data_dir.display().to_string()
+        let named = &self.options().data_dir;
+        std::path::absolute(named).as_ref().unwrap_or(named).display().to_string()
     }
 
     pub fn data(&self) -> &Dir {

@@ -18,6 +18,7 @@
 //! call 9        which release a node runs (`levels.rs`)
 //! call 10       what the replicas of a node have (`survey.rs`)
 //! call 11       whether a replica can read all its records (`source.rs`)
+//! call 12       how far the replicas of `__meta` are (`quorum.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -36,6 +37,7 @@ use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 use super::controller;
 use super::controller::decided::DECIDED;
 use super::controller::levels::{Release, RELEASE};
+use super::controller::quorum;
 use super::controller::submission::{encode_placed, propose_here, PROPOSE};
 use super::coordination::leader_calls;
 use super::healing::{source, survey};
@@ -137,6 +139,7 @@ impl Handlers for NodeRequests {
                 controller::PIECE if broker.shard().id() == META_SHARD => {
                     broker.controller().snapshot_piece(&body)
                 }
+                quorum::QUORUM if broker.shard().id() == META_SHARD => quorum::answer(&broker),
                 DECIDED if broker.shard().id() == META_SHARD => {
                     let index = broker.groups().read_index(META_GROUP).await.ok()?;
                     Some(Bytes::copy_from_slice(&index.0.to_le_bytes()))

@@ -20,7 +20,6 @@ use wal::Flush;
 use super::client::connect::on_shard_of;
 use super::options;
 use super::output::{print, Table};
-use crate::batches::Batches;
 use crate::config::sizing::Fit;
 use crate::config::{Config, Resolved};
 use crate::failure::{Exit, Failure};
@@ -50,13 +49,15 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     for warning in warnings {
         eprintln!("warning: {warning}");
     }
-    let (backend, limits) = (Backend::choose(config.io_backend), Batches::of(&config));
+    let backend = Backend::choose(config.io_backend);
+    let shards = rt::uring::Options { shards: config.shards, ..Default::default() }.shard_count();
     let mut checks = vec![machine::kernel(), io_uring(&backend), machine::locked_memory()];
     checks.extend(preflight(rt::preflight::limits_and_cpus()));
-    let text = format!("{} ({})", limits.shards, sizing.shards.text);
+    let text = format!("{} ({})", shards, sizing.shards.text);
     checks.extend([fit("shards", Fit { text, ..sizing.shards }), fit("memory", sizing.memory)]);
     checks.extend(machine::checks());
-    checks.push(batches(&limits));
+    let longest = net::registry::FRAME_MAX_BYTES;
+    checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
     let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
     checks.extend(folder(&config, backend.ok().filter(|_| can_run).map(|it| it.kind())));
     print(&table(&checks));
@@ -120,14 +121,6 @@ fn fit(what: &'static str, Fit { text, warning }: Fit) -> Check {
     match warning {
         None => Check::ok(what, text),
         Some(warning) => Check::bad(what, Verdict::Warn, text, warning),
-    }
-}
-
-/// Whether the log takes the batches that the configuration allows.
-fn batches(batches: &Batches) -> Check {
-    match batches.fit() {
-        true => Check::ok("batches", batches.text()),
-        false => Check::bad("batches", Verdict::Fail, batches.text(), batches.change()),
     }
 }
 

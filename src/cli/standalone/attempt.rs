@@ -11,7 +11,6 @@ use rt::preflight::{Finding, Severity};
 use rt::uring::LaunchError;
 use wal::layout::{Layout, LayoutError};
 
-use crate::batches::Batches;
 use crate::cli::client::connect::on_shard;
 use crate::config::{another_node_id, Config, Sizing};
 use crate::failure::{Exit, Failure};
@@ -92,8 +91,7 @@ impl Attempt {
             Ok(Layout::load(&data).await.ok().flatten().map(|layout| layout.shards))
         })?;
         let wanted = std::mem::replace(&mut self.config.shards, stored);
-        let can_keep = stored != wanted && Batches::of(&self.config).fit();
-        let Some(shards) = stored.filter(|_| can_keep) else { return Err(failure) };
+        let Some(shards) = stored.filter(|_| stored != wanted) else { return Err(failure) };
         tracing::warn!(
             "the node keeps its {shards} shards, and tries to follow the CPU quota again at its next \
              start; with another number {}",

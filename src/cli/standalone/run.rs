@@ -25,7 +25,6 @@ use super::attempt::{Attempt, Setback};
 use super::force;
 use super::port::{PortClaim, Use};
 use super::screen::Screen;
-use crate::batches::Batches;
 use crate::cli::doctor::machine::file_system_warning;
 use crate::config::{self, Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
@@ -74,10 +73,6 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let batches = Batches::of(&config);
-    if !batches.fit() {
-        return Err(Failure::new(Exit::Usage, batches.text()).hint(batches.change()));
-    }
     let (mut security, reloader) = secrets::load(&mut config)?;
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;

@@ -12,7 +12,6 @@ use wal::{Flush, GroupId, Wal};
 use crate::cluster::ground::{options, Cluster, LIMIT, SHARDS};
 
 const PARTITIONS: usize = 4;
-const MESSAGE_TOO_LARGE: i16 = 10;
 
 /// How many replicas of partitions the logs on a disk have.
 fn replicas(disk: &DiskImage) -> usize {
@@ -94,9 +93,9 @@ fn new_partitions_are_shown_with_all_replicas() {
     });
 }
 
-/// Their replicas could never take it, nor anything after it.
+/// Node 3 gets the first batch as it is written, and the others from the leader's log.
 #[test]
-fn a_batch_that_only_some_nodes_can_take_is_refused() {
+fn a_batch_that_fits_into_the_logs_of_only_some_nodes_reaches_all() {
     let cluster = Cluster::with_options(1, &[Duration::ZERO; 3], |node, nodes| {
         let mut options = options(node, nodes);
         options.wal_budget_bytes = 16 << 20;
@@ -104,13 +103,30 @@ fn a_batch_that_only_some_nodes_can_take_is_refused() {
         options
     });
     cluster.await_starts(1);
+    let write = |offsets: std::ops::Range<i64>| {
+        cluster.client(move |client| {
+            let offsets = offsets.clone();
+            async move {
+                let leader = client.leaders(1, "spread").await[0];
+                for offset in offsets {
+                    let written = client.produce(leader, "spread", 0, &"x".repeat(500_000)).await;
+                    assert_eq!(written, (0, offset));
+                }
+            }
+        })
+    };
     cluster.client(|client| async move {
         client.acquainted(3).await;
-        assert_eq!(client.create(1, "spread", 3, 3).await, 0);
-        let leaders = client.leaders(1, "spread").await;
-        let partition = leaders.iter().position(|leader| *leader == 1).expect("one each");
-        let (refused, _) = client.produce(1, "spread", partition, &"x".repeat(500_000)).await;
-        assert_eq!(refused, MESSAGE_TOO_LARGE);
-        assert_eq!(client.produce(1, "spread", partition, "short").await, (0, 0));
+        assert_eq!(client.create(1, "spread", 1, 3).await, 0);
+        assert_eq!(client.leaders(1, "spread").await, [1]);
+    });
+    write(0..1);
+    cluster.crash(3, CrashKind::PowerCut);
+    write(1..4);
+    cluster.revive(3);
+    cluster.client(|client| async move {
+        while client.fetch(3, "spread", 0, 3, 11).await.records != 1 {
+            client.shard.sleep(Duration::from_millis(100)).await;
+        }
     });
 }

@@ -26,9 +26,13 @@ pub struct Sent {
 }
 
 impl Sent {
-    /// Some records are so long that the leader stages them.
+    /// Some records are so long that the leader stages them, and a few are longer than a file of the log.
     pub fn text(self) -> String {
-        let length = if self.number % 7 == 3 { 6_000 } else { self.number as usize * 37 % 600 };
+        let length = match self.number {
+            number if number % 1470 == 45 => 140_000,
+            number if number % 7 == 3 => 6_000,
+            number => number as usize * 37 % 600,
+        };
         format!("{} {} {}", self.writer, self.number, ".".repeat(length))
     }
 

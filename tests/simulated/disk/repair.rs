@@ -464,7 +464,7 @@ fn compacted_segments_outlive_their_checkpoint() {
     const TABLE: &str = "table";
     let ground = offline::Ground::new();
     let disk = ground.world.disk(ground.node);
-    // Three records with one time fill a segment. Record 9 is long enough to be staged.
+    // Three records with one time fill a segment. Record 9 is staged, and longer than a file of the log.
     let write = |offsets: Range<i64>, wait_ms| {
         ground.client(move |shard, mut client| {
             let offsets = offsets.clone();
@@ -477,9 +477,9 @@ fn compacted_segments_outlive_their_checkpoint() {
                 ];
                 wire::create_topic(&shard, &mut client, TABLE, 1, &configs).await?;
                 for offset in offsets {
-                    let length =
-                        if offset == 9 { 2 * author::STAGED_MIN_BYTES as usize } else { 2500 };
-                    let (key, value) = (offset.to_string(), format!("{offset} 0 {:length$}", ""));
+                    let length = if offset == 9 { 200_000 } else { 2500 };
+                    let (key, value) =
+                        (offset.to_string(), format!("{offset} 0 {}", " ".repeat(length)));
                     let (key, time) = (Some(key.as_bytes()), FIRST_MS + offset / 3 * 2000);
                     let batch = BatchBuilder::new().record(time, key, Some(value.as_bytes()));
                     let request = wire::produce(TABLE, 0, batch.build().expect("a batch").bytes);

@@ -84,7 +84,7 @@ impl Group {
     /// Refuses messages over which raft-rs would panic, and which only a replica with a damaged log
     /// would send.
     pub(super) fn admit(&self, message: &Message, payloads: &[Bytes]) -> Result<(), &'static str> {
-        if payloads.iter().any(|payload| payload.len() as u64 > self.entry_max_bytes) {
+        if self.staging.is_none() && self.first_oversized(payloads).is_some() {
             return Err("an entry does not fit into a record of this log; raise wal_budget_bytes");
         }
         let log = &self.raw.raft.raft_log;

@@ -10,7 +10,8 @@
 //!
 //! Staging writes only into *room*: an existing file with a durable name and allocated space. So
 //! the disk cannot be full, and a batch without room is written to the WAL like all others, while
-//! room is allocated for the next one. Belongs to one shard.
+//! room is allocated for the next one. A batch that is too long for the WAL waits for its room.
+//! Belongs to one shard.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -144,13 +145,19 @@ impl PartitionLog {
     }
 
     /// Whether `stage` would accept this batch now. If not, room is allocated for the next one.
-    /// `before` contains the appended batches that are not committed yet.
+    /// `before` contains the appended batches that are not committed yet. If `stage` is called next,
+    /// it decides in the same way.
     pub fn would_stage(&self, next: &Upcoming, before: &dyn Fn(Index) -> Option<Upcoming>) -> bool {
         let inner = &self.inner;
-        let at = inner.with_input(|state, input| {
+        let now_ms = inner.context.shard.wall_ms();
+        inner.asked.set(Some((next.index, now_ms)));
+        let at = inner.with_input(now_ms, |state, input| {
             let cursor = state.place_before(next.index, before, input)?;
             Some(state.positions.peek(&cursor, next, input))
         });
+        if at.is_none() && !inner.making_room.replace(true) {
+            inner.context.shard.spawn(find_end(Rc::clone(inner))).detach();
+        }
         at.is_some_and(|at| inner.room_for(at, next.length).is_some())
     }
 
@@ -163,7 +170,10 @@ impl PartitionLog {
         payload: &[Bytes],
     ) -> Option<StagedBatch> {
         let inner = &self.inner;
-        let at = inner.with_input(|state, input| {
+        // A moment later, a batch without timestamps might begin a segment that has no room yet.
+        let asked = inner.asked.take().filter(|(index, _)| *index == next.index);
+        let now_ms = asked.map_or_else(|| inner.context.shard.wall_ms(), |(_, now_ms)| now_ms);
+        let at = inner.with_input(now_ms, |state, input| {
             let mut cursor = state.place_before(next.index, before, input)?;
             let at = state.positions.step(&mut cursor, next, input);
             state.positions.cursor = Some(cursor);
@@ -213,11 +223,11 @@ impl PartitionLog {
 impl PartitionInner {
     fn with_input<T>(
         &self,
+        now_ms: i64,
         act: impl FnOnce(&mut crate::state::LogState, &PlanInput<'_>) -> T,
     ) -> T {
-        let shard = &self.context.shard;
         let config = self.config.borrow();
-        let input = PlanInput { config: &config, now_ms: shard.wall_ms(), random: shard.random() };
+        let input = PlanInput { config: &config, now_ms, random: self.context.shard.random() };
         act(&mut self.state.borrow_mut(), &input)
     }
 
@@ -369,6 +379,14 @@ impl PartitionInner {
     }
 }
 
+/// After a start, positions are unknown until the index of the active segment is loaded.
+async fn find_end(partition: Rc<PartitionInner>) {
+    if let Err(error) = partition.load_active_index().await {
+        tracing::debug!(%error, "cannot load the index for staged batches");
+    }
+    partition.making_room.set(false);
+}
+
 /// Allocates space for staging in the newest segment, which may not exist yet, up to a position.
 async fn make_room(partition: Rc<PartitionInner>, segment: Offset, upto: u64, more: u64) {
     match try_room(&partition, segment, upto, more).await {
@@ -385,8 +403,8 @@ async fn make_room(partition: Rc<PartitionInner>, segment: Offset, upto: u64, mo
 }
 
 fn is_refused(error: &io::Error) -> bool {
-    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull, Unsupported};
-    matches!(error.kind(), FileTooLarge | QuotaExceeded | StorageFull | Unsupported)
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    matches!(error.kind(), FileTooLarge | QuotaExceeded | StorageFull)
 }
 
 async fn try_room(
@@ -417,7 +435,11 @@ async fn try_room(
         Some(file) => file,
         None => Rc::new(StagingFile::open(partition, segment).await?),
     };
-    file.file.allocate(upto).await?;
+    match file.file.allocate(upto).await {
+        // The longest batches cannot go anywhere else. If the disk fills up, their writes wait.
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+        allocated => allocated?,
+    }
     if newest(partition) {
         partition.state.borrow_mut().room = Some(Room { segment, upto, file });
     }

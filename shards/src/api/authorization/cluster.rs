@@ -2,10 +2,11 @@
 
 use kafka_protocol::messages::*;
 use metadata::access::Resource::{Group, Topic};
-use net::StrBytes;
+use net::{ErrorCode, StrBytes};
 
 use super::caller::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED};
 use super::{Caller, Verdict};
+use crate::api::cluster::alter_replica_log_dirs;
 use crate::api::configs::describe_configs::resource_type::{GROUP, TOPIC};
 use crate::api::security::{quotas, users};
 
@@ -87,6 +88,10 @@ pub(super) fn refusal(body: &RequestKind) -> Verdict {
         Q::UnregisterBroker(_) => refused!(UnregisterBrokerResponse).into(),
         Q::DescribeLogDirs(_) => {
             message!(DescribeLogDirsResponse { error_code: CLUSTER_DENIED }).into()
+        }
+        Q::AlterReplicaLogDirs(q) => {
+            alter_replica_log_dirs::answer(q, |_, _, _| ErrorCode::ClusterAuthorizationFailed)
+                .into()
         }
         Q::ListConfigResources(_) => {
             message!(ListConfigResourcesResponse { error_code: CLUSTER_DENIED }).into()

@@ -63,7 +63,7 @@ pub(super) fn needs(api: Api) -> Option<&'static [(Operation, Resource)]> {
         Api::DescribeAcls | Api::DescribeUserScramCredentials | Api::DescribeLogDirs
         | Api::DescribeQuorum | Api::ListPartitionReassignments => &[(Describe, Cluster)],
         Api::CreateAcls | Api::DeleteAcls | Api::AlterUserScramCredentials | Api::ElectLeaders
-        | Api::AlterPartitionReassignments | Api::UpdateFeatures
+        | Api::AlterPartitionReassignments | Api::AlterReplicaLogDirs | Api::UpdateFeatures
         | Api::UnregisterBroker => &[(Alter, Cluster)],
         _ => return None,
     })

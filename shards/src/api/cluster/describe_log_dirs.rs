@@ -1,9 +1,9 @@
 //! DescribeLogDirs (key 35), versions 1 to 5. KIP-113; KIP-827 (sizes of the disk, version 4).
 //!
-//! There is one directory, the data folder. The size of a partition counts its records on disk
-//! and those that are still in the write-ahead log.
+//! There is one directory, the data folder, and it has the replicas of this node. The size of a partition counts
+//! its records on disk and those that are still in the write-ahead log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -19,8 +19,12 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
     let image = broker.image();
     let mut scatter = Scatter::default();
     let mut names: Vec<(StrBytes, i32)> = Vec::new();
+    let mut known = BTreeSet::new();
     let mut ask = |name: StrBytes, number: i32| {
-        let Some(located) = image.topic(&name).and_then(|topic| topic.partition(number)) else {
+        let located = image.topic(&name).and_then(|topic| topic.partition(number));
+        let Some(located) =
+            located.filter(|it| it.is_on(broker.node_id()) && known.insert(it.group))
+        else {
             return;
         };
         names.push((name, number));

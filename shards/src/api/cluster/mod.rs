@@ -1,5 +1,6 @@
 //! APIs about the cluster and its brokers, one file each.
 
+pub mod alter_replica_log_dirs;
 pub mod api_versions;
 pub mod describe_cluster;
 pub mod describe_log_dirs;

@@ -21,7 +21,7 @@ use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::check_topic_name;
 use crate::config::alter::{self, Change, Target};
-use crate::config::{batches, BrokerView, ConfigError};
+use crate::config::{BrokerView, ConfigError};
 
 pub async fn handle<A: Admin>(
     admin: &A,
@@ -112,13 +112,7 @@ fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredR
         Changes::Incremental(changes) => (alter::incremental(&target, changes), false),
         Changes::Replacing(configs) => (alter::replacing(&target, configs), true),
     };
-    let changes = changes?;
-    for change in &changes {
-        if let Some(value) = &change.value {
-            batches::check(&change.name, value, admin.batch_max_bytes())?;
-        }
-    }
-    Ok(AlteredResource { changes, resource, replace })
+    Ok(AlteredResource { changes: changes?, resource, replace })
 }
 
 /// The resource that a type and a name identify.

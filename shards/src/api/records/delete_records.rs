@@ -73,7 +73,7 @@ async fn delete_one(
     timeout_ms: u64,
 ) -> DeletionAnswer {
     let Some(partition) = broker.partition(group) else {
-        return (ErrorCode::UnknownTopicOrPartition, -1);
+        return (broker.absent(group), -1);
     };
     let wait = {
         let mut partition = partition.borrow_mut();

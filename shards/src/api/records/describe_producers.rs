@@ -1,5 +1,5 @@
-//! DescribeProducers (key 61), version 0. KIP-664. Shows the idempotent producers that a partition
-//! remembers.
+//! DescribeProducers (key 61), version 0. KIP-664. Shows the idempotent producers that a replica
+//! remembers, also if it follows.
 //!
 //! Departure: a partition that is named twice has one answer.
 
@@ -76,10 +76,7 @@ fn shown(producer: &ActiveProducer) -> ProducerState {
 
 async fn look_up(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, ProducersAnswer)> {
     let look = |ask: Ask<()>| match broker.partition(ask.group) {
-        Some(partition) if partition.borrow().leads() => {
-            (ask.slot, Ok(partition.borrow().producers().active().collect()))
-        }
-        Some(_) => (ask.slot, Err(Refusal::bare(ErrorCode::NotLeaderOrFollower))),
+        Some(partition) => (ask.slot, Ok(partition.borrow().producers().active().collect())),
         None => (ask.slot, Err(Refusal::bare(broker.absent(ask.group)))),
     };
     asks.into_iter().map(look).collect()

@@ -71,7 +71,7 @@ fn shown(result: &DescribeConfigsResult, key: &str) -> (Option<String>, i8, bool
 fn topics_are_described() {
     let cluster = cluster_with_topic();
     let all = describe(&cluster, 2, "t", None);
-    assert_eq!((all.error_code, all.configs.len()), (0, 33));
+    assert_eq!((all.error_code, all.configs.len()), (0, 37));
     assert!(all
         .configs
         .iter()
@@ -142,27 +142,16 @@ fn synonyms_and_documentation_come_when_asked_for() {
     assert!(entry.documentation.as_ref().is_some_and(|text| !text.is_empty()));
 }
 
-/// A batch is a record of the write-ahead log: who allows larger ones hears of it, and not the
-/// producers.
+/// MirrorMaker 2 would create its copy without any settings.
 #[test]
-fn batches_that_the_log_does_not_take_cannot_be_allowed() {
-    let cluster = cluster_with_topic();
-    let (fits, beyond) = (BATCH_MAX_BYTES.to_string(), (BATCH_MAX_BYTES + 1).to_string());
-    for (kind, name, key, code) in [
-        (2, "t", "max.message.bytes", 40),
-        (4, "", "message.max.bytes", 42),
-        (4, "1", "message.max.bytes", 42),
-    ] {
-        assert_eq!(set(&cluster, kind, name, key, 0, Some(&fits)).0, 0, "{kind} {name}");
-        let (refused, message) = set(&cluster, kind, name, key, 0, Some(&beyond));
-        assert_eq!(refused, code, "{message}");
-        assert!(
-            message.contains("batches of up to 4000000 bytes; raise wal_budget_bytes"),
-            "{message}"
-        );
+fn every_limit_of_batches_is_accepted_that_kafka_accepts() {
+    let (cluster, most) = (cluster_with_topic(), i32::MAX.to_string());
+    for (kind, name, key) in
+        [(2, "t", "max.message.bytes"), (4, "", "message.max.bytes"), (4, "1", "message.max.bytes")]
+    {
+        assert_eq!(set(&cluster, kind, name, key, 0, Some(&most)).0, 0, "{kind} {name}");
     }
-    let shown = shown(&describe(&cluster, 2, "t", None), "max.message.bytes");
-    assert_eq!(shown.0, Some(fits), "what was refused has changed nothing");
+    assert_eq!(shown(&describe(&cluster, 2, "t", None), "max.message.bytes").0, Some(most));
 }
 
 #[test]

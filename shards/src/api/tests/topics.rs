@@ -172,7 +172,7 @@ fn success_shows_what_was_made() {
     assert_eq!(result.topic_id, made.id.0);
     assert_eq!((result.num_partitions, result.replication_factor), (3, 1));
     let configs = result.configs.clone().unwrap();
-    assert_eq!(configs.len(), 33);
+    assert_eq!(configs.len(), 37);
     assert!(configs.windows(2).all(|pair| pair[0].name < pair[1].name));
     let shown = |key: &str| {
         let found = configs.iter().find(|c| c.name.as_str() == key).unwrap();

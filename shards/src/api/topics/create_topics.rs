@@ -21,7 +21,7 @@ use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{check_topic_name, text, METADATA_LOG};
-use crate::config::{batches, topic, BrokerConfig, BrokerView, ConfigError};
+use crate::config::{topic, BrokerConfig, BrokerView, ConfigError};
 
 /// The maximum number of new partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
@@ -61,9 +61,6 @@ fn plan<A: Admin>(admin: &A, image: &Image, request: &CreateTopicsRequest) -> Pl
             let name = topic.name.as_str();
             if let Some(existing) = names.insert(name.replace('.', "_"), name) {
                 return Err(collision(name, existing));
-            }
-            for (key, value) in &configs {
-                batches::check(key, value, admin.batch_max_bytes())?;
             }
             let name = name.to_owned();
             Ok(NewTopic { id: new_topic_id(admin, image), name, partitions, configs })

@@ -45,11 +45,9 @@ async fn one(broker: &Broker, request: WritableTxnMarker) -> WritableTxnMarkerRe
     for topic in request.topics {
         let mut partitions = Vec::new();
         for number in topic.partition_indexes {
-            let outcome = match broker
-                .image()
-                .topic(&topic.name)
-                .and_then(|it| Some(it.partition(number)?.group))
-            {
+            let image = broker.image();
+            let found = image.topic(&topic.name).and_then(|it| it.partition(number));
+            let outcome = match found.filter(|it| it.is_on(broker.node_id())).map(|it| it.group) {
                 None => Err(ErrorCode::UnknownTopicOrPartition),
                 Some(_) if decision.producer.id < 0 => Err(ErrorCode::InvalidRequest),
                 Some(group) => {

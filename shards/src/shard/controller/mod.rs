@@ -14,6 +14,7 @@
 pub(crate) mod decided;
 pub(crate) mod levels;
 pub mod offline;
+pub(crate) mod quorum;
 mod snapshots;
 pub(crate) mod submission;
 

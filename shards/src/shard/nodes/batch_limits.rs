@@ -1,13 +1,15 @@
 //! The longest record batch that every node of the cluster accepts.
 //!
-//! It has to fit into one file of a write-ahead log, and a node with more shards or a smaller budget has shorter
-//! files. A replica there could never take a longer batch, nor anything after it. So nodes tell each other
-//! their limits ([`crate::shard::node_requests`]), and the lowest one holds everywhere. One per shard.
+//! A batch that does not fit into a file of the write-ahead log is staged, so it may be as long as a request. Release
+//! 26be897 cannot take such a batch, nor anything after it. So nodes tell each other what their logs hold
+//! ([`crate::shard::node_requests`]). The lowest limit holds for the records of coordinators, and for all batches while
+//! the format level allows that release to return. One per shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use metadata::{Image, NodeId};
+use metadata::{Image, NodeId, HEALING_LEVEL};
+use net::registry::FRAME_MAX_BYTES;
 
 use crate::config::{batches, BrokerView};
 use crate::shard::{Broker, META_SHARD};
@@ -18,6 +20,8 @@ pub struct BatchLimits {
     told: RefCell<BTreeMap<NodeId, u64>>,
     /// The node with the lowest limit and that limit, if it is lower than this node's own.
     lowest: Cell<Option<(NodeId, u64)>>,
+    /// The limit of which the log has warned last.
+    warned_of: Cell<u64>,
 }
 
 impl BatchLimits {
@@ -30,19 +34,22 @@ impl BatchLimits {
         self.lowest.get().map(|(_, bytes)| bytes)
     }
 
-    /// Finds the lowest limit of the cluster's nodes. Returns whether it has changed.
-    fn update(&self, image: &Image, own_bytes: u64) -> bool {
+    /// Finds the lowest limit of the cluster's nodes.
+    fn update(&self, image: &Image, own_bytes: u64) {
         let told = self.told.borrow();
         let members = told.iter().filter(|(node, _)| image.broker(**node).is_some());
         let lower = members.filter(|(_, bytes)| **bytes < own_bytes);
         let lowest = lower.min_by_key(|(_, bytes)| **bytes).map(|(node, bytes)| (*node, *bytes));
-        self.lowest.replace(lowest) != lowest
+        self.lowest.set(lowest);
     }
 }
 
 impl Broker {
-    /// The longest record batch that the write-ahead logs of all nodes accept, even if a topic allows more.
+    /// The longest record batch that all nodes accept, even if a topic allows more.
     pub fn batch_max_bytes(&self) -> u64 {
+        if self.nodes().network().is_none() || self.image().format_level() >= HEALING_LEVEL {
+            return FRAME_MAX_BYTES.into();
+        }
         let lowest = self.nodes().batch_limits().lowest_bytes();
         lowest.unwrap_or_else(|| self.own_batch_max_bytes())
     }
@@ -54,22 +61,22 @@ impl Broker {
     /// Applies the limits that the nodes of the cluster have told.
     pub(crate) fn limit_batches(&self) {
         let (image, limits) = (self.image(), self.nodes().batch_limits());
-        if !limits.update(&image, self.own_batch_max_bytes()) {
-            return;
-        }
+        limits.update(&image, self.own_batch_max_bytes());
         let max_bytes = self.batch_max_bytes();
         self.groups().limit_proposals(max_bytes);
-        let Some((node, _)) = limits.lowest.get().filter(|_| self.shard().id() == META_SHARD)
-        else {
+        let is_lowered = max_bytes < FRAME_MAX_BYTES.into() && image.is_founded();
+        if !is_lowered || self.shard().id() != META_SHARD || limits.warned_of.get() == max_bytes {
             return;
-        };
+        }
         let view = BrokerView::new(&self.options().settings, &image);
         let beyond = batches::beyond(&image, &view, max_bytes);
         if !beyond.is_empty() {
+            limits.warned_of.set(max_bytes);
+            let node = limits.lowest.get().map_or(self.node_id(), |(node, _)| node);
             tracing::warn!(
-                "node {node} accepts batches of up to {max_bytes} bytes, because of its wal_budget_bytes and number \
-                 of shards. These topics allow larger ones, which are refused with MESSAGE_TOO_LARGE now: {}. Raise \
-                 wal_budget_bytes on node {node}",
+                "below format level {HEALING_LEVEL}, node {node} accepts batches of up to {max_bytes} bytes, because of \
+                 its wal_budget_bytes and number of shards. These topics allow larger ones, which are refused with \
+                 MESSAGE_TOO_LARGE: {}. Upgrade all nodes, and run `chronik-server cluster upgrade`",
                 beyond.join(", ")
             );
         }

@@ -69,10 +69,11 @@ impl Storage {
         let topics = data.make_subdir(FOLDER).await?;
         let reader = Rc::new(FromWal { wal: wal.clone() });
         let shares = u64::from(shard.count());
+        let logged_max_bytes = raft::payload_max_bytes(wal.body_max_bytes()) as u32;
         let options = LogOptions {
             cache_bytes: options.cache_bytes / shares,
             dirty_bytes: dirty_bytes(options, shares),
-            staged_min_bytes: options.staged_min_bytes,
+            staged_min_bytes: options.staged_min_bytes.min(logged_max_bytes),
             open_files_max: options.open_segments_max,
             ..LogOptions::default()
         };

@@ -57,7 +57,7 @@ fn cases(api: K, version: i16) -> &'static [&'static [Need]] {
         K::DescribeAcls | K::DescribeUserScramCredentials | K::DescribeLogDirs | K::DescribeQuorum
         | K::ListPartitionReassignments => &[&[(Describe, Cluster)]],
         K::CreateAcls | K::DeleteAcls | K::AlterUserScramCredentials | K::ElectLeaders
-        | K::AlterPartitionReassignments | K::UpdateFeatures
+        | K::AlterPartitionReassignments | K::AlterReplicaLogDirs | K::UpdateFeatures
         | K::UnregisterBroker => &[&[(Alter, Cluster)]],
         // `filters.rs` and `tokens.rs` test the answers of lists and of tokens.
         K::ApiVersions | K::SaslHandshake | K::SaslAuthenticate | K::DescribeCluster
