@@ -3,8 +3,10 @@
 #
 #   tests/differential/run.sh BINARY PROGRAM [SECTION…]      the broker, and the built program of this crate
 #
+# The section `cluster` has three nodes on each side, and all others have one.
+#
 # Installs, when missing: what tests/clients/lib.sh says (a Java runtime, Maven, Apache Kafka from Maven Central).
-# Both brokers end with the script; a whole run takes about three minutes. Kafka shows some changes only a while after it has
+# Both brokers end with the script; a whole run takes about five minutes. Kafka shows some changes only a while after it has
 # acknowledged them, and on a busy machine a test may ask too early. So differences count if a second run finds some too.
 # A broker of ours that ends, does not start or hangs gets no second run.
 set -eu
@@ -34,65 +36,85 @@ options=("${settings[@]//./-}")
 kafka() { java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" "$@"; }
 ready() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# compare [SECTION…]: with two new brokers, in a process of its own. Status 2 says that a second run cannot excuse the failure.
-compare() (
-    folder=$(mktemp -d)
-    pids=()
-    stop() {
-        for pid in "${pids[@]}"; do { kill -9 "$pid" && wait "$pid"; } 2>/dev/null || true; done
-        rm -rf "$folder"
-    }
-    trap stop EXIT
-
-    # For clients, and for Kafka's controller.
-    port=$(free_ports 2)
-    controller=$((port + 1))
-    cat >"$folder/server.properties" <<P
+# start_node ID COUNT: one node of Kafka and one of this broker. Each has two ports, for clients and for its peers.
+start_node() {
+    local id=$1 port=$((kafka_port + 2 * $1 - 2)) voters="" peers="" other place
+    for other in $(seq "$2"); do
+        voters+="${voters:+,}$other@127.0.0.1:$((kafka_port + 2 * other - 1))"
+        peers+="${peers:+,}$other@127.0.0.1:$((our_port + 2 * other - 2))"
+    done
+    cat >"$folder/$id.properties" <<P
 process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:$controller
-listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$controller
+node.id=$id
+controller.quorum.voters=$voters
+listeners=PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$((port + 1))
 advertised.listeners=PLAINTEXT://127.0.0.1:$port
 controller.listener.names=CONTROLLER
-log.dirs=$folder/kafka
+log.dirs=$folder/kafka-$id
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 group.initial.rebalance.delay.ms=0
 P
-    printf '%s\n' "${settings[@]}" >>"$folder/server.properties"
-    kafka kafka.tools.StorageTool format -t 4L6g3nShT-eMCtK--X86sw -c "$folder/server.properties" >"$folder/kafka.log" 2>&1
-    # Not by the function above: its process would be a shell, and Java would survive it.
-    java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" kafka.Kafka "$folder/server.properties" >>"$folder/kafka.log" 2>&1 &
-    pids+=($!)
-    "$binary" standalone --data-dir "$folder/here" --kafka-port 0 --node-id 1 --advertised-addr 127.0.0.1 \
-        --disk-reserve-bytes 0 "${options[@]/#/--}" >"$folder/screen" 2>"$folder/here.log" &
-    pids+=($!)
-
-    ours=""
-    for _ in $(seq 2400); do
-        ours=$(sed -n 's/.*Chronik server ready on [^ ]*:\([0-9]*\) .*/\1/p' "$folder/here.log")
-        [ -n "$ours" ] && ready "$port" && break
-        sleep 0.1
-    done
-    if [ -z "$ours" ] || ! ready "$port"; then
-        tail -20 "$folder/here.log" "$folder/kafka.log"
-        echo "error: one of the brokers was not ready within four minutes"
-        [ -n "$ours" ] || exit 2
-        exit 1
+    printf '%s\n' "${settings[@]}" >>"$folder/$id.properties"
+    place=(--kafka-port "$our_port" --advertised-addr 127.0.0.1)
+    if [ "$2" != 1 ]; then
+        printf '%s\n' offsets.topic.num.partitions=1 >>"$folder/$id.properties"
+        place=(--peers "$peers" --shards 1 --wal-budget-bytes 64MiB --offsets-topic-num-partitions 1)
     fi
+    kafka kafka.tools.StorageTool format -t 4L6g3nShT-eMCtK--X86sw -c "$folder/$id.properties" >"$folder/kafka-$id.log" 2>&1
+    # Not by the function above: its process would be a shell, and Java would survive it.
+    java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" kafka.Kafka "$folder/$id.properties" >>"$folder/kafka-$id.log" 2>&1 &
+    kafkas+=($!)
+    "$binary" standalone --data-dir "$folder/here-$id" --node-id "$id" --bind-addr 127.0.0.1 "${place[@]}" \
+        --disk-reserve-bytes 0 "${options[@]/#/--}" >/dev/null 2>"$folder/here-$id.log" &
+    ours+=($!)
+}
+
+# compare COUNT [SECTION…]: with new brokers, in a process of its own. Status 2 says that a second run cannot excuse the failure.
+compare() (
+    count=$1
+    shift
+    folder=$(mktemp -d)
+    kafkas=() ours=()
+    stop() {
+        for pid in "${kafkas[@]}" "${ours[@]}"; do { kill -9 "$pid" && wait "$pid"; } 2>/dev/null || true; done
+        rm -rf "$folder"
+    }
+    trap stop EXIT
+
+    kafka_port=$(free_ports 12)
+    our_port=$((kafka_port + 6))
+    for id in $(seq "$count"); do start_node "$id" "$count"; done
+    until=$((SECONDS + 240))
+    for id in $(seq "$count"); do
+        until grep -q 'Chronik server ready' "$folder/here-$id.log" && ready $((kafka_port + 2 * id - 2)); do
+            sleep 0.1
+            [ $SECONDS -ge $until ] || continue
+            tail -20 "$folder/here-$id.log" "$folder/kafka-$id.log"
+            echo "error: one of the brokers was not ready within four minutes"
+            grep -q 'Chronik server ready' "$folder/here-$id.log" || exit 2
+            exit 1
+        done
+    done
     status=0
-    timeout 1200 "$program" "$port" "$ours" "$@" || status=$?
-    if ! kill -0 "${pids[1]}" 2>/dev/null; then
-        tail -20 "$folder/here.log"
+    timeout 1200 "$program" "$kafka_port" "$our_port" "$@" || status=$?
+    for pid in "${ours[@]}"; do
+        kill -0 "$pid" 2>/dev/null && continue
+        tail -20 "$folder"/here-*.log
         echo "error: our broker ended"
         exit 2
-    fi
+    done
     [ $status != 124 ] || { echo "error: the comparison did not end within 20 minutes"; exit 2; }
     exit $status
 )
 
-compare "$@" && exit
-[ $? != 2 ] || exit 1
-echo "---- once more"
-compare "$@"
+compare_twice() {
+    compare "$@" && return
+    [ $? != 2 ] || exit 1
+    echo "---- once more"
+    compare "$@" || exit 1
+}
+
+[ "$*" = cluster ] || compare_twice 1 "$@"
+[ $# != 0 ] && [ "$*" != cluster ] || compare_twice 3 cluster

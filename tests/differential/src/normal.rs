@@ -22,24 +22,6 @@ const IDS: &[(&str, &str, &[&str])] = &[
     ("log_dir", "folder", &[]),
 ];
 
-/// Keys of topics and groups that Kafka has and this broker lacks.
-const MISSING_KEYS: &[&str] = &[
-    "errors.deadletterqueue.copy.record.enable",
-    "errors.deadletterqueue.group.enable",
-    "errors.deadletterqueue.topic.name",
-    "max.decompressed.message.bytes",
-    "remote.copy.lag.bytes",
-    "remote.copy.lag.ms",
-    "share.assignment.interval.ms",
-    "share.delivery.count.limit",
-    "share.partition.max.record.locks",
-    "share.renew.acknowledge.enable",
-    "streams.assignment.interval.ms",
-    "streams.assignor.name",
-    "streams.initial.rebalance.delay.ms",
-    "streams.rack.aware.assignment.tags",
-];
-
 #[derive(Clone)]
 pub struct Names {
     port: u16,
@@ -88,7 +70,10 @@ impl Names {
         let Ok(number) = token.parse::<i64>() else { return token.to_owned() };
         match number {
             0.. if is_epoch(name) => "<epoch>".into(),
-            _ if name == "port" && number == i64::from(self.port) => "<port>".into(),
+            // The nodes of a cluster have neighbouring ports.
+            _ if name == "port" && number.abs_diff(self.port.into()) <= 4 => {
+                format!("<port {:+}>", number - i64::from(self.port))
+            }
             1.. if name == "usable_bytes" => "<some>".into(),
             _ if is_near(number) => "<now>".into(),
             _ => token.to_owned(),
@@ -146,21 +131,6 @@ impl Names {
             self.seen.iter().filter(of_kind).count() - 1
         });
         format!("<{kind} {}>", number + 1)
-    }
-}
-
-/// Removes those keys from an answer of Kafka, because lists of unequal length are not compared.
-pub fn drop_missing_keys(node: &mut Node) {
-    let is_missing = |(name, value): &(String, Node)| {
-        name == "name" && matches!(value, Node::Text(key) if MISSING_KEYS.contains(&key.as_str()))
-    };
-    match node {
-        Node::List(items) => {
-            items.retain(|item| !matches!(item, Node::Fields(all) if all.iter().any(is_missing)));
-            items.iter_mut().for_each(drop_missing_keys);
-        }
-        Node::Fields(fields) => fields.iter_mut().for_each(|(_, value)| drop_missing_keys(value)),
-        _ => {}
     }
 }
 

@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::accepted::Difference;
 use crate::message;
 use crate::message::text;
-use crate::normal::{drop_missing_keys, Names};
+use crate::normal::Names;
 use crate::tree::Node;
 use crate::wire::{Connection, Outcome, LIMIT};
 
@@ -57,6 +57,9 @@ const FREE_ORDER: &[ApiKey] = &[
     ApiKey::FindCoordinator,
     ApiKey::Produce,
     ApiKey::OffsetDelete,
+    ApiKey::AlterReplicaLogDirs,
+    ApiKey::DescribeCluster,
+    ApiKey::DescribeClientQuotas,
 ];
 
 /// A request whose answer can be shown field by field.
@@ -301,10 +304,15 @@ impl Pair {
 
     /// Asks each broker until its answer is good; nothing is compared.
     pub fn wait<R: Ask>(&self, version: i16, request: &R, is_good: impl Fn(R::Response) -> bool) {
-        for port in self.ports {
+        for (side, port) in ["Kafka", "this broker"].into_iter().zip(self.ports) {
             let deadline = Instant::now() + 3 * LIMIT;
             while !is_good(alone(port, version, request)) {
-                assert!(Instant::now() < deadline, "{}: port {port} is not ready", self.section);
+                assert!(
+                    Instant::now() < deadline,
+                    "{}: {side} is not ready: {:?}",
+                    self.section,
+                    alone(port, version, request)
+                );
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
@@ -312,8 +320,7 @@ impl Pair {
 
     fn compare(&mut self, step: &str, seen: Both<Node>, free_order: bool) {
         self.steps += 1;
-        let [mut kafka, here] = seen;
-        drop_missing_keys(&mut kafka);
+        let [kafka, here] = seen;
         let kafka = self.names[KAFKA].normal(kafka, free_order).leaves();
         let here = self.names[HERE].normal(here, free_order).leaves();
         let paths = |leaves: Vec<(String, String)>| leaves.into_iter().collect::<BTreeMap<_, _>>();
@@ -385,7 +392,7 @@ impl Pair {
 }
 
 /// Asks one broker on a connection of its own.
-fn alone<R: Ask>(port: u16, version: i16, request: &R) -> R::Response {
+pub fn alone<R: Ask>(port: u16, version: i16, request: &R) -> R::Response {
     let key = ApiKey::try_from(R::KEY).expect("a known key");
     let mut connection = Connection::open(port).expect("the broker takes connections");
     let mut body = BytesMut::new();
