@@ -96,6 +96,9 @@ pub trait Admin {
     /// none for it.
     fn host(&self, broker: &Broker, context: &ConnectionContext) -> Option<Host>;
 
+    /// The largest record batch that all nodes accept, even if a topic allows more.
+    fn batch_max_bytes(&self) -> u64;
+
     /// Sixteen random bytes for a topic id.
     fn entropy(&self) -> [u8; 16];
 

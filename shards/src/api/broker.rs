@@ -145,6 +145,10 @@ impl Admin for Broker {
         Some(Host { name: own.advertised_host.unwrap_or_else(reached), port: own.advertised_port })
     }
 
+    fn batch_max_bytes(&self) -> u64 {
+        Broker::batch_max_bytes(self)
+    }
+
     fn entropy(&self) -> [u8; 16] {
         self.shard().entropy()
     }

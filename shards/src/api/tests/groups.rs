@@ -78,6 +78,10 @@ impl Admin for Node {
     fn host(&self, broker: &Broker, context: &ConnectionContext) -> Option<Host> {
         self.cluster.host(broker, context)
     }
+    fn batch_max_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
     fn entropy(&self) -> [u8; 16] {
         self.cluster.entropy()
     }

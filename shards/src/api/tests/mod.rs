@@ -121,6 +121,10 @@ impl Admin for Cluster {
         let port = broker.endpoints.first()?.port;
         Some(Host { name: context.local.ip().to_string(), port })
     }
+    fn batch_max_bytes(&self) -> u64 {
+        u64::MAX
+    }
+
     fn entropy(&self) -> [u8; 16] {
         self.drawn.set(self.drawn.get() + 1);
         [self.drawn.get(); 16]
