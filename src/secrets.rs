@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
+use net::http::document::Proxy;
 use security::sasl::{Issuer, KeySet};
-use security::tls::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls};
+use security::tls::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls, StoreError};
 use security::{Reloadable, Secret};
 use shards::config::{ListenerOptions, SecurityOptions};
 
-use crate::config::{Config, Listener};
+use crate::config::{Config, Listener, Security};
 use crate::failure::{Exit, Failure};
 use crate::host::is_systemd_service;
 use crate::host::mounts::Mount;
@@ -48,7 +49,8 @@ fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, 
         session_max: (set.reauth_ms > 0).then(|| Duration::from_millis(set.reauth_ms)),
         initial_user: password.map(|password| (set.initial_user.clone(), password)),
         issuer: issuer(config, reloader)?,
-        key_set_url: Some(set.key_set_url.clone()).filter(|url| url.starts_with("https://")),
+        key_set_url: Some(set.key_set_url.clone()).filter(|url| !url.is_empty()),
+        proxy: proxy(),
         delegation_key: set.delegation_key_file.as_deref().map(token).transpose()?,
         has_acls: set.has_acls(),
         super_users: set.super_users.clone(),
@@ -66,28 +68,28 @@ fn listener(
     let set = &config.security;
     let (host, port) = listener.advertised.clone().unzip();
     let host = host.or(config.advertised_addr.clone());
-    let tls = set.keystore.clone().filter(|_| listener.has_tls()).map(|own| {
+    let own = Stores::of(set, &set.keystore, &set.key).filter(|_| listener.has_tls());
+    let tls = own.map(|own| {
         // As in Kafka, a listener with SASL asks for no certificate.
-        let trusted = set.truststore.clone().filter(|_| !listener.has_sasl());
+        let asks = set.client_auth != "none" && !listener.has_sasl();
+        let trusted = set.truststore.clone().filter(|_| asks);
         let mode = if set.client_auth == "required" {
             ClientAuth::Required
         } else {
             ClientAuth::Requested
         };
-        let (files, host) =
-            ([own.clone()].into_iter().chain(trusted.clone()).collect(), host.clone());
-        reloader.watch(files, move || {
-            let trusted =
-                trusted.as_deref().map(|it| parsed(it, Authorities::parse)).transpose()?;
-            let keystore = keystore(&own)?;
+        let host = host.clone();
+        reloader.watch(own.files(trusted.as_deref()), move || {
+            let trusted = trusted.as_deref().map(|it| own.authorities(it)).transpose()?;
+            let keystore = own.keystore()?;
             if let Some(host) = host.as_ref().filter(|host| !keystore.is_valid_for(host)) {
                 tracing::warn!(
                     "clients will refuse {}: add the advertised name {host} to it",
-                    own.display()
+                    own.certificates.display()
                 );
             }
             Acceptor::new(keystore, &trusted.map_or(ClientAuth::None, mode))
-                .map_err(|error| at(&own, error))
+                .map_err(|error| at(&own.certificates, error))
         })
     });
     Ok(ListenerOptions {
@@ -108,7 +110,17 @@ fn issuer(config: &Config, reloader: &mut Reloader) -> Result<Option<Issuer>, St
         // The broker fetches them.
         None => Reloadable::new(KeySet::default()),
     };
-    Ok(Some(Issuer { name: set.issuer.clone(), audiences: set.audiences.clone(), keys }))
+    let (name, user_claim) = (set.issuer.clone(), set.user_claim.clone());
+    Ok(Some(Issuer { name, audiences: set.audiences.clone(), keys, user_claim }))
+}
+
+fn proxy() -> Option<Proxy> {
+    let variable = |name: &str| {
+        let mut values = [name.to_owned(), name.to_uppercase()].into_iter().flat_map(std::env::var);
+        values.find(|value| !value.is_empty())
+    };
+    let url = Secret::new(variable("https_proxy")?);
+    Some(Proxy { url, exceptions: variable("no_proxy").unwrap_or_default() })
 }
 
 fn node_tls(
@@ -116,12 +128,95 @@ fn node_tls(
     reloader: &mut Reloader,
 ) -> Option<Result<Reloadable<NodeTls>, String>> {
     let set = &config.security;
-    let (own, trusted, name) =
-        (set.node_keystore.clone()?, set.node_truststore.clone()?, set.node_name.clone());
-    Some(reloader.watch(vec![own.clone(), trusted.clone()], move || {
-        NodeTls::new(keystore(&own)?, parsed(&trusted, Authorities::parse)?, &name)
-            .map_err(|error| at(&own, error))
+    let own = Stores::of(set, &set.node_keystore, &set.node_key)?;
+    let (trusted, name) = (set.node_truststore.clone()?, set.node_name.clone());
+    Some(reloader.watch(own.files(Some(&trusted)), move || {
+        NodeTls::new(own.keystore()?, own.authorities(&trusted)?, &name)
+            .map_err(|error| at(&own.certificates, error))
     }))
+}
+
+/// Where a key and its certificates are, and the passwords that may open them and a truststore.
+struct Stores {
+    certificates: PathBuf,
+    key: Option<PathBuf>,
+    passwords: Vec<String>,
+    password_files: Vec<PathBuf>,
+}
+
+impl Stores {
+    fn of(set: &Security, keystore: &Option<PathBuf>, key: &Option<PathBuf>) -> Option<Stores> {
+        let (certificates, key) = match keystore.clone()? {
+            // A TLS secret of Kubernetes.
+            folder if folder.is_dir() => {
+                (folder.join("tls.crt"), key.clone().or(Some(folder.join("tls.key"))))
+            }
+            file => (file, key.clone()),
+        };
+        let (passwords, password_files) =
+            (set.store_passwords.clone(), set.store_password_files.clone());
+        Some(Stores { certificates, key, passwords, password_files })
+    }
+
+    fn files(&self, truststore: Option<&Path>) -> Vec<PathBuf> {
+        let own = [&self.certificates].into_iter().chain(&self.key).cloned();
+        own.chain(truststore.map(Path::to_owned)).collect()
+    }
+
+    fn passwords(&self) -> Result<Vec<Secret>, String> {
+        let in_files = self.password_files.iter().map(|path| secret(path, 1));
+        self.passwords.iter().map(|text| Ok(Secret::new(text))).chain(in_files).collect()
+    }
+
+    fn keystore(&self) -> Result<Keystore, String> {
+        let key = self.key.as_ref().unwrap_or(&self.certificates);
+        let keystore = open_keystore(&self.certificates, self.key.as_deref(), &self.passwords()?)
+            .map_err(|(reason, is_locked)| {
+            with_advice(reason, is_locked, "ssl_keystore_password_file")
+        })?;
+        if !keystore.is_encrypted {
+            check_private(key)?;
+        }
+        match keystore.expires_s < since_1970().as_secs() {
+            true => Err(at(&self.certificates, "its certificate has expired; renew it")),
+            false => Ok(keystore),
+        }
+    }
+
+    fn authorities(&self, path: &Path) -> Result<Authorities, String> {
+        let passwords = self.passwords()?;
+        let opened = std::fs::read(path).and_then(|file| Authorities::open(&file, &passwords));
+        opened.map_err(|error| {
+            with_advice(at(path, &error), is_locked(&error), "ssl_truststore_password_file")
+        })
+    }
+}
+
+/// The error names the files, and says whether the right password is missing.
+pub fn open_keystore(
+    certificates: &Path,
+    key: Option<&Path>,
+    passwords: &[Secret],
+) -> Result<Keystore, (String, bool)> {
+    let paths = Vec::from_iter(key.into_iter().chain([certificates]));
+    let read = |path: &&Path| std::fs::read(path).map_err(|error| (at(path, error), false));
+    let files: Vec<Vec<u8>> = paths.iter().map(read).collect::<Result<_, _>>()?;
+    Keystore::open(&Vec::from_iter(files.iter().map(Vec::as_slice)), passwords).map_err(|error| {
+        let names = Vec::from_iter(paths.iter().map(|path| path.display().to_string()));
+        (format!("{}: {error}", names.join(" with ")), is_locked(&error))
+    })
+}
+
+fn is_locked(error: &io::Error) -> bool {
+    let error = error.get_ref().and_then(|inner| inner.downcast_ref());
+    matches!(error, Some(StoreError::NoPassword | StoreError::WrongPassword))
+}
+
+pub fn with_advice(reason: String, is_locked: bool, setting: &str) -> String {
+    match is_locked {
+        true => format!("{reason}: give its password in {setting}"),
+        false => reason,
+    }
 }
 
 impl Reloader {
@@ -177,15 +272,6 @@ fn secret(path: &Path, min_bytes: usize) -> Result<Secret, String> {
     line.map(Secret::new).ok_or_else(|| {
         at(path, format!("write a secret of {min_bytes} or more characters into it"))
     })
-}
-
-fn keystore(path: &Path) -> Result<Keystore, String> {
-    let keystore = parsed(path, Keystore::parse)?;
-    check_private(path)?;
-    match keystore.expires_s < since_1970().as_secs() {
-        true => Err(at(path, "its certificate has expired; renew it")),
-        false => Ok(keystore),
-    }
 }
 
 pub fn since_1970() -> Duration {

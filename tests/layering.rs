@@ -122,6 +122,8 @@ const BANNED: &[(&str, &str)] = &[
 const EXCEPTIONS: &[(&str, &str)] = &[
     // The empty message that a getter of an absent field refers to: a constant in all but type.
     ("raft/proto/src/accessors.rs", "OnceLock"),
+    // rustls wants its list of algorithms to be static, and it cannot be made in a constant.
+    ("security/src/tls/version_one.rs", "LazyLock"),
 ];
 
 /// What nobody writes, anywhere.

@@ -323,6 +323,7 @@ impl Connection {
             if let Err(ended) = started {
                 return ended;
             }
+            login.iter().for_each(|login| frames.expect_bearer_token(login.expects_bearer_token()));
             frames.expected = match &login {
                 None => continue,
                 Some(login) if login.has_failed() => return Ended::Stopped(LOGIN_FAILED),

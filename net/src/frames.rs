@@ -64,6 +64,8 @@ const IDLE_BUFFER_BYTES: usize = 1024;
 const SHRINK_AFTER: Duration = Duration::from_secs(5);
 /// The longest frame before authentication.
 const LOGIN_FRAME_MAX_BYTES: u32 = 12 * 1024;
+/// The same for the frame with an OAuth token, which may list hundreds of groups.
+const BEARER_FRAME_MAX_BYTES: u32 = 64 * 1024;
 
 const _: () = assert!(READ_MIN_BYTES <= LARGE_FRAME_BYTES);
 const _: () = assert!(FIRST_GROWTH_BYTES <= READ_AHEAD_MAX_BYTES);
@@ -78,6 +80,8 @@ pub(crate) struct FrameReader {
     /// The size of the last frame. The next one is expected to be similar.
     last_frame_bytes: usize,
     pub(crate) expected: Expected,
+    /// The longest frame if no request is expected.
+    login_max_bytes: u32,
 }
 
 /// What the next frame may be.
@@ -106,6 +110,16 @@ impl FrameReader {
             charge: network.memory.charge(0),
             last_frame_bytes: 0,
             expected: Expected::Request,
+            login_max_bytes: LOGIN_FRAME_MAX_BYTES,
+        }
+    }
+
+    /// Sets whether the next frame may carry an OAuth token.
+    pub(crate) fn expect_bearer_token(&mut self, is_expected: bool) {
+        self.login_max_bytes =
+            if is_expected { BEARER_FRAME_MAX_BYTES } else { LOGIN_FRAME_MAX_BYTES };
+        if is_expected {
+            self.stream.raise_limit(BEARER_FRAME_MAX_BYTES as usize);
         }
     }
 
@@ -137,7 +151,7 @@ impl FrameReader {
         let length = (&self.buffer[..LENGTH_BYTES]).get_i32();
         let max = match self.expected {
             Expected::Request => self.network.limits.frame_max_bytes,
-            Expected::Login | Expected::BareToken => LOGIN_FRAME_MAX_BYTES,
+            Expected::Login | Expected::BareToken => self.login_max_bytes,
         };
         if length <= 0 {
             return Err(Ended::BadLength(length));
@@ -283,7 +297,7 @@ impl FrameReader {
     /// Takes a buffer for the longest frame of a stranger. Reserving could double the present one,
     /// and after a shorter read TLS would keep its own copy of the frame.
     fn grow_for_login(&mut self) {
-        let mut buffer = BytesMut::with_capacity(LENGTH_BYTES + LOGIN_FRAME_MAX_BYTES as usize);
+        let mut buffer = BytesMut::with_capacity(LENGTH_BYTES + self.login_max_bytes as usize);
         buffer.extend_from_slice(&self.buffer);
         self.buffer = buffer;
     }

@@ -33,6 +33,8 @@ pub struct Sasl {
     pub users: Rc<dyn Users>,
     /// For OAUTHBEARER.
     pub issuer: Option<Issuer>,
+    /// Resolves when the keys of the issuer were read again, or must not be read again so soon.
+    pub refresh_keys: Box<dyn Fn() -> crate::LocalFuture<()>>,
 }
 
 impl Listener {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{
     ApiVersionsResponse, SaslAuthenticateResponse, SaslHandshakeResponse,
 };
-use security::sasl::{Mechanism, PlainLogin, Refused, ScramServer};
+use security::sasl::{Issuer, Mechanism, PlainLogin, Refused, ScramServer};
 
 use crate::listener::Sasl;
 use crate::stats::add;
@@ -246,15 +246,21 @@ impl Login {
                 self.context.has_delegation_token.set(account.token_left.is_some());
                 Ok(answer)
             }
-            Step::FirstToken(Mechanism::OauthBearer) => self.take_bearer_token(token),
+            Step::FirstToken(Mechanism::OauthBearer) => self.take_bearer_token(token).await,
             Step::Confirmation => Err(Refused::BearerToken),
             Step::Handshake | Step::Requests | Step::Failed => Err(Refused::Missing("mechanism")),
         }
     }
 
-    fn take_bearer_token(&mut self, token: &[u8]) -> Result<String, Refused> {
+    async fn take_bearer_token(&mut self, token: &[u8]) -> Result<String, Refused> {
         let issuer = self.sasl.issuer.as_ref().ok_or(Refused::Missing("issuer"))?;
-        match issuer.verify(token, self.shard.wall_ms()) {
+        let mut verified = issuer.verify(token, self.shard.wall_ms());
+        if verified.as_ref().is_err_and(|reason| reason == Issuer::UNKNOWN_KEY) {
+            // Java's clients do not try again after a refusal.
+            (self.sasl.refresh_keys)().await;
+            verified = issuer.verify(token, self.shard.wall_ms());
+        }
+        match verified {
             Ok((user, left)) => {
                 self.accept(user, Mechanism::OauthBearer, Some(left)).map(|()| String::new())
             }
@@ -294,6 +300,10 @@ impl Login {
             let ConnectionContext { peer, listener, .. } = &*self.context;
             tracing::warn!(target: "audit", %peer, user = self.claimed, "login on {listener} failed: {reason}");
         }
+    }
+
+    pub(crate) fn expects_bearer_token(&self) -> bool {
+        matches!(self.step, Step::FirstToken(Mechanism::OauthBearer))
     }
 
     fn is_exchanging(&self) -> bool {

@@ -221,7 +221,13 @@ fn a_login_keeps_little_memory() {
         let (trust, mut most) = (Trust::new(&trusted, None).unwrap(), Vec::new());
         for listener in [Listener::plaintext(), tls_listener(&pem, &ClientAuth::None)] {
             let (mechanisms, users) = (Mechanism::ALL.into(), Rc::new(Empty));
-            let sasl = Some(Rc::new(Sasl { mechanisms, session_max: None, users, issuer: None }));
+            let sasl = Some(Rc::new(Sasl {
+                mechanisms,
+                session_max: None,
+                users,
+                issuer: None,
+                refresh_keys: Box::new(|| Box::pin(async {})),
+            }));
             let has_tls = listener.tls.is_some();
             let target =
                 Target { shard: shard.clone(), listener: Rc::new(Listener { sasl, ..listener }) };

@@ -44,7 +44,7 @@ pub fn with_options(command: Command) -> Command {
 
 /// Every user of the machine can read the flags of a process.
 fn keys_with_flag() -> impl Iterator<Item = &'static Key> {
-    KEYS.iter().filter(|key| !matches!(key.kind, Kind::Secret))
+    KEYS.iter().filter(|key| !matches!(key.kind, Kind::Secret | Kind::Password))
 }
 
 fn flag(key: &'static Key) -> Arg {

@@ -37,6 +37,7 @@ pub use listeners::Listener;
 pub use node_id::another_node_id;
 pub use reference::{listing, reference};
 pub use registry::{nearest_of, not_yet, Default, Key, Target};
+pub use security::Security;
 pub use sizing::Sizing;
 pub use value::{Kind, Value};
 

@@ -15,7 +15,7 @@ pub(super) fn warnings(in_file: &Chosen, chosen: &Chosen) -> Vec<String> {
         let ((written, place), (value, origin)) = (in_file.get(key.name)?, chosen.get(key.name)?);
         let values = match key.kind {
             // Free text may be a URL or a provider with credentials.
-            Kind::Secret | Kind::Text | Kind::Search => String::new(),
+            Kind::Secret | Kind::Password | Kind::Text | Kind::Search => String::new(),
             _ => format!(": it is {value}, not {written}"),
         };
         (value != written).then(|| format!("{origin} overrules {} in {place}{values}", key.name))

@@ -49,6 +49,7 @@ pub enum Default {
 }
 
 /// One option.
+#[derive(Clone, Copy)]
 pub struct Key {
     /// As in the file; the flag is this with dashes, the environment variable `CHRONIK_` and this
     /// in capitals.

@@ -1,7 +1,7 @@
 //! What the security settings mean together. Incomplete ones prevent the start, and so do settings
 //! that promise a protection which no listener gives.
 //!
-//! Secrets are only in files that the settings name; `crate::secrets` reads them.
+//! `crate::secrets` reads the files that the settings name.
 
 use std::path::PathBuf;
 
@@ -19,12 +19,17 @@ pub struct Security {
     /// What those three say; empty if they are not set.
     pub listeners: Vec<Listener>,
     pub keystore: Option<PathBuf>,
+    pub key: Option<PathBuf>,
     pub truststore: Option<PathBuf>,
+    /// Of keystores, keys and truststores. Each is tried on every file.
+    pub store_passwords: Vec<String>,
+    pub store_password_files: Vec<PathBuf>,
     pub client_auth: String,
     pub principal_rules: String,
     pub mechanisms: String,
     pub key_set_url: String,
     pub issuer: String,
+    pub user_claim: String,
     pub audiences: Vec<String>,
     pub delegation_key_file: Option<PathBuf>,
     pub reauth_ms: u64,
@@ -35,6 +40,7 @@ pub struct Security {
     pub allows_without_acl: bool,
     pub admin_token_file: Option<PathBuf>,
     pub node_keystore: Option<PathBuf>,
+    pub node_key: Option<PathBuf>,
     pub node_truststore: Option<PathBuf>,
     pub node_name: String,
 }
@@ -134,7 +140,8 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (option("ssl_keystore_location"), tls),
         (certificates, option("ssl_truststore_location")),
         (certificates, (has_ssl, "a listener with the protocol SSL")),
-        (option("ssl_truststore_location"), certificates),
+        (option("ssl_key_location"), option("ssl_keystore_location")),
+        (option("raft.ssl_key_location"), option("raft.ssl_keystore_location")),
         (option("initial_password_file"), sasl),
         (
             option("super_users"),
@@ -159,6 +166,10 @@ pub fn warnings(config: &Config) -> Vec<String> {
         (
             set.has_acls() && set.super_users.is_empty(),
             "ACLs are enabled, and nobody can create the first one: set super_users",
+        ),
+        (
+            set.truststore.is_some() && set.client_auth == "none",
+            "ssl_truststore_location has no effect, and clients show no certificates: set ssl_client_auth",
         ),
         (
             is_readable && sends_secrets,

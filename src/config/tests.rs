@@ -199,7 +199,7 @@ fn every_option_of_our_own_changes_exactly_its_own_field() {
             Kind::Host | Kind::Hosts | Kind::Text | Kind::Path => vec!["one".into(), "two".into()],
             Kind::Addresses(_) => vec!["one".into(), "two:7000".into()],
             Kind::Search => vec!["one".into(), "provider=aws".into()],
-            Kind::Secret => vec!["a".repeat(16), "b".repeat(16)],
+            Kind::Secret | Kind::Password => vec!["a".repeat(16), "b".repeat(16)],
             Kind::Peers => vec!["1@one:9092".into(), "1@two:9092".into()],
         };
         let mut changed = 0;

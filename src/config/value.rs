@@ -38,6 +38,8 @@ pub enum Kind {
     Text,
     /// A text that is never shown.
     Secret,
+    /// The same, of any length: others have chosen it.
+    Password,
     /// A host name or address, without a port.
     Host,
     /// Host names, separated by commas.
@@ -72,11 +74,20 @@ impl fmt::Display for Value {
         match self {
             Value::Bool(value) => write!(f, "{value}"),
             Value::Integer(value) => write!(f, "{value}"),
-            Value::Text(value) => f.write_str(value),
+            Value::Text(value) => f.write_str(&without_passwords(value)),
             Value::Secret(_) => f.write_str("(not shown)"),
             Value::Peers(value) => f.write_str(&peers::text(value)),
         }
     }
+}
+
+/// Hides what stands between `://` and the last `@` of each word. A password may contain slashes.
+fn without_passwords(text: &str) -> String {
+    let hidden = |word: &str| {
+        let (scheme, rest) = word.split_once("://")?;
+        Some(format!("{scheme}://(not shown)@{}", rest.rsplit_once('@')?.1))
+    };
+    Vec::from_iter(text.split(' ').map(|word| hidden(word).unwrap_or(word.to_owned()))).join(" ")
 }
 
 /// Shorter ones are found by trying all.
@@ -112,7 +123,7 @@ impl Kind {
             Kind::Bytes { .. } => "BYTES",
             Kind::Millis { .. } => "MS",
             Kind::Minutes { .. } => "MINUTES",
-            Kind::Text | Kind::Secret => "TEXT",
+            Kind::Text | Kind::Secret | Kind::Password => "TEXT",
             Kind::Host => "HOST",
             Kind::Hosts => "HOST,...",
             Kind::Addresses(_) => "HOST:PORT,...",
@@ -138,6 +149,7 @@ impl Kind {
             }
             Kind::Minutes { min, max } => range("a time in minutes (or 12h, 7d)", min, max, ""),
             Kind::Text => "text on one line".into(),
+            Kind::Password => "a text without line breaks".into(),
             Kind::Secret => format!("a text of at least {SECRET_BYTES_MIN} characters"),
             Kind::Host => "a host name or IP address, without a port".into(),
             Kind::Hosts => "host names, separated by commas".into(),
@@ -170,6 +182,7 @@ impl Kind {
             Kind::Minutes { min, max } => bounded(with_unit(text, MINUTE_UNITS), min, max),
             Kind::Secret => (text.len() >= SECRET_BYTES_MIN && is_line(text))
                 .then(|| Value::Secret(text.into())),
+            Kind::Password => is_line(text).then(|| Value::Secret(text.into())),
             Kind::Text | Kind::Path => is_line(text).then(|| Value::Text(text.into())),
             Kind::Host => is_host(text).then(|| Value::Text(text.into())),
             Kind::Hosts => {
@@ -196,8 +209,8 @@ impl Kind {
             Kind::Peers => peers::parse(text).map(Value::Peers),
         };
         let shown = || match self {
-            Kind::Secret => "it".to_owned(),
-            _ => format!("`{text}`"),
+            Kind::Secret | Kind::Password => "it".to_owned(),
+            _ => format!("`{}`", without_passwords(text)),
         };
         parsed.ok_or_else(|| format!("{} is not {}", shown(), self.legal()))
     }

@@ -13,12 +13,18 @@ pub const KEY_SET: &[u8] = br#"{"keys":[{"kty":"RSA","kid":"k","n":"AQAB","e":"A
 pub fn login(bytes: &[u8]) {
     super::worlds::converse(bytes, || {
         let keys = Reloadable::new(KeySet::parse(KEY_SET).expect("a key set"));
-        let issuer = Some(Issuer { name: "idp".into(), audiences: vec!["kafka".into()], keys });
+        let issuer = Some(Issuer {
+            name: "idp".into(),
+            audiences: vec!["kafka".into()],
+            keys,
+            user_claim: "sub".into(),
+        });
         let sasl = Sasl {
             mechanisms: Mechanism::ALL.into(),
             session_max: None,
             users: Rc::new(Locked),
             issuer,
+            refresh_keys: Box::new(|| Box::pin(async {})),
         };
         (Listener { sasl: Some(sasl.into()), ..Listener::plaintext() }, Rc::new(Locked))
     });

@@ -55,10 +55,9 @@ pub async fn send(
     answered.unwrap_or_else(|_| Err(io::Error::other(format!("no answer within {limit:?}"))))
 }
 
-/// Fetches a document from a server that the authorities of this machine vouch for.
+/// Fetches a document from a server that the authorities of this machine vouch for, without a proxy.
 pub async fn fetch(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<Bytes> {
-    let request = hyper::Request::get(url).body(Bytes::new()).map_err(io::Error::other)?;
-    send(shard, request, Some(&Trust::of_machine(shard).await?), limit).await?.success()
+    super::document::fetch(shard, url, None, limit).await
 }
 
 /// Asks a server without TLS for a document.
@@ -69,11 +68,19 @@ pub async fn get(shard: &rt::Shard, url: &str, limit: Duration) -> io::Result<An
 
 async fn exchange(
     shard: &rt::Shard,
-    mut request: hyper::Request<Bytes>,
+    request: hyper::Request<Bytes>,
     trust: Option<&Trust>,
 ) -> io::Result<Answer> {
+    let transport = connect(shard, request.uri(), trust).await?;
+    let (head, body) = ask(transport, request).await?.into_parts();
+    Ok(Answer { status: head.status.as_u16(), body })
+}
+
+pub(super) async fn ask(
+    transport: Transport,
+    mut request: hyper::Request<Bytes>,
+) -> io::Result<hyper::Response<Bytes>> {
     let uri = request.uri().clone();
-    let transport = connect(shard, &uri, trust).await?;
     if let (Some(authority), false) = (uri.authority(), request.headers().contains_key(HOST)) {
         let host = HeaderValue::from_str(authority.as_str()).map_err(io::Error::other)?;
         request.headers_mut().insert(HOST, host);
@@ -88,7 +95,7 @@ async fn exchange(
         let (head, body) = response.map_err(io::Error::other)?.into_parts();
         let body = Limited::new(body, ANSWER_MAX_BYTES).collect().await;
         let body = body.map_err(io::Error::other)?.to_bytes();
-        Ok(Answer { status: head.status.as_u16(), body })
+        Ok(hyper::Response::from_parts(head, body))
     };
     let connection = async {
         // If it fails, so does the request.
@@ -101,7 +108,11 @@ async fn exchange(
     }
 }
 
-async fn connect(shard: &rt::Shard, uri: &Uri, trust: Option<&Trust>) -> io::Result<Transport> {
+pub(super) async fn connect(
+    shard: &rt::Shard,
+    uri: &Uri,
+    trust: Option<&Trust>,
+) -> io::Result<Transport> {
     let invalid = || io::Error::other(format!("{uri} is no URL that begins with http"));
     let host = uri.host().ok_or_else(invalid)?.trim_matches(['[', ']']);
     let is_secure = match uri.scheme_str() {

@@ -3,6 +3,7 @@
 //! Owns the limits: the body size, and the time for each complete request. The [`Service`] gets complete
 //! requests. Runs in the task of its connection.
 
+pub mod document;
 pub mod http_client;
 mod http_stream;
 

@@ -1,7 +1,7 @@
 //! OAUTHBEARER (RFC 7628, KIP-255, KIP-768): signed JSON web tokens of one issuer.
 //!
 //! Only asymmetric algorithms are accepted, and only keys of the operator's key set: nothing in a
-//! token names a key source. The subject is the user. The time is an argument.
+//! token names a key source. One of its claims is the user. The time is an argument.
 
 use std::io;
 use std::sync::Arc;
@@ -18,6 +18,9 @@ use crate::Reloadable;
 /// By so much the clock of the issuer may differ.
 const SKEW_MS: f64 = 30_000.0;
 
+/// For a token without a key id. Each attempt takes about 50 us of the shard.
+const KEYS_TRIED_MAX: usize = 16;
+
 /// Whose tokens are accepted.
 #[derive(Clone, Debug)]
 pub struct Issuer {
@@ -25,6 +28,8 @@ pub struct Issuer {
     /// A token must be meant for one of these.
     pub audiences: Vec<String>,
     pub keys: Reloadable<KeySet>,
+    /// The claim that names the user.
+    pub user_claim: String,
 }
 
 /// Public keys with their ids (RFC 7517).
@@ -32,6 +37,10 @@ pub struct Issuer {
 pub struct KeySet(Arc<[(Option<String>, DecodingKey)]>);
 
 impl KeySet {
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Leaves out keys that cannot verify a signature here.
     pub fn parse(json: &[u8]) -> io::Result<KeySet> {
         let set: Value = serde_json::from_slice(json).unwrap_or_default();
@@ -47,6 +56,9 @@ impl KeySet {
 }
 
 impl Issuer {
+    /// The refusal after which newer keys may help.
+    pub const UNKNOWN_KEY: &str = "the key of the token is not in the key set";
+
     /// Takes the client's first message. Returns the user and the time for which the token is still
     /// valid, or the reason for the log.
     pub fn verify(&self, message: &[u8], now_ms: i64) -> Result<(String, Duration), String> {
@@ -65,10 +77,10 @@ impl Issuer {
         let left = Duration::from_millis(
             left_ms.ok_or("the token has expired")?.min(i32::MAX.into()) as u64,
         );
-        let user = claims["sub"]
+        let user = claims[&self.user_claim]
             .as_str()
             .filter(|user| !user.is_empty())
-            .ok_or("the token has no subject")?;
+            .ok_or_else(|| format!("the token has no `{}` claim", self.user_claim))?;
         match authorization_id.is_empty() || authorization_id.strip_prefix("a=") == Some(user) {
             true => Ok((user.to_owned(), left)),
             false => Err("the authorization id is not the subject of the token".into()),
@@ -81,20 +93,34 @@ impl Issuer {
         let _ = RING.install_default();
         let header =
             jsonwebtoken::decode_header(token).map_err(|_| "the token is not a signed JWT")?;
-        let keys = self.keys.current();
-        let (_, key) = keys
-            .0
-            .iter()
-            .find(|(id, _)| *id == header.kid)
-            .ok_or("the key of the token is not in the key set")?;
         let mut rules = Validation::new(header.alg);
         rules.set_required_spec_claims(&["iss", "aud"]);
         rules.set_issuer(&[&self.name]);
         rules.set_audience(&self.audiences);
         // The library would read the clock.
         rules.validate_exp = false;
-        let decoded = jsonwebtoken::decode(token, key, &rules);
-        decoded.map(|token| token.claims).map_err(|error| format!("the token is refused: {error}"))
+        let keys = self.keys.current();
+        // Without an id on both sides, any key may be meant.
+        let meant = keys
+            .0
+            .iter()
+            .filter(|(id, _)| id.is_none() || header.kid.is_none() || *id == header.kid);
+        for (id, key) in meant.take(KEYS_TRIED_MAX) {
+            let error = match jsonwebtoken::decode(token, key, &rules) {
+                Ok(token) => return Ok(token.claims),
+                Err(error) => error,
+            };
+            let is_other_key = matches!(
+                error.kind(),
+                ErrorKind::InvalidSignature
+                    | ErrorKind::InvalidAlgorithm
+                    | ErrorKind::InvalidKeyFormat
+            );
+            if !is_other_key || id.is_some() && header.kid.is_some() {
+                return Err(format!("the token is refused: {error}"));
+            }
+        }
+        Err(Issuer::UNKNOWN_KEY.into())
     }
 }
 
@@ -164,7 +190,12 @@ mod tests {
         let (x, y) = (BASE64.encode(&point[1..33]), BASE64.encode(&point[33..]));
         let set = json!({"keys": [{"kty": "EC", "crv": "P-256", "kid": "k", "x": x, "y": y}]});
         let keys = Reloadable::new(KeySet::parse(set.to_string().as_bytes()).unwrap());
-        let issuer = Issuer { name: "idp".into(), audiences: vec!["kafka".into()], keys };
+        let issuer = Issuer {
+            name: "idp".into(),
+            audiences: vec!["kafka".into()],
+            keys,
+            user_claim: "sub".into(),
+        };
         let sign = |text: &[u8]| key.sign(&random, text).unwrap().as_ref().to_vec();
         let verify = |field: &str, value: Value, sign: &dyn Fn(&[u8]) -> Vec<u8>| {
             let claims =
@@ -177,7 +208,10 @@ mod tests {
             issuer.verify(message.as_bytes(), 1_000_000)
         };
         assert_eq!(verify("iat", json!(1020), &sign), Ok(("al".into(), Duration::from_secs(130))));
-        for field in ["sub", "iss", "aud", "exp", "kid", "alg"] {
+        assert!(verify("kid", json!(null), &sign).is_ok());
+        assert_eq!(verify("kid", json!("new"), &sign), Err(Issuer::UNKNOWN_KEY.into()));
+        assert_eq!(verify("kid", json!(null), &|_| sign(b"")), Err(Issuer::UNKNOWN_KEY.into()));
+        for field in ["sub", "iss", "aud", "exp", "alg"] {
             for value in [json!(null), json!("none"), json!(960), json!([])] {
                 assert!(verify(field, value.clone(), &sign).is_err(), "{field} = {value}");
             }

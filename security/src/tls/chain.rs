@@ -1,6 +1,7 @@
-//! Limits the number of certificates that a client may show.
+//! Verifies the certificates of clients: as webpki does, and also what only Java would accept.
 //!
-//! rustls keeps the whole chain until the client has proved that it has the key, and its verifier
+//! That is version 1 of X.509, and a certificate which is itself in the truststore. The length of a chain is limited:
+//! rustls keeps all of it until the client has proved that it has the key, and the verifier
 //! ignores certificates that it does not need. An empty one takes 3 bytes to send and 24 to keep.
 
 use std::sync::Arc;
@@ -8,22 +9,50 @@ use std::sync::Arc;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use x509_cert::der::Decode;
+
+use super::failure::Refusal;
+use super::version_one::readable;
 
 /// The longest chain, including the client's own certificate.
-const CERTIFICATES_MAX: usize = 10;
+pub(super) const CERTIFICATES_MAX: usize = 10;
 
-/// Refuses a long chain, and leaves every other decision to the verifier in it.
+/// An RSA key of 2,048 bits with its exponent is longer than this, and a key on a curve is shorter than the other.
+const WEAK_RSA_BYTES: std::ops::Range<usize> = 134..265;
+
 #[derive(Debug)]
-pub(super) struct ShortChains(pub(super) Arc<dyn ClientCertVerifier>);
+pub(super) struct ClientVerifier {
+    pub usual: Arc<dyn ClientCertVerifier>,
+    pub trusted: Arc<[CertificateDer<'static>]>,
+}
 
-#[derive(Debug, thiserror::Error)]
-#[error("its chain has more than {CERTIFICATES_MAX} certificates")]
-struct ChainTooLong;
+/// Whether the certificate is one of the trusted ones. Fails if it is, but not at this time, or if its key is weak.
+pub(super) fn is_pinned(
+    own: &CertificateDer<'_>,
+    trusted: &[CertificateDer<'static>],
+    now: UnixTime,
+) -> Result<bool, Error> {
+    let Ok(parsed) = x509_cert::Certificate::from_der(own) else { return Ok(false) };
+    let (fields, now_s) = (parsed.tbs_certificate(), now.as_secs());
+    if WEAK_RSA_BYTES
+        .contains(&fields.subject_public_key_info().subject_public_key.raw_bytes().len())
+    {
+        return Err(Refusal::WeakKey.into());
+    }
+    let validity = fields.validity();
+    match trusted.iter().any(|it| it == own) {
+        true if now_s > validity.not_after.to_unix_duration().as_secs() => {
+            Err(CertificateError::Expired.into())
+        }
+        true if now_s < validity.not_before.to_unix_duration().as_secs() => {
+            Err(CertificateError::NotValidYet.into())
+        }
+        is_trusted => Ok(is_trusted),
+    }
+}
 
-impl ClientCertVerifier for ShortChains {
+impl ClientCertVerifier for ClientVerifier {
     fn verify_client_cert(
         &self,
         own: &CertificateDer<'_>,
@@ -31,21 +60,24 @@ impl ClientCertVerifier for ShortChains {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if intermediates.len() >= CERTIFICATES_MAX {
-            return Err(CertificateError::Other(OtherError(Arc::new(ChainTooLong))).into());
+            return Err(Refusal::ChainTooLong.into());
         }
-        self.0.verify_client_cert(own, intermediates, now)
+        match is_pinned(own, &self.trusted, now)? {
+            true => Ok(ClientCertVerified::assertion()),
+            false => self.usual.verify_client_cert(&readable(own), intermediates, now),
+        }
     }
 
     fn offer_client_auth(&self) -> bool {
-        self.0.offer_client_auth()
+        self.usual.offer_client_auth()
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.0.client_auth_mandatory()
+        self.usual.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.root_hint_subjects()
+        self.usual.root_hint_subjects()
     }
 
     fn verify_tls12_signature(
@@ -54,7 +86,7 @@ impl ClientCertVerifier for ShortChains {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
+        self.usual.verify_tls12_signature(message, &readable(certificate), signature)
     }
 
     fn verify_tls13_signature(
@@ -63,10 +95,10 @@ impl ClientCertVerifier for ShortChains {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
+        self.usual.verify_tls13_signature(message, &readable(certificate), signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.usual.supported_verify_schemes()
     }
 }

@@ -1,23 +1,27 @@
 //! Which certificate each side of a connection shows, and which ones it trusts.
 //!
-//! Everything is made from the contents of PEM files, and is cheap to clone. An error tells an operator
+//! Everything is made from the contents of files, and is cheap to clone. An error tells an operator
 //! what to change; the caller adds the name of the file.
 
 use std::io;
 use std::sync::Arc;
 
+use rustls::client::WantsClientCert;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::SubjectAltName;
 
-use super::chain::ShortChains;
+use super::chain::ClientVerifier;
+use super::server::{check_name, BrokerVerifier};
+use super::stores::Store;
+use super::version_one::{algorithms, readable};
 use super::Transport;
+use crate::Secret;
 
 /// The DNS name in the certificates of all nodes, unless the operator chooses another one.
 pub const NODE_NAME: &str = "node.chronik.internal";
@@ -28,31 +32,39 @@ pub struct Keystore {
     key: Arc<CertifiedKey>,
     /// When the first certificate expires, in seconds since 1970.
     pub expires_s: u64,
+    /// A password protects the key in its file.
+    pub is_encrypted: bool,
 }
 
 impl Keystore {
-    /// The key may be in the formats PKCS#8, PKCS#1 and SEC1.
+    /// Reads a file that needs no password.
     pub fn parse(pem: &[u8]) -> io::Result<Keystore> {
-        let chain = certificates(pem)?;
-        let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| {
-            io::Error::other(
-                "it contains no unencrypted private key: append the output of `openssl pkey -in KEY`",
-            )
-        })?;
-        let first = x509_cert::Certificate::from_der(&chain[0])
-            .map_err(|error| io::Error::other(format!("its certificate is malformed: {error}")))?;
-        let expires_s = first.tbs_certificate().validity().not_after.to_unix_duration().as_secs();
-        let key = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| {
-            io::Error::other(format!(
-                "its private key must belong to its first certificate: {error}"
-            ))
-        })?;
-        Ok(Keystore { key: Arc::new(key), expires_s })
+        Keystore::open(&[pem], &[])
     }
 
-    /// Whether a name or an address is among the subject alternative names.
+    /// Reads PEM or PKCS#12 files that have a key and its certificates among them, in any order. An error of one file
+    /// is a [`super::StoreError`].
+    pub fn open(files: &[&[u8]], passwords: &[Secret]) -> io::Result<Keystore> {
+        let mut all = Store::default();
+        for file in files {
+            let store = Store::read(file, passwords).map_err(io::Error::other)?;
+            all.is_encrypted |= store.is_encrypted && all.keys.is_empty() && !store.keys.is_empty();
+            all.keys.extend(store.keys);
+            all.certificates.extend(store.certificates);
+        }
+        let key = all.keys.into_iter().next().ok_or_else(|| {
+            io::Error::other("it contains no private key: append the key, or name its file")
+        })?;
+        let key = certified(key, all.certificates)?;
+        let first = x509_cert::Certificate::from_der(&key.cert[0])
+            .map_err(|error| io::Error::other(format!("its certificate is malformed: {error}")))?;
+        let expires_s = first.tbs_certificate().validity().not_after.to_unix_duration().as_secs();
+        Ok(Keystore { key: Arc::new(key), expires_s, is_encrypted: all.is_encrypted })
+    }
+
+    /// Whether Java's clients accept it for this name or address.
     pub fn is_valid_for(&self, host: &str) -> bool {
-        has_name(&self.key.cert[0], host)
+        ServerName::try_from(host).is_ok_and(|name| check_name(&self.key.cert[0], &name).is_ok())
     }
 
     fn resolver(&self) -> Arc<SingleCertAndKey> {
@@ -62,11 +74,21 @@ impl Keystore {
 
 /// Trusted certificate authorities.
 #[derive(Clone)]
-pub struct Authorities(Arc<RootCertStore>);
+pub struct Authorities {
+    roots: Arc<RootCertStore>,
+    certificates: Arc<[CertificateDer<'static>]>,
+}
 
 impl Authorities {
+    /// Reads a file that needs no password.
     pub fn parse(pem: &[u8]) -> io::Result<Authorities> {
-        Authorities::new(certificates(pem)?, "none of its certificates can be used")
+        Authorities::open(pem, &[])
+    }
+
+    /// Reads a PEM or PKCS#12 file.
+    pub fn open(file: &[u8], passwords: &[Secret]) -> io::Result<Authorities> {
+        let store = Store::read(file, passwords).map_err(io::Error::other)?;
+        Authorities::new(store.certificates, "it contains no certificate that can be used")
     }
 
     /// Those of this machine, or in the file that the variable `SSL_CERT_FILE` names. Blocks.
@@ -79,10 +101,10 @@ impl Authorities {
 
     fn new(certificates: Vec<CertificateDer<'static>>, if_none: &str) -> io::Result<Authorities> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates);
+        roots.add_parsable_certificates(certificates.iter().cloned());
         match roots.is_empty() {
             true => Err(io::Error::other(if_none)),
-            false => Ok(Authorities(Arc::new(roots))),
+            false => Ok(Authorities { roots: Arc::new(roots), certificates: certificates.into() }),
         }
     }
 }
@@ -105,15 +127,32 @@ impl Trust {
 
     /// `own` is shown to servers that ask for a certificate.
     pub fn new(trusted: &Authorities, own: Option<&Keystore>) -> io::Result<Trust> {
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_root_certificates(trusted.0.clone());
-        Ok(Trust(Arc::new(match own {
+        let builder = client_builder()?.with_root_certificates(trusted.roots.clone());
+        Ok(Trust::showing(builder, own))
+    }
+
+    /// The same for connections to brokers, whose certificates are often made by hand.
+    pub fn of_brokers(trusted: &Authorities, own: Option<&Keystore>) -> io::Result<Trust> {
+        let Authorities { roots, certificates } = trusted.clone();
+        let verifier = Arc::new(BrokerVerifier { roots, trusted: certificates });
+        let builder = client_builder()?.dangerous().with_custom_certificate_verifier(verifier);
+        Ok(Trust::showing(builder, own))
+    }
+
+    fn showing(
+        builder: ConfigBuilder<ClientConfig, WantsClientCert>,
+        own: Option<&Keystore>,
+    ) -> Trust {
+        Trust(Arc::new(match own {
             Some(own) => builder.with_client_cert_resolver(own.resolver()),
             None => builder.with_no_client_auth(),
-        })))
+        }))
     }
+}
+
+fn client_builder() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
+    let builder = ClientConfig::builder_with_provider(provider());
+    builder.with_safe_default_protocol_versions().map_err(io::Error::other)
 }
 
 /// Whether clients show certificates, and who must have issued them.
@@ -134,14 +173,18 @@ pub struct Acceptor {
 impl Acceptor {
     pub fn new(keystore: Keystore, clients: &ClientAuth) -> io::Result<Acceptor> {
         let verifier = |trusted: &Authorities| {
-            WebPkiClientVerifier::builder_with_provider(trusted.0.clone(), provider())
+            let mut provider = CryptoProvider::clone(&provider());
+            provider.signature_verification_algorithms = algorithms();
+            WebPkiClientVerifier::builder_with_provider(trusted.roots.clone(), provider.into())
         };
-        let verifier = match clients {
-            ClientAuth::None => Ok(WebPkiClientVerifier::no_client_auth()),
-            ClientAuth::Requested(trusted) => verifier(trusted).allow_unauthenticated().build(),
-            ClientAuth::Required(trusted) => verifier(trusted).build(),
+        let (usual, trusted) = match clients {
+            ClientAuth::None => (Ok(WebPkiClientVerifier::no_client_auth()), Arc::default()),
+            ClientAuth::Requested(it) => {
+                (verifier(it).allow_unauthenticated().build(), it.certificates.clone())
+            }
+            ClientAuth::Required(it) => (verifier(it).build(), it.certificates.clone()),
         };
-        let verifier = ShortChains(verifier.map_err(io::Error::other)?);
+        let verifier = ClientVerifier { usual: usual.map_err(io::Error::other)?, trusted };
         let mut config = ServerConfig::builder_with_provider(server_provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
@@ -171,7 +214,7 @@ impl NodeTls {
         if !has_exact_name(&own.key.cert[0], name) {
             return Err(no_node(name));
         }
-        let trust = Trust::new(&trusted, Some(&own))?;
+        let trust = Trust::of_brokers(&trusted, Some(&own))?;
         let acceptor = Acceptor::new(own, &ClientAuth::Required(trusted))?;
         Ok(NodeTls { acceptor, trust, name: name.into() })
     }
@@ -210,21 +253,27 @@ fn has_exact_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
         .any(|it| matches!(it, GeneralName::DnsName(it) if it.as_str().eq_ignore_ascii_case(name)))
 }
 
-fn has_name(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let both = ParsedCertificate::try_from(certificate).ok().zip(ServerName::try_from(host).ok());
-    both.is_some_and(|(parsed, name)| rustls::client::verify_server_name(&parsed, &name).is_ok())
-}
-
-/// Returns at least one.
-fn certificates(pem: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    found.ok().filter(|found| !found.is_empty()).ok_or_else(|| {
+/// The key with its own certificate first.
+fn certified(
+    key: PrivateKeyDer<'static>,
+    mut chain: Vec<CertificateDer<'static>>,
+) -> io::Result<CertifiedKey> {
+    let key = provider().key_provider.load_private_key(key).map_err(|_| {
         io::Error::other(
-            "it is not a PEM file with a certificate: convert JKS with `keytool -importkeystore \
-             -srckeystore FILE -destkeystore FILE.p12`, and PKCS#12 with `openssl pkcs12 -nodes -in \
-             FILE.p12`",
+            "its private key is not RSA with 2,048 to 4,096 bits, P-256, P-384 or Ed25519: make a new \
+             one with `openssl req -newkey rsa:2048`, and have it signed",
         )
-    })
+    })?;
+    let is_own = |certificate: &CertificateDer<'_>| {
+        let readable = vec![readable(certificate).into_owned()];
+        CertifiedKey::new(readable, key.clone()).keys_match().is_ok()
+    };
+    let own = chain.iter().position(is_own).ok_or_else(|| match chain.is_empty() {
+        true => io::Error::other("it contains no certificate: append that of its key"),
+        false => io::Error::other("its private key belongs to none of its certificates"),
+    })?;
+    chain[..=own].rotate_right(1);
+    Ok(CertifiedKey::new(chain, key))
 }
 
 /// Leaves out the key exchange with P-384, which takes a millisecond. rustls would prefer it to the
@@ -239,7 +288,7 @@ fn server_provider() -> Arc<CryptoProvider> {
     deprecated,
     reason = "this provider has no post-quantum algorithms; the other one takes minutes to compile"
 )]
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     use rustls::crypto::ring::{default_provider, kx_group};
     // The provider prefers P-384, which holds the other side's shard up for a millisecond.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];

@@ -4,6 +4,25 @@ use std::io;
 
 use rustls::{AlertDescription as Alert, CertificateError as Certificate, Error, InvalidMessage};
 
+use super::chain::CERTIFICATES_MAX;
+
+/// Why a certificate is refused before webpki sees it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("its chain has more than {CERTIFICATES_MAX} certificates")]
+    ChainTooLong,
+    #[error(
+        "its RSA key has fewer than 2,048 bits; make a new one with `openssl req -newkey rsa:2048`"
+    )]
+    WeakKey,
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Error {
+        Certificate::Other(rustls::OtherError(std::sync::Arc::new(refusal))).into()
+    }
+}
+
 /// The reason and what to change. Other errors than those of TLS keep their text.
 pub fn explain(error: &io::Error) -> String {
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else {
@@ -14,13 +33,10 @@ pub fn explain(error: &io::Error) -> String {
             "it does not use TLS; configure TLS on both sides"
         }
         Error::NoCertificatesPresented => "it has shown no certificate; give it a keystore",
-        Error::InvalidCertificate(Certificate::UnknownIssuer | Certificate::BadSignature) => {
-            "its certificate is from an unknown authority; add that to the truststore"
+        Error::InvalidCertificate(Certificate::Other(other)) if other.0.is::<Refusal>() => {
+            return other.to_string()
         }
-        Error::InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. }) => {
-            "its certificate has expired; renew it"
-        }
-        Error::InvalidCertificate(_) => "its certificate cannot be accepted; replace it",
+        Error::InvalidCertificate(fault) => of_certificate(fault),
         Error::PeerIncompatible(_) => "it must offer TLS 1.2 or 1.3 with AES-GCM or ChaCha20",
         Error::AlertReceived(Alert::CertificateRequired) => {
             "it requires a certificate; set a keystore"
@@ -32,4 +48,42 @@ pub fn explain(error: &io::Error) -> String {
         _ => "it does not follow the TLS protocol",
     };
     format!("{reason} ({error})")
+}
+
+fn of_certificate(fault: &Certificate) -> &'static str {
+    // rustls has no variants for most of webpki's reasons, and changes those that it has.
+    let name = format!("{fault:?}");
+    let reasons = [
+        ("UnknownIssuer", "its certificate is from an unknown authority; add that to the truststore"),
+        ("BadSignature", "its certificate is from an unknown authority; add that to the truststore"),
+        ("Expired", "its certificate has expired; renew it"),
+        ("NotValidYet", "its certificate is not valid yet; check the clocks"),
+        ("NotValidForName", "its certificate is for another name; add this one as a subjectAltName"),
+        (
+            "CaUsedAsEndEntity",
+            "its certificate is marked as an authority; add it to the truststore, or issue it with \
+             `openssl req -addext basicConstraints=CA:FALSE`",
+        ),
+        (
+            "EndEntityUsedAsCa",
+            "the issuer of its certificate is not marked as an authority; add the issuer to the \
+             truststore, or give it the extension basicConstraints=CA:TRUE",
+        ),
+        (
+            "UnsupportedSignatureAlgorithm",
+            "its certificate is signed with SHA-1, MD5 or an unsupported key; sign it with \
+             `openssl x509 -req -sha256` and a key of RSA, P-256, P-384 or Ed25519",
+        ),
+        (
+            "InvalidPurpose",
+            "its certificate is not for this side of a connection; issue it with \
+             extendedKeyUsage=serverAuth,clientAuth",
+        ),
+        (
+            "CriticalExtension",
+            "its certificate has an unknown critical extension; issue it without that",
+        ),
+    ];
+    let found = reasons.into_iter().find(|(variant, _)| name.contains(variant));
+    found.map_or("its certificate cannot be accepted; replace it", |(_, reason)| reason)
 }

@@ -6,14 +6,19 @@
 mod authority;
 mod chain;
 mod config;
+mod der;
 mod failure;
 mod principal;
+mod server;
+mod stores;
 mod stream;
+mod version_one;
 
 pub use authority::{Authority, Role};
 pub use config::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls, Trust, NODE_NAME};
 pub use failure::explain;
 pub use principal::PrincipalRules;
+pub use stores::StoreError;
 pub use stream::{Detached, Transport};
 
 #[cfg(test)]

@@ -69,6 +69,11 @@ impl Transport {
         self.tls.iter().for_each(|tls| tls.allowed_bytes.set(None));
     }
 
+    /// A peer that has not authenticated may send this many more bytes.
+    pub fn raise_limit(&self, bytes: usize) {
+        self.tls.iter().for_each(|tls| tls.allowed_bytes.update(|left| left.map(|it| it + bytes)));
+    }
+
     /// For addresses and for closing. Reading from it or writing to it would break TLS.
     pub fn socket(&self) -> &rt::Stream {
         &self.socket

@@ -24,8 +24,10 @@ pub struct SecurityOptions {
     pub initial_user: Option<(String, Secret)>,
     /// For OAUTHBEARER.
     pub issuer: Option<Issuer>,
-    /// Where the keys of the issuer are fetched, unless they are in a file.
+    /// Where the keys of the issuer are: `https://…` or `file:…`.
     pub key_set_url: Option<String>,
+    /// For that URL.
+    pub proxy: Option<net::http::document::Proxy>,
     /// None: there are no delegation tokens.
     pub delegation_key: Option<Secret>,
     pub has_acls: bool,
@@ -51,6 +53,11 @@ pub struct ListenerOptions {
 }
 
 impl SecurityOptions {
+    /// How many keys of the OAuth issuer this node has; none without OAUTHBEARER.
+    pub fn issuer_keys(&self) -> Option<usize> {
+        self.issuer.as_ref().map(|issuer| issuer.keys.current().count())
+    }
+
     /// Whether it matters who a client is: there are ACLs, or a listener authenticates.
     pub fn is_restricted(&self) -> bool {
         let asks = |tls: &Reloadable<Acceptor>| tls.current().asks_for_certificates;

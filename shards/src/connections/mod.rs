@@ -1,6 +1,7 @@
 //! Client connections: accepts and limits them, and passes their requests to the handlers in `api`.
 
 pub(crate) mod dispatch;
+pub(crate) mod keys;
 pub mod limits;
 pub mod listener;
 pub mod users;

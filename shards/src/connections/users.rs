@@ -1,18 +1,15 @@
-//! Connects the SASL mechanisms to the users in the metadata of this shard, and to an issuer's keys.
+//! Connects the SASL mechanisms to the users in the metadata of this shard.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::access::Change;
 use net::listener::{Listener, Sasl};
-use security::sasl::{Account, Credential, Hash, KeySet, Mechanism, TokenHmac, Users};
+use security::sasl::{Account, Credential, Hash, Mechanism, TokenHmac, Users};
 
+pub use super::keys::follow_keys;
 use crate::config::ListenerOptions;
 use crate::shard::Broker;
-
-const KEYS_EVERY: Duration = Duration::from_secs(60);
-/// The time limit of an attempt to fetch keys, and the pause after one that has failed.
-const KEYS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// What a listener demands of the clients of this shard.
 pub(super) fn demands(broker: &Broker, listener: &ListenerOptions) -> Rc<Listener> {
@@ -22,6 +19,7 @@ pub(super) fn demands(broker: &Broker, listener: &ListenerOptions) -> Rc<Listene
         session_max: security.session_max,
         users: Rc::new(broker.clone()),
         issuer: security.issuer.clone(),
+        refresh_keys: super::keys::refresher(broker),
     };
     Rc::new(Listener {
         name: listener.name.as_str().into(),
@@ -66,36 +64,6 @@ fn first_hashes(enabled: &[Mechanism]) -> impl Iterator<Item = Hash> {
         hashes.push(Hash::Sha512);
     }
     hashes.into_iter().rev()
-}
-
-/// Fetches the keys of the issuer now, and then regularly. While that fails, the last keys stay.
-pub async fn follow_keys(broker: &Broker) {
-    if broker.options().security.key_set_url.is_none() {
-        return;
-    }
-    let (mut pause, following) = (fetch_keys(broker).await, broker.clone());
-    let follow = async move {
-        while following.shard().timeout(pause, following.stopped()).await.is_err() {
-            pause = fetch_keys(&following).await;
-        }
-    };
-    broker.shard().spawn(follow).detach();
-}
-
-/// Returns the time until the next attempt.
-async fn fetch_keys(broker: &Broker) -> Duration {
-    let security = &broker.options().security;
-    if let Some((issuer, url)) = security.issuer.as_ref().zip(security.key_set_url.as_ref()) {
-        let fetched = net::http_client::fetch(broker.shard(), url, KEYS_PATIENCE).await;
-        match fetched.and_then(|json| KeySet::parse(&json)) {
-            Ok(keys) => issuer.keys.replace(keys),
-            Err(error) => {
-                tracing::warn!("cannot use sasl_oauthbearer_jwks_endpoint_url: {error}");
-                return KEYS_PATIENCE;
-            }
-        }
-    }
-    KEYS_EVERY
 }
 
 impl Users for Broker {

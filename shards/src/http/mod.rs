@@ -13,7 +13,7 @@
 //! `/health/live`: the process answers. `/health/ready`: clients may use this node. Orchestrators send
 //! nobody to a node that is not ready, so one damaged partition or a full disk is no reason: the other
 //! partitions, consumers and deletions would go offline too. Both answers name what is damaged.
-//! `/health` does so as JSON, and fails on a full disk too, because people watch it.
+//! `/health` does so as JSON, and fails on a full disk and without OAuth keys too, because people watch it.
 //! `/health/synced`: the node is ready, and has caught up since its start.
 
 mod cluster_status;
@@ -206,7 +206,7 @@ async fn health(broker: &Broker) -> HttpAnswer {
         "problems": problems,
         "damaged_partitions": health.faults.iter().take(FAULTS_SHOWN_MAX).map(fault).collect::<Vec<_>>(),
     });
-    json(if health.is_disk_full { 503 } else { health.code() }, &body)
+    json(if health.is_disk_full || health.lacks_keys { 503 } else { health.code() }, &body)
 }
 
 pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {
@@ -217,6 +217,8 @@ pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {
 struct Health {
     is_stopping: bool,
     is_disk_full: bool,
+    /// OAUTHBEARER is enabled, and no key of the issuer could be fetched yet.
+    lacks_keys: bool,
     /// Members of the cluster that cannot be reached, and whether the others are a majority.
     unreachable: (Vec<NodeId>, bool),
     /// The partitions with a replica here that refuse records with acks=all for lack of replicas, and one of them.
@@ -240,6 +242,7 @@ impl Health {
         Health {
             is_stopping: broker.is_stopping(),
             is_disk_full,
+            lacks_keys: broker.options().security.issuer_keys() == Some(0),
             unreachable,
             below_minimum,
             faults,
@@ -259,6 +262,8 @@ impl Health {
         let full =
             "the disk is full, or has less space than disk_reserve_bytes: records are refused";
         let full = self.is_disk_full.then(|| full.to_owned());
+        let keyless = "sasl_oauthbearer_jwks_endpoint_url has given no keys yet: all OAuth tokens are refused";
+        let keyless = self.lacks_keys.then(|| keyless.to_owned());
         let (down, has_majority) = &self.unreachable;
         let nodes: Vec<String> = down.iter().map(|node| node.to_string()).collect();
         let lost = (!down.is_empty()).then(|| {
@@ -285,7 +290,7 @@ impl Health {
         let shown = self.faults.iter().take(FAULTS_SHOWN_MAX).map(describe);
         let more = self.faults.len().saturating_sub(FAULTS_SHOWN_MAX);
         let more = (more > 0).then(|| format!("{more} more partitions are damaged"));
-        full.into_iter().chain(lost).chain(below).chain(shown).chain(more).collect()
+        full.into_iter().chain(keyless).chain(lost).chain(below).chain(shown).chain(more).collect()
     }
 }
 

@@ -34,6 +34,7 @@ pub struct Node {
     usage: Option<ProcessUsage>,
     /// When the first of this node's certificates expires, if it has any.
     certificate_expires_s: Option<u64>,
+    issuer_keys: Option<usize>,
 }
 
 impl Node {
@@ -46,6 +47,7 @@ impl Node {
         Node {
             members,
             certificate_expires_s: acceptors.map(|it| it.keystore.expires_s).min(),
+            issuer_keys: security.issuer_keys(),
             reachable,
             topics: broker.image().topics().len(),
             moving: broker
@@ -87,6 +89,13 @@ impl Node {
         if let Some(seconds) = self.certificate_expires_s {
             let help = "When the first certificate of this node expires, in seconds since 1970.";
             gauge("chronik_certificate_expiry_time_seconds", help, seconds as f64);
+        }
+        if let Some(count) = self.issuer_keys {
+            gauge(
+                "chronik_oauth_keys",
+                "Keys of the OAuth issuer that this node has.",
+                count as f64,
+            );
         }
         if let Some(space) = &self.space {
             let help = "Size of the file system of the data folder.";

@@ -25,6 +25,7 @@ use rt::{Dir, Notify, Shard, ShardId};
 use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
 
 use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, TopicConfig};
+use crate::connections::keys::Refreshes;
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
@@ -79,6 +80,7 @@ pub(super) struct Inner {
     transactions: Transactions,
     pub(super) admissions: Queues,
     backlog: Backlog,
+    key_refreshes: Refreshes,
     early_failures: RefCell<FailedBatches<u64>>,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
@@ -117,6 +119,7 @@ impl Broker {
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
             early_failures: RefCell::default(),
+            key_refreshes: Refreshes::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
             administration: Cell::new(None),
@@ -380,6 +383,10 @@ impl Broker {
     /// The transaction coordinators of this shard.
     pub fn transactions(&self) -> &Transactions {
         &self.inner.transactions
+    }
+
+    pub(crate) fn key_refreshes(&self) -> &Refreshes {
+        &self.inner.key_refreshes
     }
 
     /// Appends that wait for room in the log.

@@ -10,11 +10,11 @@ use std::sync::OnceLock;
 use clap::{value_parser, Arg, ArgMatches};
 use net::client::{Client, ClientError};
 use security::sasl::Mechanism;
-use security::tls::{explain, Authorities, Keystore, Transport, Trust};
+use security::tls::{explain, Authorities, Transport, Trust};
 use security::Secret;
 
 use crate::failure::{Exit, Failure};
-use crate::secrets::parsed;
+use crate::secrets::{open_keystore, parsed, with_advice};
 
 const FLAG: &str = "command-config";
 const VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
@@ -98,18 +98,20 @@ impl Properties<'_> {
     }
 
     fn tls(&self) -> Result<Trust, String> {
+        let names = ["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"];
+        let passwords =
+            Vec::from_iter(names.iter().filter_map(|it| self.first(&[it])).map(Secret::new));
         let trusted = match self.first(&["ssl.truststore.location", "ssl.ca.location"]) {
-            Some(path) => parsed(Path::new(path), Authorities::parse)?,
+            Some(path) => parsed(Path::new(path), |file| Authorities::open(file, &passwords))?,
             None => Authorities::of_machine().map_err(|error| error.to_string())?,
         };
-        let key = self
-            .first(&["ssl.key.location"])
-            .map(|it| parsed(Path::new(it), |key| Ok(key.to_vec())));
-        let key = key.transpose()?.unwrap_or_default();
-        let own = self.first(&["ssl.keystore.location", "ssl.certificate.location"]);
-        let own = own
-            .map(|it| parsed(Path::new(it), |chain| Keystore::parse(&[chain, &key].join(&b'\n'))));
-        Trust::new(&trusted, own.transpose()?.as_ref()).map_err(|error| error.to_string())
+        let key = self.first(&["ssl.key.location"]).map(Path::new);
+        let own = self.first(&["ssl.keystore.location", "ssl.certificate.location"]).map(|path| {
+            open_keystore(Path::new(path), key, &passwords).map_err(|(reason, is_locked)| {
+                with_advice(reason, is_locked, "ssl.keystore.password")
+            })
+        });
+        Trust::of_brokers(&trusted, own.transpose()?.as_ref()).map_err(|error| error.to_string())
     }
 
     fn sasl(&self) -> Result<(Mechanism, String, Secret), String> {

@@ -121,7 +121,8 @@ fn metrics_are_current() {
         "# Metrics\n\n`GET /metrics` shows these families; [Monitoring](../monitoring.md) has the \
          alerts and dashboards. A node with certificates also has the gauge\n\
          `chronik_certificate_expiry_time_seconds`: when the first of them expires, in seconds \
-         since 1970. {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
+         since 1970. With OAUTHBEARER it has `chronik_oauth_keys`: how many keys of the issuer it \
+         knows. {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
     );
     for line in read("tests/golden/metrics.txt").lines() {
         let fields: Vec<&str> = line.splitn(4, ' ').collect();

@@ -1,0 +1,166 @@
+#!/usr/bin/env python3
+"""A broker against an OAuth issuer and a proxy on loopback. Usage: issuer.py BINARY"""
+
+import base64
+import contextlib
+import http.server
+import json
+import os
+import pathlib
+import select
+import socket
+import ssl
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import unittest
+import urllib.error
+import urllib.request
+
+BINARY = os.path.realpath(sys.argv.pop(1))
+
+
+def openssl(words, given=b""):
+    return subprocess.run(["openssl", *words.split()], input=given, capture_output=True, check=True).stdout
+
+
+def encoded(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+def new_key(name):
+    openssl(f"genrsa -out {name} 2048")
+    modulus = openssl(f"rsa -in {name} -noout -modulus").decode().strip().split("=")[1]
+    return {"kty": "RSA", "kid": name, "e": "AQAB", "n": encoded(bytes.fromhex(modulus))}
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+    def do_GET(self):
+        self.server.asked.append((self.path, self.headers["Authorization"]))
+        body = json.dumps({"keys": self.server.keys}).encode()
+        self.send_response(302 if self.path == "/moved" else 200)
+        self.send_header("Location", "/keys")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_CONNECT(self):
+        self.server.asked.append(self.path)
+        with socket.create_connection(("127.0.0.1", int(self.path.split(":")[1]))) as far, contextlib.suppress(OSError):
+            self.send_response(200)
+            self.end_headers()
+            other = {far: self.connection, self.connection: far}
+            while (ready := select.select(list(other), [], [], 10)[0]) and (data := ready[0].recv(65536)):
+                other[ready[0]].sendall(data)
+
+
+class Issuer(unittest.TestCase):
+    def setUp(self):
+        self.enterContext(contextlib.chdir(self.enterContext(tempfile.TemporaryDirectory())))
+        new = "req -x509 -nodes -newkey rsa:2048"
+        openssl(f"{new} -keyout ca.key -out ca.crt -subj /CN=authority")
+        names = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+        openssl(f"{new} -keyout web.key -out web.crt -subj /CN=issuer -CA ca.crt -CAkey ca.key {names}")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain("web.crt", "web.key")
+        self.issuer = self.serve(context)
+        self.issuer.keys.append(new_key("first"))
+
+    def serve(self, context=None):
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        server.asked, server.keys = [], []
+        if context:
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        return server
+
+    def start(self, path="/keys", login="", more="", **variables):
+        self.port, self.admin_port = free_port(), free_port()
+        self.flags = f"""--listeners SASL_PLAINTEXT://127.0.0.1:{self.port} --admin-port {self.admin_port} --shards 2
+            --disk-reserve-bytes 0 --wal-budget-bytes 128MiB --sasl-enabled-mechanisms OAUTHBEARER {more}
+            --sasl-oauthbearer-jwks-endpoint-url https://{login}127.0.0.1:{self.issuer.server_port}{path}
+            --sasl-oauthbearer-expected-issuer idp --sasl-oauthbearer-expected-audience kafka""".split()
+        with open("log", "w") as log:
+            variables["SSL_CERT_FILE"] = "ca.crt"
+            broker = subprocess.Popen([BINARY, "standalone", *self.flags], stdout=log, stderr=log, env=variables)
+        self.addCleanup(broker.wait)
+        self.addCleanup(broker.kill)
+        until = time.monotonic() + 60
+        while "server ready" not in (log := pathlib.Path("log").read_text()):
+            self.assertTrue(broker.poll() is None and time.monotonic() < until, log)
+            time.sleep(0.1)
+
+    def get(self, path):
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            answer = opener.open(f"http://127.0.0.1:{self.admin_port}{path}", timeout=30)
+        except urllib.error.HTTPError as refusal:
+            answer = refusal
+        with answer:
+            return answer.status, answer.read().decode()
+
+    def logs_in(self, key, head=None, **claims):
+        now = int(time.time())
+        claims = {"iss": "idp", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 600, **claims}
+        head = {"alg": "RS256", **({"kid": key} if head is None else head)}
+        text = ".".join(encoded(json.dumps(part).encode()) for part in (head, claims))
+        signature = encoded(openssl(f"dgst -sha256 -sign {key}", text.encode()))
+        message = f"n,,\x01auth=Bearer {text}.{signature}\x01\x01".encode()
+        with socket.create_connection(("127.0.0.1", self.port), 30) as connection, connection.makefile("rb") as answers:
+            for api, body in ((17, b"\0\x0bOAUTHBEARER"), (36, struct.pack(">i", len(message)) + message)):
+                connection.sendall(struct.pack(">ihhih", 10 + len(body), api, 1, 0, -1) + body)
+                answer = answers.read(struct.unpack(">i", answers.read(4))[0])
+        return answer[4:6] == b"\0\0" and b"invalid_token" not in answer
+
+    def test_a_new_key_is_fetched_at_once_and_within_a_rate(self):
+        self.start()
+        self.issuer.keys.append(new_key("second"))
+        self.assertTrue(self.logs_in("second"))
+        new_key("unknown")
+        before, began, results = len(self.issuer.asked), time.monotonic(), []
+        logins = [threading.Thread(target=lambda: results.append(self.logs_in("unknown"))) for _ in range(20)]
+        for step in (threading.Thread.start, threading.Thread.join):
+            for login in logins:
+                step(login)
+        self.assertEqual(results, [False] * 20)
+        self.assertLessEqual(len(self.issuer.asked) - before, 2 + (time.monotonic() - began) / 3)
+
+    def test_tokens_may_be_long_lack_a_key_id_and_name_the_user_in_another_claim(self):
+        self.issuer.keys.append(new_key("second"))
+        self.start(more="--sasl-oauthbearer-sub-claim-name email")
+        self.assertTrue(self.logs_in("second", head={}, email="al@example.com", groups=["g" * 40] * 500))
+        self.assertFalse(self.logs_in("second"))
+
+    def test_keys_come_through_a_proxy_and_a_redirect_and_the_password_is_not_shown(self):
+        proxy = self.serve()
+        self.start("/moved", "al:confidential@", https_proxy=f"http://127.0.0.1:{proxy.server_port}")
+        self.assertTrue(self.logs_in("first"))
+        self.assertEqual(proxy.asked[:2], [f"127.0.0.1:{self.issuer.server_port}"] * 2)
+        self.assertEqual(self.issuer.asked[1], ("/keys", "Basic " + base64.b64encode(b"al:confidential").decode()))
+        shown = subprocess.run([BINARY, "config", "check", *self.flags], capture_output=True, text=True, check=True)
+        self.assertIn("(not shown)@127.0.0.1", shown.stdout)
+        self.assertNotIn("confidential", shown.stdout + shown.stderr + pathlib.Path("log").read_text())
+
+    def test_a_node_without_keys_is_not_healthy(self):
+        key = self.issuer.keys.pop()
+        self.start()
+        self.assertEqual(self.get("/health")[0], 503)
+        self.assertIn("\nchronik_oauth_keys 0\n", self.get("/metrics")[1])
+        self.issuer.keys.append(key)
+        self.assertTrue(self.logs_in("first"))
+        self.assertEqual(self.get("/health")[0], 200)
+
+
+unittest.main()
