@@ -70,7 +70,7 @@ static GROUP_KEYS: [GroupKey; 21] = [
         "Silence after which a share group's member is given up."),
     row("streams.assignment.interval.ms", Type::Int, "1000", Rule::Between(0, 15_000), None,
         "Shortest time between two assignments of a streams group."),
-    row("streams.assignor.name", Type::String, "", Rule::Any, None,
+    row("streams.assignor.name", Type::String, "sticky", Rule::Any, None,
         "The assignor of a streams group's tasks."),
     row("streams.heartbeat.interval.ms", Type::Int, "5000", Rule::AtLeast(1),
         limits(5000, "group.streams.min.heartbeat.interval.ms", 15_000, "group.streams.max.heartbeat.interval.ms"),

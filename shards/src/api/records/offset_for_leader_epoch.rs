@@ -71,7 +71,7 @@ async fn look_up(broker: Broker, asks: Vec<Ask<EpochQuery>>) -> Vec<(usize, Epoc
 
 async fn look_up_one(broker: &Broker, ask: &Ask<EpochQuery>) -> EpochAnswer {
     let Some(partition) = broker.partition(ask.group) else {
-        return (ErrorCode::UnknownTopicOrPartition, -1, -1);
+        return (broker.absent(ask.group), -1, -1);
     };
     let error = epoch_error(&partition.borrow(), ask.what.current_leader_epoch);
     if let Some(error) = error {
