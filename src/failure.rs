@@ -75,17 +75,22 @@ impl Failure {
     }
 }
 
+/// A failure may quote a client, whose text must not look like a message of its own.
+fn indented(text: &str) -> String {
+    net::text::lines(text).replace('\n', "\n  ")
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.message.is_empty() {
             return Ok(());
         }
-        writeln!(f, "error: {}", self.message)?;
+        writeln!(f, "error: {}", indented(&self.message))?;
         for detail in &self.details {
-            writeln!(f, "  {detail}")?;
+            writeln!(f, "  {}", indented(detail))?;
         }
         match &self.hint {
-            Some(hint) => writeln!(f, "  hint: {hint}"),
+            Some(hint) => writeln!(f, "  hint: {}", indented(hint)),
             None => Ok(()),
         }
     }

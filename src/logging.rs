@@ -4,6 +4,9 @@
 
 use std::io::IsTerminal;
 
+use tracing::field::Field;
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, reload, EnvFilter, Registry};
@@ -22,6 +25,7 @@ impl Logging {
         let (filter, handle) = reload::Layer::new(parse(filter)?);
         let lines =
             fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+        let lines = lines.fmt_fields(fmt::format::debug_fn(write_field).delimited(" "));
         // `try_init` also installs the bridge from `log`.
         tracing_subscriber::registry()
             .with(filter)
@@ -37,6 +41,21 @@ impl Logging {
         self.filter
             .reload(parsed)
             .map_err(|error| Failure::new(Exit::Failed, format!("log filter: {error}")))
+    }
+}
+
+/// Any field may contain the text of a client, so each one stays on its line.
+fn write_field(
+    out: &mut Writer<'_>,
+    field: &Field,
+    value: &dyn std::fmt::Debug,
+) -> std::fmt::Result {
+    let value = format!("{value:?}");
+    match field.name() {
+        "message" => out.write_str(&net::text::line(&value)),
+        // The bridge from `log` adds these.
+        name if name.starts_with("log.") => Ok(()),
+        name => write!(out, "{name}={}", net::text::line(&value)),
     }
 }
 

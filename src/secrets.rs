@@ -56,7 +56,10 @@ fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, 
         super_users: set.super_users.clone(),
         allows_without_acl: set.allows_without_acl,
         admin_token: set.admin_token_file.as_deref().map(token).transpose()?,
+        admin_tls: admin_tls(config, reloader).transpose()?,
         node_tls: node_tls(config, reloader).transpose()?,
+        trusts_network: set.trusts_network,
+        creates_user_again: set.creates_user_again,
     })
 }
 
@@ -132,6 +135,18 @@ fn node_tls(
     let (trusted, name) = (set.node_truststore.clone()?, set.node_name.clone());
     Some(reloader.watch(own.files(Some(&trusted)), move || {
         NodeTls::new(own.keystore()?, own.authorities(&trusted)?, &name)
+            .map_err(|error| at(&own.certificates, error))
+    }))
+}
+
+fn admin_tls(
+    config: &Config,
+    reloader: &mut Reloader,
+) -> Option<Result<Reloadable<Acceptor>, String>> {
+    let set = &config.security;
+    let own = Stores::of(set, &set.admin_keystore, &set.admin_key)?;
+    Some(reloader.watch(own.files(None), move || {
+        Acceptor::new(own.keystore()?, &ClientAuth::None)
             .map_err(|error| at(&own.certificates, error))
     }))
 }

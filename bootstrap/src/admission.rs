@@ -22,7 +22,7 @@ use shards::metadata::{
 use shards::nodes::raft_address;
 use shards::removal::has_member;
 use shards::replacement::{self, ReplaceError};
-use shards::Broker;
+use shards::{Broker, UNTRUSTED};
 use uuid::Uuid;
 use wal::{NodeId, ReplicaId};
 
@@ -123,6 +123,7 @@ pub async fn ask(
         }
         let pause = if waits.is_some() { REPLACEMENT_PAUSE } else { PAUSE };
         let text = match waits {
+            Some(reason) if reason == UNTRUSTED => format!("the cluster does not admit this node: {reason}"),
             Some(reason) => format!(
                 "the cluster knows node {own} with another data folder, and this node waits to take its place: {}",
                 reason.replace(|it: char| it.is_control() && it != '\n', " ")
@@ -182,6 +183,12 @@ async fn admit(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
             _ => None,
         };
     }
+    if !known && broker.options().security.distrusts_peers() {
+        if broker.network().refusal_lines.allows(broker.shard().now()) {
+            tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
+        }
+        return Some(Body::Waits { reason: UNTRUSTED.to_owned() });
+    }
     if !known {
         if let Some(refusal) = make_room(broker, from, wish).await {
             return Some(refusal);
@@ -191,7 +198,7 @@ async fn admit(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
             false => Command::AdmitNode { node, node_uuid },
         };
         match broker.submit(command).await {
-            Ok(_) => tracing::info!("Node {node} is admitted to the cluster"),
+            Ok(_) => tracing::info!(target: "audit", host = from.address.host, "Node {node} is admitted to the cluster"),
             Err(SubmitError::Refused(MetaError::BrokerIdTaken { .. })) => tracing::warn!(
                 "node {node} is not admitted: a member with this id has another data folder; remove the \
                  old node {node} from the cluster first, or give the new one another node_id"

@@ -461,11 +461,17 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
     submit(broker, command).await?;
     let node = identity.node_id;
     tracing::info!("Successfully registered broker {node} in Raft metadata");
-    let changes = users::missing_at_start(broker);
-    if !changes.is_empty() {
-        submit(broker, Command::ChangeAccess { changes }).await?;
+    // While one attempt fails, another node may make the changes.
+    loop {
+        let changes = users::missing_at_start(broker);
+        if changes.is_empty() {
+            return Ok(());
+        }
+        match broker.submit(Command::ChangeAccess { changes }).await {
+            Ok(_) => return Ok(()),
+            Err(error) => wait_after(broker, error).await?,
+        }
     }
-    Ok(())
 }
 
 /// Opens the Kafka port on every shard, and the admin port on this one, if it is configured, and

@@ -25,6 +25,7 @@ pub mod registry;
 pub mod schema;
 pub mod service;
 pub mod stats;
+pub mod text;
 mod unserved;
 pub mod wire;
 

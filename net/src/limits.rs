@@ -75,7 +75,7 @@ pub struct Network {
     pub stats: Rc<Stats>,
     pub memory: MemoryBudget,
     /// For failed handshakes and logins.
-    pub(crate) refusal_lines: Rc<LineBudget>,
+    pub refusal_lines: Rc<LineBudget>,
     /// For requests that ACLs deny.
     pub denial_lines: Rc<LineBudget>,
     /// Passwords are hashed one at a time, because file operations need the same threads.

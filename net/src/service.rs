@@ -93,6 +93,8 @@ pub struct ConnectionContext {
     pub has_delegation_token: Cell<bool>,
     /// When the SASL session expires, if it does. No request waits for records beyond this time.
     pub session_end: Cell<Option<rt::Instant>>,
+    /// The group whose offsets the audit log last showed this client to set, and when.
+    pub audited_commit: RefCell<Option<(String, rt::Instant)>>,
     /// None until the client has authenticated.
     principal: OnceCell<String>,
     pub(crate) affinity: RefCell<Affinity>,
@@ -119,6 +121,7 @@ impl ConnectionContext {
             muted_until,
             has_delegation_token,
             session_end: Cell::new(None),
+            audited_commit: RefCell::default(),
             principal,
             affinity: RefCell::default(),
         }
@@ -137,6 +140,7 @@ impl ConnectionContext {
             local: _,
             listener: _,
             affinity: _,
+            audited_commit: _,
             software,
             muted_until,
             has_delegation_token,

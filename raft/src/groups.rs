@@ -100,6 +100,10 @@ pub const fn payload_max_bytes(body_max_bytes: u64) -> u64 {
 }
 
 impl Groups {
+    pub fn shard(&self) -> &Shard {
+        &self.inner.shard
+    }
+
     /// Creates the handle without any groups. Nothing happens before [`Groups::start`].
     pub fn new(shard: &Shard, wal: Wal, mut options: GroupsOptions) -> Groups {
         let body_max_bytes = wal.body_max_bytes();

@@ -14,7 +14,7 @@ pub mod shard;
 
 pub use shard::controller::levels::Release;
 pub use shard::controller::offline;
-pub use shard::controller::End;
+pub use shard::controller::{End, UNTRUSTED};
 pub use shard::disk_failure;
 pub use shard::healing::replacement;
 pub use shard::membership::removal;

@@ -239,6 +239,7 @@ async fn describe(mut session: Session, group: String) -> Result<(), Failure> {
             ]);
         }
     }
+    let group = net::text::line(&group);
     print(&format!(
         "group {group}\n  state        {}\n  coordinator  {node}\n  assignor     {}\n  members      \
          {}\n{table}",

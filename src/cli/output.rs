@@ -6,6 +6,8 @@
 use std::fmt;
 use std::io::Write;
 
+use net::text;
+
 /// Rows of text under column names, each column as wide as its widest cell.
 #[derive(Clone, Debug)]
 pub struct Table {
@@ -20,7 +22,7 @@ impl Table {
     /// Appends a row, of as many cells as there are columns.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.rows[0].len());
-        self.rows.push(cells.into());
+        self.rows.push(cells.map(|cell| text::line(&cell).into_owned()).into());
     }
 }
 
@@ -43,14 +45,14 @@ impl fmt::Display for Table {
     }
 }
 
-/// Prints to standard output. It is not an error if the reader has gone (`| head`).
+/// Prints to standard output, without control characters. It is not an error if the reader has gone (`| head`).
 pub fn print(text: &str) {
-    let _ = std::io::stdout().lock().write_all(text.as_bytes());
+    let _ = std::io::stdout().lock().write_all(text::lines(text).as_bytes());
 }
 
 /// `1,2,3`, or `-` for none.
 pub fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
-    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    let items: Vec<String> = items.into_iter().map(|item| or_dash(Some(item))).collect();
     match items.is_empty() {
         true => "-".into(),
         false => items.join(","),
@@ -67,9 +69,9 @@ pub fn plain(value: &serde_json::Value) -> String {
     }
 }
 
-/// The text, or `-` where there is none.
+/// The text as one line, or `-` where there is none.
 pub fn or_dash(text: Option<impl fmt::Display>) -> String {
-    text.map_or("-".into(), |text| text.to_string())
+    text.map_or("-".into(), |text| text::line(&text.to_string()).into_owned())
 }
 
 #[cfg(test)]

@@ -122,6 +122,7 @@ async fn describe(mut session: Session, id: String) -> Result<(), Failure> {
         ("open for", or_dash(is_open.then(|| format!("{age_ms} ms")))),
         ("partitions", or_dash(is_open.then(|| list(partitions)))),
     ];
+    let id = net::text::line(&id);
     print(&format!(
         "transaction {id}\n{}",
         lines.map(|(name, value)| format!("  {name:<12} {value}\n")).concat()

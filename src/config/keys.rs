@@ -30,7 +30,7 @@ pub const GOSSIP_PORT: u16 = 7946;
 pub static KEYS: &[Key] = &ALL;
 
 const PARTS: [&[Key]; 3] = [BROKER, security::KEYS, OPERATIONS];
-const ALL: [Key; PARTS[0].len() + PARTS[1].len() + PARTS[2].len()] = joined(&PARTS);
+static ALL: [Key; PARTS[0].len() + PARTS[1].len() + PARTS[2].len()] = joined(&PARTS);
 
 const fn joined<const N: usize>(parts: &[&[Key]]) -> [Key; N] {
     let (mut all, mut place, mut part, mut within) = ([parts[0][0]; N], 0, 0, 0);
@@ -104,6 +104,14 @@ const BROKER: &[Key] = &[
         Default::Unset("there is no separate port for metrics and health"),
         "A separate port for metrics and health. 0 selects a free port and prints it.",
         |config, value| config.admin_port = Some(value.number()),
+    ),
+    key(
+        Section::Node,
+        "admin_addr",
+        Kind::Address,
+        Default::Unset("that of the Kafka port"),
+        "The address of the admin port, such as 127.0.0.1 or one in a private network.",
+        |config, value| config.admin_addr = Some(value.address()),
     ),
     key(
         Section::Node,

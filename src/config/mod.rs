@@ -63,6 +63,7 @@ pub struct Config {
     pub bind_addr: IpAddr,
     /// `None`: metrics and health have no listener of their own.
     pub admin_port: Option<u16>,
+    pub admin_addr: Option<IpAddr>,
     pub http_on_kafka_port: bool,
     /// Host names that HTTP requests may use, besides those that the broker knows.
     pub http_hosts: Vec<String>,
@@ -593,6 +594,7 @@ impl Config {
             kafka_port: 0,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             admin_port: None,
+            admin_addr: None,
             http_on_kafka_port: false,
             http_hosts: Vec::new(),
             enabled: None,

@@ -3,6 +3,7 @@
 //!
 //! `crate::secrets` reads the files that the settings name.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use security::sasl::Mechanism;
@@ -35,10 +36,14 @@ pub struct Security {
     pub reauth_ms: u64,
     pub initial_user: String,
     pub initial_password_file: Option<PathBuf>,
+    pub creates_user_again: bool,
     pub acls_enabled: Option<bool>,
     pub super_users: Vec<String>,
     pub allows_without_acl: bool,
     pub admin_token_file: Option<PathBuf>,
+    pub admin_keystore: Option<PathBuf>,
+    pub admin_key: Option<PathBuf>,
+    pub trusts_network: bool,
     pub node_keystore: Option<PathBuf>,
     pub node_key: Option<PathBuf>,
     pub node_truststore: Option<PathBuf>,
@@ -142,6 +147,9 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (certificates, (has_ssl, "a listener with the protocol SSL")),
         (option("ssl_key_location"), option("ssl_keystore_location")),
         (option("raft.ssl_key_location"), option("raft.ssl_keystore_location")),
+        (option("admin_addr"), option("admin_port")),
+        (option("admin_ssl_keystore_location"), option("admin_port")),
+        (option("admin_ssl_key_location"), option("admin_ssl_keystore_location")),
         (option("initial_password_file"), sasl),
         (
             option("super_users"),
@@ -176,8 +184,17 @@ pub fn warnings(config: &Config) -> Vec<String> {
             "clients send their secrets without encryption: use SASL_SSL, or only SCRAM",
         ),
         (
-            config.has_open_raft_port(),
-            "anybody who reaches the Raft port can do everything: set raft.ssl_keystore_location",
+            config.has_open_raft_port() && !set.trusts_network,
+            "anybody who reaches the Raft port can do everything that a member can, so this node admits \
+             no new one: set raft.ssl_keystore_location, or raft.trusted_network if only nodes reach the port",
+        ),
+        (
+            config.http_on_kafka_port && (config.admin_addr.is_some() || set.admin_keystore.is_some()),
+            "the Kafka port serves all that the admin port does, without TLS: set http_on_kafka_port = false",
+        ),
+        (
+            set.creates_user_again,
+            "initial_user_again brings the first user back whenever all users are deleted: remove it after this start",
         ),
         (
             set.is_restricted() && config.has_gossip() && !config.has_gossip_key(),
@@ -217,6 +234,11 @@ impl Config {
         parts.join("; ")
     }
 
+    /// Where the admin port listens.
+    pub fn admin_ip(&self) -> IpAddr {
+        self.admin_addr.unwrap_or(self.bind_addr)
+    }
+
     fn has_open_raft_port(&self) -> bool {
         self.security.is_restricted()
             && self.cluster().is_some()
@@ -249,6 +271,7 @@ mod tests {
             ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 bootstrap=true", "Raft or admin port"),
             ("sasl_enabled_mechanisms=OAUTHBEARER", "needs sasl_oauthbearer_jwks_endpoint_url"),
             ("sasl_enabled_mechanisms=GSSAPI", "choose from PLAIN"),
+            ("admin_addr=::1", "needs admin_port"),
             ("raft.ssl_keystore_location=a", "needs raft.ssl_truststore_location"),
         ] {
             let mistake = with(settings).unwrap_err();

@@ -8,6 +8,7 @@ mod cli;
 mod clients;
 mod cluster;
 mod disks;
+mod guards;
 mod guides;
 mod hostile;
 mod hosts;

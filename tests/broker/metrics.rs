@@ -16,11 +16,12 @@ use kafka_protocol::messages::{
     GroupId, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse,
 };
 use kafka_protocol::protocol::StrBytes;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use crate::hostile::{batch, create, name, produce};
 use crate::support::http::get;
 use crate::support::wire::Wire;
-use crate::support::Broker;
+use crate::support::{Broker, PATIENCE};
 
 /// Three batches of two records in `counted`; all read once; the group `readers` has committed
 /// offset 2, and somebody asked for a topic that is not there.
@@ -33,7 +34,7 @@ fn used(arguments: &[&str]) -> (Broker, u64) {
         assert_eq!(produce(&mut wire, "counted", batch.clone()), (0, offset));
     }
     assert_eq!(fetch(&mut wire).len(), 3 * batch.len());
-    commit(&mut wire, 2);
+    commit_to(&mut wire, "readers", "counted", 2);
     let wanted = ListOffsetsPartition::default().with_timestamp(-1);
     let wanted =
         ListOffsetsTopic::default().with_name(name("absent")).with_partitions(vec![wanted]);
@@ -57,15 +58,14 @@ fn fetch(wire: &mut Wire) -> Bytes {
 }
 
 /// The coordinator may still be loading its partition.
-fn commit(wire: &mut Wire, offset: i64) {
-    let group = GroupId(StrBytes::from_static_str("readers"));
+pub fn commit_to(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
+    let group = GroupId(StrBytes::from_string(group.to_owned()));
     let find = FindCoordinatorRequest::default().with_key(group.0.clone());
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-    let topic = OffsetCommitRequestTopic::default()
-        .with_name(name("counted"))
-        .with_partitions(vec![partition]);
+    let topic =
+        OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default().with_group_id(group).with_topics(vec![topic]);
-    let deadline = std::time::Instant::now() + crate::support::PATIENCE;
+    let deadline = std::time::Instant::now() + PATIENCE;
     loop {
         let _: FindCoordinatorResponse = wire.ask(ApiKey::FindCoordinator, 2, &find);
         let answer: OffsetCommitResponse = wire.ask(ApiKey::OffsetCommit, 7, &request);
@@ -77,7 +77,22 @@ fn commit(wire: &mut Wire, offset: i64) {
     }
 }
 
-fn scrape(broker: &Broker) -> String {
+/// Writes one record in a transaction that stays open while the producer lives.
+pub fn open_transaction(broker: &Broker, id: &str, topic: &str) -> BaseProducer {
+    let producer: BaseProducer = rdkafka::ClientConfig::new()
+        .set("bootstrap.servers", broker.address())
+        .set("transactional.id", id)
+        .set("transaction.timeout.ms", "600000")
+        .create()
+        .unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<(), str>::to(topic).payload("open")).unwrap();
+    producer.flush(PATIENCE).unwrap();
+    producer
+}
+
+pub fn scrape(broker: &Broker) -> String {
     let answer = get(broker.port(), "/metrics");
     assert_eq!(answer.status, 200);
     assert!(answer.head.to_ascii_lowercase().contains("content-type: text/plain; version=0.0.4"));
@@ -85,7 +100,7 @@ fn scrape(broker: &Broker) -> String {
 }
 
 /// The value of one sample, summed over the shards where it has that label.
-fn value(text: &str, name: &str, labels: &[&str]) -> Option<f64> {
+pub fn value(text: &str, name: &str, labels: &[&str]) -> Option<f64> {
     let samples = text.lines().filter_map(|line| {
         let (sample, value) = line.rsplit_once(' ')?;
         let (found, rest) = sample.split_once('{').unwrap_or((sample, ""));

@@ -253,4 +253,22 @@ lacks shop-orders
 run "${configs[@]}" --alter --user alice --delete-config SCRAM-SHA-512
 fails "$binary" topic list -b "$sasl" --command-config alice.kcat
 
+check "the first user is created once, unless a setting asks for it again"
+run "${configs[@]}" --alter --user alice --delete-config SCRAM-SHA-256
+sed -i 's/^super_users = .*/super_users = "User:admin;User:alice"/' chronik.toml
+again() {
+    { kill -9 "${nodes[@]}" && wait "${nodes[@]}"; } 2>/dev/null
+    rm log-?
+    start
+}
+again
+for bits in 256 512; do
+    run "${configs[@]/admin.java/oauth.java}" --alter --user admin --delete-config SCRAM-SHA-$bits
+done
+again
+logs 'is created only once'
+fails "$binary" topic list -b "$sasl" --command-config admin.kcat
+CHRONIK_INITIAL_USER_AGAIN=true again
+run "$binary" topic list -b "$sasl" --command-config admin.kcat
+
 summary security || { tail -n 15 log-? && false; }

@@ -23,8 +23,10 @@ use hyper::service::service_fn;
 
 use crate::http::http_stream::HttpStream;
 use crate::limits::Network;
+use crate::listener::Listener;
 use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Service};
 use crate::stats::add;
+use crate::tls::Transport;
 
 /// Largest request head.
 const HEAD_MAX_BYTES: usize = 16 * 1024;
@@ -41,8 +43,32 @@ pub async fn serve(
     network: &Network,
     service: Rc<dyn Service>,
 ) {
-    let activity = Rc::new(Activity::default());
-    let io = HttpStream::new(stream.clone().into(), first);
+    serve_over(shard, stream.clone().into(), first, network, service).await;
+}
+
+/// The same on a port that is only for HTTP, with the TLS of its listener.
+pub async fn serve_on_listener(
+    listener: &Listener,
+    shard: &rt::Shard,
+    stream: rt::Stream,
+    network: &Network,
+    service: Rc<dyn Service>,
+) {
+    let context = listener.context(&stream, network);
+    if let Some(transport) = listener.greet(shard, stream, network, &context).await {
+        serve_over(shard, transport, Bytes::new(), network, service).await;
+    }
+}
+
+async fn serve_over(
+    shard: &rt::Shard,
+    transport: Transport,
+    first: Bytes,
+    network: &Network,
+    service: Rc<dyn Service>,
+) {
+    let (activity, stream) = (Rc::new(Activity::default()), transport.socket());
+    let io = HttpStream::new(transport.clone(), first);
     let writing = io.writing();
     let peer = stream.peer_addr();
     let answering = service_fn(|request| {
@@ -65,6 +91,8 @@ pub async fn serve(
     if activity.refused.get() || matches!(in_time, rt::Either::Left(Err(_))) {
         let writing = writing.borrow_mut().take();
         let _ = shard.timeout(REFUSAL_LINGER, deliver_refusal(stream, writing)).await;
+    } else if matches!(in_time, rt::Either::Left(_)) {
+        let _ = shard.timeout(REFUSAL_LINGER, transport.close()).await;
     }
     stream.shutdown();
 }

@@ -7,6 +7,7 @@
 
 pub mod admin;
 pub(crate) mod administration;
+pub(crate) mod audit;
 mod authorization;
 pub(crate) mod broker;
 pub mod cluster;

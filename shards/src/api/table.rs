@@ -12,17 +12,35 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
 
 use super::groups::Groups;
-use super::{cluster, configs, error_codes, groups, records, topics, transactions, Admin};
+use super::{audit, cluster, configs, error_codes, groups, records, topics, transactions, Admin};
 use crate::shard::Broker;
 
 /// Starts to handle a request. For Produce, everything before its first wait is done when this
 /// returns.
 pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
-    let key = request.api_key;
     let body = std::mem::replace(&mut request.body, RequestKind::ApiVersions(Default::default()));
     match body {
         RequestKind::Produce(body) => records::produce::handle(broker, request, body),
         RequestKind::Fetch(body) => Box::pin(records::fetch::handle(broker, request, body)),
+        body => match audit::Changes::of(&broker, &request, &body) {
+            None => answer_as_message(broker, request, body),
+            Some(changes) => {
+                let answering = answer_as_message(broker, request, body);
+                Box::pin(async move {
+                    let answer = answering.await;
+                    if let Answer::Message(response) = &answer {
+                        changes.settle(response);
+                    }
+                    answer
+                })
+            }
+        },
+    }
+}
+
+fn answer_as_message(broker: Broker, request: Request, body: RequestKind) -> LocalFuture<Answer> {
+    let key = request.api_key;
+    match body {
         RequestKind::ListOffsets(body) => {
             counted(broker.clone(), key, records::list_offsets::handle(broker, request, body))
         }

@@ -197,6 +197,8 @@ pub struct Options {
     pub kafka_port: u16,
     /// A separate port for metrics and health.
     pub admin_port: Option<u16>,
+    /// None: `bind_addr`.
+    pub admin_addr: Option<IpAddr>,
     /// Whether metrics and health are answered on the Kafka port too.
     pub http_on_kafka_port: bool,
     /// Host names that HTTP requests may use; IP addresses are always allowed.
@@ -281,6 +283,7 @@ impl Options {
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             kafka_port: 9092,
             admin_port: None,
+            admin_addr: None,
             http_on_kafka_port: true,
             http_hosts: vec!["localhost".to_owned()],
             http_hosts_apply_to_all: false,

@@ -20,8 +20,10 @@ pub struct SecurityOptions {
     pub mechanisms: Vec<Mechanism>,
     /// After this time a client must log in again.
     pub session_max: Option<Duration>,
-    /// Created at a start if the cluster has no user.
+    /// Created at a start if the cluster has never had a user.
     pub initial_user: Option<(String, Secret)>,
+    /// It is also created if all users were deleted.
+    pub creates_user_again: bool,
     /// For OAUTHBEARER.
     pub issuer: Option<Issuer>,
     /// Where the keys of the issuer are: `https://…` or `file:…`.
@@ -37,7 +39,10 @@ pub struct SecurityOptions {
     pub allows_without_acl: bool,
     /// What HTTP requests must show to change something.
     pub admin_token: Option<Secret>,
+    pub admin_tls: Option<Reloadable<Acceptor>>,
     pub node_tls: Option<Reloadable<NodeTls>>,
+    /// Only nodes can reach the Raft port.
+    pub trusts_network: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +63,11 @@ impl SecurityOptions {
         self.issuer.as_ref().map(|issuer| issuer.keys.current().count())
     }
 
+    /// Whether clients must prove more than those who use the Raft port.
+    pub fn distrusts_peers(&self) -> bool {
+        self.is_restricted() && self.node_tls.is_none() && !self.trusts_network
+    }
+
     /// Whether it matters who a client is: there are ACLs, or a listener authenticates.
     pub fn is_restricted(&self) -> bool {
         let asks = |tls: &Reloadable<Acceptor>| tls.current().asks_for_certificates;
@@ -66,6 +76,13 @@ impl SecurityOptions {
 }
 
 impl Options {
+    /// The admin port with this number, and what it demands of its clients.
+    pub(crate) fn admin_listener(&self, port: u16) -> (SocketAddr, net::listener::Listener) {
+        let (name, tls) = ("the admin port".into(), self.security.admin_tls.clone());
+        let demands = net::listener::Listener { name, tls, ..net::listener::Listener::plaintext() };
+        (SocketAddr::new(self.admin_addr.unwrap_or(self.bind_addr), port), demands)
+    }
+
     /// There is at least one.
     pub fn listeners(&self) -> Vec<ListenerOptions> {
         if !self.security.listeners.is_empty() {

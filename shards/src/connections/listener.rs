@@ -54,10 +54,10 @@ fn bind(broker: &Broker) -> io::Result<()> {
 
 /// Binds the listener for HTTP only, on this shard, and returns its port.
 pub fn open_admin(broker: &Broker, port: u16) -> io::Result<u16> {
-    let addr = SocketAddr::new(broker.options().bind_addr, port);
+    let (addr, demands) = broker.options().admin_listener(port);
     let listener = broker.shard().listen(listen_options(addr, false))?;
     let bound = listener.local_addr().port();
-    broker.shard().spawn(accept_http(broker.clone(), listener)).detach();
+    broker.shard().spawn(accept_http(broker.clone(), listener, Rc::new(demands))).detach();
     Ok(bound)
 }
 
@@ -77,7 +77,7 @@ async fn next_accepted(broker: &Broker, listener: &Listener) -> Option<AcceptedS
 }
 
 /// The connections end with this task, when the broker stops.
-async fn accept_http(broker: Broker, listener: Listener) {
+async fn accept_http(broker: Broker, listener: Listener, demands: Rc<net::listener::Listener>) {
     let mut served: VecDeque<(IpAddr, Task<()>)> = VecDeque::new();
     let mut told = RefusalLog::default();
     while let Some(accepted) = next_accepted(&broker, &listener).await {
@@ -91,12 +91,12 @@ async fn accept_http(broker: Broker, listener: Listener) {
             told.refused(peer, refusal, broker.shard().now());
         }
         let (serving, peer) = (broker.clone(), accepted.peer_addr().ip());
+        let demands = demands.clone();
         let serve = async move {
             let shard = serving.shard();
             let stream = shard.adopt(accepted);
             let service = Rc::new(Service::new(serving.clone()));
-            let first = bytes::Bytes::new();
-            net::http::serve(shard, &stream, first, serving.network(), service).await;
+            net::http::serve_on_listener(&demands, shard, stream, serving.network(), service).await;
         };
         served.push_back((peer, broker.shard().spawn(serve)));
     }

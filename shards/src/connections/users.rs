@@ -36,21 +36,27 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
     if !security.listeners.iter().any(|listener| listener.has_sasl) {
         return changes;
     }
-    if image.access().decoy_key.is_none() {
-        changes.push(Change::SetDecoyKey(shard.entropy()));
-    }
+    let (has_users, has_had_users) =
+        (!image.access().users.is_empty(), image.access().decoy_key.is_some());
     match &security.initial_user {
-        _ if !image.access().users.is_empty() => {}
-        Some((user, password)) => {
+        _ if has_users => {}
+        Some((user, password)) if !has_had_users || security.creates_user_again => {
             let credentials = first_hashes(&security.mechanisms)
                 .map(|hash| Credential::of_password(hash, password, shard.entropy()));
             tracing::info!(target: "audit", "the cluster has no users, so {user:?} is created");
             changes.push(Change::AddFirstUser(user.clone(), credentials.collect()));
         }
+        Some((user, _)) => tracing::warn!(
+            "no user has a password, and {user:?} is created only once: remove initial_password_file, \
+             or set initial_user_again for one start"
+        ),
         None if security.issuer.is_some() => {}
         None => {
             tracing::warn!("no user has a password yet: set initial_password_file to create one")
         }
+    }
+    if !has_had_users && (has_users || !changes.is_empty()) {
+        changes.push(Change::SetDecoyKey(shard.entropy()));
     }
     changes
 }

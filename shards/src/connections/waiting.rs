@@ -56,10 +56,23 @@ impl WaitingRoom {
         let Some(port) = kafka.or(options.admin_port).filter(|port| *port > 0) else {
             return Ok(None);
         };
-        let addr = SocketAddr::new(options.bind_addr, port);
+        let (addr, admin) = match (kafka, options.admin_listener(port)) {
+            (Some(_), _) => (SocketAddr::new(options.bind_addr, port), None),
+            (None, (addr, demands)) => (addr, Some(demands)),
+        };
         let reuse_port = kafka.is_some();
         let listener = shard.listen(ListenOptions { reuse_port, ..ListenOptions::new(addr) })?;
-        let answers = Answers { options: options.clone(), reason, orders };
+        // Nobody has logged in here, and no Kafka request is served.
+        let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
+        let network = net::Network::new(limits, 1 << 20);
+        let answers = Answers {
+            shard: shard.clone(),
+            network,
+            admin,
+            options: options.clone(),
+            reason,
+            orders,
+        };
         let closing = Notify::new();
         let accepting = accept(shard.clone(), listener, Rc::new(answers));
         let (closed, closing) = (closing.clone(), closing);
@@ -77,9 +90,6 @@ impl WaitingRoom {
 }
 
 async fn accept(shard: Shard, listener: Listener, answers: Rc<Answers>) {
-    // Nobody has logged in here, and no Kafka request is served.
-    let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
-    let network = net::Network::new(limits, 1 << 20);
     let mut served: VecDeque<Task<()>> = VecDeque::new();
     loop {
         let Ok(accepted) = listener.accept().await else {
@@ -90,14 +100,27 @@ async fn accept(shard: Shard, listener: Listener, answers: Rc<Answers>) {
         if served.len() >= CONNECTIONS_MAX {
             served.pop_front();
         }
-        let stream = shard.adopt(accepted);
-        let serving =
-            net::serve_connection(shard.clone(), stream, network.clone(), answers.clone());
-        served.push_back(shard.spawn(serving));
+        served.push_back(shard.spawn(serve(shard.adopt(accepted), answers.clone())));
+    }
+}
+
+async fn serve(stream: rt::Stream, answers: Rc<Answers>) {
+    let Answers { shard, network, admin, .. } = &*answers;
+    match admin {
+        Some(admin) => {
+            net::http::serve_on_listener(admin, shard, stream, network, answers.clone()).await
+        }
+        None => {
+            net::serve_connection(shard.clone(), stream, network.clone(), answers.clone()).await
+        }
     }
 }
 
 struct Answers {
+    shard: Shard,
+    network: net::Network,
+    /// None on the Kafka port.
+    admin: Option<net::listener::Listener>,
     options: Options,
     reason: Reason,
     orders: Rc<dyn Orders>,
@@ -130,13 +153,15 @@ impl net::Service for Answers {
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         let refusal =
             http::refusal(&request, http::Hosts::of(&self.options), &self.options.security);
-        match Order::parse(&request).filter(|_| refusal.is_none()) {
+        let entry = http::audited(&self.shard, &self.network, &request, refusal.as_ref());
+        let answering: LocalFuture<_> = match Order::parse(&request).filter(|_| refusal.is_none()) {
             None => Box::pin(std::future::ready(self.answer(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),
             Some(Ok(order)) => {
                 let orders = self.orders.clone();
                 Box::pin(async move { orders::answer(order.carry_out(orders).await) })
             }
-        }
+        };
+        Box::pin(async move { http::settled(entry, answering.await) })
     }
 }

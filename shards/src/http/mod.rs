@@ -32,7 +32,7 @@ use std::net::IpAddr;
 use metadata::NodeId;
 use net::{HttpAnswer, HttpRequest};
 
-use crate::api::Admin;
+use crate::api::{audit, Admin};
 use crate::config::{Options, SecurityOptions};
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::replicas::synced::lagging;
@@ -60,9 +60,57 @@ const FAULTS_SHOWN_MAX: usize = 100;
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
     let options = broker.options();
-    if let Some(refusal) = refusal(&request, Hosts::of(options), &options.security) {
-        return refusal;
+    let refusal = refusal(&request, Hosts::of(options), &options.security);
+    let entry = audited(broker.shard(), broker.network(), &request, refusal.as_ref());
+    match refusal {
+        Some(refusal) => refusal,
+        None => settled(entry, route(broker, request).await),
     }
+}
+
+/// Logs a refused change, within a rate, or begins the entry of an allowed one.
+pub(super) fn audited(
+    shard: &rt::Shard,
+    network: &net::Network,
+    request: &HttpRequest,
+    refusal: Option<&HttpAnswer>,
+) -> Option<audit::Entry> {
+    let HttpRequest { method, path, query, peer, token, body, .. } = request;
+    if ["GET", "HEAD"].contains(&method.as_str()) {
+        return None;
+    }
+    let what = format!(
+        "HTTP {method:.20} {path:.200}?{query:.500} {:.200}",
+        String::from_utf8_lossy(body)
+    );
+    let what = what.trim_end_matches([' ', '?']);
+    let Some(refusal) = refusal else {
+        let principal = if token.is_some() { "admin token" } else { "anonymous" };
+        return Some(audit::Entry::new(*peer, principal, format!("{what:?}")));
+    };
+    network.stats.denials.update(|count| count + 1);
+    if network.refusal_lines.allows(shard.now()) {
+        let reason = match refusal.status {
+            401 if token.is_some() => "the admin token is wrong".into(),
+            401 => "it has no admin token".into(),
+            _ => String::from_utf8_lossy(&refusal.body),
+        };
+        tracing::warn!(target: "audit", %peer, "{what:?} is refused: {:.300}", reason.trim_end());
+    }
+    None
+}
+
+/// Ends the entry of a change. A request that was not understood has changed nothing.
+pub(super) fn settled(entry: Option<audit::Entry>, answer: HttpAnswer) -> HttpAnswer {
+    match entry {
+        Some(entry) if [400, 404, 405].contains(&answer.status) => entry.discard(),
+        Some(entry) if answer.status < 300 => entry.confirm(),
+        unconfirmed => drop(unconfirmed),
+    }
+    answer
+}
+
+async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
     match Order::parse(&request) {
         Some(Ok(order)) => return carry_out(&broker, order).await,
         Some(Err(mistake)) => return mistake,

@@ -43,6 +43,7 @@ impl Node {
         let security = &broker.options().security;
         let for_clients =
             security.listeners.iter().filter_map(|it| Some(it.tls.as_ref()?.current()));
+        let for_clients = for_clients.chain(security.admin_tls.iter().map(|it| it.current()));
         let acceptors = for_clients.chain(security.node_tls.iter().map(|it| it.current().acceptor));
         Node {
             members,

@@ -143,7 +143,9 @@ impl Labels {
             if !text.is_empty() {
                 text.push(',');
             }
-            let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+            // The format has no escapes for other control characters, so their escapes are part of the value.
+            let value = net::text::lines(value).replace('\\', r"\\");
+            let value = value.replace('"', "\\\"").replace('\n', r"\n");
             let _ = write!(text, "{name}=\"{value}\"");
         }
         Labels(text.into())

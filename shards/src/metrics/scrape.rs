@@ -66,11 +66,12 @@ async fn one_shard(broker: &Broker) -> Gathered {
         damaged(&mut samples, &fault.topic, fault.partition, true);
     }
     let mut ends = Ends::new();
-    let mut topics = BTreeMap::new();
+    let (mut topics, mut oldest) = (BTreeMap::new(), None);
     for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
         for partition in some {
             let partition = partition.borrow();
             one_partition(broker, &mut samples, &partition);
+            oldest = oldest.max(partition.oldest_transaction_age());
             *topics.entry(partition.identity().topic.clone()).or_default() += traffic(&partition);
             let identity = partition.identity();
             let ends = ends.entry(identity.topic.clone()).or_default();
@@ -78,6 +79,9 @@ async fn one_shard(broker: &Broker) -> Gathered {
         }
         broker.shard().yield_now().await;
     }
+    let help = "For how long the oldest transaction in the shard's partitions has been open; 0 without one.";
+    let age = oldest.unwrap_or_default().as_secs_f64();
+    samples.gauge("chronik_oldest_transaction_age_seconds", help, &shard_labels(broker), age);
     topics.iter().for_each(|(topic, traffic)| one_topic(&mut samples, topic, traffic));
     let (committed, committed_in_all) =
         broker.coordinators().committed(broker.options().consumer_lag_series_max);
@@ -159,6 +163,10 @@ fn one_partition(broker: &Broker, samples: &mut Samples, partition: &Partition) 
     gauge("chronik_partition_high_watermark", help, partition.high_watermark() as f64);
     let help = "Bytes of the partition's batches.";
     gauge("chronik_partition_size_bytes", help, partition.log().size_bytes() as f64);
+    if let Some(age) = partition.oldest_transaction_age() {
+        let help = "For how long the partition's oldest transaction has been open, if it has one.";
+        gauge("chronik_partition_transaction_age_seconds", help, age.as_secs_f64());
+    }
     damaged(samples, &identity.topic, identity.partition, partition.unreadable().is_some());
 }
 

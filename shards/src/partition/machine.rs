@@ -92,6 +92,7 @@ impl Machine for Partition {
         self.next_offset = self.next_offset.max(self.log.log_end().0);
         self.committed_index = last;
         self.producers.committed(last);
+        self.note_open_transactions();
         if let Some(successors) = &self.successors {
             successors.discard_up_to(last);
         }

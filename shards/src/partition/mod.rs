@@ -24,6 +24,7 @@ pub mod log_staging;
 mod machine;
 pub mod producers;
 mod traffic;
+mod transaction_ages;
 mod transactions;
 mod unreadable;
 pub(crate) mod validation;
@@ -53,6 +54,7 @@ use expiry::LeaderClock;
 use log_archive::{LogArchive, Replicas, Successors};
 use log_staging::LogStaging;
 use producers::ProducerStates;
+use transaction_ages::OpenSince;
 use transactions::Admissions;
 use unreadable::Unreadable;
 use waiters::Waiters;
@@ -90,6 +92,7 @@ pub struct Partition {
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
+    open_since: OpenSince,
     /// Known once the group runs.
     successors: Option<Successors>,
     /// The clock of the last term in which this replica was the leader.
@@ -152,6 +155,7 @@ impl Partition {
             committed_index: log.last_entry().0,
             producers,
             admissions: Admissions::default(),
+            open_since: OpenSince::default(),
             successors: None,
             clock: None,
             leadership: Leadership::Follower { term: Term(0) },
@@ -177,6 +181,7 @@ impl Partition {
     }
 
     fn use_log(&mut self, successors: Successors) {
+        self.note_open_transactions();
         let (log, group) = (self.log.clone(), self.identity.owner.group);
         self.configure(self.config.clone());
         log.resume();

@@ -8,7 +8,7 @@
 //! notice 3  hangs     a shard of the sender does not run: groups that rest must see for themselves who leads
 //! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
 //! call 1    propose   a metadata command; the answer comes when the leader's shards serve the outcome
-//!                     answer: 0, index u64, term u64 | 1 not the leader | 2 too large | 3, text
+//!                     answer: 0, index u64, term u64 | 1 not the leader | 2 too large | 3, text | 4 not trusted, text
 //! call 2    decided   how far the log of `__meta` is decided, with the consent of a majority
 //!                     answer: index u64; none if this node does not lead `__meta`
 //! call 3, 4     for leaders that are to move (`leader_moves.rs`)

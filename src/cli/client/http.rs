@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use rt::Shard;
+use security::tls::{explain, Authorities, Transport, Trust};
 
 use super::connect::{host_and_port, CONNECT_LIMIT};
 use crate::failure::{Exit, Failure};
@@ -19,14 +20,23 @@ pub struct Answer {
     pub body: String,
 }
 
-/// Sends a request without a body.
+/// Sends a request without a body. With `tls_name`, the authorities of this machine must vouch for that name.
 pub async fn request(
     shard: &Shard,
     address: SocketAddr,
+    tls_name: Option<&str>,
     method: &str,
     path: &str,
 ) -> std::io::Result<Answer> {
-    let stream = shard.connect(address).await?;
+    let socket = shard.connect(address).await?;
+    let stream = match tls_name {
+        Some(name) => {
+            let trust = Trust::of_brokers(&Authorities::of_machine()?, None)?;
+            let connected = Transport::connect(socket, name, &trust).await;
+            connected.map_err(|error| std::io::Error::other(explain(&error)))?
+        }
+        None => socket.into(),
+    };
     let file =
         std::env::var_os("CHRONIK_ADMIN_TOKEN_FILE").filter(|it| method != "GET" && !it.is_empty());
     let token = file
@@ -58,7 +68,10 @@ pub async fn of_any(
 ) -> Result<Answer, Failure> {
     let mut tried = Failure::new(Exit::Failed, "no broker has answered");
     for place in bootstrap.split(',').map(str::trim).filter(|place| !place.is_empty()) {
-        let (host, port) = host_and_port(place)?;
+        let secure = place.strip_prefix("https://");
+        let bare = secure.or(place.strip_prefix("http://")).unwrap_or(place);
+        let (host, port) = host_and_port(bare.trim_end_matches('/'))?;
+        let tls_name = secure.map(|_| host.as_str());
         let addresses = match shard.resolve(&host, port).await {
             Ok(addresses) => addresses,
             Err(error) => {
@@ -80,7 +93,7 @@ pub async fn of_any(
             }
             // From here on the request may take effect, so no other broker is asked.
             let limit = if method == "GET" { CONNECT_LIMIT } else { ANSWER_LIMIT };
-            let asked = shard.timeout(limit, request(shard, address, method, path)).await;
+            let asked = shard.timeout(limit, request(shard, address, tls_name, method, path)).await;
             let reason = match asked {
                 Ok(Ok(answer)) if method != "GET" && answer.body.starts_with(WAITS) => {
                     tried = tried.detail(format!("{place}: {}", answer.body.trim_end()));
@@ -92,7 +105,8 @@ pub async fn of_any(
             };
             return Err(Failure::new(Exit::Failed, format!("broker {place}: {reason}")).hint(
                 "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or \
-                 SASL, name the admin port with --bootstrap-server",
+                 SASL, name the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, \
+                 and name its authority in SSL_CERT_FILE",
             ));
         }
     }

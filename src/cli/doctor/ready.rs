@@ -49,27 +49,31 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Where the broker with this configuration answers HTTP, if it does so on a known port.
+/// Where the broker with this configuration answers HTTP, if it does so on a known port and without TLS.
 pub fn http_address(config: &Config) -> Option<SocketAddr> {
-    let ports = [config.admin_port, config.http_on_kafka_port.then_some(config.kafka_port)];
-    ports.into_iter().flatten().find(|port| *port > 0).map(|port| local(config, port))
+    let admin = config.admin_port.filter(|_| config.security.admin_keystore.is_none());
+    let admin = admin.map(|port| local(config.admin_ip(), port));
+    let kafka = config.http_on_kafka_port.then(|| local(config.bind_addr, config.kafka_port));
+    admin.into_iter().chain(kafka).find(|address| address.port() > 0)
 }
 
 /// `GET /health/ready`.
 pub fn ask(address: SocketAddr) -> Result<Answer, Failure> {
     on_shard(move |shard| async move {
-        let request = http::request(&shard, address, "GET", "/health/ready");
+        let request = http::request(&shard, address, None, "GET", "/health/ready");
         answered(address, shard.timeout(ANSWER_LIMIT, request).await)
     })
 }
 
 /// With TLS or SASL and no admin port, an open Kafka port is all that can be seen without a login.
 fn connect(config: &Config) -> Result<(), Failure> {
-    let address = local(config, config.kafka_port);
+    let address = local(config.bind_addr, config.kafka_port);
     on_shard(move |shard| async move {
         answered(address, shard.timeout(ANSWER_LIMIT, shard.connect(address)).await).map(drop)
     })?;
-    print(&format!("{address} accepts connections; set admin_port to check more than that\n"));
+    print(&format!(
+        "{address} accepts connections; set admin_port, without TLS, to check more than that\n"
+    ));
     Ok(())
 }
 
@@ -85,8 +89,8 @@ fn answered<T>(
     Err(Failure::new(Exit::Failed, reason))
 }
 
-fn local(config: &Config, port: u16) -> SocketAddr {
-    match config.bind_addr {
+fn local(bound: IpAddr, port: u16) -> SocketAddr {
+    match bound {
         ip if ip.is_unspecified() => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port),
         ip => SocketAddr::new(ip, port),
     }

@@ -96,7 +96,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let raft_claim = raft_port.map(claim).transpose()?;
     if let Some(port) = config.admin_port {
         // Only one shard listens there. A start that would fail must not migrate the folder first.
-        drop(PortClaim::new(config.bind_addr, port, Use::Admin)?);
+        drop(PortClaim::new(config.admin_ip(), port, Use::Admin)?);
     }
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
@@ -142,6 +142,9 @@ fn screen(
         counts_records: config.counts_records(),
         listeners: bound_listeners(config, &options.security.listeners),
         access: config.access(),
+        admin_ip: config.admin_ip(),
+        has_admin_tls: options.security.admin_tls.is_some(),
+        is_restricted: options.security.is_restricted(),
         relaxed: options.acknowledge == Acknowledge::Relaxed,
     }
 }
@@ -426,6 +429,7 @@ fn broker_options(
         bind_addr: bound.ip(),
         kafka_port: bound.port(),
         admin_port: config.admin_port,
+        admin_addr: config.admin_addr,
         http_on_kafka_port: config.http_on_kafka_port,
         http_hosts: http_hosts(config),
         http_hosts_apply_to_all: !config.http_hosts.is_empty(),

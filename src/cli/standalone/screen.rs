@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 use std::io::Write as _;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use bootstrap::Ready;
@@ -39,6 +39,10 @@ pub struct Screen {
     pub listeners: String,
     /// Who can do what.
     pub access: String,
+    pub admin_ip: IpAddr,
+    pub has_admin_tls: bool,
+    /// Kafka clients must log in, or have ACLs.
+    pub is_restricted: bool,
 }
 
 impl Screen {
@@ -116,18 +120,24 @@ impl Screen {
 
     fn metrics(&self, ready: &Ready) -> String {
         let kafka = self.http_on_kafka_port.then_some(self.bind.port());
-        match ready.admin_port.or(kafka) {
-            Some(port) => format!("http://{}/metrics", self.local(port)),
+        let admin = ready.admin_port.map(|port| (self.admin_ip, port, self.has_admin_tls));
+        match admin.or(kafka.map(|port| (self.bind.ip(), port, false))) {
+            Some((ip, port, has_tls)) => {
+                let scheme = if has_tls { "https" } else { "http" };
+                let open = " (anybody may read it and the status, which name topics and groups)";
+                let open = if self.is_restricted { open } else { "" };
+                format!("{scheme}://{}/metrics{open}", local(ip, port))
+            }
             None if !self.listeners.is_empty() => "off: set admin_port".into(),
             None => "off: http_on_kafka_port is false and admin_port is not set".into(),
         }
     }
+}
 
-    /// Where this machine itself reaches a port.
-    fn local(&self, port: u16) -> String {
-        match self.bind.ip().is_unspecified() {
-            true => format!("localhost:{port}"),
-            false => SocketAddr::new(self.bind.ip(), port).to_string(),
-        }
+/// Where this machine itself reaches a port.
+fn local(ip: IpAddr, port: u16) -> String {
+    match ip.is_unspecified() {
+        true => format!("localhost:{port}"),
+        false => SocketAddr::new(ip, port).to_string(),
     }
 }

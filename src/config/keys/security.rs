@@ -207,6 +207,15 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         Section::Security,
+        "initial_user_again",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether a start creates the first user although the cluster has had users before. Set it for \
+         one start if all users were deleted.",
+        |config, value| config.security.creates_user_again = value.flag(),
+    ),
+    key(
+        Section::Security,
         "acls_enabled",
         Kind::Bool,
         Default::Unset("true if a listener authenticates its clients"),
@@ -232,6 +241,22 @@ pub const KEYS: &[Key] = &[
         "Whether everybody may use topics, groups and transactional ids that have no ACL. \
          Unlike in Kafka, this never applies to the cluster.",
         |config, value| config.security.allows_without_acl = value.flag(),
+    ),
+    key(
+        Section::Security,
+        "admin_ssl_keystore_location",
+        Kind::Path,
+        Default::Unset("the admin port has no TLS"),
+        "As ssl_keystore_location, for the admin port. It then serves only HTTPS.",
+        |config, value| config.security.admin_keystore = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
+        "admin_ssl_key_location",
+        Kind::Path,
+        Default::Unset("the key is in the keystore"),
+        "As ssl_key_location, for admin_ssl_keystore_location.",
+        |config, value| config.security.admin_key = Some(value.text().into()),
     ),
     key(
         Section::Security,
@@ -266,6 +291,16 @@ pub const KEYS: &[Key] = &[
         Default::Unset("the key is in the keystore"),
         "As ssl_key_location, for raft.ssl_keystore_location.",
         |config, value| config.security.node_key = Some(value.text().into()),
+    ),
+    key(
+        Section::Security,
+        "raft.trusted_network",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether only nodes can reach the Raft port. Without this or raft.ssl_keystore_location, a \
+         node whose clients must authenticate admits no new member, and takes no change of users or \
+         ACLs from other nodes.",
+        |config, value| config.security.trusts_network = value.flag(),
     ),
     key(
         Section::Security,

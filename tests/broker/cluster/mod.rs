@@ -6,7 +6,7 @@
 
 mod disk;
 mod groups;
-mod growing;
+pub mod growing;
 mod links;
 mod nodes;
 mod operator;

@@ -122,7 +122,8 @@ fn metrics_are_current() {
          alerts and dashboards. A node with certificates also has the gauge\n\
          `chronik_certificate_expiry_time_seconds`: when the first of them expires, in seconds \
          since 1970. With OAUTHBEARER it has `chronik_oauth_keys`: how many keys of the issuer it \
-         knows. {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
+         knows. A partition with an open transaction has `chronik_partition_transaction_age_seconds`. \
+         {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
     );
     for line in read("tests/golden/metrics.txt").lines() {
         let fields: Vec<&str> = line.splitn(4, ' ').collect();

@@ -23,7 +23,7 @@ pub struct Access {
     /// Delegation tokens, by id.
     pub tokens: BTreeMap<String, Arc<Token>>,
     pub quotas: BTreeMap<(QuotaEntity, Rate), Limit>,
-    /// See [`security::sasl::Users::decoy_key`].
+    /// See [`security::sasl::Users::decoy_key`]. It comes with the first user, so it also says that there was one.
     pub decoy_key: Option<[u8; 16]>,
 }
 

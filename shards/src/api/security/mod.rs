@@ -13,6 +13,7 @@ use metadata::{Command, Image};
 use net::{ConnectionContext, RequestKind, ResponseKind, StrBytes};
 
 use super::admin::{Admin, SUBMIT_TIMEOUT};
+use super::audit;
 use super::errors::Refusal;
 
 /// Handles a request for users, ACLs or quotas; none if it is another one.
@@ -48,15 +49,18 @@ type Planned = Result<Vec<Change>, Refusal>;
 
 /// Carries out all valid items with one command. If that fails, they become its refusal.
 async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut [Planned]) {
-    let changes: Vec<_> = items.iter().flatten().flatten().cloned().collect();
+    let mut changes: Vec<_> = items.iter().flatten().flatten().cloned().collect();
     if changes.is_empty() {
         return;
     }
-    let outcome = admin.submit(Command::ChangeAccess { changes }, SUBMIT_TIMEOUT).await;
-    let (principal, confirmed) = (context.principal(), outcome.is_ok());
-    for change in items.iter().flatten().flatten() {
-        tracing::info!(target: "audit", peer = %context.peer, principal, confirmed, "{change:?}");
+    let entries =
+        Vec::from_iter(changes.iter().map(|it| audit::Entry::of(context, format!("{it:?}"))));
+    let adds_user = changes.iter().any(|change| matches!(change, Change::SetCredential(..)));
+    if adds_user && admin.image().access().decoy_key.is_none() {
+        changes.push(Change::SetDecoyKey(admin.entropy()));
     }
+    let outcome = admin.submit(Command::ChangeAccess { changes }, SUBMIT_TIMEOUT).await;
+    entries.into_iter().filter(|_| outcome.is_ok()).for_each(audit::Entry::confirm);
     if let Err(error) = outcome {
         items
             .iter_mut()

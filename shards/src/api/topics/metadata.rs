@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::create_topics;
 use crate::api::admin::Admin;
+use crate::api::audit;
 use crate::api::names::{broker_id, broker_ids, check_topic_name, text, topic_name, METADATA_LOG};
 use crate::config::BrokerConfig;
 
@@ -37,7 +38,7 @@ pub async fn handle<A: Admin>(
     if names_by_id_too_early(version, &request) {
         return refused_whole(&request);
     }
-    let refused = create_missing(admin, version, &request).await;
+    let refused = create_missing(admin, context, version, &request).await;
     let image = admin.image();
     let builder =
         Builder { admin, image: &image, version, request: &request, listener: &context.listener };
@@ -92,7 +93,12 @@ pub(in crate::api) fn controller<A: Admin>(admin: &A) -> BrokerId {
 type Refused = BTreeMap<String, ErrorCode>;
 
 /// Creates the topics that the client asked for by name, if it and the operator allow that.
-async fn create_missing<A: Admin>(admin: &A, version: i16, request: &MetadataRequest) -> Refused {
+async fn create_missing<A: Admin>(
+    admin: &A,
+    context: &ConnectionContext,
+    version: i16,
+    request: &MetadataRequest,
+) -> Refused {
     let image = admin.image();
     let allowed = version < 4 || request.allow_auto_topic_creation;
     if !allowed || !BrokerConfig::resolve(admin.settings(), &image).auto_create_topics {
@@ -112,7 +118,12 @@ async fn create_missing<A: Admin>(admin: &A, version: i16, request: &MetadataReq
     if missing.is_empty() {
         return Refused::new();
     }
+    let entry = |name| audit::Entry::of(context, format!("Metadata creates {name:?}"));
+    let entries = Vec::from_iter(missing.iter().map(entry));
     let results = create_topics::ensure(admin, &missing).await;
+    for (entry, result) in entries.into_iter().zip(&results) {
+        entry.settle(result.as_ref().map_or_else(|(code, _)| code.code(), |()| 0));
+    }
     let failed = missing.into_iter().zip(results).filter_map(|(name, result)| match result {
         Ok(()) => None,
         // Clients ask again for as long as they may wait, and meanwhile more nodes may join. The exact code would

@@ -3,7 +3,7 @@
 //! A transaction ends for readers when its marker is committed. An aborted one stays in memory, with
 //! 32 bytes, until retention or compaction has removed its records from this replica. Pure.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use log::repair::Uncommitted;
 use log::{AbortedTransaction, Transactions};
@@ -60,6 +60,11 @@ impl ProducerStates {
     /// The first offset of the oldest transaction without a committed marker.
     pub fn first_open_offset(&self) -> Option<i64> {
         self.open.first().copied()
+    }
+
+    /// The first offsets of all such transactions.
+    pub fn open_offsets(&self) -> &BTreeSet<i64> {
+        &self.open
     }
 
     /// The aborted transactions that end at or after `from` and begin before `end`, by first offset.

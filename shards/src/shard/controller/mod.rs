@@ -18,6 +18,8 @@ pub(crate) mod quorum;
 mod snapshots;
 pub(crate) mod submission;
 
+pub use submission::UNTRUSTED;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;

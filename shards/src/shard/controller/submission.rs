@@ -4,12 +4,15 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use metadata::{Command, NodeId, Outcome, SubmitError, META_GROUP};
+use metadata::access::Change;
+use metadata::{Command, NodeId, Outcome, StandByStep, SubmitError, META_GROUP};
 use raft::driver::ProposeError;
 use replication::{CallError, Place};
+use rt::Instant;
 use wal::{FieldError, Fields, Index, Term};
 
 use super::{levels, Placed};
+use crate::shard::leaders::leader_moves::LeaderMove;
 use crate::shard::{Broker, META_SHARD};
 
 /// The kind of the call to the leader. `node_requests.rs` lists its bytes.
@@ -22,11 +25,18 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// For how long the leader is given to carry the command out.
 const LEADER_PATIENCE: Duration = Duration::from_secs(30);
 
+/// Why a node with an open Raft port refuses what would give a stranger rights.
+pub const UNTRUSTED: &str =
+    "clients of this cluster must authenticate, and nodes do not: set raft.ssl_keystore_location on \
+     all nodes, or raft.trusted_network = true on the members if only nodes can reach the Raft port";
+
 /// Why the leader of `__meta` did not take a command.
 #[derive(Debug)]
 pub(crate) enum Unplaced {
     /// Nothing was appended: try again, perhaps elsewhere.
     NotLeader,
+    /// Nothing was appended: the leader takes such a command only from a node that has authenticated.
+    Untrusted,
     /// What became of it is not known, or it can never be taken.
     Failed(SubmitError),
 }
@@ -48,6 +58,7 @@ pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, S
                 Ok(placed) => return controller.outcome(placed).await,
                 Err(Unplaced::Failed(error)) => return Err(error),
                 Err(Unplaced::NotLeader) => {}
+                Err(Unplaced::Untrusted) => take_the_lead(broker, until).await?,
             }
         }
         if shard.now() >= until {
@@ -59,10 +70,38 @@ pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, S
     }
 }
 
+/// A node that has authorized its client needs no trust of others if it leads `__meta` itself.
+async fn take_the_lead(broker: &Broker, until: Instant) -> Result<(), SubmitError> {
+    let left = until.saturating_since(broker.shard().now());
+    if broker.options().security.is_restricted() {
+        let here = LeaderMove { group: META_GROUP, to: broker.node_id(), is_kept: false };
+        let has_moved = broker.move_leaders(&[here], left).await.iter().all(Result::is_ok);
+        if has_moved || broker.shard().now() + PAUSE < until {
+            return Ok(());
+        }
+    }
+    Err(SubmitError::Unavailable(format!(
+        "ask the node that leads the metadata, because {UNTRUSTED}"
+    )))
+}
+
+/// Whether the command can give somebody rights, or take them away.
+fn needs_trust(command: &Command) -> bool {
+    let is_harmless = |it: &Change| matches!(it, Change::SetQuota(..) | Change::SetDecoyKey(_));
+    match command {
+        Command::ChangeAccess { changes } => !changes.iter().all(is_harmless),
+        Command::AdmitNode { .. } | Command::StandBy { step: StandByStep::Admit, .. } => true,
+        _ => false,
+    }
+}
+
 /// Proposes a command of another node, and waits until this node serves the outcome.
 pub(crate) async fn propose_here(broker: &Broker, command: Bytes) -> Result<Placed, Unplaced> {
     let controller = broker.controller();
     let checked = levels::check(broker, &command).await.map_err(Unplaced::Failed)?;
+    if broker.options().security.distrusts_peers() && needs_trust(&checked) {
+        return Err(Unplaced::Untrusted);
+    }
     if let Command::UnregisterBroker { node } | Command::ReplaceNode { node, .. } = checked {
         // The node that was asked may have lost only its own connection to that one.
         if broker.nodes().is_alive(node) {
@@ -113,14 +152,17 @@ pub(crate) fn encode_placed(placed: Result<Placed, Unplaced>) -> Bytes {
         }
         Err(Unplaced::NotLeader) => out.put_u8(1),
         Err(Unplaced::Failed(SubmitError::TooLarge)) => out.put_u8(2),
-        Err(Unplaced::Failed(error)) => {
-            let text = error.to_string();
-            out.put_u8(3);
-            out.put_u32_le(text.len() as u32);
-            out.put_slice(text.as_bytes());
-        }
+        Err(Unplaced::Failed(error)) => put_text(&mut out, 3, &error.to_string()),
+        // Older releases show the text.
+        Err(Unplaced::Untrusted) => put_text(&mut out, 4, UNTRUSTED),
     }
     out.freeze()
+}
+
+fn put_text(out: &mut BytesMut, kind: u8, text: &str) {
+    out.put_u8(kind);
+    out.put_u32_le(text.len() as u32);
+    out.put_slice(text.as_bytes());
 }
 
 fn decode_placed(bytes: &[u8]) -> Result<Result<Placed, Unplaced>, FieldError> {
@@ -129,6 +171,7 @@ fn decode_placed(bytes: &[u8]) -> Result<Result<Placed, Unplaced>, FieldError> {
         0 => Ok(Placed { index: Index(fields.u64()?), term: Term(fields.u64()?) }),
         1 => Err(Unplaced::NotLeader),
         2 => Err(Unplaced::Failed(SubmitError::TooLarge)),
+        4 => Err(Unplaced::Untrusted),
         _ => Err(Unplaced::Failed(SubmitError::Unavailable(fields.string()?))),
     })
 }

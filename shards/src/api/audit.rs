@@ -1,0 +1,378 @@
+//! Writes who has changed what into the log target `audit`.
+//!
+//! An entry is begun before its change, and written when it is dropped. So a client cannot avoid it by closing its
+//! connection. It says `confirmed=false` if the change may or may not have been made; a refused change has no entry.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use net::{ConnectionContext, ErrorCode, Request, StrBytes};
+
+use crate::shard::Broker;
+
+/// Longer texts are cut.
+const TEXT_MAX_CHARS: usize = 2_000;
+/// Consumers without a group membership commit as tools do. One entry covers a connection and a group for this long.
+const COMMITS_COVERED: Duration = Duration::from_secs(60);
+/// In place of a partition, or of the type of a resource.
+const WHOLE: i32 = -1;
+
+pub(crate) struct Entry {
+    peer: SocketAddr,
+    principal: String,
+    /// None: nothing has changed.
+    text: Option<String>,
+    confirmed: bool,
+}
+
+impl Entry {
+    pub fn new(peer: SocketAddr, principal: &str, text: String) -> Entry {
+        Entry { peer, principal: principal.to_owned(), text: Some(text), confirmed: false }
+    }
+
+    pub fn of(context: &ConnectionContext, text: String) -> Entry {
+        Entry::new(context.peer, context.principal(), text)
+    }
+
+    pub fn confirm(mut self) {
+        self.confirmed = true;
+    }
+
+    pub fn discard(mut self) {
+        self.text = None;
+    }
+
+    /// Ends the entry as the code of the answer says.
+    pub fn settle(self, code: i16) {
+        match code {
+            0 => self.confirm(),
+            _ if is_uncertain(code) => {}
+            _ => self.discard(),
+        }
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        let Entry { peer, principal, text, confirmed } = &*self;
+        if let Some(text) = text {
+            tracing::info!(target: "audit", %peer, principal, confirmed, "{text:.TEXT_MAX_CHARS$}");
+        }
+    }
+}
+
+/// After these codes the change may have been made all the same.
+fn is_uncertain(code: i16) -> bool {
+    use ErrorCode as E;
+    [E::RequestTimedOut, E::UnknownServerError, E::NotController, E::CoordinatorNotAvailable]
+        .iter()
+        .any(|uncertain| uncertain.code() == code)
+}
+
+/// A name, and a partition or the type of a resource.
+type Key = (StrBytes, i32);
+
+/// The changes that a request asks for, each with its details.
+pub(super) struct Changes {
+    /// Its text is what all entries begin with.
+    common: Entry,
+    asked: BTreeMap<Key, String>,
+}
+
+impl Changes {
+    /// None if the request changes nothing that is audited here. Users, ACLs, quotas and tokens are in `security`.
+    pub fn of(broker: &Broker, request: &Request, body: &RequestKind) -> Option<Changes> {
+        let mut asked = BTreeMap::new();
+        let mut note = |name: &StrBytes, number: i32, details: &dyn Debug| {
+            // An item may be repeated with other details.
+            let known: &mut String = asked.entry((name.clone(), number)).or_default();
+            let details = (known.len() < TEXT_MAX_CHARS).then(|| format!("{details:?}"));
+            known.extend(
+                details.filter(|it| it != "()").map(|it| format!(" {it:.TEXT_MAX_CHARS$}")),
+            );
+        };
+        asked_of_topics(broker, body, &mut note);
+        asked_of_others(body, &mut note);
+        let group = asked_of_groups(broker, &request.context, body, &mut note);
+        let text = || match group {
+            Some(group) => format!("{:?} of group {:?}:", request.api_key, format!("{group:.255}")),
+            None => format!("{:?}", request.api_key),
+        };
+        (!asked.is_empty()).then(|| Changes { common: Entry::of(&request.context, text()), asked })
+    }
+
+    pub fn settle(mut self, response: &ResponseKind) {
+        let mut note = |name: &StrBytes, number: i32, code: i16| {
+            let key = (name.clone(), number);
+            let may_be_made = code == 0 || is_uncertain(code);
+            if let Some(details) = may_be_made.then(|| self.asked.remove(&key)).flatten() {
+                self.entry(&key, &details).settle(code);
+            }
+        };
+        answered_of_topics(response, &mut note);
+        answered_of_others(response, &mut note);
+        self.asked.clear();
+    }
+
+    fn entry(&self, (name, number): &Key, details: &str) -> Entry {
+        let Entry { peer, principal, text, .. } = &self.common;
+        let mut text = text.clone().unwrap_or_default();
+        if !name.is_empty() {
+            text += &format!(" {:?}", format!("{name:.255}"));
+        }
+        if *number >= 0 {
+            text += &format!(" partition {number}");
+        }
+        Entry::new(*peer, principal, text + details)
+    }
+}
+
+impl Drop for Changes {
+    fn drop(&mut self) {
+        self.asked.iter().for_each(|(key, details)| drop(self.entry(key, details)));
+        self.common.text = None;
+    }
+}
+
+/// The place of a resource's type in a [`Key`].
+fn of_type(resource_type: i8) -> i32 {
+    WHOLE - 1 - i32::from(resource_type as u8)
+}
+
+fn type_name(resource_type: i8) -> &'static str {
+    match resource_type {
+        2 => "topic",
+        4 => "broker",
+        8 => "logger",
+        32 => "group",
+        _ => "resource",
+    }
+}
+
+type Ask<'a> = dyn FnMut(&StrBytes, i32, &dyn Debug) + 'a;
+type Tell<'a> = dyn FnMut(&StrBytes, i32, i16) + 'a;
+
+fn asked_of_topics(broker: &Broker, body: &RequestKind, note: &mut Ask<'_>) {
+    use RequestKind as Q;
+    match body {
+        Q::CreateTopics(q) if !q.validate_only => q.topics.iter().for_each(|it| {
+            let configs = Vec::from_iter(it.configs.iter().map(|it| (&it.name, &it.value)));
+            let (partitions, replicas) = (it.num_partitions, it.replication_factor);
+            note(
+                &it.name,
+                WHOLE,
+                &format_args!("partitions {partitions}, replicas {replicas}, {configs:?}"),
+            );
+        }),
+        Q::DeleteTopics(q) => {
+            let image = broker.image();
+            let by_id = |id| {
+                Some(StrBytes::from_string(
+                    image.topic_by_id(metadata::TopicId(id))?.name.to_string(),
+                ))
+            };
+            let names = q
+                .topics
+                .iter()
+                .filter_map(|it| it.name.clone().map(|name| name.0).or_else(|| by_id(it.topic_id)));
+            names
+                .chain(q.topic_names.iter().map(|name| name.0.clone()))
+                .for_each(|name| note(&name, WHOLE, &()));
+        }
+        Q::CreatePartitions(q) if !q.validate_only => {
+            q.topics.iter().for_each(|it| note(&it.name, WHOLE, &format_args!("to {}", it.count)));
+        }
+        Q::DeleteRecords(q) => q.topics.iter().for_each(|topic| {
+            for it in &topic.partitions {
+                note(&topic.name, it.partition_index, &format_args!("before offset {}", it.offset));
+            }
+        }),
+        Q::AlterPartitionReassignments(q) => q.topics.iter().for_each(|topic| {
+            for it in &topic.partitions {
+                let nodes =
+                    it.replicas.as_ref().map(|all| Vec::from_iter(all.iter().map(|node| node.0)));
+                note(&topic.name, it.partition_index, &format_args!("to nodes {nodes:?}"));
+            }
+        }),
+        Q::WriteTxnMarkers(q) => q.markers.iter().for_each(|marker| {
+            let (end, producer) =
+                (if marker.transaction_result { "commit" } else { "abort" }, marker.producer_id.0);
+            for topic in &marker.topics {
+                let details = format_args!("{end} of producer {producer}");
+                topic.partition_indexes.iter().for_each(|it| note(&topic.name, *it, &details));
+            }
+        }),
+        _ => {}
+    }
+}
+
+fn asked_of_others(body: &RequestKind, note: &mut Ask<'_>) {
+    use RequestKind as Q;
+    let nameless = &StrBytes::default();
+    match body {
+        Q::AlterConfigs(q) if !q.validate_only => q.resources.iter().for_each(|it| {
+            let configs =
+                Vec::from_iter(it.configs.iter().map(|it| (&it.name, shown(&it.name, &it.value))));
+            let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
+            note(&it.resource_name, of_type(it.resource_type), &details);
+        }),
+        Q::IncrementalAlterConfigs(q) if !q.validate_only => q.resources.iter().for_each(|it| {
+            let verb = |code| {
+                ["set", "delete", "append", "subtract"].get(code as usize).copied().unwrap_or("?")
+            };
+            let configs = it
+                .configs
+                .iter()
+                .map(|it| (verb(it.config_operation), &it.name, shown(&it.name, &it.value)));
+            let configs = Vec::from_iter(configs);
+            let details = format_args!("({}) {configs:?}", type_name(it.resource_type));
+            note(&it.resource_name, of_type(it.resource_type), &details);
+        }),
+        Q::ElectLeaders(q) => {
+            let kind = if q.election_type == 0 { "preferred" } else { "unclean" };
+            let asked = |topics: &Vec<_>| Vec::from_iter(topics.iter().map(partitions_of));
+            match q.topic_partitions.as_ref().map(asked) {
+                Some(asked) => note(nameless, WHOLE, &format_args!("{kind}, of {asked:?}")),
+                None => note(nameless, WHOLE, &format_args!("{kind}, of all partitions")),
+            }
+        }
+        Q::UnregisterBroker(q) => note(nameless, WHOLE, &q.broker_id.0),
+        Q::UpdateFeatures(q) if !q.validate_only => {
+            let levels = q.feature_updates.iter().map(|it| (&it.feature, it.max_version_level));
+            note(nameless, WHOLE, &Vec::from_iter(levels));
+        }
+        _ => {}
+    }
+}
+
+fn partitions_of(
+    topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions,
+) -> (StrBytes, Vec<i32>) {
+    (topic.topic.0.clone(), topic.partitions.clone())
+}
+
+/// No setting here is a secret, but a client may send one of Kafka's.
+fn shown<'a>(name: &str, value: &'a Option<StrBytes>) -> &'a str {
+    let is_secret =
+        ["password", "secret", "jaas", "keystore.key"].iter().any(|it| name.contains(it));
+    if is_secret {
+        "(not shown)"
+    } else {
+        value.as_deref().unwrap_or_default()
+    }
+}
+
+/// Returns the group, if the request is about one.
+fn asked_of_groups<'a>(
+    broker: &Broker,
+    context: &ConnectionContext,
+    body: &'a RequestKind,
+    note: &mut Ask<'_>,
+) -> Option<&'a str> {
+    use RequestKind as Q;
+    match body {
+        Q::DeleteGroups(q) => q.groups_names.iter().for_each(|it| note(it, WHOLE, &())),
+        Q::OffsetDelete(q) => {
+            for topic in &q.topics {
+                topic.partitions.iter().for_each(|it| note(&topic.name, it.partition_index, &()));
+            }
+            return Some(&q.group_id);
+        }
+        Q::OffsetCommit(q) if q.generation_id_or_member_epoch < 0 => {
+            let (group, now) = (q.group_id.as_str(), broker.shard().now());
+            let mut last = context.audited_commit.borrow_mut();
+            let covers =
+                |(id, at): &(String, _)| id == group && now.saturating_since(*at) < COMMITS_COVERED;
+            if !last.as_ref().is_some_and(covers) {
+                *last = Some((group.to_owned(), now));
+                for topic in &q.topics {
+                    let offsets =
+                        topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
+                    note(
+                        &topic.name,
+                        WHOLE,
+                        &format_args!("to {:?}", BTreeMap::from_iter(offsets)),
+                    );
+                }
+            }
+            return Some(&q.group_id);
+        }
+        // Members that leave by themselves are no change of the group.
+        Q::LeaveGroup(q) => {
+            let is_forced =
+                |reason: &Option<StrBytes>| reason.as_ref().is_some_and(|it| it.contains("admin"));
+            for it in q.members.iter().filter(|it| it.member_id.is_empty() || is_forced(&it.reason))
+            {
+                note(it.group_instance_id.as_ref().unwrap_or(&it.member_id), WHOLE, &());
+            }
+            return Some(&q.group_id);
+        }
+        _ => {}
+    }
+    None
+}
+
+fn answered_of_topics(response: &ResponseKind, note: &mut Tell<'_>) {
+    use ResponseKind as R;
+    macro_rules! partitions {
+        ($topics:expr) => {
+            for topic in $topics {
+                topic
+                    .partitions
+                    .iter()
+                    .for_each(|it| note(&topic.name, it.partition_index, it.error_code));
+            }
+        };
+    }
+    match response {
+        R::CreateTopics(r) => r.topics.iter().for_each(|it| note(&it.name, WHOLE, it.error_code)),
+        R::DeleteTopics(r) => r.responses.iter().for_each(|it| {
+            it.name.iter().for_each(|name| note(name, WHOLE, it.error_code));
+        }),
+        R::CreatePartitions(r) => {
+            r.results.iter().for_each(|it| note(&it.name, WHOLE, it.error_code))
+        }
+        R::DeleteRecords(r) => partitions!(&r.topics),
+        R::AlterPartitionReassignments(r) => partitions!(&r.responses),
+        R::WriteTxnMarkers(r) => partitions!(r.markers.iter().flat_map(|it| &it.topics)),
+        R::OffsetDelete(r) => partitions!(&r.topics),
+        R::OffsetCommit(r) => r.topics.iter().for_each(|topic| {
+            let best =
+                topic.partitions.iter().map(|it| it.error_code).min_by_key(|code| code.abs());
+            best.into_iter().for_each(|code| note(&topic.name, WHOLE, code));
+        }),
+        _ => {}
+    }
+}
+
+fn answered_of_others(response: &ResponseKind, note: &mut Tell<'_>) {
+    use ResponseKind as R;
+    let nameless = &StrBytes::default();
+    macro_rules! resources {
+        ($all:expr) => {
+            $all.iter()
+                .for_each(|it| note(&it.resource_name, of_type(it.resource_type), it.error_code))
+        };
+    }
+    match response {
+        R::AlterConfigs(r) => resources!(r.responses),
+        R::IncrementalAlterConfigs(r) => resources!(r.responses),
+        R::ElectLeaders(r) => {
+            let results = r.replica_election_results.iter().flat_map(|it| &it.partition_result);
+            let best = results.map(|it| it.error_code).min_by_key(|code| code.abs());
+            best.into_iter().for_each(|code| note(nameless, WHOLE, code));
+        }
+        R::UnregisterBroker(r) => note(nameless, WHOLE, r.error_code),
+        R::UpdateFeatures(r) => note(nameless, WHOLE, r.error_code),
+        R::DeleteGroups(r) => {
+            r.results.iter().for_each(|it| note(&it.group_id, WHOLE, it.error_code))
+        }
+        R::LeaveGroup(r) => r.members.iter().for_each(|it| {
+            note(it.group_instance_id.as_ref().unwrap_or(&it.member_id), WHOLE, it.error_code);
+        }),
+        _ => {}
+    }
+}

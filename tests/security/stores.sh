@@ -1,0 +1,143 @@
+#!/usr/bin/env bash
+# Keys and certificates in the forms that operators have, made by openssl and keytool.
+#
+#   tests/security/stores.sh BINARY
+#
+# Installs, when missing: openssl, curl and a JDK. The broker ends with the script.
+set -u
+own=$(cd "$(dirname "$0")" && pwd)
+here=$own/../clients
+COMMAND_SECONDS=${COMMAND_SECONDS:-60}
+# shellcheck source=tests/clients/lib.sh
+. "$here/lib.sh"
+binary=$(realpath "${1:?usage: stores.sh BINARY}")
+for program in curl openssl; do need $program $program; done
+fetch_kafka
+
+work=$(mktemp -d)
+node=
+trap '{ stop; } 2>/dev/null; rm -rf "$work" "$out"' EXIT
+cd "$work" || exit 1
+umask 077
+port=$(free_ports 2)
+broker=(--listeners "SSL://127.0.0.1:$port" --advertised-addr localhost --shards 1 --disk-reserve-bytes 0 --wal-budget-bytes 64MiB)
+
+stop() {
+    [ -z "$node" ] || { kill "$node" && wait "$node"; }
+    node=
+}
+
+logs() {
+    for _ in $(seq $((COMMAND_SECONDS * 10))); do
+        grep -Eqs -- "$1" log && return
+        sleep 0.1
+    done
+    wrong "expected a log line like: $1; the log ends with: $(tail -n 3 log)"
+}
+
+start() {
+    stop
+    rm -f log
+    "$binary" standalone "${broker[@]}" "$@" >log 2>&1 &
+    node=$!
+    logs 'server ready'
+}
+
+# signed NAME SUBJECT [OPTION…]: without options, openssl makes a certificate of version 1.
+signed() {
+    run openssl req -newkey "rsa:${BITS:-2048}" -nodes -keyout "$1.key" -out request -subj "/CN=$2"
+    run openssl x509 -req -in request -CA ca.crt -CAkey ca.key -CAcreateserial -out "$1.crt" "${@:3}"
+}
+
+# lists PROPERTY…: the command that lists topics with these properties.
+lists() {
+    printf '%s\n' security.protocol=SSL "$@" >client.properties
+    list=("$binary" topic list -b "localhost:$port" --command-config client.properties)
+}
+
+run openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt -subj /CN=authority
+signed tls localhost
+signed alice alice
+echo confidential >password
+echo guessed >wrong
+
+check "each form of a keystore is served"
+cat tls.crt ca.crt tls.key >all.pem
+mkdir secret && cp tls.crt tls.key secret
+run openssl pkcs8 -topk8 -in tls.key -passout file:password -out encrypted.key
+run openssl pkcs12 -export -in tls.crt -inkey tls.key -certfile ca.crt -passout file:password -out openssl.p12
+run openssl pkcs12 -export -legacy -in tls.crt -inkey tls.key -passout file:password -out legacy.p12
+for type in p12:PKCS12 jks:JKS; do
+    run keytool -importkeystore -srckeystore openssl.p12 -srcstorepass confidential -destkeystore "java.${type%:*}" \
+        -deststorepass confidential -deststoretype "${type#*:}"
+done
+lists ssl.ca.location=ca.crt
+while read -ra flags; do
+    start --ssl-keystore-location "${flags[@]}" </dev/null
+    run "${list[@]}" </dev/null
+done <<END
+all.pem
+secret
+tls.crt --ssl-key-location tls.key
+tls.crt --ssl-key-location encrypted.key --ssl-key-password-file password
+openssl.p12 --ssl-keystore-password-file password
+legacy.p12 --ssl-keystore-password-file password
+java.p12 --ssl-keystore-password-file password
+all.pem --ssl-truststore-location ca.crt
+END
+logs 'ssl_truststore_location has no effect'
+
+check "a keystore that cannot be used gets its true reason"
+BITS=1024 signed weak localhost
+while IFS='|' read -r reason text; do
+    read -ra flags <<<"$text"
+    fails "$binary" config check "${broker[@]}" --ssl-keystore-location "${flags[@]}" </dev/null
+    prints "$reason"
+done <<END
+no password is set.*ssl_keystore_password_file|java.p12
+another password|java.p12 --ssl-keystore-password-file wrong
+keytool -importkeystore|java.jks
+belongs to none of its certificates|tls.crt --ssl-key-location alice.key
+openssl req -newkey rsa:2048|weak.crt --ssl-key-location weak.key
+END
+
+check "clients show certificates of version 1, and self-signed ones of the truststore"
+for name in bob eve; do run openssl req -x509 -newkey rsa:2048 -nodes -keyout $name.key -out $name.crt -subj /CN=bob; done
+for name in ca bob; do run keytool -importcert -noprompt -alias $name -file $name.crt -keystore trust.p12 -storepass confidential; done
+start --ssl-keystore-location all.pem --ssl-client-auth required --ssl-truststore-location trust.p12 \
+    --ssl-truststore-password-file password --acls-enabled=false
+for name in alice bob; do
+    lists ssl.truststore.{location=trust.p12,password=confidential} ssl.{certificate.location=$name.crt,key.location=$name.key}
+    run "${list[@]}"
+done
+lists ssl.ca.location=ca.crt ssl.{certificate.location=eve.crt,key.location=eve.key}
+fails "${list[@]}"
+logs 'add (it|that) to the truststore'
+signed old old -sha1
+lists ssl.ca.location=ca.crt ssl.{certificate.location=old.crt,key.location=old.key}
+fails "${list[@]}"
+logs 'signed with SHA-1'
+
+check "a certificate of version 1 from another authority of the same name is refused"
+mkdir other && cd other || exit 1
+run openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt -subj /CN=authority
+signed alice alice
+cd .. || exit 1
+lists ssl.ca.location=ca.crt ssl.{certificate.location=other/alice.crt,key.location=other/alice.key}
+fails "${list[@]}"
+logs 'from an unknown authority'
+
+check "the admin port has its own address and TLS"
+echo admin-token-is-confidential >token
+start --ssl-keystore-location all.pem --admin-addr 127.0.0.2 --admin-port $((port + 1)) --admin-token-file token \
+    --admin-ssl-keystore-location secret --acls-enabled=true
+logs "metrics +https://127.0.0.2:$((port + 1))/metrics .anybody may read"
+run curl -sf --cacert ca.crt --resolve "localhost:$((port + 1)):127.0.0.2" "https://localhost:$((port + 1))/health/ready"
+fails curl -sfk "https://127.0.0.1:$((port + 1))/health/ready"
+fails curl -sf "http://127.0.0.2:$((port + 1))/health/ready"
+start --ssl-keystore-location all.pem --admin-port $((port + 1)) --admin-ssl-keystore-location tls.crt --admin-ssl-key-location tls.key
+run env SSL_CERT_FILE=ca.crt "$binary" cluster status -b "https://localhost:$((port + 1))"
+fails env SSL_CERT_FILE=bob.crt "$binary" cluster status -b "https://localhost:$((port + 1))"
+prints 'SSL_CERT_FILE'
+
+summary stores
