@@ -255,6 +255,33 @@ groups:
           summary: "{{ $labels.instance }} refuses clients because of {{ $labels.limit }}."
           action: Look for a client that opens connections without closing them, or raise {{ $labels.limit }}.
 
+      - alert: ChronikTransactionHangs
+        expr: max by (job, topic, partition) (chronik_partition_transaction_age_seconds) > 1200
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partition {{ $labels.partition }} of {{ $labels.topic }} has had an open transaction for more than 20 minutes."
+          action: Consumers with read_committed wait for it. Find it with "chronik-server transaction list" or "kafka-transactions find-hanging", and abort it.
+
+      - alert: ChronikNoOauthKeys
+        expr: chronik_oauth_keys == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no keys of the OAuth issuer, and refuses all tokens."
+          action: The log of {{ $labels.instance }} says why they cannot be fetched.
+
+      - alert: ChronikLimitNear
+        expr: chronik_kept / chronik_kept_max > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "What clients keep on {{ $labels.instance }} is above 80% of {{ $labels.limit }}."
+          action: Look for a client that keeps inventing names or ids, or raise {{ $labels.limit }}.
+
       - alert: ChronikConsumerBehind
         expr: |
           count by (job, group, topic) (

@@ -413,6 +413,7 @@ impl Connection {
             Some(login) => login.answer(&body, version).await.map_err(Ended::Stopped)?,
             None => None,
         };
+        self.context.request_bytes.set(charge.bytes());
         let request = Request {
             api_key: api.key,
             version,
@@ -544,7 +545,11 @@ impl Connection {
                 bytes += self.encode(&entry, answer, &mut scratch, &mut parts);
                 written.push(entry);
             }
+            let has_state =
+                written.iter().any(|it| ![ApiKey::Produce, ApiKey::Fetch].contains(&it.api.key));
+            let held = has_state.then(|| self.network.answers.charge(bytes));
             self.send(&mut parts, bytes).await;
+            drop(held);
             for entry in written.drain(..) {
                 self.finish(entry);
             }
@@ -657,7 +662,8 @@ impl Connection {
             stalled = if left_now < left { Duration::ZERO } else { stalled + look };
             left = left_now;
             let given_up = stalled >= limits.write_stall;
-            if given_up || (!stalled.is_zero() && self.network.memory.is_short()) {
+            let is_short = self.network.memory.is_short() || self.network.answers.is_short();
+            if given_up || (!stalled.is_zero() && is_short) {
                 add(&self.network.stats.connections_stalled_closed, 1);
                 return Err(std::io::ErrorKind::TimedOut.into());
             }

@@ -5,6 +5,7 @@
 //! groups or topics: it passes a decoded [`Request`] to the [`Service`] of its shard. Everything
 //! runs on the shard that owns the connection.
 
+pub mod allowances;
 pub mod api_versions;
 pub mod batch;
 pub mod client;

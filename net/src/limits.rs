@@ -74,6 +74,9 @@ pub struct Network {
     pub limits: Rc<Limits>,
     pub stats: Rc<Stats>,
     pub memory: MemoryBudget,
+    /// For answers that describe state, which may be far larger than their requests. They count in `memory` too
+    /// while they are sent.
+    pub answers: MemoryBudget,
     /// For failed handshakes and logins.
     pub refusal_lines: Rc<LineBudget>,
     /// For requests that ACLs deny.
@@ -92,6 +95,7 @@ impl Network {
             limits: Rc::new(limits),
             stats: Rc::new(Stats::new()),
             memory: MemoryBudget::new(memory_max_bytes),
+            answers: MemoryBudget::new(memory_max_bytes.div_ceil(4)),
             refusal_lines: Rc::default(),
             denial_lines: Rc::default(),
             password_checks: Rc::new(rt::Semaphore::new(1)),

@@ -95,6 +95,8 @@ pub struct ConnectionContext {
     pub session_end: Cell<Option<rt::Instant>>,
     /// The group whose offsets the audit log last showed this client to set, and when.
     pub audited_commit: RefCell<Option<(String, rt::Instant)>>,
+    /// How much of the memory budget the request holds that was started last.
+    pub request_bytes: Cell<usize>,
     /// None until the client has authenticated.
     principal: OnceCell<String>,
     pub(crate) affinity: RefCell<Affinity>,
@@ -121,6 +123,7 @@ impl ConnectionContext {
             muted_until,
             has_delegation_token,
             session_end: Cell::new(None),
+            request_bytes: Cell::new(0),
             audited_commit: RefCell::default(),
             principal,
             affinity: RefCell::default(),
@@ -140,6 +143,7 @@ impl ConnectionContext {
             local: _,
             listener: _,
             affinity: _,
+            request_bytes: _,
             audited_commit: _,
             software,
             muted_until,

@@ -1,5 +1,6 @@
 //! The table of all options, in the order of the reference.
 
+mod kept;
 mod security;
 
 use rt::IoBackend;
@@ -29,8 +30,9 @@ pub const GOSSIP_PORT: u16 = 7946;
 /// Every option.
 pub static KEYS: &[Key] = &ALL;
 
-const PARTS: [&[Key]; 3] = [BROKER, security::KEYS, OPERATIONS];
-static ALL: [Key; PARTS[0].len() + PARTS[1].len() + PARTS[2].len()] = joined(&PARTS);
+const PARTS: [&[Key]; 4] = [BROKER, kept::KEYS, security::KEYS, OPERATIONS];
+static ALL: [Key; PARTS[0].len() + PARTS[1].len() + PARTS[2].len() + PARTS[3].len()] =
+    joined(&PARTS);
 
 const fn joined<const N: usize>(parts: &[&[Key]]) -> [Key; N] {
     let (mut all, mut place, mut part, mut within) = ([parts[0][0]; N], 0, 0, 0);

@@ -14,6 +14,15 @@ const BUDGETS: [(&str, &str, u64); 3] = [
     ("cache_memory_bytes", "the cache", 8),
     ("log_cleaner_dedupe_buffer_size", "compaction", 16),
 ];
+/// The limits of what clients keep, each with the bytes of the memory limit that one of its units needs. They reserve
+/// nothing. If all of them are reached, they take about a third of the memory.
+const KEPT: [(&str, u64); 5] = [
+    ("metadata_max_bytes", 16),
+    ("groups_max_bytes", 16),
+    ("transactions_max_bytes", 32),
+    ("producers_max", 8 * 1024),
+    ("aborted_transactions_max", 16 * 32),
+];
 /// The lowest value that the options of requests and of the cache accept.
 const BUDGET_MIN_MIB: u64 = 16;
 
@@ -46,6 +55,7 @@ pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16) {
     let shards = shards(resolved, limits.cpu, cpus);
     let follows_quota = matches!(resolved.origin("shards"), Origin::Host(_));
     let memory = memory(resolved, limits.memory_bytes);
+    limits.memory_bytes.into_iter().for_each(|bytes| kept(resolved, bytes));
     resolved.sizing = Sizing { shards, memory, follows_quota };
 }
 
@@ -66,6 +76,17 @@ fn shards(resolved: &mut Resolved, quota: Option<Quota>, cpus: u16) -> Fit {
     let text = format!("from the CPU quota of {quota}");
     resolved.derive("shards", Value::Integer(quota.threads() as i64), &text);
     Fit { text, warning: None }
+}
+
+fn kept(resolved: &mut Resolved, limit_bytes: u64) {
+    let reason = format!("from the memory limit of {} MiB", limit_bytes >> 20);
+    for (name, divisor) in KEPT {
+        let share = i64::try_from(limit_bytes.max(32 << 20) / divisor).unwrap_or(i64::MAX);
+        let default = resolved.value(name).filter(|_| *resolved.origin(name) == Origin::Default);
+        if default.is_some_and(|default| share < default.number()) {
+            resolved.derive(name, Value::Integer(share), &reason);
+        }
+    }
 }
 
 fn memory(resolved: &mut Resolved, limit_bytes: Option<u64>) -> Fit {
@@ -158,6 +179,16 @@ mod tests {
             assert_eq!(budgets_mib(&resolved), budgets, "{limit:?}");
             assert_eq!(resolved.sizing.warnings().count(), warnings, "{limit:?}");
         }
+    }
+
+    #[test]
+    fn what_clients_may_keep_shrinks_with_the_limit_unless_it_is_set() {
+        let kept = fitted(&[("producers_max", "999999")], None, Some(1024)).config.kept;
+        assert_eq!((kept.groups_bytes, kept.producers), (64 << 20, 999_999));
+        assert_eq!(
+            fitted(&[], None, Some(65_536)).config.kept,
+            fitted(&[], None, None).config.kept
+        );
     }
 
     #[test]

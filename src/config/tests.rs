@@ -207,7 +207,10 @@ fn every_option_of_our_own_changes_exactly_its_own_field() {
             let mut config = defaults.clone();
             set(&mut config, &key.kind.parse(&text).unwrap());
             changed += usize::from(config != defaults);
-            assert!(config == defaults || !seen.contains(&config), "{} = {text}", key.name);
+            // The passwords of keys and stores share two lists, since each is tried on every file.
+            let shared = key.name.starts_with("ssl_") && key.name.contains("_password");
+            let own = config == defaults || !seen.contains(&config);
+            assert!(own || shared, "{} = {text}", key.name);
             seen.push(config);
         }
         assert!(changed > 0, "{} changes nothing", key.name);

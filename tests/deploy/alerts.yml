@@ -542,3 +542,46 @@ tests:
         exp_samples:
           - labels: 'job_group_topic:chronik_consumer_lag_records:sum{job="chronik",group="billing",topic="orders"}'
             value: 30
+
+  - name: a transaction hangs
+    interval: 1m
+    input_series:
+      - {series: 'chronik_partition_transaction_age_seconds{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '0+60x45'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ChronikTransactionHangs, exp_alerts: []}
+      - eval_time: 40m
+        alertname: ChronikTransactionHangs
+        exp_alerts:
+          - exp_labels: {job: chronik, topic: orders, partition: "0", severity: warning}
+            exp_annotations:
+              summary: 'Partition 0 of orders has had an open transaction for more than 20 minutes.'
+              action: 'Consumers with read_committed wait for it. Find it with "chronik-server transaction list" or "kafka-transactions find-hanging", and abort it.'
+
+  - name: a node has no OAuth keys
+    interval: 1m
+    input_series:
+      - {series: 'chronik_oauth_keys{job="chronik",instance="node1:9092"}', values: '2x20 0x25'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ChronikNoOauthKeys, exp_alerts: []}
+      - eval_time: 40m
+        alertname: ChronikNoOauthKeys
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, severity: critical}
+            exp_annotations:
+              summary: 'node1:9092 has no keys of the OAuth issuer, and refuses all tokens.'
+              action: 'The log of node1:9092 says why they cannot be fetched.'
+
+  - name: clients keep nearly as much as they may
+    interval: 1m
+    input_series:
+      - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="producers_max"}', values: '70x20 90x25'}
+      - {series: 'chronik_kept_max{job="chronik",instance="node1:9092",limit="producers_max"}', values: '100x45'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ChronikLimitNear, exp_alerts: []}
+      - eval_time: 40m
+        alertname: ChronikLimitNear
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, limit: producers_max, severity: warning}
+            exp_annotations:
+              summary: 'What clients keep on node1:9092 is above 80% of producers_max.'
+              action: 'Look for a client that keeps inventing names or ids, or raise producers_max.'

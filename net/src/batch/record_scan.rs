@@ -22,6 +22,8 @@ pub struct Seen {
     /// The time according to the batch's timestamp type.
     pub timestamp: i64,
     pub has_key: bool,
+    /// What was decompressed for it; 0 in an uncompressed batch.
+    pub unfolded_bytes: usize,
 }
 
 /// Calls `see` for each record of a batch until it breaks. Fails if the batch cannot be read up to
@@ -50,7 +52,7 @@ fn scan_plain(
         let record = record?;
         record.check_headers()?;
         let (offset, timestamp, has_key) = (record.offset, record.timestamp, record.key.is_some());
-        if see(Seen { offset, timestamp, has_key }).is_break() {
+        if see(Seen { offset, timestamp, has_key, unfolded_bytes: 0 }).is_break() {
             break;
         }
     }
@@ -164,6 +166,7 @@ impl<'a> Window<'a> {
     fn record(&mut self, header: &BatchHeader, last_delta: &mut i64) -> Result<Seen, RecordError> {
         self.record_bytes = VARINT_MAX_BYTES;
         self.record_bytes = self.length()?.ok_or(RecordError::Malformed)?;
+        let unfolded_bytes = self.record_bytes;
         self.skip(1)?;
         let timestamp_delta = self.varlong(VARLONG_MAX_BYTES)?;
         let offset_delta = i64::from(self.varint()?);
@@ -176,7 +179,7 @@ impl<'a> Window<'a> {
         self.headers()?;
         let timestamp = header.timestamp_of(timestamp_delta);
         let offset = header.base_offset.wrapping_add(offset_delta);
-        Ok(Seen { offset, timestamp, has_key })
+        Ok(Seen { offset, timestamp, has_key, unfolded_bytes })
     }
 
     fn headers(&mut self) -> Result<(), RecordError> {

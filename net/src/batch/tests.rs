@@ -198,13 +198,14 @@ proptest! {
 
 fn seen_of(record: Record<'_>) -> Seen {
     let Record { offset, timestamp, key, .. } = record;
-    Seen { offset, timestamp, has_key: key.is_some() }
+    Seen { offset, timestamp, has_key: key.is_some(), unfolded_bytes: 0 }
 }
 
 fn scanned(batch: &Batch) -> (Vec<Seen>, Result<(), RecordError>) {
     let mut seen = Vec::new();
     let result = scan(batch, LIMIT, |one| {
-        seen.push(one);
+        assert_eq!(one.unfolded_bytes > 0, batch.header.codec() != Some(Codec::None));
+        seen.push(Seen { unfolded_bytes: 0, ..one });
         ControlFlow::Continue(())
     });
     (seen, result)

@@ -20,9 +20,39 @@ pub struct Palette<'a> {
 pub fn sample(api: &Api, version: i16, choices: &[u8], palette: &Palette<'_>) -> Option<Bytes> {
     let flexible = api.is_flexible(version);
     let out = BytesMut::new();
-    let mut author = Author { choices, taken: 0, palette, version, flexible, out };
+    let mut author = Author { choices, taken: 0, palette, version, flexible, out, shapes: None };
     author.structure(request(api.key)?);
     Some(author.out.freeze())
+}
+
+/// How many elements an array has, and whether each begins with its number. If not, they are all the same.
+#[derive(Debug, Clone, Copy)]
+pub struct Shape {
+    pub count: usize,
+    pub is_numbered: bool,
+}
+
+/// As [`sample`], with small numbers, and with arrays of these shapes in the order of the definition. Further arrays
+/// have one element. Also returns how many arrays it has met.
+pub fn stretched(
+    (api, version): (&Api, i16),
+    choices: &[u8],
+    palette: &Palette<'_>,
+    shapes: &[Shape],
+) -> Option<(Bytes, usize)> {
+    let (flexible, out) = (api.is_flexible(version), BytesMut::new());
+    let shapes = Some(Shapes { all: shapes, taken: 0, number: None });
+    let mut author = Author { choices, taken: 0, palette, version, flexible, out, shapes };
+    author.structure(request(api.key)?);
+    Some((author.out.freeze(), author.shapes?.taken))
+}
+
+#[derive(Clone, Copy)]
+struct Shapes<'a> {
+    all: &'a [Shape],
+    taken: usize,
+    /// For the next field.
+    number: Option<usize>,
 }
 
 /// The maximum number of elements in an array.
@@ -35,6 +65,7 @@ struct Author<'a> {
     version: i16,
     flexible: bool,
     out: BytesMut,
+    shapes: Option<Shapes<'a>>,
 }
 
 impl Author<'_> {
@@ -77,8 +108,12 @@ impl Author<'_> {
             Kind::String => {
                 let strings = self.palette.strings;
                 let string = strings[self.choose(strings.len())];
-                self.length(string.len(), false);
-                self.out.put_slice(string.as_bytes());
+                let number =
+                    self.number().filter(|it| *it > 0).map(|it| it.to_string()).unwrap_or_default();
+                let string = &string.as_bytes()[number.len().min(string.len())..];
+                self.length(number.len() + string.len(), false);
+                self.out.put_slice(number.as_bytes());
+                self.out.put_slice(string);
             }
             Kind::Bytes => {
                 let blobs = self.palette.blobs;
@@ -86,21 +121,9 @@ impl Author<'_> {
                 self.length(blob.len(), true);
                 self.out.put_slice(blob);
             }
-            Kind::FixedArray(element_bytes) => {
-                for _ in 0..self.count() {
-                    self.fixed(element_bytes);
-                }
-            }
-            Kind::Strings => {
-                for _ in 0..self.count() {
-                    self.value(Kind::String);
-                }
-            }
-            Kind::Array(element) => {
-                for _ in 0..self.count() {
-                    self.structure(element);
-                }
-            }
+            Kind::FixedArray(element_bytes) => self.array(Kind::Fixed(element_bytes)),
+            Kind::Strings => self.array(Kind::String),
+            Kind::Array(element) => self.array(Kind::Structure(element)),
             Kind::Structure(fields) => self.structure(fields),
             Kind::Maybe(fields) => {
                 let is_there = self.choose(2) == 1;
@@ -114,7 +137,10 @@ impl Author<'_> {
 
     /// Writes a number: zero, minus one, a small or any other one.
     fn fixed(&mut self, bytes: usize) {
-        match self.choose(4) {
+        if let Some(number) = self.number() {
+            return self.out.put_slice(&(number as u128).to_be_bytes()[16 - bytes..]);
+        }
+        match self.choose(if self.shapes.is_some() { 3 } else { 4 }) {
             0 => self.out.put_bytes(0, bytes),
             1 => self.out.put_bytes(0xff, bytes),
             2 => {
@@ -131,10 +157,25 @@ impl Author<'_> {
         }
     }
 
-    fn count(&mut self) -> usize {
-        let count = self.choose(ELEMENTS_MAX + 1);
-        self.length(count, true);
-        count
+    fn number(&mut self) -> Option<usize> {
+        self.shapes.as_mut()?.number.take()
+    }
+
+    fn array(&mut self, element: Kind) {
+        let Some(shapes) = self.shapes else {
+            let count = self.choose(ELEMENTS_MAX + 1);
+            self.length(count, true);
+            return (0..count).for_each(|_| self.value(element));
+        };
+        let one = Shape { count: 1, is_numbered: true };
+        let (shape, taken) = (shapes.all.get(shapes.taken).unwrap_or(&one), self.taken);
+        self.length(shape.count, true);
+        for number in 0..shape.count {
+            let number = Some(if shape.is_numbered { number } else { 0 });
+            (self.shapes, self.taken) =
+                (Some(Shapes { taken: shapes.taken + 1, number, ..shapes }), taken);
+            self.value(element);
+        }
     }
 
     fn length(&mut self, length: usize, wide: bool) {

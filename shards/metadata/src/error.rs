@@ -107,6 +107,11 @@ pub enum SubmitError {
     /// The command is longer than an entry of the metadata log can be; a retry cannot succeed.
     #[error("the request is too large for the metadata log; ask for fewer changes at a time")]
     TooLarge,
+    /// A client wants more than the node that it has asked allows.
+    #[error(
+        "this would exceed {setting} = {max}; remove what is not needed, or raise that setting"
+    )]
+    OverLimit { setting: &'static str, max: u64 },
     /// This node cannot process metadata changes at the moment; clients try again.
     #[error("the metadata log is not available: {0}")]
     Unavailable(String),

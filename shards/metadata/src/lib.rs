@@ -17,6 +17,7 @@ mod ids;
 mod image;
 mod leaving;
 mod level;
+pub mod sizes;
 mod snapshot;
 mod state;
 

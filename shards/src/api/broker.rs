@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use coordinators::consumer_groups::consumer_protocol::TopicFilter;
 use coordinators::consumer_groups::runtime::Coordinators;
+use metadata::sizes::Sizes;
 use metadata::{Command, Image, NodeId, Outcome, SubmitError, TopicId, HEALING_LEVEL, META_GROUP};
+use net::allowances::{Allowances, Claimant, Share};
 use net::ConnectionContext;
 use wal::GroupId;
 
@@ -43,6 +45,7 @@ impl Admin for Broker {
 
     async fn submit(&self, command: Command, timeout: Duration) -> Result<Outcome, SubmitError> {
         let (before, growing) = (self.image(), growing_topics(&command));
+        let _reserved = reserve(self, &Sizes::added_by(&command, &before))?;
         let until = self.shard().now() + timeout;
         let submitted = self.shard().timeout(timeout, Broker::submit(self, command)).await;
         let outcome = submitted.unwrap_or(Err(SubmitError::TimedOut))?;
@@ -156,6 +159,27 @@ impl Admin for Broker {
     async fn quorum(&self) -> Quorum {
         self.call(META_SHARD, |broker| async move { quorum::describe(&broker).await }).await
     }
+}
+
+/// Counts what a command adds until the image has it. Only these reservations are shares of the two allowances.
+fn reserve(broker: &Broker, added: &Sizes) -> Result<Vec<Share>, SubmitError> {
+    if added.bytes == 0 {
+        return Ok(Vec::new());
+    }
+    let (Allowances { metadata, partitions, .. }, sizes) =
+        (broker.allowances(), broker.metadata_sizes());
+    let after = |(node, more): (&NodeId, &usize)| more + sizes.replicas.get(node).unwrap_or(&0);
+    let fullest = added.replicas.iter().map(after).max().unwrap_or(0);
+    for (allowance, wanted) in [(partitions, fullest), (metadata, sizes.bytes + added.bytes)] {
+        if !allowance.admits(wanted, Claimant::New) {
+            return Err(SubmitError::OverLimit {
+                setting: allowance.setting(),
+                max: allowance.max(),
+            });
+        }
+    }
+    let most = added.replicas.values().max().unwrap_or(&0);
+    Ok(vec![partitions.share(*most), metadata.share(added.bytes)])
 }
 
 /// The topics that get new partitions from a command.

@@ -39,6 +39,7 @@ impl From<ConfigError> for Refusal {
             | E::NullAtCreation(_)
             | E::NotAList { .. }
             | E::BrokerAppend(_)
+            | E::TooLong(_)
             | E::CompactionLags { .. }
             | E::TieredStorage
             | E::GroupLimit { .. }
@@ -92,6 +93,9 @@ impl From<SubmitError> for Refusal {
         match error {
             SubmitError::Refused(error) => error.into(),
             SubmitError::TooLarge => Refusal::new(ErrorCode::InvalidRequest, error.to_string()),
+            SubmitError::OverLimit { .. } => {
+                Refusal::new(ErrorCode::PolicyViolation, error.to_string())
+            }
             SubmitError::TimedOut => Refusal::bare(ErrorCode::RequestTimedOut),
             // Retriable: the client tries again, here or at another broker.
             SubmitError::Unavailable(why) => Refusal::new(ErrorCode::NotController, why),

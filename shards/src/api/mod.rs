@@ -7,6 +7,7 @@
 
 pub mod admin;
 pub(crate) mod administration;
+mod answer_memory;
 pub(crate) mod audit;
 mod authorization;
 pub(crate) mod broker;

@@ -29,6 +29,9 @@ use super::table;
 use super::topics::{create_partitions, create_topics};
 use crate::shard::Broker;
 
+/// Further clients share one bucket, and so do names that differ only after this length.
+const BUCKETS_MAX: usize = 50_000;
+const NAME_MAX_CHARS: usize = 255;
 /// How often full buckets are forgotten.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// What each request is charged for reading, decoding and answering it, which are not timed.
@@ -76,7 +79,7 @@ impl Quota {
             if *chosen == Absent {
                 Absent
             } else {
-                Exact(name.to_owned())
+                Exact(format!("{name:.NAME_MAX_CHARS$}"))
             }
         };
         let mut wanted = (QuotaEntity::default(), rate);
@@ -132,11 +135,9 @@ impl Quota {
             buckets.all.retain(|_, bucket| bucket.used_at(now) > 0.0);
             buckets.sweep_at = Some(now + SWEEP_EVERY);
         }
-        let bucket = buckets.all.entry(self.key.clone()).or_insert(Bucket {
-            used: 0.0,
-            at: now,
-            per_second,
-        });
+        let has_room = buckets.all.len() < BUCKETS_MAX || buckets.all.contains_key(&self.key);
+        let key = if has_room { self.key.clone() } else { (QuotaEntity::default(), self.key.1) };
+        let bucket = buckets.all.entry(key).or_insert(Bucket { used: 0.0, at: now, per_second });
         let debt_ms = |used: f64| ((used - self.burst()) / per_second * 1e3).max(0.0) as i32;
         let used = bucket.used_at(now);
         *bucket = Bucket { used: used + amount(debt_ms(used)), at: now.max(bucket.at), per_second };

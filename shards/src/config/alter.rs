@@ -106,15 +106,18 @@ fn combined(target: &Target<'_>, change: &Change, append: bool) -> Result<String
     let given = elements(change.value.as_deref().unwrap_or_default());
     let mut list = elements(&current);
     if append {
-        for element in given {
-            if !list.contains(&element) {
-                list.push(element);
-            }
-        }
+        let mut known = BTreeSet::from_iter(list.clone());
+        list.extend(given.into_iter().filter(|element| known.insert(element.to_owned())));
     } else {
+        let given = BTreeSet::from_iter(given);
         list.retain(|element| !given.contains(element));
     }
-    Ok(list.join(","))
+    let list = list.join(",");
+    // An answer could not show a longer one.
+    if append && list.len() > i16::MAX as usize {
+        return Err(ConfigError::TooLong(name.to_owned()));
+    }
+    Ok(list)
 }
 
 fn validated(

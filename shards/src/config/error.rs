@@ -3,6 +3,8 @@
 /// A refused change of a configuration. The messages are Kafka 4.1's, since users search for them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
+    #[error("The value of {0} would be longer than 32,767 bytes.")]
+    TooLong(String),
     /// No topic configuration has this name.
     #[error("Unknown topic config name: {0}")]
     UnknownTopicConfig(String),

@@ -18,6 +18,7 @@ mod derived;
 mod error;
 mod file_option;
 pub mod group;
+mod kept;
 mod layers;
 pub mod options;
 mod security;
@@ -32,6 +33,7 @@ pub use derived::{
 };
 pub use error::ConfigError;
 pub use file_option::{file_option, FileOption};
+pub use kept::KeptLimits;
 pub use layers::{BrokerView, Source, Synonym};
 pub use options::{
     Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use metadata::NodeId;
 use wal::{Flush, WalOptions};
 
-use crate::config::{SecurityOptions, Settings};
+use crate::config::{KeptLimits, SecurityOptions, Settings};
 
 /// How the write-ahead log makes a frame durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -227,6 +227,7 @@ pub struct Options {
     /// For all shards together: requests and their answers. When it is used up, the broker stops
     /// reading from its connections.
     pub request_memory_bytes: u64,
+    pub kept: KeptLimits,
     /// The maximum number of connections that the limit of open files allows, independent of
     /// `max.connections`.
     pub connections_ceiling: u32,
@@ -297,6 +298,7 @@ impl Options {
             cache_bytes: 128 << 20,
             staged_min_bytes: 128 << 10,
             request_memory_bytes: 512 << 20,
+            kept: KeptLimits::NONE,
             connections_ceiling: u32::MAX,
             open_segments_max: 512,
             disk_reserve_bytes: 1 << 30,

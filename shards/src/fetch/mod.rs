@@ -154,7 +154,7 @@ async fn read_partition(
                 found.records.retain(|batch| !is_filler(batch));
                 found.records.extend(last);
             }
-            if item.read_committed {
+            if item.read_committed && !found.records.is_empty() {
                 found.aborted =
                     partition.borrow().aborted_between(request.from.0, answer.next_offset.0);
                 end_at_lost_marker(&mut found.records, &found.aborted);

@@ -7,10 +7,10 @@
 //!
 //! Pure: events in, decisions out; time and session ids are arguments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use net::ErrorCode;
 use rt::Instant;
 use uuid::Uuid;
@@ -90,6 +90,21 @@ struct Session {
     last_used: Instant,
     bytes: usize,
     partitions: IndexMap<PartitionKey, (Ask, LastAnswer)>,
+    /// The places of the partitions that had news in the last answer.
+    served: BTreeSet<usize>,
+}
+
+impl Session {
+    /// Partitions that returned data go to the end, so that the others get room next time.
+    fn reorder(&mut self) {
+        let (served, end) = (std::mem::take(&mut self.served), self.partitions.len());
+        if served.first().is_some_and(|first| first + served.len() < end) {
+            let mut places = 0..;
+            let is_served = |_: &_, _: &mut _| places.next().is_some_and(|at| served.contains(&at));
+            let last = Vec::from_iter(self.partitions.extract_if(.., is_served));
+            self.partitions.extend(last);
+        }
+    }
 }
 
 /// All sessions of one shard, `slots_max` at most.
@@ -148,9 +163,7 @@ impl Sessions {
         let changed = *last != told;
         *last = told;
         if has_news {
-            // Partitions that returned data go to the end, so that the others get room next time.
-            let end = session.partitions.len() - 1;
-            session.partitions.move_index(at, end);
+            session.served.insert(at);
         }
         has_news || changed
     }
@@ -180,8 +193,14 @@ impl Sessions {
                 ((topic.clone(), *partition), (*ask, LastAnswer::NOTHING))
             })
             .collect();
-        let session =
-            Session { epoch: FIRST_INCREMENTAL_EPOCH, by_id, last_used: now, bytes, partitions };
+        let session = Session {
+            epoch: FIRST_INCREMENTAL_EPOCH,
+            by_id,
+            last_used: now,
+            bytes,
+            partitions,
+            served: BTreeSet::new(),
+        };
         self.sessions.insert(id, session);
         full(id, asks)
     }
@@ -204,8 +223,10 @@ impl Sessions {
         }
         session.epoch = next_epoch(epoch);
         session.last_used = now;
-        for (topic, partition) in request.forgotten {
-            session.partitions.shift_remove(&(topic, partition));
+        session.reorder();
+        if !request.forgotten.is_empty() {
+            let forgotten: IndexSet<PartitionKey> = request.forgotten.into_iter().collect();
+            session.partitions.retain(|key, _| !forgotten.contains(key));
         }
         for (topic, partition, ask) in request.asks {
             session

@@ -3,6 +3,7 @@
 //! Collected on the shard that answers the scrape. The process's own figures have the names that
 //! Prometheus client libraries give them.
 
+use net::allowances::Allowance;
 use rt::{IoBackend, ProcessUsage, Space};
 
 use crate::config::Acknowledge;
@@ -35,6 +36,8 @@ pub struct Node {
     /// When the first of this node's certificates expires, if it has any.
     certificate_expires_s: Option<u64>,
     issuer_keys: Option<usize>,
+    /// With how much of each is used.
+    allowances: Vec<(Allowance, u64)>,
 }
 
 impl Node {
@@ -49,6 +52,7 @@ impl Node {
             members,
             certificate_expires_s: acceptors.map(|it| it.keystore.expires_s).min(),
             issuer_keys: security.issuer_keys(),
+            allowances: allowances(broker),
             reachable,
             topics: broker.image().topics().len(),
             moving: broker
@@ -104,6 +108,20 @@ impl Node {
             let help = "Space left on the file system of the data folder.";
             gauge("chronik_disk_available_bytes", help, space.available_bytes as f64);
         }
+        for (allowance, used) in &self.allowances {
+            let labels = &Labels::of(&[("limit", allowance.setting())]);
+            let help =
+                "What clients have made this node keep, in the unit of the setting that limits it.";
+            samples.gauge("chronik_kept", help, labels, *used as f64);
+            samples.gauge(
+                "chronik_kept_max",
+                "The value of that setting.",
+                labels,
+                allowance.max() as f64,
+            );
+            let help = "How often a client was refused because of that setting.";
+            samples.counter("chronik_kept_refusals_total", help, labels, allowance.refusals());
+        }
         let version = Labels::of(&[("version", env!("CARGO_PKG_VERSION"))]);
         samples.gauge("chronik_build_info", "The running version.", &version, 1.0);
         let mode = match self.acknowledge {
@@ -121,6 +139,18 @@ impl Node {
             process(samples, usage);
         }
     }
+}
+
+fn allowances(broker: &Broker) -> Vec<(Allowance, u64)> {
+    let (all, sizes) = (broker.allowances(), broker.metadata_sizes());
+    let used = |allowance: &Allowance| match allowance.setting() {
+        it if it == all.metadata.setting() => sizes.bytes as u64,
+        it if it == all.partitions.setting() => {
+            *sizes.replicas.get(&broker.node_id()).unwrap_or(&0) as u64
+        }
+        _ => allowance.used(),
+    };
+    all.all().map(|allowance| (allowance.clone(), used(allowance))).into()
 }
 
 fn process(samples: &mut Samples, usage: &ProcessUsage) {

@@ -56,6 +56,13 @@ pub enum AppendError {
     TransactionIsOpen,
     #[error("an old transaction is still open, and the partition has too many producers since")]
     TooManyProducers,
+    #[error("the node remembers as many producers as producers_max allows; idle ones expire within minutes")]
+    NodeHasTooManyProducers,
+    #[error(
+        "the node remembers as many aborted transactions as aborted_transactions_max allows; raise that \
+         setting, or delete old records"
+    )]
+    TooManyAborted,
     #[error("the disks of most replicas have reached disk_reserve_bytes")]
     NoSpace,
     /// There is no room at the moment.
@@ -85,6 +92,8 @@ impl AppendError {
             AppendError::Full(_)
             | AppendError::NoMajority
             | AppendError::TooManyProducers
+            | AppendError::NodeHasTooManyProducers
+            | AppendError::TooManyAborted
             | AppendError::AheadOfRetry => ErrorCode::NotEnoughReplicas,
             AppendError::NotInTransaction | AppendError::TransactionIsOpen => {
                 ErrorCode::InvalidTxnState
@@ -173,6 +182,7 @@ impl Partition {
         assert!(base_offset >= self.high_watermark(), "a record never replaces a committed one");
         if let Some(info) = &info {
             self.producers.appended(info, base_offset, index, batch.header.max_timestamp);
+            self.count_producers();
         }
         self.next_offset = base_offset + i64::from(batch.header.record_count);
         Ok(Appended { index, term, base_offset, duplicate_of_ms: None })

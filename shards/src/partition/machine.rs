@@ -93,6 +93,7 @@ impl Machine for Partition {
         self.committed_index = last;
         self.producers.committed(last);
         self.note_open_transactions();
+        self.count_producers();
         if let Some(successors) = &self.successors {
             successors.discard_up_to(last);
         }

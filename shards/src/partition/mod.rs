@@ -38,6 +38,7 @@ use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::transactions::TRANSACTIONS_TOPIC;
 use log::{Offset, PartitionLog};
 use metadata::TopicId;
+use net::allowances::{Allowances, Share};
 use raft::Groups;
 use rt::{Instant, Notify};
 use wal::{Index, Owner, Term};
@@ -93,6 +94,9 @@ pub struct Partition {
     producers: ProducerStates,
     admissions: Admissions,
     open_since: OpenSince,
+    /// What the node counts for `producers`.
+    producers_share: Share,
+    aborted_share: Share,
     /// Known once the group runs.
     successors: Option<Successors>,
     /// The clock of the last term in which this replica was the leader.
@@ -147,7 +151,10 @@ impl Partition {
         alarm: Notify,
         elections: Option<Elections>,
     ) -> Partition {
+        let allowances = Allowances::of(groups.shard());
         Partition {
+            producers_share: allowances.producers.share(0),
+            aborted_share: allowances.aborted.share(0),
             groups: groups.clone(),
             config,
             next_offset: log.log_end().0,
@@ -182,6 +189,7 @@ impl Partition {
 
     fn use_log(&mut self, successors: Successors) {
         self.note_open_transactions();
+        self.count_producers();
         let (log, group) = (self.log.clone(), self.identity.owner.group);
         self.configure(self.config.clone());
         log.resume();

@@ -363,6 +363,10 @@ impl ProducerStates {
         let producer = self.producers.get_mut(&producer_id).expect("has an uncommitted batch");
         let Uncommitted { status, kind, batch } =
             producer.uncommitted.pop_front().expect("one for each entry of the common list");
+        if producer.committed.is_none() {
+            // Many producers send one batch, and this room would be most of their memory.
+            producer.uncommitted.shrink_to_fit();
+        }
         // The producer may have been forgotten since the append.
         let before = producer.committed.as_ref().map(|committed| committed.status);
         let status = Status::after(before, status.epoch, kind, &batch);

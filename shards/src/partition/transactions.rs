@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use coordinators::transactions::runtime::{Decision, MarkerError};
 use coordinators::transactions::Producer;
 use log::AbortedTransaction;
+use net::allowances::Claimant;
 use net::builder::BatchBuilder;
 use rt::Mutation;
 use wal::{Index, Term};
@@ -62,6 +63,32 @@ impl Partition {
     /// Frees the memory of aborted transactions whose records are gone.
     pub fn forget_aborted(&mut self) {
         self.producers.forget_aborted(self.log_start().max(self.log.compacted().clean.0));
+        self.count_producers();
+    }
+
+    /// To be called when the producer states have changed.
+    pub(super) fn count_producers(&mut self) {
+        self.producers_share.set(self.producers.len());
+        self.aborted_share.set(self.producers.aborted_count());
+    }
+
+    /// Whether the node has room for what this batch begins. Coordinators have their own limits.
+    fn check_room(&self, info: &BatchInfo) -> Result<(), AppendError> {
+        let status = self.producers.status(info.producer_id);
+        let begins =
+            info.kind == Kind::Transactional && status.is_none_or(|it| it.open_since.is_none());
+        // Its transaction would leave a marker here in any case.
+        let claimant = if begins { Claimant::Known } else { Claimant::New };
+        match status {
+            _ if self.identity.is_internal() => Ok(()),
+            None if !self.producers_share.allowance().admits(1, claimant) => {
+                Err(AppendError::NodeHasTooManyProducers)
+            }
+            _ if begins && !self.aborted_share.allowance().admits(1, Claimant::New) => {
+                Err(AppendError::TooManyAborted)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the last stable offset exceeds `offset`.
@@ -117,7 +144,7 @@ impl Partition {
             (Kind::Transactional, _) if self.ticket(Producer { id, epoch })?.is_some() => {
                 Err(AppendError::NotInTransaction)
             }
-            _ => Ok(()),
+            _ => self.check_room(info),
         }
     }
 

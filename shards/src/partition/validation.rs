@@ -8,6 +8,7 @@
 //! compression. So the contents of a compressed batch may contradict its header, and every reader
 //! must expect that.
 
+use std::cell::Cell;
 use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::Bytes;
@@ -23,6 +24,49 @@ use crate::config::{Compression, TimestampType, TopicConfig};
 
 /// The maximum number of invalid records that an answer lists.
 const OFFENDERS_MAX: usize = 100;
+
+/// What the batches of one request may still cost together.
+pub struct Effort {
+    /// Bytes that may be decompressed. The batch that uses them up is completed.
+    unfolding: Cell<usize>,
+    /// Refusals that may list their invalid records.
+    listings: Cell<usize>,
+}
+
+impl Effort {
+    pub fn of_request(size_bytes: usize) -> Effort {
+        Effort { unfolding: ((64 << 20) + 8 * size_bytes).into(), listings: 100.into() }
+    }
+
+    /// The limit for decompressing this batch.
+    fn allowed(&self, batch: &Batch) -> Result<usize, Refused> {
+        if self.unfolding.get() == 0 && batch.header.codec() != Some(Codec::None) {
+            let message =
+                "the batches of this request decompress to too much; send fewer at a time";
+            return Err(Refused::with_message(ErrorCode::MessageTooLarge, message.to_owned()));
+        }
+        Ok(decompressed_max_bytes(batch))
+    }
+
+    fn spend(&self, bytes: usize) {
+        self.unfolding.update(|left| left.saturating_sub(bytes));
+    }
+
+    /// Nobody knows how far a batch was decompressed that cannot be read.
+    fn wasted(&self, batch: &Batch, error: RecordError) -> Refused {
+        if batch.header.codec() != Some(Codec::None) {
+            self.spend(decompressed_max_bytes(batch));
+        }
+        unreadable(error)
+    }
+
+    fn shortened(&self, refused: Refused) -> Refused {
+        match self.listings.replace(self.listings.get().saturating_sub(1)) {
+            0 => Refused { record_errors: Vec::new(), ..refused },
+            _ => refused,
+        }
+    }
+}
 
 /// Why a batch is refused, for the answer to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +116,7 @@ pub fn batch(
     config: &TopicConfig,
     partition: (&str, i32),
     now_ms: i64,
-    version: i16,
+    (version, effort): (i16, &Effort),
 ) -> Result<Stored, Refused> {
     let mut batch = Batch::from_produce(records, version)?;
     batch.check_integrity(limit(config.max_message_bytes), limit(config.segment_bytes))?;
@@ -80,6 +124,7 @@ pub fn batch(
     batch.header.clear_delete_horizon();
     let append_time = config.timestamp_type == TimestampType::LogAppendTime;
     let rules = Rules {
+        effort,
         partition,
         keys: config.cleanup.compact,
         times: (!append_time).then(|| {
@@ -124,6 +169,7 @@ fn limit(bytes: u32) -> i32 {
 
 /// The topic's rules for each record.
 struct Rules<'a> {
+    effort: &'a Effort,
     partition: (&'a str, i32),
     /// Every record has a key.
     keys: bool,
@@ -159,24 +205,25 @@ impl Rules<'_> {
             return Ok(summary.latest_ms.max(-1));
         }
         let mut found = RecordFindings::default();
-        let scanned = scan(batch, decompressed_max_bytes(batch), |seen| {
+        let scanned = scan(batch, self.effort.allowed(batch)?, |seen| {
             self.judge(seen, &mut found);
             ControlFlow::Continue(())
         });
-        scanned.map_err(unreadable)?;
-        found.largest_time()
+        scanned.map_err(|error| self.effort.wasted(batch, error))?;
+        found.largest_time().map_err(|refused| self.effort.shortened(refused))
     }
 
     /// The same, and the batch in another codec.
     fn check_and_recompress(&self, batch: &Batch, target: Target) -> Result<(Batch, i64), Refused> {
-        let (limit, mut found) = (decompressed_max_bytes(batch), RecordFindings::default());
+        let (limit, mut found) = (self.effort.allowed(batch)?, RecordFindings::default());
         let anew = recompress(batch, target, limit, |seen| self.judge(seen, &mut found));
-        let anew = anew.map_err(unreadable)?;
-        Ok((anew, found.largest_time()?))
+        let anew = anew.map_err(|error| self.effort.wasted(batch, error))?;
+        Ok((anew, found.largest_time().map_err(|refused| self.effort.shortened(refused))?))
     }
 
     #[inline]
     fn judge(&self, seen: Seen, found: &mut RecordFindings) {
+        self.effort.spend(seen.unfolded_bytes);
         found.largest = found.largest.max(seen.timestamp);
         if self.keys && !seen.has_key {
             found.offender(ErrorCode::InvalidRecord, || self.keyless());

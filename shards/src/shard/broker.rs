@@ -16,9 +16,11 @@ use std::time::Duration;
 
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::transactions::runtime::Transactions;
+use metadata::sizes::Sizes;
 use metadata::{
     Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
 };
+use net::allowances::Allowances;
 use net::{Answer, ErrorCode, LocalFuture, Request, RequestKind};
 use raft::Groups;
 use rt::{Dir, Notify, Shard, ShardId};
@@ -87,6 +89,9 @@ pub(super) struct Inner {
     /// Set when that port is opened.
     administration: Cell<Option<Administration>>,
     /// Set while the disk has too little space left for more records.
+    allowances: Allowances,
+    /// The sizes of the last image that was measured.
+    measured: RefCell<Option<Rc<Sizes>>>,
     disk_full: Cell<bool>,
     stopping: Cell<bool>,
     stopped: Notify,
@@ -105,7 +110,11 @@ impl Broker {
         let image = Rc::new(RefCell::new(image));
         let served = image.clone();
         let topics = ImageCatalog(Box::new(move || served.borrow().clone()));
+        let allowances = Allowances::of(&parts.shard);
+        parts.options.kept.apply_to(&allowances);
         let inner = Inner {
+            allowances,
+            measured: RefCell::default(),
             image,
             led: RefCell::new(BTreeMap::new()),
             topic_configs: RefCell::new(BTreeMap::new()),
@@ -383,6 +392,17 @@ impl Broker {
     /// The transaction coordinators of this shard.
     pub fn transactions(&self) -> &Transactions {
         &self.inner.transactions
+    }
+
+    pub fn allowances(&self) -> &Allowances {
+        &self.inner.allowances
+    }
+
+    /// The sizes of the present image.
+    pub fn metadata_sizes(&self) -> Rc<Sizes> {
+        let (image, mut measured) = (self.image(), self.inner.measured.borrow_mut());
+        measured.take_if(|sizes| sizes.version != image.version());
+        measured.get_or_insert_with(|| Rc::new(Sizes::of(&image))).clone()
     }
 
     pub(crate) fn key_refreshes(&self) -> &Refreshes {

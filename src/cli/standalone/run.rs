@@ -443,6 +443,7 @@ fn broker_options(
         staged_min_bytes: config.staged_min_bytes,
         cache_bytes: config.cache_memory_bytes,
         request_memory_bytes: config.request_memory_bytes,
+        kept: config.kept,
         connections_ceiling: descriptors.connections,
         open_segments_max: descriptors.segments as usize,
         disk_reserve_bytes: config.disk_reserve_bytes,

@@ -41,6 +41,13 @@ fn filter_io_uring(command: &mut Command, action: u32) {
     unsafe { command.pre_exec(install) };
 }
 
+/// Makes allocations fail beyond this much writable memory.
+pub fn limit_memory(command: &mut Command, bytes: u64) {
+    let limit = libc::rlimit { rlim_cur: bytes, rlim_max: bytes };
+    // SAFETY: the closure makes only a system call, and `limit` outlives it.
+    unsafe { command.pre_exec(move || done(libc::setrlimit(libc::RLIMIT_DATA, &limit))) };
+}
+
 /// Sets both limits of locked memory to at most `bytes`, and takes the capability that exempts root.
 pub fn limit_locked_memory(command: &mut Command, bytes: u64) {
     const CAP_IPC_LOCK: u64 = 14;

@@ -24,6 +24,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
 
+use net::allowances::Allowance;
 use rt::Instant;
 use uuid::Uuid;
 
@@ -85,6 +86,11 @@ const KEPT_RECORDS_MAX: usize = 8;
 /// The maximum number of member ids per group that were assigned and are not used yet.
 pub(super) const PENDING_MAX: usize = 10_000;
 
+/// The most members in one LeaveGroup. Each may cost a search among all members.
+const LEAVING_MAX: usize = 10_000;
+/// Groups with longer names have no metrics, where each series repeats the name.
+const SHOWN_NAME_MAX_BYTES: usize = 512;
+
 /// Sixteen random bytes for a member id.
 pub type UuidSource = Box<dyn FnMut() -> [u8; 16]>;
 
@@ -96,6 +102,9 @@ pub struct Coordinator {
     /// The keys of pending offsets, by producer id.
     pub(super) open_transactions: BTreeMap<i64, BTreeSet<OffsetKey>>,
     pub(super) catalog: Rc<dyn Catalog>,
+    pub(super) allowance: Allowance,
+    /// The groups whose memory must be counted again, and whether their members may have changed.
+    pub(super) touched: BTreeMap<Rc<str>, bool>,
     new_uuid: UuidSource,
     batch_max_bytes: usize,
 }
@@ -128,6 +137,8 @@ impl Coordinator {
             catalog,
             new_uuid,
             batch_max_bytes: usize::MAX,
+            allowance: Allowance::default(),
+            touched: BTreeMap::new(),
         }
     }
 
@@ -210,6 +221,7 @@ impl Coordinator {
 
     /// Returns the records to append and the answers to send since the last call.
     pub fn take_output(&mut self) -> Output {
+        self.count();
         std::mem::take(&mut self.out)
     }
 
@@ -243,11 +255,14 @@ impl Coordinator {
         // The member id contains the instance id, and all of them must fit into a record.
         let fits = instance_bytes.max(longest).max(request.protocol_type.len())
             <= STRING_MAX_BYTES - super::rebalance::MEMBER_ID_SUFFIX_BYTES;
-        fits.then_some(()).ok_or(GroupError::InconsistentGroupProtocol)
+        fits.then_some(()).ok_or(GroupError::InconsistentGroupProtocol)?;
+        self.check_room_for_join(request)
     }
 
     pub fn sync(&mut self, now: Now, token: Token, request: Sync) {
-        let error = match check_group_id(&request.group) {
+        let error = match check_group_id(&request.group)
+            .and_then(|()| self.check_room_for_sync(&request))
+        {
             Err(error) => error,
             Ok(()) => match self.turn(&request.group, now) {
                 Some(mut turn) if turn.group.consumers.is_some() => {
@@ -263,10 +278,12 @@ impl Coordinator {
     pub fn heartbeat(&mut self, now: Now, request: &Heartbeat) -> Result<(), GroupError> {
         check_group_id(&request.group)?;
         let mut turn = self.turn(&request.group, now).ok_or(GroupError::UnknownMemberId)?;
-        match turn.group.consumers {
+        let outcome = match turn.group.consumers {
             Some(_) => turn.classic_heartbeat(request),
             None => turn.heartbeat(request),
-        }
+        };
+        self.members_are_unchanged(&request.group);
+        outcome
     }
 
     /// The outcome for each member, in order.
@@ -277,6 +294,9 @@ impl Coordinator {
         members: &[Leaving],
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         check_group_id(group)?;
+        if members.len() > LEAVING_MAX {
+            return Err(GroupError::InvalidRequest("A request can remove at most 10,000 members."));
+        }
         let Some(mut turn) = self.turn(group, now) else {
             return Ok(vec![Err(GroupError::UnknownMemberId); members.len()]);
         };
@@ -317,7 +337,8 @@ impl Coordinator {
     /// The first `at_most` committed offsets in order of group, topic and partition, and how many
     /// there are in all; for metrics.
     pub fn committed(&self, at_most: usize) -> (Vec<Committed>, usize) {
-        let all = self.groups.iter().flat_map(|(group, state)| {
+        let shown = self.groups.iter().filter(|(group, _)| group.len() <= SHOWN_NAME_MAX_BYTES);
+        let all = shown.flat_map(|(group, state)| {
             state.offsets.iter().flat_map(move |(topic, known)| {
                 known.iter().map(move |(partition, value)| (group, topic, *partition, value.offset))
             })
@@ -331,8 +352,10 @@ impl Coordinator {
     }
 
     pub(super) fn turn(&mut self, group: &str, now: Now) -> Option<Turn<'_>> {
+        let group = self.groups.get_mut(group)?;
+        self.touched.insert(group.id.clone(), true);
         Some(Turn {
-            group: self.groups.get_mut(group)?,
+            group,
             alarms: &mut self.alarms,
             out: &mut self.out,
             config: &self.config,

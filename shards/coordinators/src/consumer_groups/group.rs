@@ -9,8 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use indexmap::IndexMap;
 
+use net::allowances::Share;
+
 use super::alarms::Alarm;
 use super::consumer_protocol::ConsumerGroup;
+use super::memory::Sizes;
 use super::records::{GroupValue, MemberValue, OffsetValue};
 use super::subscription;
 use super::types::{GroupError, JoinedMember, Token};
@@ -110,6 +113,9 @@ pub(super) struct Group {
     pub(super) consumers: Option<Box<ConsumerGroup>>,
     /// The group's last record in the log.
     pub(super) stored: Option<GroupValue>,
+    pub(super) sizes: Sizes,
+    /// None until it is counted.
+    pub(super) share: Option<Share>,
 }
 
 impl Group {
@@ -135,6 +141,8 @@ impl Group {
             pending_offsets: BTreeMap::new(),
             consumers: None,
             stored: None,
+            sizes: Sizes::default(),
+            share: None,
         }
     }
 
@@ -143,6 +151,7 @@ impl Group {
         let old = std::mem::replace(self, Group::new(self.id.clone()));
         (self.offsets, self.pending_offsets, self.consumers) =
             (old.offsets, old.pending_offsets, old.consumers);
+        (self.sizes, self.share) = (old.sizes, old.share);
     }
 
     /// Whether the group has no members of either protocol.
@@ -180,6 +189,10 @@ impl Group {
 
     pub(super) fn members(&self) -> &IndexMap<Rc<str>, Member> {
         &self.members
+    }
+
+    pub(super) fn subscribed_topics(&self) -> impl Iterator<Item = &String> {
+        self.subscribed.iter().flatten()
     }
 
     pub(super) fn member_mut(&mut self, member_id: &str) -> Option<&mut Member> {

@@ -9,6 +9,7 @@ mod alarms;
 pub mod consumer_protocol;
 pub mod coordinator;
 mod group;
+mod memory;
 mod offsets;
 mod pending_offsets;
 mod rebalance;

@@ -14,6 +14,7 @@ use std::rc::Rc;
 
 use super::coordinator::{check_group_id, Coordinator, GroupsConfig, Turn, STRING_MAX_BYTES};
 use super::group::{Group, State};
+use super::memory::{offset_bytes, topic_bytes};
 use super::records::{OffsetKey, OffsetValue, Record};
 use super::types::*;
 use uuid::Uuid;
@@ -27,6 +28,7 @@ impl Coordinator {
         request: Commit,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         check_group_id(&request.group)?;
+        self.check_room_for_commit(&request, false)?;
         if !self.groups.contains_key(request.group.as_str()) {
             if request.generation >= 0 {
                 return Err(match request.knows_group_id_not_found {
@@ -40,6 +42,7 @@ impl Coordinator {
         let outcome =
             self.turn(&group, now).expect("the group was created above").commit(topics, request);
         self.drop_if_vacant(&group);
+        self.members_are_unchanged(&group);
         outcome
     }
 
@@ -61,8 +64,14 @@ impl Coordinator {
                     let id = topics(topic);
                     let known = found.and_then(|group| group.offsets.get(topic));
                     let value = |p: &i32| known?.get(p).filter(|value| value.is_of(id)).cloned();
+                    let pending = found.map(|it| &it.pending_offsets).filter(|it| !it.is_empty());
+                    let is_pending =
+                        |p: &i32| pending.is_some_and(|it| it.contains_key(&(topic.clone(), *p)));
+                    let mut unstable =
+                        Vec::from_iter(partitions.iter().copied().filter(is_pending));
+                    unstable.sort_unstable();
                     let partitions = partitions.iter().map(|p| (*p, value(p))).collect();
-                    FetchedTopic { topic: topic.clone(), partitions, unstable: unstable(topic) }
+                    FetchedTopic { topic: topic.clone(), partitions, unstable }
                 })
                 .collect(),
             None => found
@@ -314,7 +323,10 @@ impl Group {
     pub(super) fn set_offset(&mut self, topic: String, partition: i32, value: OffsetValue) {
         let key = (topic, partition);
         self.pending_offsets.remove(&key);
-        self.offsets.entry(key.0).or_default().insert(partition, value);
+        let of_topic = if self.offsets.contains_key(&key.0) { 0 } else { topic_bytes(&key.0) };
+        self.sizes.offsets += of_topic + offset_bytes(&self.id, &value);
+        let before = self.offsets.entry(key.0).or_default().insert(partition, value);
+        self.sizes.offsets -= before.map_or(0, |before| offset_bytes(&self.id, &before));
     }
 
     /// The partitions of a topic that have pending offsets.
@@ -339,11 +351,13 @@ impl Group {
     pub(super) fn forget_offset(&mut self, topic: &str, partition: i32) -> bool {
         let was_pending = self.pending_offsets.remove(&(topic.to_owned(), partition)).is_some();
         let Some(known) = self.offsets.get_mut(topic) else { return was_pending };
-        let found = known.remove(&partition).is_some() || was_pending;
+        let before = known.remove(&partition);
+        self.sizes.offsets -= before.as_ref().map_or(0, |before| offset_bytes(&self.id, before));
         if known.is_empty() {
             self.offsets.remove(topic);
+            self.sizes.offsets -= topic_bytes(topic);
         }
-        found
+        before.is_some() || was_pending
     }
 
     /// The group's own record, then its offsets.

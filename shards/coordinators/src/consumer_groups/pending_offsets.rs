@@ -29,6 +29,7 @@ impl Coordinator {
             _ => Ok(()),
         };
         allowed?;
+        self.check_room_for_commit(&request, true)?;
         let record = |offset: CommittedOffset| {
             let value = checked_offset(&self.config, now, topics, &offset)?;
             let key = OffsetKey {
@@ -51,6 +52,7 @@ impl Coordinator {
             .or_default();
         pending.retain(|(producer, _)| *producer != producer_id);
         pending.push((producer_id, value));
+        self.touched.insert(key.group.as_str().into(), true);
         self.open_transactions.entry(producer_id).or_default().insert(key);
     }
 
@@ -73,6 +75,7 @@ impl Coordinator {
             if !pending.is_empty() {
                 group.pending_offsets.insert(key, pending);
             }
+            self.touched.insert(group.id.clone(), true);
             self.drop_if_vacant(&id);
         }
     }

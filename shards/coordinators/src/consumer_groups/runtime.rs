@@ -17,6 +17,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use net::allowances::Allowances;
 use net::builder::Marker;
 use rt::Shard;
 
@@ -93,6 +94,7 @@ impl Coordinators {
                 Box::new(move || entropy.entropy()),
                 catalog.clone(),
             );
+            coordinator.count_in(Allowances::of(shard).groups);
             load::load(shard, journal.log(), &mut coordinator).await?;
             let groups = PartitionGroups::start(shard, journal, topics.clone(), coordinator);
             groups.set_config(config.borrow().clone());

@@ -54,6 +54,10 @@ pub enum GroupError {
          max.message.bytes of that topic, or let the members subscribe to fewer topics by name"
     )]
     GroupTooLarge,
+    #[error(
+        "the coordinator has reached groups_max_bytes; delete unused groups, or raise that setting"
+    )]
+    NodeIsFull,
     /// The shard is not the leader of the group's partition.
     #[error("this is not the group's coordinator")]
     NotCoordinator,

@@ -26,6 +26,11 @@ impl Pattern {
         Pattern::compile(expression, true)
     }
 
+    /// An estimate of its memory, with what searches keep.
+    pub fn kept_bytes(&self) -> usize {
+        (16 << 10) + 2 * self.0.memory_usage()
+    }
+
     fn compile(expression: &str, is_ascii: bool) -> Option<Pattern> {
         let translated = format!(r"\A(?:{})\z", re2::translate(expression, is_ascii)?);
         let config = Regex::config()

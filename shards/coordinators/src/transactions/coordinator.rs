@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use net::allowances::{Allowance, Claimant, Share};
 use net::builder::Marker;
 use rt::Instant;
 
@@ -30,6 +31,8 @@ pub(super) struct Coordinator {
     pub records: Vec<RawRecord>,
     /// The ids whose transactions need markers.
     pub decided: Vec<String>,
+    /// The memory of `transactions`.
+    kept: Share,
 }
 
 impl Coordinator {
@@ -38,6 +41,19 @@ impl Coordinator {
         let mut coordinator = Coordinator::default();
         transactions.into_iter().for_each(|(id, found)| coordinator.apply(now, &id, found));
         coordinator
+    }
+
+    /// Counts its memory in this allowance from now on.
+    pub fn count_in(&mut self, allowance: &Allowance) {
+        self.kept = allowance.share(self.kept.amount());
+    }
+
+    fn check_room(&self, bytes: usize, claimant: Claimant) -> Result<(), TransactionError> {
+        self.kept
+            .allowance()
+            .admits(bytes, claimant)
+            .then_some(())
+            .ok_or(TransactionError::NodeIsFull)
     }
 
     pub fn transactions(&self) -> &BTreeMap<String, Transaction> {
@@ -54,7 +70,10 @@ impl Coordinator {
         expected: Option<Producer>,
     ) -> Result<Producer, TransactionError> {
         let (producer, former_id) = match self.transactions.get(id).cloned() {
-            None => (self.new_producer()?, None),
+            None => {
+                self.check_room(id_bytes(id), Claimant::New)?;
+                (self.new_producer()?, None)
+            }
             Some(known) if known.state.is_ending() => return Err(TransactionError::Concurrent),
             Some(known) if expected.is_some_and(|expected| expected != known.producer) => {
                 if !known.allows_retry
@@ -111,6 +130,8 @@ impl Coordinator {
         if max_bytes(&records::encode(id, Some(&next))) > batch_max_bytes {
             return Err(TransactionError::TooLarge);
         }
+        let more = next.kept_bytes(id) - self.transactions[id].kept_bytes(id);
+        self.check_room(more, Claimant::Known)?;
         self.store(now, id, next);
         Ok(())
     }
@@ -186,7 +207,9 @@ impl Coordinator {
 
     /// A partition has its marker. This is not stored: the next coordinator writes all markers again.
     pub fn marked(&mut self, id: &str, partition: &TopicPartition) {
-        self.transactions.get_mut(id).expect("it is ending").partitions.remove(partition);
+        if self.transactions.get_mut(id).expect("it is ending").partitions.remove(partition) {
+            self.kept.set(self.kept.amount() - partition_bytes(partition));
+        }
     }
 
     /// All partitions have their markers.
@@ -209,7 +232,10 @@ impl Coordinator {
         self.transactions.retain(|id, known| {
             let is_idle = known.state != State::Ongoing && !known.state.is_ending();
             let expires = is_idle && now.wall_ms.saturating_sub(known.updated_ms) >= expiration_ms;
-            self.records.extend(expires.then(|| records::encode(id, None)));
+            if expires {
+                self.records.push(records::encode(id, None));
+                self.kept.set(self.kept.amount() - known.kept_bytes(id));
+            }
             !expires
         });
     }
@@ -271,11 +297,27 @@ impl Coordinator {
             self.deadlines.remove(id);
             self.decided.push(id.to_owned());
         }
-        self.transactions.insert(id.to_owned(), next);
+        let bytes = next.kept_bytes(id);
+        let before = self.transactions.insert(id.to_owned(), next);
+        self.kept.set(self.kept.amount() + bytes - before.map_or(0, |it| it.kept_bytes(id)));
     }
 }
 
+/// The name is also among the deadlines.
+fn id_bytes(id: &str) -> usize {
+    320 + 2 * id.len()
+}
+
+fn partition_bytes((topic, _): &TopicPartition) -> usize {
+    96 + topic.len()
+}
+
 impl Transaction {
+    /// An estimate of its memory.
+    fn kept_bytes(&self, id: &str) -> usize {
+        id_bytes(id) + self.partitions.iter().map(partition_bytes).sum::<usize>()
+    }
+
     /// The producer before the last change of the epoch.
     fn previous(&self) -> Option<Producer> {
         match self.producer.epoch {

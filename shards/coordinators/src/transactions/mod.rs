@@ -103,6 +103,8 @@ pub enum TransactionError {
         "the transaction has too many partitions; raise max.message.bytes of __transaction_state"
     )]
     TooLarge = 10,
+    #[error("the coordinator has reached transactions_max_bytes")]
+    NodeIsFull = 11,
 }
 
 impl TransactionError {
@@ -118,6 +120,7 @@ impl TransactionError {
             InvalidState,
             NotAdded,
             TooLarge,
+            NodeIsFull,
         ];
         all.into_iter().find(|error| *error as u8 == number).unwrap_or(Unavailable)
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use net::allowances::Allowances;
 use net::builder::Marker;
 use net::LocalFuture;
 use rt::{Mutation, Notify, Shard};
@@ -228,7 +229,9 @@ async fn load(shard: &Shard, log: &dyn CoordinatorLog) -> Result<Coordinator, St
         }
     });
     reading.await?;
-    Ok(Coordinator::restore(Now::on(shard), transactions))
+    let mut coordinator = Coordinator::restore(Now::on(shard), transactions);
+    coordinator.count_in(&Allowances::of(shard).transactions);
+    Ok(coordinator)
 }
 
 /// The coordinator of one partition. Its tasks end when they see that the journal has ended.

@@ -40,7 +40,7 @@ pub use caller::{visible_topics, Caller};
 
 use net::{Answer, LocalFuture, Request, RequestKind, ResponseKind};
 
-use super::{error_codes, quotas};
+use super::{answer_memory, error_codes, quotas};
 use crate::shard::Broker;
 
 enum Verdict {
@@ -62,7 +62,9 @@ impl Verdict {
 /// Starts to handle a request, as far as its client is allowed to make it. Its time is charged
 /// even if it is denied.
 pub fn answer(broker: Broker, request: Request) -> LocalFuture<Answer> {
-    quotas::charge_time(broker, request, authorize)
+    answer_memory::reserve(broker, request, |broker, request| {
+        quotas::charge_time(broker, request, authorize)
+    })
 }
 
 fn authorize(broker: Broker, mut request: Request) -> LocalFuture<Answer> {

@@ -29,7 +29,10 @@ pub async fn handle<A: Admin>(
         let mut partitions = Vec::new();
         for asked in &topic.partitions {
             let known = topic.topic_name.as_str() == METADATA_LOG && asked.partition_index == 0;
-            nodes_asked_for |= known;
+            if known && std::mem::replace(&mut nodes_asked_for, true) {
+                // Its answer is far larger than its name.
+                continue;
+            }
             partitions.push(match known {
                 true => state(version, &quorum),
                 false => unknown(version, asked.partition_index),

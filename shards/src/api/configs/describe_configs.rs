@@ -22,6 +22,11 @@ use crate::api::names::{check_topic_name, text};
 use crate::config::topic::{self, Described};
 use crate::config::{broker, client_metrics, group, BrokerView, Type};
 
+/// The most configurations in an answer: all those of 28,000 topics.
+const ENTRIES_MAX: usize = 1 << 20;
+/// The most resources besides topics. Any name of a group has an answer, so no state limits their number.
+const OTHERS_MAX: usize = 10_000;
+
 /// Kafka's numbers for the types of resources.
 pub(in crate::api) mod resource_type {
     pub const TOPIC: i8 = 2;
@@ -41,13 +46,25 @@ pub fn handle<A: Admin>(
     let mut known = BTreeSet::new();
     let asked = request.resources.iter();
     let asked = asked.filter(|it| known.insert((it.resource_type, it.resource_name.as_str())));
+    let (mut entries, mut others) = (0, 0);
     let results = asked.map(|resource| {
+        others += usize::from(resource.resource_type != resource_type::TOPIC);
+        let described = match entries < ENTRIES_MAX && others <= OTHERS_MAX {
+            true => describe(admin, &image, resource),
+            false => {
+                Err(Refusal::new(ErrorCode::InvalidRequest, "Ask for fewer resources at a time."))
+            }
+        };
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
             .with_error_message(Some(StrBytes::new()));
-        match describe(admin, &image, resource) {
-            Ok(configs) => result.with_configs(shown(version, request, resource, configs)),
+        match described {
+            Ok(configs) => {
+                let configs = shown(version, request, resource, configs);
+                entries += configs.len();
+                result.with_configs(configs)
+            }
             Err(refusal) => result
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(refusal.text().unwrap_or_default())),

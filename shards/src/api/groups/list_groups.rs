@@ -21,15 +21,20 @@ pub async fn handle<G: Groups>(groups: &G, request: ListGroupsRequest) -> ListGr
             Err(error) => return ListGroupsResponse::default().with_error_code(code(error)),
         }
     }
-    all.retain(|group| wanted(&request.types_filter, group.kind));
-    all.retain(|group| wanted(&request.states_filter, group.state));
+    let (mut types, mut states) = (filter(&request.types_filter), filter(&request.states_filter));
+    all.retain(|group| types(group.kind) && states(group.state));
     all.sort_by(|a, b| a.group.cmp(&b.group));
     ListGroupsResponse::default().with_groups(all.into_iter().map(shown).collect())
 }
 
-/// An empty filter matches everything.
-fn wanted(filter: &[StrBytes], value: &str) -> bool {
-    filter.is_empty() || filter.iter().any(|one| one.as_str().eq_ignore_ascii_case(value))
+/// An empty filter matches everything. It may be long, so it is searched once for each value.
+fn filter(wanted: &[StrBytes]) -> impl FnMut(&'static str) -> bool + '_ {
+    let mut known = std::collections::BTreeMap::new();
+    move |value| {
+        let is_wanted =
+            || wanted.is_empty() || wanted.iter().any(|it| it.eq_ignore_ascii_case(value));
+        *known.entry(value).or_insert_with(is_wanted)
+    }
 }
 
 fn shown(group: Listing) -> ListedGroup {

@@ -100,6 +100,7 @@ pub(super) fn code(error: GroupError) -> i16 {
         E::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
         // Kafka's message; there is no specific error code.
         E::GroupTooLarge => ErrorCode::UnknownServerError,
+        E::NodeIsFull => ErrorCode::PolicyViolation,
         E::CommitTooLarge => ErrorCode::InvalidCommitOffsetSize,
         E::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         E::NotInTransaction => ErrorCode::InvalidTxnState,

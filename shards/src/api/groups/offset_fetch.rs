@@ -3,7 +3,7 @@
 //!
 //! KIP-848 adds the member id and epoch (9), and topic ids (10).
 
-use indexmap::IndexSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coordinators::consumer_groups::coordinator::check_group_id;
 use coordinators::consumer_groups::records::OffsetValue;
@@ -37,18 +37,21 @@ pub async fn handle<G: Groups>(
 ) -> OffsetFetchResponse {
     if version >= BATCHED {
         let mut answers = Vec::new();
-        // All offsets of a group may be far larger than its name, so they are in the answer once.
-        let mut known = IndexSet::new();
+        // An offset may be far larger than its name, so a group that is named again gets only new partitions.
+        let mut known: BTreeMap<_, Known> = BTreeMap::new();
         for group in request.groups {
-            if group.topics.is_none() && !known.insert(group.group_id.clone()) {
+            let known = known.entry(group.group_id.clone()).or_default();
+            if group.topics.is_none() && std::mem::replace(&mut known.has_all, true) {
                 continue;
             }
-            answers.push(one_of_several(groups, version, request.require_stable, group).await);
+            answers
+                .push(one_of_several(groups, version, request.require_stable, group, known).await);
         }
         return OffsetFetchResponse::default().with_groups(answers);
     }
     let asked = request.topics.map(|topics| {
-        once(topics.iter().map(|topic| (owned(&topic.name.0), &topic.partition_indexes)))
+        Known::default()
+            .once(topics.iter().map(|topic| (owned(&topic.name.0), &topic.partition_indexes)))
     });
     match fetch(groups, owned(&request.group_id.0), None, asked.clone(), request.require_stable)
         .await
@@ -69,15 +72,25 @@ pub async fn handle<G: Groups>(
     }
 }
 
-/// Each partition once, since the metadata of its offset may be far longer than its number.
-fn once<'a>(topics: impl Iterator<Item = (String, &'a Vec<i32>)>) -> Vec<(String, Vec<i32>)> {
-    let mut known = IndexSet::new();
-    let topics = topics.map(|(topic, numbers)| {
-        let new = numbers.iter().filter(|number| known.insert((topic.clone(), **number)));
-        let new = new.copied().collect();
-        (topic, new)
-    });
-    topics.collect()
+/// What a request has asked of one group so far.
+#[derive(Default)]
+struct Known {
+    has_all: bool,
+    partitions: BTreeMap<String, BTreeSet<i32>>,
+}
+
+impl Known {
+    /// Each partition once, since the metadata of its offset may be far longer than its number.
+    fn once<'a>(
+        &mut self,
+        topics: impl Iterator<Item = (String, &'a Vec<i32>)>,
+    ) -> Vec<(String, Vec<i32>)> {
+        let topics = topics.map(|(topic, numbers)| {
+            let known = self.partitions.entry(topic.clone()).or_default();
+            (topic, numbers.iter().copied().filter(|number| known.insert(*number)).collect())
+        });
+        topics.collect()
+    }
 }
 
 async fn one_of_several<G: Groups>(
@@ -85,11 +98,12 @@ async fn one_of_several<G: Groups>(
     version: i16,
     stable: bool,
     request: OffsetFetchRequestGroup,
+    known: &mut Known,
 ) -> OffsetFetchResponseGroup {
     let (image, by_id) = (groups.image(), version >= TOPIC_IDS_SINCE);
     let mut unknown = Vec::new();
     let asked = request.topics.map(|topics| {
-        once(topics.iter().filter_map(|topic| {
+        known.once(topics.iter().filter_map(|topic| {
             match topic_in(&image, &topic.name, &topic.unknown_tagged_fields, by_id) {
                 Err(error) if by_id => {
                     let refused = topic

@@ -3,6 +3,7 @@
 //! KIP-107. The new log start is a committed entry of the partition's group, so that every
 //! replica agrees and deleted records never come back; the answer comes after its commit.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::delete_records_response::{
@@ -26,22 +27,27 @@ type DeletionAnswer = (ErrorCode, i64);
 pub async fn handle(broker: Broker, _: Request, body: DeleteRecordsRequest) -> Answer {
     let image = broker.image();
     let timeout_ms = u64::try_from(body.timeout_ms).unwrap_or(0);
-    let mut scatter = Scatter::default();
+    let group = |topic: &TopicName, number| Some(image.topic(topic)?.partition(number)?.group);
+    // As in Kafka, the last offset counts if a partition is named twice.
+    let mut offsets = BTreeMap::new();
     for topic in &body.topics {
-        let known = image.topic(&topic.name.0);
-        for asked in &topic.partitions {
-            match known.and_then(|topic| topic.partition(asked.partition_index)) {
-                None => scatter.answer((ErrorCode::UnknownTopicOrPartition, -1)),
-                Some(located) => scatter.ask(&broker, located.group, (asked.offset, timeout_ms)),
-            }
-        }
+        let known = topic
+            .partitions
+            .iter()
+            .filter_map(|it| Some((group(&topic.name, it.partition_index)?, it.offset)));
+        offsets.extend(known);
     }
-    let mut found = scatter.send(&broker, delete).await.into_iter();
+    let mut scatter = Scatter::default();
+    offsets.iter().for_each(|(group, offset)| scatter.ask(&broker, *group, (*offset, timeout_ms)));
+    let found = BTreeMap::from_iter(offsets.into_keys().zip(scatter.send(&broker, delete).await));
     let mut response = DeleteRecordsResponse::default();
     for topic in &body.topics {
         let mut answered = DeleteRecordsTopicResult::default();
         answered.name = TopicName(topic.name.0.clone());
-        for (asked, (error, log_start)) in topic.partitions.iter().zip(&mut found) {
+        for asked in &topic.partitions {
+            let unknown = (ErrorCode::UnknownTopicOrPartition, -1);
+            let (error, log_start) =
+                group(&topic.name, asked.partition_index).map_or(unknown, |it| found[&it]);
             answered.partitions.push(
                 DeleteRecordsPartitionResult::default()
                     .with_partition_index(asked.partition_index)

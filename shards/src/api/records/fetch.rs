@@ -6,7 +6,7 @@
 //! Departures: only whole batches are sent. A consumer that names its rack is sent to a follower there
 //! without any `replica.selector.class`. Followers do not use Fetch, since replication has its own port.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::messages::{FetchRequest, TopicName};
@@ -34,6 +34,12 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const FOLLOWERS_SINCE: i16 = 11;
 /// `replica_id` of ordinary consumers, and of the debugging consumer.
 const CONSUMER_IDS: [i32; 2] = [-1, -2];
+/// A request with more partitions must name each one once, because each costs a read.
+const REPEATS_MAX: usize = 16;
+/// Requests that hold this much memory wait at most so long for records, and again for more memory.
+const LONG_REQUEST_BYTES: usize = 16 << 10;
+const LONG_REQUEST_WAIT: Duration = Duration::from_secs(20);
+const LONGEST_REQUEST_BYTES: usize = 1 << 20;
 /// The time for the last read of a request that has waited until the end of its SASL session.
 const LAST_READ_MAX: Duration = Duration::from_secs(5);
 
@@ -62,7 +68,11 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
         return Answer::Encoded(encode_fetch(answer, version));
     }
     let burst_bytes = quota.map_or(u32::MAX, |it| it.burst() as u32);
-    let mut limits = Limits::of(&body, broker.config().fetch_max_bytes.min(burst_bytes));
+    let mut limits = Limits::of(
+        &body,
+        broker.config().fetch_max_bytes.min(burst_bytes),
+        request.context.request_bytes.get(),
+    );
     let session_end = request.context.session_end.get();
     if let Some(end) = session_end {
         limits.max_wait = limits.max_wait.min(end.saturating_since(now));
@@ -81,7 +91,9 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
     }
     // Reserves the memory until this handler returns the answer; from then on the connection
     // accounts for it.
-    let _held = slots.read_until_enough(&broker, &limits).await;
+    let Some(_held) = slots.read_until_enough(&broker, &limits).await else {
+        return Answer::Close { reason: "a long Fetch has waited too long for memory" };
+    };
     if session_end.is_some_and(|end| broker.shard().now() > end + LAST_READ_MAX) {
         return Answer::Close { reason: "the session has expired while a Fetch waited for memory" };
     }
@@ -191,16 +203,37 @@ struct Limits {
     min_bytes: usize,
     max_bytes: usize,
     max_wait: Duration,
+    /// What the request itself holds of the memory budget.
+    own_bytes: usize,
 }
 
 impl Limits {
-    fn of(body: &FetchRequest, broker_max_bytes: u32) -> Limits {
+    fn of(body: &FetchRequest, broker_max_bytes: u32, own_bytes: usize) -> Limits {
         let unsigned = |n: i32| usize::try_from(n).unwrap_or(0);
         let max_bytes = unsigned(body.max_bytes).min(broker_max_bytes as usize);
+        let max_wait = Duration::from_millis(unsigned(body.max_wait_ms) as u64);
         Limits {
             min_bytes: unsigned(body.min_bytes).min(max_bytes),
             max_bytes,
-            max_wait: Duration::from_millis(unsigned(body.max_wait_ms) as u64),
+            max_wait: if own_bytes < LONG_REQUEST_BYTES {
+                max_wait
+            } else {
+                max_wait.min(LONG_REQUEST_WAIT)
+            },
+            own_bytes,
+        }
+    }
+
+    /// Reserves memory for records. Requests must not wait for ever for what they hold themselves: the longest
+    /// take as much again without waiting, and others give up.
+    async fn reserve(&self, broker: &Broker) -> Option<Charge> {
+        let memory = &broker.network().memory;
+        match self.own_bytes {
+            ..LONG_REQUEST_BYTES => Some(memory.grant(self.max_bytes).await),
+            own @ LONGEST_REQUEST_BYTES.. if memory.is_short() => {
+                Some(memory.charge(self.max_bytes.min(own)))
+            }
+            _ => broker.shard().timeout(LONG_REQUEST_WAIT, memory.grant(self.max_bytes)).await.ok(),
         }
     }
 }
@@ -253,9 +286,14 @@ impl Slots {
         let image = broker.image();
         let found = vec![None; plan.partitions.len()];
         let mut slots = Slots { items: BTreeMap::new(), found, room_bytes: usize::MAX };
+        let (has_many, mut known) = (plan.partitions.len() > REPEATS_MAX, BTreeSet::new());
         for (slot, (key, partition, ask)) in plan.partitions.iter().enumerate() {
             let located = topic_of(&image, key).and_then(|topic| topic.partition(*partition));
             match located {
+                Some(located) if has_many && !known.insert(located.group) => {
+                    slots.found[slot] =
+                        Some(FetchedPartition::failed(slot, ErrorCode::InvalidRequest));
+                }
                 Some(located) => {
                     let group = located.group;
                     let from_follower = followers && !broker.nodes().lags_behind(group);
@@ -329,17 +367,17 @@ impl Slots {
     }
 
     /// Reads until the answer has `min_bytes`, contains an error, or the time is over.
-    async fn read_until_enough(&mut self, broker: &Broker, limits: &Limits) -> Charge {
+    async fn read_until_enough(&mut self, broker: &Broker, limits: &Limits) -> Option<Charge> {
         let deadline = broker.shard().now() + limits.max_wait;
         loop {
-            let held = self.read(broker, limits.max_bytes).await;
+            let held = self.read(broker, limits).await?;
             let ends_wait = self.found.iter().flatten().any(FetchedPartition::ends_wait);
             if self.bytes() >= limits.min_bytes.min(self.room_bytes) || ends_wait {
-                return held;
+                return Some(held);
             }
             let left = deadline.saturating_since(broker.shard().now());
             if left.is_zero() {
-                return held;
+                return Some(held);
             }
             let waits = self.waits(broker);
             let woken = broker.shard().timeout(left, waits).await.is_ok();
@@ -347,7 +385,7 @@ impl Slots {
             drop(held);
             if !woken {
                 // Data that arrived in the meantime is sent even if it is less than `min_bytes`.
-                return self.read(broker, limits.max_bytes).await;
+                return self.read(broker, limits).await;
             }
         }
     }
@@ -359,8 +397,8 @@ impl Slots {
 
     /// Reads as much as the request memory of this shard allows; waits if none is free. After a
     /// short answer, the client sends another request. The memory stays reserved for the data.
-    async fn read(&mut self, broker: &Broker, max_bytes: usize) -> Charge {
-        let mut held = broker.network().memory.grant(max_bytes).await;
+    async fn read(&mut self, broker: &Broker, limits: &Limits) -> Option<Charge> {
+        let (mut held, max_bytes) = (limits.reserve(broker).await?, limits.max_bytes);
         let granted = held.bytes();
         // Half of the limit counts as full, because the next batch may not have fitted.
         self.room_bytes = if granted < max_bytes { granted / 2 } else { usize::MAX };
@@ -382,7 +420,7 @@ impl Slots {
             }
         }
         held.set(self.bytes());
-        held
+        Some(held)
     }
 
     /// Resolves when one of the partitions has more data than was read.

@@ -37,7 +37,7 @@ use crate::api::transactions::admission_code;
 use crate::config::{Acknowledge, TopicConfig};
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
-use crate::partition::validation::{self, Refused, Stored};
+use crate::partition::validation::{self, Effort, Refused, Stored};
 use crate::partition::{AppendError, Appended, Full, Outcome, PartitionRef, Wait};
 use crate::shard::coordination::admission::{self, AdmissionError, Admitted, Claim};
 use crate::shard::Broker;
@@ -48,6 +48,8 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const ABORTABLE_SINCE: i16 = 11;
 const ADDS_PARTITIONS_SINCE: i16 = 12;
 
+/// The most batches in a request. Each takes about 2 KB until it is answered, however short it is.
+const BATCHES_MAX: usize = 100_000;
 /// How often the leader looks whether more replicas than a majority have a batch.
 const COPIES_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -147,6 +149,7 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
     let mut names = Vec::with_capacity(body.topic_data.len());
     {
         let (image, now_ms) = (broker.image(), broker.shard().wall_ms());
+        let effort = &Effort::of_request(request.size_bytes as usize);
         for topic in &body.topic_data {
             let allowed =
                 caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
@@ -156,9 +159,15 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
                 let mut checked = match (terms, &known) {
                     (Err(error), _) => Err(Refused::code(error)),
                     (_, Err(error)) => Err(Refused::code(*error)),
-                    (Ok(terms), Ok(known)) => {
-                        check(&broker, known, config.as_deref(), partition, now_ms, terms, &claim)
-                    }
+                    (Ok(terms), Ok(known)) => check(
+                        &broker,
+                        known,
+                        config.as_deref(),
+                        partition,
+                        now_ms,
+                        (terms, effort),
+                        &claim,
+                    ),
                 };
                 has_failure |= track_failures(&broker, topic, partition, &mut checked);
                 match checked {
@@ -206,6 +215,9 @@ fn terms(body: &ProduceRequest, version: i16) -> Result<Terms, ErrorCode> {
         }
         _ => {}
     }
+    if body.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>() > BATCHES_MAX {
+        return Err(ErrorCode::InvalidRequest);
+    }
     let acks = match body.acks {
         0 => Acks::None,
         1 => Acks::Leader,
@@ -250,7 +262,7 @@ fn check(
     config: Option<&TopicConfig>,
     data: &PartitionProduceData,
     now_ms: i64,
-    terms: Terms,
+    (terms, effort): (Terms, &Effort),
     claim: &Option<Claim>,
 ) -> Checked {
     let Some((located, config)) = topic.partition(data.index).zip(config) else {
@@ -261,7 +273,13 @@ fn check(
         return Err(Refused::with_message(ErrorCode::KafkaStorageError, message));
     }
     let name = (&*topic.name, data.index);
-    let what = match validation::batch(data.records.as_ref(), config, name, now_ms, terms.version) {
+    let what = match validation::batch(
+        data.records.as_ref(),
+        config,
+        name,
+        now_ms,
+        (terms.version, effort),
+    ) {
         Ok(Stored { batch, log_append_time_ms }) => {
             let claim = claim.clone().filter(|_| batch.header.is_transactional());
             let append = Append { batch, log_append_time_ms, terms, claim, follows_failure: false };

@@ -28,6 +28,8 @@ const ANY: i8 = 1;
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
+/// How many pairs of a filter and an ACL one request may compare.
+const COMPARISONS_MAX: usize = 20_000_000;
 /// Types of permissions.
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
@@ -91,9 +93,16 @@ pub async fn delete<A: Admin>(
         Ok(()) => newest_image(admin).await.map(|image| image.access().acls.iter().collect()),
         Err(refusal) => Err(refusal),
     };
+    let mut comparisons = 0;
     let plan = |filter| {
         let left = left.as_mut().map_err(|refusal| refusal.clone())?;
         check(filter)?;
+        comparisons += left.len();
+        if comparisons > COMPARISONS_MAX {
+            return Err(invalid(
+                "There are too many ACLs for so many filters; send fewer at a time.",
+            ));
+        }
         Ok(left.extract_if(.., |acl| matches(filter, acl)).map(Change::RemoveAcl).collect())
     };
     let mut items: Vec<Planned> = request.filters.iter().map(plan).collect();

@@ -146,7 +146,7 @@ fn outcome(moved: Result<(), MoveError>) -> (ErrorCode, Option<String>) {
 fn election<A: Admin>(admin: &A, image: &Image, topic: &str, number: i32, kind: i8) -> Election {
     let unknown = |message| Election::Answer(ErrorCode::UnknownTopicOrPartition, message);
     let Some(found) = image.topic(topic) else {
-        return unknown(format!("No such topic as {topic}"));
+        return unknown(format!("No such topic as {topic:.400}"));
     };
     let Some(partition) = found.partition(number) else {
         return unknown(format!("No such partition as {topic}-{number}"));

@@ -29,7 +29,12 @@ pub async fn handle(
             .with_topics(request.v3_and_below_topics);
         response.results_by_topic_v3_and_below = one(broker, version, &only).await;
     }
+    // Each addition writes the whole transaction again, so an id that is named many times has one answer.
+    let mut known = std::collections::BTreeSet::new();
     for transaction in request.transactions {
+        if !known.insert(transaction.transactional_id.clone()) {
+            continue;
+        }
         let result = AddPartitionsToTxnResult::default()
             .with_topic_results(one(broker, version, &transaction).await);
         response

@@ -14,6 +14,7 @@ pub mod write_txn_markers;
 
 use coordinators::transactions::runtime::Addition;
 use coordinators::transactions::{Producer, TopicPartition, TransactionError, TRANSACTIONS_TOPIC};
+use net::allowances::Claimant;
 use net::ErrorCode;
 
 use crate::partition::AppendError;
@@ -43,6 +44,10 @@ async fn add(
     partitions: Vec<TopicPartition>,
     verify_only: bool,
 ) -> Result<(), TransactionError> {
+    // Each partition remembers the producer of a marker, also without any records.
+    if !verify_only && !broker.allowances().producers.admits(partitions.len(), Claimant::Known) {
+        return Err(TransactionError::NodeIsFull);
+    }
     let adding = async move |broker: Broker, home, id| {
         broker.transactions().add(home, Addition { id, producer, partitions, verify_only }).await
     };
@@ -64,6 +69,7 @@ fn code(error: TransactionError, knows_fenced: bool) -> ErrorCode {
         E::InvalidState => ErrorCode::InvalidTxnState,
         E::NotAdded => ErrorCode::TransactionAbortable,
         E::TooLarge => ErrorCode::UnknownServerError,
+        E::NodeIsFull => ErrorCode::PolicyViolation,
     }
 }
 

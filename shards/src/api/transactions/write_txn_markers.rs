@@ -11,6 +11,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use net::allowances::Claimant;
 use net::builder::Marker;
 use net::schema::newer::FIRST_FIELD;
 use net::ErrorCode;
@@ -21,16 +22,22 @@ use crate::shard::Broker;
 
 /// How long the commit of a marker may take. The request has no time limit.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Further markers of a request are refused, since each one costs a durable write.
+const MARKERS_MAX: usize = 1_000;
 
 pub async fn handle(broker: &Broker, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    let mut response = WriteTxnMarkersResponse::default();
+    let (mut response, mut left) = (WriteTxnMarkersResponse::default(), MARKERS_MAX);
     for marker in request.markers {
-        response.markers.push(one(broker, marker).await);
+        response.markers.push(one(broker, marker, &mut left).await);
     }
     response
 }
 
-async fn one(broker: &Broker, request: WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn one(
+    broker: &Broker,
+    request: WritableTxnMarker,
+    left: &mut usize,
+) -> WritableTxnMarkerResult {
     let decision = Decision {
         producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
         marker: if request.transaction_result { Marker::Commit } else { Marker::Abort },
@@ -50,7 +57,9 @@ async fn one(broker: &Broker, request: WritableTxnMarker) -> WritableTxnMarkerRe
             let outcome = match found.filter(|it| it.is_on(broker.node_id())).map(|it| it.group) {
                 None => Err(ErrorCode::UnknownTopicOrPartition),
                 Some(_) if decision.producer.id < 0 => Err(ErrorCode::InvalidRequest),
+                Some(_) if *left == 0 => Err(ErrorCode::InvalidRequest),
                 Some(group) => {
+                    *left -= 1;
                     broker
                         .call(broker.shard_of(group), move |broker| {
                             write(broker, group, decision, must_bump)
@@ -82,6 +91,9 @@ async fn write(
 ) -> Result<(), ErrorCode> {
     let partition = broker.find_partition(group)?;
     let status = partition.borrow().producers().status(decision.producer.id);
+    if status.is_none() && !broker.allowances().producers.admits(1, Claimant::New) {
+        return Err(ErrorCode::PolicyViolation);
+    }
     if must_bump
         && status.is_some_and(|it| it.open_since.is_some() && it.epoch == decision.producer.epoch)
     {

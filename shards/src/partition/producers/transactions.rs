@@ -62,6 +62,10 @@ impl ProducerStates {
         self.open.first().copied()
     }
 
+    pub fn aborted_count(&self) -> usize {
+        self.aborted.entries.len()
+    }
+
     /// The first offsets of all such transactions.
     pub fn open_offsets(&self) -> &BTreeSet<i64> {
         &self.open

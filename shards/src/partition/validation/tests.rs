@@ -17,7 +17,7 @@ fn answer(configs: &[(&str, &str)], bytes: &Bytes) -> Result<Stored, Refused> {
     let pair = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
     let configs: Configs = configs.iter().map(pair).collect();
     let config = TopicConfig::resolve(&configs, &BrokerView::new(&settings, &image));
-    batch(Some(bytes), &config, ("t", 0), NOW_MS, 9)
+    batch(Some(bytes), &config, ("t", 0), NOW_MS, (9, &Effort::of_request(bytes.len())))
 }
 
 fn code(configs: &[(&str, &str)], bytes: &Bytes) -> ErrorCode {

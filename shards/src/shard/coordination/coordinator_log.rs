@@ -115,7 +115,12 @@ fn refused(error: partition::AppendError, leads: bool) -> AppendError {
     use partition::AppendError as E;
     let why = error.to_string();
     match error {
-        E::Full(_) | E::NoSpace | E::TooManyProducers | E::AheadOfRetry => AppendError::Busy(why),
+        E::Full(_)
+        | E::NoSpace
+        | E::TooManyProducers
+        | E::NodeHasTooManyProducers
+        | E::TooManyAborted
+        | E::AheadOfRetry => AppendError::Busy(why),
         // The leadership is being transferred, or the disk hangs. If this replica keeps leading, there is no
         // election after which the groups would be loaded again.
         E::NotLeader if leads => AppendError::Busy(why),

@@ -21,6 +21,8 @@ const NEAR_RESERVES: u64 = 4;
 const PRODUCERS_CHECK_MIN_MS: i64 = 1_000;
 const PRODUCERS_CHECK_MAX_MS: i64 = 60_000;
 const PRODUCERS_CHECKS: i64 = 16;
+/// While a node has nearly `producers_max` producers. Clients retry a batch for two to five minutes by default.
+const CROWDED_EXPIRATION_MS: i64 = 600_000;
 /// The number of partitions that are checked before other tasks run.
 const PARTITIONS_AT_ONCE: usize = 256;
 
@@ -100,7 +102,10 @@ async fn producers(broker: Broker) {
         let check_ms = broker.config().producer_id_expiration_ms / PRODUCERS_CHECKS;
         let check_ms = check_ms.clamp(PRODUCERS_CHECK_MIN_MS, PRODUCERS_CHECK_MAX_MS);
         shard.sleep(Duration::from_millis(check_ms as u64)).await;
-        let expiration_ms = broker.config().producer_id_expiration_ms;
+        let (allowance, usual_ms) =
+            (&broker.allowances().producers, broker.config().producer_id_expiration_ms);
+        let is_crowded = allowance.used() >= allowance.max() / 10 * 9;
+        let expiration_ms = if is_crowded { usual_ms.min(CROWDED_EXPIRATION_MS) } else { usual_ms };
         for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
             let (now, wall_ms) = (shard.now(), shard.wall_ms());
             for partition in some {

@@ -10,6 +10,7 @@ use std::fmt;
 
 use super::group::{Consumer, ConsumerGroup};
 use super::{Catalog, TopicFilter};
+use crate::consumer_groups::memory;
 use crate::pattern::Pattern;
 
 /// The number of different expressions in a group. Each is matched against all topics whenever the
@@ -25,6 +26,14 @@ pub(super) struct Matches {
     /// The version of the catalog from which `names` come.
     version: Option<u64>,
     pub names: BTreeSet<String>,
+}
+
+impl Matches {
+    /// An estimate of their memory.
+    pub(super) fn kept_bytes(&self) -> usize {
+        let names = self.names.iter().map(|name| memory::ITEM_BYTES + name.len());
+        self.pattern.kept_bytes() + names.sum::<usize>()
+    }
 }
 
 /// What a member may see, as of its last heartbeat.

@@ -13,6 +13,7 @@ use super::{Assignor, Catalog, ConsumerDescription, DescribedConsumer, Partition
 use crate::consumer_groups::alarms::Alarm;
 use crate::consumer_groups::coordinator::{check_group_id, Coordinator};
 use crate::consumer_groups::group::Group;
+use crate::consumer_groups::memory;
 use crate::consumer_groups::types::*;
 
 #[derive(Debug, Default)]
@@ -85,6 +86,20 @@ impl ConsumerGroup {
 
     pub fn size(&self) -> usize {
         self.members.len()
+    }
+
+    /// An estimate of its memory.
+    pub fn kept_bytes(&self) -> usize {
+        let member = |(id, it): (&Rc<str>, &Consumer)| {
+            let partitions =
+                it.target.len() + it.progress.assigned.len() + it.progress.revoking.len();
+            it.subscriber.kept_bytes(id) + partitions * memory::ITEM_BYTES
+        };
+        let topics = self.topics.keys().map(|name| memory::ITEM_BYTES + name.len());
+        let matches = self.matches.values().map(Matches::kept_bytes);
+        // Its own maps take about as much as five members.
+        self.members.iter().map(member).chain(topics).chain(matches).sum::<usize>()
+            + 5 * memory::MEMBER_BYTES
     }
 
     /// Kafka's name of the state.

@@ -18,6 +18,36 @@ impl Coordinator {
     ) -> Result<ConsumerAnswer, GroupError> {
         check_form(&request, &self.config.consumer)?;
         self.check_expression(&request)?;
+        self.check_room_for_heartbeat(&request)?;
+        let (group, records) = (request.group.clone(), self.out.records.len());
+        let outcome = self.take_heartbeat(now, request);
+        if self.out.records.len() == records {
+            self.members_are_unchanged(&group);
+        }
+        outcome
+    }
+
+    /// What a member is assigned is counted afterwards.
+    fn check_room_for_heartbeat(&self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
+        let texts = [&request.instance_id, &request.rack, &request.regex];
+        let says_more = request.topics.is_some() || texts.iter().any(|text| text.is_some());
+        if request.epoch < JOIN || !says_more {
+            return Ok(());
+        }
+        let (id, none) = (request.member_id.as_str(), ConsumerGroup::default());
+        let consumers =
+            self.groups.get(request.group.as_str()).and_then(|it| it.consumers.as_deref());
+        let consumers = consumers.unwrap_or(&none);
+        let before = consumers.members.get(id).map_or(0, |it| it.subscriber.kept_bytes(id));
+        let bytes = consumers.subscriber_after(request).kept_bytes(id);
+        self.check_room(&request.group, bytes.saturating_sub(before))
+    }
+
+    fn take_heartbeat(
+        &mut self,
+        now: Now,
+        request: ConsumerHeartbeat,
+    ) -> Result<ConsumerAnswer, GroupError> {
         if request.epoch == JOIN {
             self.group_or_new(&request.group);
         }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::{PartitionId, Partitions};
+use crate::consumer_groups::memory;
 use crate::journal::RawRecord;
 use crate::wire::{by_topic, exactly, Reader, RecordError, Writer};
 
@@ -80,6 +81,13 @@ impl Subscriber {
         let protocols = self.classic.iter().flat_map(|it| &it.protocols);
         let protocols = protocols.map(|(name, metadata)| name.len() + metadata.len());
         MEMBER_BYTES + id.len() + strings.chain(protocols).sum::<usize>()
+    }
+
+    /// An estimate of the member's memory, without its partitions.
+    pub(super) fn kept_bytes(&self, id: &str) -> usize {
+        let items = self.topics.len() + self.classic.as_ref().map_or(0, |it| it.protocols.len());
+        // The first entries of a member's maps take room for eleven each.
+        3 * memory::MEMBER_BYTES + self.size_bytes(id) + items * memory::ITEM_BYTES
     }
 }
 

@@ -143,7 +143,9 @@ impl PartitionGroups {
             self.journal.appended(self.journal.log().append(batch)?);
         }
         let mut add = |record| coordinator.add_pending(producer.id, record);
-        Ok(checked.into_iter().map(|record| record.map(&mut add)).collect())
+        let outcomes = checked.into_iter().map(|record| record.map(&mut add)).collect();
+        coordinator.count();
+        Ok(outcomes)
     }
 
     pub(super) fn topics_deleted(&self) {

@@ -1,0 +1,146 @@
+//! Estimates how much memory an image takes, and how much a command adds to it. Pure.
+//!
+//! The constants include what the shards keep for each thing. Growth is never too small, and is 0 for a command that only
+//! removes, so that a full cluster can be cleaned up.
+
+use std::collections::BTreeMap;
+
+use crate::access::{Access, Acl, Change, QuotaEntity, QuotaName, Token};
+use crate::{is_internal, Assignment, Command, ConfigResource, Image, NodeId};
+
+const TOPIC_BYTES: usize = 1024;
+const PARTITION_BYTES: usize = 192;
+/// For a user, a quota, an ACL, and the first configuration of a resource. A map takes room for several entries at once.
+const THING_BYTES: usize = 768;
+const CONFIG_BYTES: usize = 128;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sizes {
+    /// Of the image.
+    pub version: u64,
+    pub bytes: usize,
+    pub replicas: BTreeMap<NodeId, usize>,
+}
+
+impl Sizes {
+    pub fn of(image: &Image) -> Sizes {
+        let mut sizes = Sizes {
+            version: image.version(),
+            bytes: of_access(image.access()),
+            ..Sizes::default()
+        };
+        for topic in image.topics() {
+            sizes.bytes +=
+                of_topic(&topic.name) + topic.configs.iter().map(of_config).sum::<usize>();
+            for partition in &topic.partitions {
+                sizes.add_partition(partition.replicas.iter().map(|it| it.node));
+            }
+        }
+        for (resource, configs) in image.configured() {
+            sizes.bytes += of_resource(resource) + configs.iter().map(of_config).sum::<usize>();
+        }
+        sizes
+    }
+
+    /// What a client's command adds. The internal topics are always allowed.
+    pub fn added_by(command: &Command, image: &Image) -> Sizes {
+        let mut sizes = Sizes::default();
+        match command {
+            Command::CreateTopics { topics } => {
+                for topic in topics.iter().filter(|topic| !is_internal(&topic.name)) {
+                    let configs =
+                        topic.configs.iter().map(|(name, value)| of_config((name, value)));
+                    sizes.bytes += of_topic(&topic.name) + configs.sum::<usize>();
+                    sizes.add_partitions(&topic.partitions);
+                }
+            }
+            Command::CreatePartitions { topics } => {
+                topics.iter().for_each(|more| sizes.add_partitions(&more.added));
+            }
+            Command::AlterConfigs { resources } => {
+                for altered in resources {
+                    let known = image.configs(&altered.resource);
+                    let grown = altered.changes.iter().filter_map(|it| {
+                        let old = known.and_then(|known| known.get_key_value(&it.name));
+                        Some(
+                            of_config((&it.name, it.value.as_ref()?))
+                                .saturating_sub(old.map_or(0, of_config)),
+                        )
+                    });
+                    let grown: usize = grown.sum();
+                    let is_first = grown > 0 && known.is_none();
+                    sizes.bytes +=
+                        grown + if is_first { of_resource(&altered.resource) } else { 0 };
+                }
+            }
+            Command::ChangeAccess { changes } => {
+                sizes.bytes = changes.iter().map(|change| of_change(change, image.access())).sum();
+            }
+            _ => {}
+        }
+        sizes
+    }
+
+    fn add_partitions(&mut self, partitions: &[Assignment]) {
+        partitions.iter().for_each(|nodes| self.add_partition(nodes.iter().copied()));
+    }
+
+    fn add_partition(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        self.bytes += PARTITION_BYTES;
+        nodes.for_each(|node| *self.replicas.entry(node).or_default() += 1);
+    }
+}
+
+fn of_topic(name: &str) -> usize {
+    TOPIC_BYTES + 2 * name.len()
+}
+
+fn of_config((name, value): (&String, &String)) -> usize {
+    CONFIG_BYTES + name.len() + value.len()
+}
+
+fn of_resource(resource: &ConfigResource) -> usize {
+    match resource {
+        ConfigResource::Group(name) | ConfigResource::ClientMetrics(name) => {
+            THING_BYTES + name.len()
+        }
+        _ => THING_BYTES,
+    }
+}
+
+fn of_acl(acl: &Acl) -> usize {
+    // A change copies all of them.
+    2 * THING_BYTES + acl.name.len() + acl.grant.principal.len()
+}
+
+fn of_quota(QuotaEntity { user, client_id, ip }: &QuotaEntity) -> usize {
+    let length = |name: &QuotaName| if let QuotaName::Exact(name) = name { name.len() } else { 0 };
+    THING_BYTES + length(user) + length(client_id) + length(ip)
+}
+
+fn of_token(token: &Token) -> usize {
+    2 * THING_BYTES + token.managers().map(|name| CONFIG_BYTES + name.len()).sum::<usize>()
+}
+
+fn of_access(access: &Access) -> usize {
+    let users = access.users.keys().map(|user| THING_BYTES + user.len());
+    let quotas = access.quotas.keys().map(|(entity, _)| of_quota(entity));
+    let tokens = access.tokens.values().map(|token| of_token(token));
+    users.chain(quotas).chain(tokens).chain(access.acls.iter().map(|acl| of_acl(&acl))).sum()
+}
+
+fn of_change(change: &Change, access: &Access) -> usize {
+    match change {
+        Change::AddAcl(acl) => of_acl(acl),
+        Change::SetCredential(user, _) if !access.users.contains_key(user) => {
+            THING_BYTES + user.len()
+        }
+        Change::SetQuota(entity, rate, Some(_))
+            if !access.quotas.contains_key(&(entity.clone(), *rate)) =>
+        {
+            of_quota(entity)
+        }
+        Change::AddToken(_, token) => of_token(token),
+        _ => 0,
+    }
+}

@@ -1,0 +1,360 @@
+//! Each kind of thing that clients can make a node keep has a limit, a metric and a clear refusal. At the limit, those
+//! who were there before go on, and removing things makes room.
+
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::StrBytes;
+use net::builder::BatchBuilder;
+
+use crate::hostile::{name, produce, produce_request};
+use crate::metrics::{commit_to, scrape, value};
+use crate::support::memory::Memory;
+use crate::support::wire::{Wire, TIMEOUT_MS};
+use crate::support::{eventually, run, Broker};
+
+const POLICY_VIOLATION: i16 = 44;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+/// A coordinator is not there yet, or the last transaction has not ended.
+const AGAIN: [i16; 4] = [14, 15, 16, 51];
+
+fn text(text: &str) -> StrBytes {
+    text.to_owned().into()
+}
+
+fn patiently(mut ask: impl FnMut() -> i16) -> i16 {
+    let mut code = 0;
+    eventually("the coordinator answers", || {
+        code = ask();
+        !AGAIN.contains(&code)
+    });
+    code
+}
+
+pub fn create_topic(wire: &mut Wire, topic: &str, partitions: i32) -> i16 {
+    let topic = CreatableTopic::default().with_name(name(topic)).with_num_partitions(partitions);
+    let topics = vec![topic.with_replication_factor(1)];
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
+    wire.ask::<_, CreateTopicsResponse>(ApiKey::CreateTopics, 7, &request).topics[0].error_code
+}
+
+/// Commits the longest metadata for the first partitions of a topic.
+pub fn commit(wire: &mut Wire, group: &str, topic: &str, partitions: i32) -> i16 {
+    let offset = OffsetCommitRequestPartition::default()
+        .with_committed_metadata(Some(text(&"m".repeat(4096))));
+    let offsets = (0..partitions).map(|number| offset.clone().with_partition_index(number));
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(name(topic))
+        .with_partitions(offsets.collect());
+    let request =
+        OffsetCommitRequest::default().with_group_id(text(group).into()).with_topics(vec![topic]);
+    patiently(|| {
+        wire.ask::<_, OffsetCommitResponse>(ApiKey::OffsetCommit, 7, &request).topics[0].partitions
+            [0]
+        .error_code
+    })
+}
+
+pub fn join(wire: &mut Wire, group: &str, metadata_bytes: usize) -> i16 {
+    let protocol = JoinGroupRequestProtocol::default().with_name(text("range"));
+    let request = JoinGroupRequest::default()
+        .with_group_id(text(group).into())
+        .with_session_timeout_ms(1_800_000)
+        .with_rebalance_timeout_ms(1_800_000)
+        .with_protocol_type(text("other"))
+        .with_protocols(vec![protocol.with_metadata(vec![0; metadata_bytes].into())]);
+    patiently(|| wire.ask::<_, JoinGroupResponse>(ApiKey::JoinGroup, 3, &request).error_code)
+}
+
+pub fn subscribe(wire: &mut Wire, group: &str, topic: &str) -> i16 {
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text(group).into())
+        .with_member_id(text("member"))
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![name(topic)]))
+        .with_topic_partitions(Some(Vec::new()));
+    patiently(|| {
+        wire.ask::<_, ConsumerGroupHeartbeatResponse>(ApiKey::ConsumerGroupHeartbeat, 0, &request)
+            .error_code
+    })
+}
+
+pub fn init(wire: &mut Wire, id: &str) -> InitProducerIdResponse {
+    let find = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(1);
+    patiently(|| {
+        wire.ask::<_, FindCoordinatorResponse>(ApiKey::FindCoordinator, 2, &find).error_code
+    });
+    let request = InitProducerIdRequest::default().with_transactional_id(Some(text(id).into()));
+    let (request, mut answer) = (request.with_transaction_timeout_ms(600_000), Default::default());
+    patiently(|| {
+        answer = wire.ask::<_, InitProducerIdResponse>(ApiKey::InitProducerId, 4, &request);
+        answer.error_code
+    });
+    answer
+}
+
+pub fn batch_of(producer: i64, sequence: i32) -> Vec<u8> {
+    BatchBuilder::new()
+        .producer(producer, 0, sequence)
+        .record(1, None, None)
+        .build()
+        .unwrap()
+        .bytes
+        .into()
+}
+
+/// Begins a transaction on partition 0 and aborts it. Returns the code of its one record.
+fn abort(wire: &mut Wire, topic: &str) -> i16 {
+    let InitProducerIdResponse { producer_id, producer_epoch, .. } = init(wire, "aborting");
+    let add = AddPartitionsToTxnRequest::default()
+        .with_v3_and_below_transactional_id(text("aborting").into())
+        .with_v3_and_below_producer_id(producer_id)
+        .with_v3_and_below_producer_epoch(producer_epoch)
+        .with_v3_and_below_topics(vec![AddPartitionsToTxnTopic::default()
+            .with_name(name(topic))
+            .with_partitions(vec![0])]);
+    wire.call(ApiKey::AddPartitionsToTxn, 3, &add).unwrap();
+    let batch = BatchBuilder::new()
+        .producer(producer_id.0, producer_epoch, 0)
+        .transactional()
+        .record(1, None, None);
+    let request = produce_request(topic, Some(batch.build().unwrap().bytes.into()), -1);
+    let answer: ProduceResponse =
+        wire.ask(ApiKey::Produce, 9, &request.with_transactional_id(Some(text("aborting").into())));
+    // The next producer of the id aborts what this one has begun.
+    init(wire, "aborting");
+    answer.responses[0].partition_responses[0].error_code
+}
+
+/// Sets a configuration of a group with a long name, or deletes it.
+fn configure(wire: &mut Wire, number: usize, operation: i8) -> i16 {
+    let config = AlterableConfig::default().with_name(text("consumer.session.timeout.ms"));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(32)
+        .with_resource_name(text(&long(number)))
+        .with_configs(vec![config
+            .with_value(Some(text("50000")))
+            .with_config_operation(operation)]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    wire.ask::<_, IncrementalAlterConfigsResponse>(ApiKey::IncrementalAlterConfigs, 1, &request)
+        .responses[0]
+        .error_code
+}
+
+fn long(number: usize) -> String {
+    format!("{number:030000}")
+}
+
+fn kept(broker: &Broker, limit: &str) -> f64 {
+    value(&scrape(broker), "chronik_kept", &[limit]).unwrap()
+}
+
+/// Adds things until one is refused, and returns how many were not.
+fn fill(broker: &Broker, limit: &str, refusal: i16, mut add: impl FnMut(usize) -> i16) -> usize {
+    let (count, code) =
+        (0..1000).map(|number| (number, add(number))).find(|it| it.1 != 0).expect("a refusal");
+    assert_eq!(code, refusal, "{limit}");
+    broker.wait_for_line(&format!("a client is refused because of {limit}"));
+    let metric = |name| value(&scrape(broker), name, &[&format!("\"{limit}")]).unwrap();
+    let share = metric("chronik_kept") / metric("chronik_kept_max");
+    assert!(
+        (0.85..1.02).contains(&share) && metric("chronik_kept_refusals_total") > 0.0,
+        "{limit}: {share}"
+    );
+    count
+}
+
+fn start(flags: &[&str]) -> (Broker, Wire) {
+    let broker = Broker::start_with(
+        &[flags, &["--shards", "2", "--offsets-topic-num-partitions", "4"]].concat(),
+    );
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(create_topic(&mut wire, "orders", 10), 0);
+    (broker, wire)
+}
+
+#[test]
+fn groups_have_a_limit_that_outlasts_a_restart() {
+    let (mut broker, mut wire) = start(&["--groups-max-bytes", "1MiB"]);
+    commit_to(&mut wire, "first", "orders", 0);
+    let limit = "groups_max_bytes";
+    let count = fill(&broker, limit, POLICY_VIOLATION, |it| {
+        commit(&mut wire, &it.to_string(), "orders", 10)
+    });
+    let before = kept(&broker, limit);
+    broker.kill();
+    broker.restart();
+    eventually("the groups are counted again", || kept(&broker, limit) == before);
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(join(&mut wire, "new", 100_000), POLICY_VIOLATION);
+    assert_eq!(subscribe(&mut wire, &long(0), &"t".repeat(20_000)), POLICY_VIOLATION);
+    assert_eq!(
+        (commit(&mut wire, "0", "orders", 10), commit(&mut wire, "first", "orders", 10)),
+        (0, 0)
+    );
+    let groups =
+        (0..count).map(|it| it.to_string()).chain(["first".into()]).map(|it| text(&it).into());
+    wire.call(
+        ApiKey::DeleteGroups,
+        2,
+        &DeleteGroupsRequest::default().with_groups_names(groups.collect()),
+    )
+    .unwrap();
+    assert_eq!(kept(&broker, limit), 0.0);
+    assert_eq!((join(&mut wire, "new", 100_000), subscribe(&mut wire, "newer", "orders")), (0, 0));
+    assert!(kept(&broker, limit) > 105_000.0);
+}
+
+#[test]
+fn transactional_ids_and_aborted_transactions_have_limits() {
+    let (broker, mut wire) =
+        start(&["--transactions-max-bytes", "1MiB", "--aborted-transactions-max", "5"]);
+    assert_eq!(
+        fill(&broker, "aborted_transactions_max", NOT_ENOUGH_REPLICAS, |_| abort(
+            &mut wire, "orders"
+        )),
+        5
+    );
+    fill(&broker, "transactions_max_bytes", POLICY_VIOLATION, |it| {
+        init(&mut wire, &long(it)).error_code
+    });
+    assert_eq!(init(&mut wire, &long(0)).error_code, 0);
+}
+
+#[test]
+fn producers_have_a_limit_over_all_partitions() {
+    let (broker, mut wire) = start(&["--producers-max", "20"]);
+    assert_eq!(create_topic(&mut wire, "other", 1), 0);
+    let add = |it: usize| produce(&mut wire, ["orders", "other"][it % 2], batch_of(it as i64, 0)).0;
+    assert_eq!(fill(&broker, "producers_max", NOT_ENOUGH_REPLICAS, add), 20);
+    assert_eq!(produce(&mut wire, "orders", batch_of(0, 1)).0, 0);
+    run(&["topic", "delete", "other", "--yes", "-b", &broker.address()]);
+    eventually("there is room", || produce(&mut wire, "orders", batch_of(99, 0)).0 == 0);
+}
+
+#[test]
+fn partitions_and_other_metadata_have_limits() {
+    let (broker, mut wire) = start(&["--partitions-max", "20", "--metadata-max-bytes", "1MiB"]);
+    assert_eq!(
+        fill(&broker, "partitions_max", POLICY_VIOLATION, |it| create_topic(
+            &mut wire,
+            &it.to_string(),
+            2
+        )),
+        5
+    );
+    // The internal topic is created all the same.
+    commit_to(&mut wire, "shop", "orders", 0);
+    let count =
+        fill(&broker, "metadata_max_bytes", POLICY_VIOLATION, |it| configure(&mut wire, it, 0));
+    assert_eq!(
+        [(0, 0), (0, 1), (count, 0)].map(|(it, operation)| configure(&mut wire, it, operation)),
+        [0; 3]
+    );
+}
+
+/// Adds the things with these numbers.
+type Add = fn(&mut Wire, std::ops::Range<usize>);
+
+fn add_offsets(wire: &mut Wire, numbers: std::ops::Range<usize>) {
+    let offsets = Vec::from_iter(
+        (0..10).map(|it| OffsetCommitRequestPartition::default().with_partition_index(it)),
+    );
+    let topics = vec![OffsetCommitRequestTopic::default()
+        .with_name(name("orders"))
+        .with_partitions(offsets)];
+    for number in numbers {
+        let request =
+            OffsetCommitRequest::default().with_group_id(text(&format!("group-{number}")).into());
+        let request = request.with_topics(topics.clone());
+        let commit = || {
+            wire.ask::<_, OffsetCommitResponse>(ApiKey::OffsetCommit, 7, &request).topics[0]
+                .partitions[0]
+                .error_code
+        };
+        assert_eq!(patiently(commit), 0);
+    }
+}
+
+fn add_producers(wire: &mut Wire, numbers: std::ops::Range<usize>) {
+    for some in Vec::from_iter(numbers).chunks(100) {
+        let mut request = produce_request("orders", None, -1);
+        let data = &mut request.topic_data[0].partition_data;
+        let one = |id: &usize| {
+            data[0]
+                .clone()
+                .with_index(*id as i32 % 10)
+                .with_records(Some(batch_of(*id as i64, 0).into()))
+        };
+        *data = some.iter().map(one).collect();
+        wire.call(ApiKey::Produce, 9, &request).unwrap();
+    }
+}
+
+fn add_acls(wire: &mut Wire, numbers: std::ops::Range<usize>) {
+    let acl = create_acls_request::AclCreation::default()
+        .with_resource_type(2)
+        .with_operation(3)
+        .with_permission_type(3);
+    let acl = acl.with_principal(text("User:alice")).with_host(text("*"));
+    for some in Vec::from_iter(numbers).chunks(5000) {
+        let acls =
+            some.iter().map(|it| acl.clone().with_resource_name(text(&format!("topic-{it}"))));
+        wire.call(
+            ApiKey::CreateAcls,
+            2,
+            &CreateAclsRequest::default().with_creations(acls.collect()),
+        )
+        .unwrap();
+    }
+}
+
+/// Prints the figures of docs/limits.md. Buffers and caches grow too, so only the order of size is judged.
+#[test]
+fn what_is_counted_is_about_what_it_takes() {
+    let kinds: [(&str, &str, usize, f64, Add); 7] = [
+        ("groups with ten offsets", "groups_max_bytes", 1000, 1.0, add_offsets),
+        ("classic groups", "groups_max_bytes", 1000, 1.0, |wire, all| {
+            all.for_each(|it| assert_eq!(join(wire, &it.to_string(), 50), 0));
+        }),
+        ("consumer groups", "groups_max_bytes", 1000, 1.0, |wire, all| {
+            all.for_each(|it| assert_eq!(subscribe(wire, &it.to_string(), "orders"), 0));
+        }),
+        ("transactional ids", "transactions_max_bytes", 1000, 1.0, |wire, all| {
+            all.for_each(|it| assert_eq!(init(wire, &format!("application-{it}")).error_code, 0));
+        }),
+        ("producers", "producers_max", 10_000, 1024.0, add_producers),
+        ("ACLs", "metadata_max_bytes", 5000, 1.0, add_acls),
+        ("partitions", "partitions_max", 500, 16384.0, |wire, all| {
+            assert_eq!(create_topic(wire, &all.start.to_string(), all.len() as i32), 0);
+        }),
+    ];
+    for (kind, limit, usual, unit_bytes, add) in kinds {
+        let (broker, mut wire) = start(&[
+            "--cache-memory-bytes",
+            "16MiB",
+            "--acls-enabled=true",
+            "--super-users",
+            "User:ANONYMOUS",
+        ]);
+        commit_to(&mut wire, "first", "orders", 0);
+        let measure = || {
+            (Memory::of(broker.process()).resident_bytes as f64, kept(&broker, limit) * unit_bytes)
+        };
+        let before = measure();
+        for numbers in [0..usual, usual..10 * usual] {
+            add(&mut wire, numbers.clone());
+            let now = measure();
+            let (resident, counted) = ((now.0 - before.0) / 1e6, (now.1 - before.1) / 1e6);
+            println!("{} {kind}: {resident:.1} MB resident, {counted:.1} MB counted", numbers.end);
+            assert!(counted > 0.0 && resident < 2.0 * counted + 64.0, "{kind}");
+        }
+    }
+}
