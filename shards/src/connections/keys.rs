@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::http::document;
 use net::LocalFuture;
-use rt::{Instant, Semaphore};
 use security::sasl::KeySet;
 
 use crate::shard::{Broker, META_SHARD};
@@ -20,18 +19,6 @@ const KEYS_EVERY: Duration = Duration::from_secs(60);
 const KEYS_PATIENCE: Duration = Duration::from_secs(5);
 /// The shortest time between two attempts that tokens cause. A login waits for the next one.
 const REFRESH_PAUSE: Duration = Duration::from_secs(3);
-
-/// The attempts that tokens cause. One at a time holds `turn`.
-pub(crate) struct Refreshes {
-    turn: Semaphore,
-    began: std::cell::Cell<Option<Instant>>,
-}
-
-impl Default for Refreshes {
-    fn default() -> Refreshes {
-        Refreshes { turn: Semaphore::new(1), began: None.into() }
-    }
-}
 
 /// Fetches the keys of the issuer now, and then regularly.
 pub async fn follow_keys(broker: &Broker) {

@@ -27,7 +27,6 @@ use rt::{Dir, Notify, Shard, ShardId};
 use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
 
 use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, TopicConfig};
-use crate::connections::keys::Refreshes;
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
@@ -36,6 +35,7 @@ use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
 use crate::shard::coordination::admission::Queues;
 use crate::shard::coordination::coordinator_log::ImageCatalog;
+use crate::shard::key_refreshes::Refreshes;
 use crate::shard::nodes::Nodes;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::router::{CallFuture, Router};

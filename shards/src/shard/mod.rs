@@ -9,6 +9,7 @@ pub mod controller;
 pub(crate) mod coordination;
 pub mod disk_failure;
 pub mod healing;
+mod key_refreshes;
 pub(crate) mod leaders;
 pub mod lifecycle;
 pub(crate) mod membership;
