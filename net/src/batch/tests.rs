@@ -392,7 +392,8 @@ fn recompression_keeps_the_records() {
         for to in Codec::ALL {
             let target = Target { codec: to, level: None, batch_max_bytes: LIMIT };
             let (before, mut seen) = (build(&records, from), Vec::new());
-            let batch = recompress(&before, target, LIMIT, |one| seen.push(one));
+            let see = |one| seen.push(Seen { unfolded_bytes: 0, ..one });
+            let batch = recompress(&before, target, LIMIT, see);
             let batch = batch.expect("recompresses");
             assert_eq!(scanned(&before), (seen, Ok(())));
             assert_eq!(batch.header.codec(), Some(to));

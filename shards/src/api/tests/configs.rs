@@ -76,7 +76,7 @@ fn topics_are_described() {
         .configs
         .iter()
         .all(|c| c.config_source == 5 && c.synonyms.is_empty() && c.documentation.is_none()));
-    assert_eq!(describe(&cluster, 2, "t", Some(&[])).configs.len(), 33, "no keys are all keys");
+    assert_eq!(describe(&cluster, 2, "t", Some(&[])).configs.len(), 37, "no keys are all keys");
     let some = describe(&cluster, 2, "t", Some(&["retention.ms", "no.such"]));
     assert_eq!(some.configs.len(), 1);
     assert_eq!(
