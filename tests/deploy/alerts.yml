@@ -37,6 +37,10 @@ tests:
       - {series: 'chronik_request_errors_total{job="chronik",instance="node1:9092",api="Produce",error="UNKNOWN_SERVER_ERROR"}', values: '0x130'}
       - {series: 'chronik_request_errors_total{job="chronik",instance="node1:9092",api="Produce",error="NOT_LEADER_OR_FOLLOWER"}', values: '0+1x130'}
       - {series: 'chronik_connections_over_limit_total{job="chronik",instance="node1:9092",limit="max_connections"}', values: '0x130'}
+      - {series: 'chronik_partition_transaction_age_seconds{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '5x130'}
+      - {series: 'chronik_oauth_keys{job="chronik",instance="node1:9092"}', values: '2x130'}
+      - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="producers_max"}', values: '700x130'}
+      - {series: 'chronik_kept_max{job="chronik",instance="node1:9092",limit="producers_max"}', values: '1000x130'}
       - {series: 'chronik_consumer_lag_omitted_series{job="chronik",instance="node1:9092"}', values: '0x130'}
       - {series: 'up{job="chronik",instance="node2:9092"}', values: '1x130'}
       - {series: 'cluster_quorum_size{job="chronik",instance="node2:9092"}', values: '3x130'}
@@ -118,6 +122,9 @@ tests:
       - {eval_time: 2h, alertname: ChronikProcessorBusy, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikServerErrors, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConnectionsRefused, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikTransactionHangs, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikNoOauthKeys, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikLimitNear, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
 
