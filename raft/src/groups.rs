@@ -85,6 +85,8 @@ struct Inner {
     turn_max_bytes: u64,
     /// The log bytes of the entries proposed since the last turn.
     proposed_bytes: Cell<u64>,
+    /// See [`Groups::limit_controls`].
+    control_max_bytes: Cell<u64>,
     /// See [`Groups::close`].
     announces_room: Cell<bool>,
     closed: Cell<bool>,
@@ -125,6 +127,7 @@ impl Groups {
             commits: Notify::new(),
             turn_max_bytes: TURN_MAX_BYTES.min(body_max_bytes / 2),
             proposed_bytes: Cell::new(0),
+            control_max_bytes: Cell::new(u64::MAX),
             announces_room: Cell::new(false),
             closed: Cell::new(false),
             failed: RefCell::default(),
@@ -241,6 +244,10 @@ impl Groups {
         let inner = &self.inner;
         inner.check_open()?;
         let payload_bytes: usize = proposal.payload.iter().map(Bytes::len).sum();
+        if proposal.kind != EntryKind::Data && payload_bytes as u64 > inner.control_max_bytes.get()
+        {
+            return Err(ProposeError::TooLarge);
+        }
         let long =
             proposal.kind == EntryKind::Data && inner.driver.borrow().is_long(group, payload_bytes);
         if long {

@@ -34,6 +34,12 @@ impl Groups {
         self.wake();
     }
 
+    /// From now on, longer control entries are not proposed. They are never staged, so they must fit into a
+    /// record of every replica's log.
+    pub fn limit_controls(&self, max_bytes: u64) {
+        self.inner.control_max_bytes.set(max_bytes);
+    }
+
     /// The staging area makes room in the background, and tells nobody. So [`Groups::commits`] resolves soon.
     pub(super) fn announce_room(&self) {
         if !self.inner.announces_room.replace(true) {

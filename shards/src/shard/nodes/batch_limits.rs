@@ -2,7 +2,7 @@
 //!
 //! A batch that does not fit into a file of the write-ahead log is staged, so it may be as long as a request. Release
 //! 26be897 cannot take such a batch, nor anything after it. So nodes tell each other what their logs hold
-//! ([`crate::shard::node_requests`]). The lowest limit holds for the records of coordinators, and for all batches while
+//! ([`crate::shard::node_requests`]). The lowest limit holds for the metadata and the records of coordinators, and for all batches while
 //! the format level allows that release to return. One per shard.
 
 use std::cell::{Cell, RefCell};
@@ -64,6 +64,7 @@ impl Broker {
         limits.update(&image, self.own_batch_max_bytes());
         let max_bytes = self.batch_max_bytes();
         self.groups().limit_proposals(max_bytes);
+        self.groups().limit_controls(limits.lowest_bytes().unwrap_or(u64::MAX));
         let is_lowered = max_bytes < FRAME_MAX_BYTES.into() && image.is_founded();
         if !is_lowered || self.shard().id() != META_SHARD || limits.warned_of.get() == max_bytes {
             return;
