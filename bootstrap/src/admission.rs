@@ -183,7 +183,10 @@ async fn admit(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
             _ => None,
         };
     }
-    if !known && broker.options().security.distrusts_peers() {
+    // A listed node may start after the founding. Members connect only to the address in their list.
+    let is_awaited =
+        broker.image().member(node).is_none() && listed(broker).any(|peer| peer.node == node);
+    if !known && !is_awaited && broker.options().security.distrusts_peers() {
         if broker.network().refusal_lines.allows(broker.shard().now()) {
             tracing::warn!(target: "audit", "node {node} at {:?} is not admitted: {UNTRUSTED}", from.address.host);
         }

@@ -3,12 +3,14 @@
 use std::os::unix::fs::PermissionsExt;
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use kafka_protocol::messages::{
     ApiKey, CreateAclsRequest, CreateAclsResponse, DeleteRecordsRequest, DeleteRecordsResponse,
 };
+use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use rdkafka::producer::{BaseProducer, Producer};
 
 use crate::cluster::growing::{raft_address, reserve_pair};
@@ -101,6 +103,51 @@ fn a_restricted_cluster_with_an_open_raft_port_trusts_no_stranger() {
     for (broker, topic) in [(&first, "a"), (&second, "b"), (&third, "c"), (&first, "d")] {
         assert_eq!(create_acl(broker, topic), (0, String::new()));
     }
+}
+
+#[test]
+fn a_listed_node_is_admitted_after_the_founding() {
+    let ports = [reserve_pair(), reserve_pair(), reserve_pair()];
+    let peers: Vec<_> =
+        (1..).zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+    let begin = |id: usize| {
+        let flags =
+            member(&id.to_string(), ports[id - 1], &[&["--peers", &peers.join(",")], &RESTRICTED]);
+        Broker::begin_in(&std::env::temp_dir(), &words(&flags))
+    };
+    let mut founders = [begin(1), begin(2)];
+    founders.iter_mut().for_each(Broker::wait_until_ready);
+    begin(3).wait_until_ready();
+}
+
+#[test]
+fn a_change_that_the_log_of_one_node_cannot_hold_is_refused() {
+    let port = reserve_pair();
+    let first = member("1", port, &[&["--bootstrap", "--wal-budget-bytes", "256MiB"]]);
+    let first = Broker::start_with(&words(&first));
+    let second = member(
+        "2",
+        reserve_pair(),
+        &[&["--join", &raft_address(port), "--wal-budget-bytes", "64MiB"]],
+    );
+    let second = Broker::start_with(&words(&second));
+    let mut wire = Wire::connect(first.port());
+    let config = CreatableTopicConfig::default()
+        .with_name("leader.replication.throttled.replicas".into())
+        .with_value(Some(vec!["10:1"; 6000].join(",").into()));
+    let topic = CreatableTopic::default()
+        .with_num_partitions(1)
+        .with_replication_factor(1)
+        .with_configs(vec![config]);
+    let topics = (0..200).map(|number| topic.clone().with_name(name(&format!("long-{number}"))));
+    let request =
+        CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
+    // Nodes tell each other their limits when they have connected.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    let answer: CreateTopicsResponse = wire.ask(ApiKey::CreateTopics, 4, &request);
+    assert!(answer.topics.iter().all(|it| it.error_code != 0));
+    create(&mut wire, "short", &[]);
+    eventually("node 2 follows", || value(&scrape(&second), "chronik_topics", &[]) == Some(1.0));
 }
 
 #[test]

@@ -240,6 +240,21 @@ fn producers_have_a_limit_over_all_partitions() {
 }
 
 #[test]
+fn a_transactional_producer_goes_on_when_the_node_has_enough_producers() {
+    let (broker, mut wire) = start(&["--producers-max", "2"]);
+    assert_eq!(abort(&mut wire, "orders"), 0);
+    while produce(&mut wire, "orders", batch_of(1000 + kept(&broker, "producers_max") as i64, 0)).0
+        == 0
+    {}
+    assert_eq!(abort(&mut wire, "orders"), 0);
+    let new = InitProducerIdRequest::default().with_transactional_id(Some(text("new").into()));
+    let new = new.with_transaction_timeout_ms(600_000);
+    eventually("a new id has to wait", || {
+        wire.ask::<_, InitProducerIdResponse>(ApiKey::InitProducerId, 4, &new).error_code == 15
+    });
+}
+
+#[test]
 fn partitions_and_other_metadata_have_limits() {
     let (broker, mut wire) = start(&["--partitions-max", "20", "--metadata-max-bytes", "1MiB"]);
     assert_eq!(

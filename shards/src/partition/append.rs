@@ -56,7 +56,7 @@ pub enum AppendError {
     TransactionIsOpen,
     #[error("an old transaction is still open, and the partition has too many producers since")]
     TooManyProducers,
-    #[error("the node remembers as many producers as producers_max allows; idle ones expire within minutes")]
+    #[error("the node remembers as many producers as producers_max allows; raise that setting, or wait until idle ones expire")]
     NodeHasTooManyProducers,
     #[error(
         "the node remembers as many aborted transactions as aborted_transactions_max allows; raise that \

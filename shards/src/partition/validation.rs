@@ -41,9 +41,9 @@ impl Effort {
     /// The limit for decompressing this batch.
     fn allowed(&self, batch: &Batch) -> Result<usize, Refused> {
         if self.unfolding.get() == 0 && batch.header.codec() != Some(Codec::None) {
-            let message =
-                "the batches of this request decompress to too much; send fewer at a time";
-            return Err(Refused::with_message(ErrorCode::MessageTooLarge, message.to_owned()));
+            let message = "the batches of this request decompress to too much; send this one again";
+            // Clients retry, and the first batches of each request pass.
+            return Err(Refused::with_message(ErrorCode::NotEnoughReplicas, message.to_owned()));
         }
         Ok(decompressed_max_bytes(batch))
     }

@@ -10,7 +10,7 @@ pub const KEYS: &[Key] = &[
         Section::Limits,
         "partitions_max",
         Kind::Integer { min: 1, max: LONG },
-        Default::Is("100000"),
+        Default::Is("200000"),
         "The most replicas of partitions that clients may create on one node.",
         |config, value| config.kept.partitions = value.number(),
     ),

@@ -3,8 +3,9 @@
 //!
 //! Without a transactional id any broker answers, with a new producer id.
 
-use coordinators::transactions::Producer;
+use coordinators::transactions::{Producer, TransactionError};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use net::allowances::Claimant;
 use net::ErrorCode;
 
 use super::{code, on_coordinator};
@@ -42,6 +43,15 @@ async fn init(
         return Err(ErrorCode::InvalidTransactionTimeout);
     }
     let init = async move |broker: Broker, home, id: String| {
+        // The reserve beyond `producers_max` is for the ids that exist.
+        let producers = &broker.allowances().producers;
+        let is_full = producers.used() >= producers.max();
+        if is_full
+            && broker.transactions().describe(home, &id).await?.is_none()
+            && !producers.admits(1, Claimant::New)
+        {
+            return Err(TransactionError::Unavailable);
+        }
         broker.transactions().init(home, &id, timeout_ms, expected).await
     };
     on_coordinator(broker, id, init).await.map_err(|error| code(error, version >= 4))

@@ -12,6 +12,8 @@ pub mod list_transactions;
 pub mod txn_offset_commit;
 pub mod write_txn_markers;
 
+use std::sync::Arc;
+
 use coordinators::transactions::runtime::Addition;
 use coordinators::transactions::{Producer, TopicPartition, TransactionError, TRANSACTIONS_TOPIC};
 use net::allowances::Claimant;
@@ -44,14 +46,33 @@ async fn add(
     partitions: Vec<TopicPartition>,
     verify_only: bool,
 ) -> Result<(), TransactionError> {
-    // Each partition remembers the producer of a marker, also without any records.
-    if !verify_only && !broker.allowances().producers.admits(partitions.len(), Claimant::Known) {
-        return Err(TransactionError::NodeIsFull);
+    if !verify_only && !has_room_for(broker, producer, &partitions).await {
+        // The client tries again until producers have expired.
+        return Err(TransactionError::Unavailable);
     }
     let adding = async move |broker: Broker, home, id| {
         broker.transactions().add(home, Addition { id, producer, partitions, verify_only }).await
     };
     on_coordinator(broker, id, adding).await
+}
+
+/// Each partition remembers the producer of a marker, also without any records. Near `producers_max`, only
+/// the replicas on this node that do not know the producer yet count.
+async fn has_room_for(broker: &Broker, producer: Producer, partitions: &[TopicPartition]) -> bool {
+    let (allowance, image) = (&broker.allowances().producers, broker.image());
+    if allowance.used() + partitions.len() as u64 <= allowance.max() {
+        return true;
+    }
+    let group =
+        |(topic, number): &TopicPartition| Some(image.topic(topic)?.partition(*number)?.group);
+    let groups: Arc<[_]> = partitions.iter().filter_map(group).collect();
+    let unaware = broker.call_all(move |broker| {
+        let replicas = groups.iter().filter_map(|group| broker.partition(*group));
+        std::future::ready(
+            replicas.filter(|it| it.borrow().producers().status(producer.id).is_none()).count(),
+        )
+    });
+    allowance.admits(unaware.await.into_iter().sum(), Claimant::Known)
 }
 
 /// `knows_fenced`: the version of the request has PRODUCER_FENCED (KIP-588).
