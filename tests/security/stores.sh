@@ -71,6 +71,8 @@ for type in p12:PKCS12 jks:JKS; do
     run keytool -importkeystore -srckeystore openssl.p12 -srcstorepass confidential -destkeystore "java.${type%:*}" \
         -deststorepass confidential -deststoretype "${type#*:}"
 done
+run openssl pkcs8 -topk8 -v2 des3 -in tls.key -passout file:password -out des3.key
+run openssl pkcs8 -topk8 -nocrypt -in tls.key -outform DER -out der.key
 lists ssl.ca.location=ca.crt
 while read -ra flags; do
     start --ssl-keystore-location "${flags[@]}" </dev/null
@@ -80,12 +82,24 @@ all.pem
 secret
 tls.crt --ssl-key-location tls.key
 tls.crt --ssl-key-location encrypted.key --ssl-key-password-file password
+tls.crt --ssl-key-location des3.key --ssl-key-password-file password
+tls.crt --ssl-key-location der.key
 openssl.p12 --ssl-keystore-password-file password
 legacy.p12 --ssl-keystore-password-file password
 java.p12 --ssl-keystore-password-file password
 all.pem --ssl-truststore-location ca.crt
 END
 logs 'ssl_truststore_location has no effect'
+
+check "keytool's keys on curves are served"
+for curve in secp256r1 secp384r1; do
+    java_store=(-keystore "$curve.p12" -storepass confidential)
+    run keytool -genkeypair -keyalg EC -groupname $curve -dname CN=localhost "${java_store[@]}"
+    run keytool -exportcert -rfc -file $curve.crt "${java_store[@]}"
+    start --ssl-keystore-location $curve.p12 --ssl-keystore-password-file password
+    lists ssl.ca.location=$curve.crt
+    run "${list[@]}"
+done
 
 check "a keystore that cannot be used gets its true reason"
 BITS=1024 signed weak localhost
@@ -127,6 +141,18 @@ lists ssl.ca.location=ca.crt ssl.{certificate.location=other/alice.crt,key.locat
 fails "${list[@]}"
 logs 'from an unknown authority'
 
+check "a trusted certificate that is no authority issues no others"
+mkdir pinned && cd pinned || exit 1
+run openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt -subj /CN=carol -addext basicConstraints=CA:FALSE
+signed admin admin
+cd .. || exit 1
+start --ssl-keystore-location all.pem --ssl-client-auth required --ssl-truststore-location pinned/ca.crt --acls-enabled=false
+lists ssl.ca.location=ca.crt ssl.{certificate.location=pinned/ca.crt,key.location=pinned/ca.key}
+run "${list[@]}"
+lists ssl.ca.location=ca.crt ssl.{certificate.location=pinned/admin.crt,key.location=pinned/admin.key}
+fails "${list[@]}"
+logs 'from an unknown authority'
+
 check "the admin port has its own address and TLS"
 echo admin-token-is-confidential >token
 start --ssl-keystore-location all.pem --admin-addr 127.0.0.2 --admin-port $((port + 1)) --admin-token-file token \
@@ -136,8 +162,8 @@ run curl -sf --cacert ca.crt --resolve "localhost:$((port + 1)):127.0.0.2" "http
 fails curl -sfk "https://127.0.0.1:$((port + 1))/health/ready"
 fails curl -sf "http://127.0.0.2:$((port + 1))/health/ready"
 start --ssl-keystore-location all.pem --admin-port $((port + 1)) --admin-ssl-keystore-location tls.crt --admin-ssl-key-location tls.key
-run env SSL_CERT_FILE=ca.crt "$binary" cluster status -b "https://localhost:$((port + 1))"
-fails env SSL_CERT_FILE=bob.crt "$binary" cluster status -b "https://localhost:$((port + 1))"
+run env SSL_CERT_FILE=ca.crt "$binary" cluster rebalance -b "https://localhost:$((port + 1))"
+fails env SSL_CERT_FILE=bob.crt "$binary" cluster rebalance -b "https://localhost:$((port + 1))"
 prints 'SSL_CERT_FILE'
 
 summary stores

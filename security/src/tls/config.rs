@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, TrustAnchor};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
 
 use super::chain::ClientVerifier;
 use super::server::{check_name, BrokerVerifier};
-use super::stores::Store;
+use super::stores::{with_public_key, Store};
 use super::version_one::{algorithms, readable};
 use super::Transport;
 use crate::Secret;
@@ -107,6 +107,27 @@ impl Authorities {
             false => Ok(Authorities { roots: Arc::new(roots), certificates: certificates.into() }),
         }
     }
+
+    /// Those that may issue certificates. The others are trusted only for themselves, or their owners could pose
+    /// as anybody.
+    fn issuers(&self) -> Arc<RootCertStore> {
+        // A verifier needs a root. This one has issued nothing.
+        let (subject, subject_public_key_info) = (Vec::new().into(), Vec::new().into());
+        let nobody = TrustAnchor { subject, subject_public_key_info, name_constraints: None };
+        let mut issuers = RootCertStore { roots: vec![nobody] };
+        issuers.add_parsable_certificates(
+            self.certificates.iter().filter(|it| may_issue(it)).cloned(),
+        );
+        Arc::new(issuers)
+    }
+}
+
+/// As in Java: an authority, or a certificate of version 1, which cannot say what it is.
+fn may_issue(certificate: &CertificateDer<'_>) -> bool {
+    let Ok(parsed) = x509_cert::Certificate::from_der(certificate) else { return false };
+    let fields = parsed.tbs_certificate();
+    fields.version() == x509_cert::Version::V1
+        || matches!(fields.get_extension::<BasicConstraints>(), Ok(Some((_, it))) if it.ca)
 }
 
 /// The side that opens connections.
@@ -133,8 +154,8 @@ impl Trust {
 
     /// The same for connections to brokers, whose certificates are often made by hand.
     pub fn of_brokers(trusted: &Authorities, own: Option<&Keystore>) -> io::Result<Trust> {
-        let Authorities { roots, certificates } = trusted.clone();
-        let verifier = Arc::new(BrokerVerifier { roots, trusted: certificates });
+        let (roots, trusted) = (trusted.issuers(), trusted.certificates.clone());
+        let verifier = Arc::new(BrokerVerifier { roots, trusted });
         let builder = client_builder()?.dangerous().with_custom_certificate_verifier(verifier);
         Ok(Trust::showing(builder, own))
     }
@@ -175,7 +196,9 @@ impl Acceptor {
         let verifier = |trusted: &Authorities| {
             let mut provider = CryptoProvider::clone(&provider());
             provider.signature_verification_algorithms = algorithms();
-            WebPkiClientVerifier::builder_with_provider(trusted.roots.clone(), provider.into())
+            WebPkiClientVerifier::builder_with_provider(trusted.issuers(), provider.into())
+                .clear_root_hint_subjects()
+                .add_root_hint_subjects(trusted.roots.subjects())
         };
         let (usual, trusted) = match clients {
             ClientAuth::None => (Ok(WebPkiClientVerifier::no_client_auth()), Arc::default()),
@@ -258,7 +281,9 @@ fn certified(
     key: PrivateKeyDer<'static>,
     mut chain: Vec<CertificateDer<'static>>,
 ) -> io::Result<CertifiedKey> {
-    let key = provider().key_provider.load_private_key(key).map_err(|_| {
+    let completed = chain.iter().filter_map(|certificate| with_public_key(&key, certificate));
+    let mut forms = std::iter::once(key.clone_key()).chain(completed);
+    let key = forms.find_map(|it| provider().key_provider.load_private_key(it).ok()).ok_or_else(|| {
         io::Error::other(
             "its private key is not RSA with 2,048 to 4,096 bits, P-256, P-384 or Ed25519: make a new \
              one with `openssl req -newkey rsa:2048`, and have it signed",

@@ -3,6 +3,8 @@
 use x509_cert::der::{Decode, Encode, Header, Length, SliceReader};
 
 pub(super) const SEQUENCE: u8 = 0x30;
+pub(super) const INTEGER: u8 = 0x02;
+pub(super) const BITS: u8 = 0x03;
 pub(super) const OCTETS: u8 = 0x04;
 /// The first optional field of a structure.
 pub(super) const FIRST: u8 = 0xa0;
@@ -13,10 +15,14 @@ pub(super) fn wrap(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     [&[tag][..], &length.unwrap_or_default(), &contents].concat()
 }
 
-/// The contents of the first value, which must be a sequence, and the bytes after it.
-pub(super) fn unwrap_sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+/// The contents of the first value, which must have this tag, and the bytes after it.
+pub(super) fn unwrap(tag: u8, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let header = Header::decode(&mut SliceReader::new(bytes).ok()?).ok()?;
     let start = usize::try_from(header.encoded_len().ok()?).ok()?;
     let length = usize::try_from(header.length()).ok()?;
-    bytes.get(start..)?.split_at_checked(length).filter(|_| bytes[0] == SEQUENCE)
+    bytes.get(start..)?.split_at_checked(length).filter(|_| bytes[0] == tag)
+}
+
+pub(super) fn unwrap_sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    unwrap(SEQUENCE, bytes)
 }

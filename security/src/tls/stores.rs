@@ -5,9 +5,10 @@
 use p12_keystore::error::Error as Pkcs12Error;
 use p12_keystore::Pkcs12Archive;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
+use x509_cert::der::Decode;
 
-use super::der::{unwrap_sequence, wrap, FIRST, OCTETS, SEQUENCE};
+use super::der::{unwrap, unwrap_sequence, wrap, BITS, FIRST, INTEGER, OCTETS, SEQUENCE};
 use crate::Secret;
 
 const JKS: [&[u8]; 2] = [&[0xfe, 0xed, 0xfe, 0xed], &[0xce, 0xce, 0xce, 0xce]];
@@ -52,9 +53,13 @@ impl Store {
             return Err(StoreError::Jks);
         }
         match unwrap_sequence(bytes) {
-            // A certificate begins with a sequence, and PKCS#12 with its version.
+            // A certificate begins with a sequence, and keys and PKCS#12 with their versions.
             Some(([SEQUENCE, ..], [])) => {
                 Ok(Store { certificates: vec![bytes.to_vec().into()], ..Store::default() })
+            }
+            Some(([INTEGER, 1, 0 | 1, ..], [])) => {
+                let key = PrivateKeyDer::try_from(bytes).map_err(|_| StoreError::Format)?;
+                Ok(Store { keys: vec![key.clone_key()], ..Store::default() })
             }
             Some((_, [])) => Store::of_pkcs12(bytes, passwords),
             _ => Store::of_pem(&String::from_utf8_lossy(bytes), passwords),
@@ -114,4 +119,22 @@ fn archive_of(key: &[u8]) -> Vec<u8> {
     let typed = |kind: &[u8], value: &[u8]| wrap(SEQUENCE, &[kind, &wrap(FIRST, &[value])]);
     let list_of = |item: &[u8]| typed(DATA, &wrap(OCTETS, &[&wrap(SEQUENCE, &[item])]));
     wrap(SEQUENCE, &[VERSION, &list_of(&list_of(&typed(SHROUDED_KEY, key)))])
+}
+
+/// A key on a curve together with the public key of a certificate (RFC 5915). Java leaves that out, and ring needs it.
+/// ring refuses the result unless the two belong together.
+pub(super) fn with_public_key(
+    key: &PrivateKeyDer<'_>,
+    certificate: &CertificateDer<'_>,
+) -> Option<PrivateKeyDer<'static>> {
+    let after_version = |der| Some(unwrap(INTEGER, unwrap_sequence(der)?.0)?.1);
+    let mut fields = after_version(key.secret_der())?;
+    if let Some((_algorithm, wrapped)) = unwrap_sequence(fields) {
+        fields = after_version(unwrap(OCTETS, wrapped)?.0)?;
+    }
+    let private = wrap(OCTETS, &[unwrap(OCTETS, fields)?.0]);
+    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
+    let public = &certificate.tbs_certificate().subject_public_key_info().subject_public_key;
+    let public = wrap(FIRST + 1, &[&wrap(BITS, &[&[0], public.raw_bytes()])]);
+    Some(PrivateSec1KeyDer::from(wrap(SEQUENCE, &[&[INTEGER, 1, 1], &private, &public])).into())
 }

@@ -103,7 +103,7 @@ pub const KEYS: &[Key] = &[
         "ssl_truststore_location",
         Kind::Path,
         Default::Unset("no client certificate is trusted"),
-        "A PEM file with the authorities that issue the certificates of clients.",
+        "A PEM or PKCS#12 file with the authorities that issue the certificates of clients.",
         |config, value| config.security.truststore = Some(value.text().into()),
     ),
     key(
@@ -281,7 +281,7 @@ pub const KEYS: &[Key] = &[
         "raft.ssl_truststore_location",
         Kind::Path,
         Default::Unset("no node certificate is trusted"),
-        "A PEM file with the authorities that issue the certificates of nodes.",
+        "A PEM or PKCS#12 file with the authorities that issue the certificates of nodes.",
         |config, value| config.security.node_truststore = Some(value.text().into()),
     ),
     key(
