@@ -31,6 +31,10 @@ const STRING_MAX_BYTES: usize = i16::MAX as usize;
 /// part. All elements with the longest legal name of a topic stay below.
 const COPIES_MAX_BYTES: u64 = 256 << 20;
 
+/// The most bytes in all strings of a request. Handlers copy names and values several times: into commands,
+/// messages and the audit log. Only commits of offsets need more, for their metadata.
+const STRINGS_MAX_BYTES: usize = 16 << 20;
+
 /// One field of a message, in wire order.
 #[derive(Debug, Clone, Copy)]
 struct Field {
@@ -233,10 +237,13 @@ pub fn check(api: &Api, version: i16, body: &[u8]) -> Result<u32, Malformed> {
         flexible: api.is_flexible(version),
         elements_left: ELEMENTS_MAX,
         longest_string: 0,
+        string_bytes: 0,
     };
     walk.structure(fields)?;
     let elements = ELEMENTS_MAX - walk.elements_left;
-    match u64::from(elements) * walk.longest_string as u64 <= COPIES_MAX_BYTES {
+    let is_commit = matches!(api.key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit);
+    let has_few_strings = is_commit || walk.string_bytes <= STRINGS_MAX_BYTES;
+    match has_few_strings && u64::from(elements) * walk.longest_string as u64 <= COPIES_MAX_BYTES {
         true => Ok(elements),
         false => Err(Malformed),
     }
@@ -249,6 +256,7 @@ struct Walk<'a> {
     elements_left: u32,
     /// In bytes.
     longest_string: usize,
+    string_bytes: usize,
 }
 
 impl Walk<'_> {
@@ -300,7 +308,9 @@ impl Walk<'_> {
             Kind::String => match self.reader.nullable_bytes(self.string_width())? {
                 Some(text) if text.len() > STRING_MAX_BYTES => Err(Malformed),
                 text => {
-                    self.longest_string = self.longest_string.max(text.map_or(0, <[u8]>::len));
+                    let bytes = text.map_or(0, <[u8]>::len);
+                    self.longest_string = self.longest_string.max(bytes);
+                    self.string_bytes += bytes;
                     Ok(())
                 }
             },

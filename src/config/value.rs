@@ -81,13 +81,19 @@ impl fmt::Display for Value {
     }
 }
 
-/// Hides what stands between `://` and the last `@` of each word. A password may contain slashes.
+/// Hides what stands between `://` and the last `@` of each URL, and its query. A password may contain slashes, and
+/// also spaces if the whole text is a URL.
 fn without_passwords(text: &str) -> String {
     let hidden = |word: &str| {
-        let (scheme, rest) = word.split_once("://")?;
-        Some(format!("{scheme}://(not shown)@{}", rest.rsplit_once('@')?.1))
+        let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
+        let (user, rest) = rest.rsplit_once('@').map_or(("", rest), |it| ("(not shown)@", it.1));
+        let (place, query) = rest.split_once('?').map_or((rest, ""), |it| (it.0, "?(not shown)"));
+        format!("{scheme}://{user}{place}{query}")
     };
-    Vec::from_iter(text.split(' ').map(|word| hidden(word).unwrap_or(word.to_owned()))).join(" ")
+    match text.starts_with("http") {
+        true => hidden(text),
+        false => Vec::from_iter(text.split(' ').map(hidden)).join(" "),
+    }
 }
 
 /// Shorter ones are found by trying all.

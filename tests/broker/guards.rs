@@ -158,6 +158,8 @@ fn the_audit_log_says_who_has_changed_what() {
     let broker = Broker::start_with(&["--admin-token-file", token.path().to_str().unwrap()]);
     let mut wire = Wire::connect(broker.port());
     create(&mut wire, "orders", &[("retention.ms", "7")]);
+    commit_to(&mut wire, "other", "orders", 0);
+    assert_ne!(crate::kept::commit(&mut wire, "shop", "absent", 1), 0);
     commit_to(&mut wire, "shop", "orders", 0);
     let partitions = [99, 0].map(|offset| DeleteRecordsPartition::default().with_offset(offset));
     let topic =

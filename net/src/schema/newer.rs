@@ -59,8 +59,14 @@ pub fn encode_response(
 
 fn translate(fields: &[Field], body: &[u8], from: i16, to: i16) -> Result<Bytes, Malformed> {
     let reader = Reader::new(body);
-    let walk =
-        Walk { reader, version: from, flexible: true, elements_left: u32::MAX, longest_string: 0 };
+    let walk = Walk {
+        reader,
+        version: from,
+        flexible: true,
+        elements_left: u32::MAX,
+        longest_string: 0,
+        string_bytes: 0,
+    };
     let mut translation = Translation { walk, body, to, out: Vec::new() };
     translation.structure(fields)?;
     Ok(translation.out.into())

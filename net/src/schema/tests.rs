@@ -97,6 +97,21 @@ fn a_long_name_with_many_parts_is_refused() {
     assert_eq!(request(32_000, 9000), Err(Malformed));
 }
 
+#[test]
+fn all_strings_together_have_a_limit() {
+    let request = |groups: u32| {
+        let mut body = BytesMut::new();
+        body.put_u32(groups);
+        for _ in 0..groups {
+            body.put_u16(256);
+            body.put_bytes(b'a', 256);
+        }
+        check(api(ApiKey::DeleteGroups), 0, &body)
+    };
+    assert_eq!(request(1 << 16), Ok(1 << 16));
+    assert_eq!(request((1 << 16) + 1), Err(Malformed));
+}
+
 /// With a false size of a known tagged field, the codec would continue at another position than the
 /// check.
 #[test]

@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::{ConnectionContext, ErrorCode, Request, StrBytes};
 
+use super::audit_text::{described, TEXT_MAX_BYTES};
 use crate::shard::Broker;
 
-/// Longer texts are cut.
-const TEXT_MAX_CHARS: usize = 2_000;
 /// Consumers without a group membership commit as tools do. One entry covers a connection and a group for this long.
 const COMMITS_COVERED: Duration = Duration::from_secs(60);
 /// In place of a partition, or of the type of a resource.
@@ -59,7 +59,7 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let Entry { peer, principal, text, confirmed } = &*self;
         if let Some(text) = text {
-            tracing::info!(target: "audit", %peer, principal, confirmed, "{text:.TEXT_MAX_CHARS$}");
+            tracing::info!(target: "audit", %peer, principal, confirmed, "{text}");
         }
     }
 }
@@ -80,6 +80,7 @@ pub(super) struct Changes {
     /// Its text is what all entries begin with.
     common: Entry,
     asked: BTreeMap<Key, String>,
+    context: Rc<ConnectionContext>,
 }
 
 impl Changes {
@@ -89,19 +90,25 @@ impl Changes {
         let mut note = |name: &StrBytes, number: i32, details: &dyn Debug| {
             // An item may be repeated with other details.
             let known: &mut String = asked.entry((name.clone(), number)).or_default();
-            let details = (known.len() < TEXT_MAX_CHARS).then(|| format!("{details:?}"));
-            known.extend(
-                details.filter(|it| it != "()").map(|it| format!(" {it:.TEXT_MAX_CHARS$}")),
-            );
+            if known.len() < TEXT_MAX_BYTES {
+                let details = Some(described(details)).filter(|it| it != "()");
+                known.extend(details.map(|it| format!(" {it}")));
+            } else if !known.ends_with('…') {
+                known.push('…');
+            }
         };
         asked_of_topics(broker, body, &mut note);
         asked_of_others(body, &mut note);
         let group = asked_of_groups(broker, &request.context, body, &mut note);
         let text = || match group {
-            Some(group) => format!("{:?} of group {:?}:", request.api_key, format!("{group:.255}")),
+            Some(group) => format!("{:?} of group {}:", request.api_key, described(&group)),
             None => format!("{:?}", request.api_key),
         };
-        (!asked.is_empty()).then(|| Changes { common: Entry::of(&request.context, text()), asked })
+        (!asked.is_empty()).then(|| Changes {
+            common: Entry::of(&request.context, text()),
+            asked,
+            context: request.context.clone(),
+        })
     }
 
     pub fn settle(mut self, response: &ResponseKind) {
@@ -114,6 +121,10 @@ impl Changes {
         };
         answered_of_topics(response, &mut note);
         answered_of_others(response, &mut note);
+        if matches!(response, ResponseKind::OffsetCommit(_)) && !self.asked.is_empty() {
+            // A refused commit covers no later one.
+            self.context.audited_commit.take();
+        }
         self.asked.clear();
     }
 
@@ -121,7 +132,7 @@ impl Changes {
         let Entry { peer, principal, text, .. } = &self.common;
         let mut text = text.clone().unwrap_or_default();
         if !name.is_empty() {
-            text += &format!(" {:?}", format!("{name:.255}"));
+            text += &format!(" {}", described(&name.as_str()));
         }
         if *number >= 0 {
             text += &format!(" partition {number}");
@@ -300,13 +311,13 @@ fn asked_of_groups<'a>(
             }
             return Some(&q.group_id);
         }
-        // Members that leave by themselves are no change of the group.
+        // Anybody who knows the id of a member can remove it.
         Q::LeaveGroup(q) => {
-            let is_forced =
-                |reason: &Option<StrBytes>| reason.as_ref().is_some_and(|it| it.contains("admin"));
-            for it in q.members.iter().filter(|it| it.member_id.is_empty() || is_forced(&it.reason))
-            {
+            for it in &q.members {
                 note(it.group_instance_id.as_ref().unwrap_or(&it.member_id), WHOLE, &());
+            }
+            if !q.member_id.is_empty() {
+                note(&StrBytes::default(), WHOLE, &q.member_id);
             }
             return Some(&q.group_id);
         }
@@ -370,6 +381,7 @@ fn answered_of_others(response: &ResponseKind, note: &mut Tell<'_>) {
         R::DeleteGroups(r) => {
             r.results.iter().for_each(|it| note(&it.group_id, WHOLE, it.error_code))
         }
+        R::LeaveGroup(r) if r.members.is_empty() => note(nameless, WHOLE, r.error_code),
         R::LeaveGroup(r) => r.members.iter().for_each(|it| {
             note(it.group_instance_id.as_ref().unwrap_or(&it.member_id), WHOLE, it.error_code);
         }),

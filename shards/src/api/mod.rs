@@ -9,6 +9,7 @@ pub mod admin;
 pub(crate) mod administration;
 mod answer_memory;
 pub(crate) mod audit;
+mod audit_text;
 mod authorization;
 pub(crate) mod broker;
 pub mod cluster;

@@ -39,6 +39,14 @@ pub fn missing_at_start(broker: &Broker) -> Vec<Change> {
     let (has_users, has_had_users) =
         (!image.access().users.is_empty(), image.access().decoy_key.is_some());
     match &security.initial_user {
+        Some((user, password)) if has_users && security.creates_user_again => {
+            if !image.access().users.contains_key(user) {
+                tracing::info!(target: "audit", "{user:?} is created because of initial_user_again");
+                let credential = |hash| Credential::of_password(hash, password, shard.entropy());
+                let credentials = first_hashes(&security.mechanisms).map(credential);
+                changes.extend(credentials.map(|it| Change::SetCredential(user.clone(), it)));
+            }
+        }
         _ if has_users => {}
         Some((user, password)) if !has_had_users || security.creates_user_again => {
             let credentials = first_hashes(&security.mechanisms)

@@ -153,7 +153,13 @@ impl net::Service for Answers {
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         let refusal =
             http::refusal(&request, http::Hosts::of(&self.options), &self.options.security);
-        let entry = http::audited(&self.shard, &self.network, &request, refusal.as_ref());
+        let entry = http::audited(
+            &self.shard,
+            &self.network,
+            &self.options.security,
+            &request,
+            refusal.as_ref(),
+        );
         let answering: LocalFuture<_> = match Order::parse(&request).filter(|_| refusal.is_none()) {
             None => Box::pin(std::future::ready(self.answer(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),

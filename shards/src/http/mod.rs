@@ -61,7 +61,8 @@ const FAULTS_SHOWN_MAX: usize = 100;
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
     let options = broker.options();
     let refusal = refusal(&request, Hosts::of(options), &options.security);
-    let entry = audited(broker.shard(), broker.network(), &request, refusal.as_ref());
+    let entry =
+        audited(broker.shard(), broker.network(), &options.security, &request, refusal.as_ref());
     match refusal {
         Some(refusal) => refusal,
         None => settled(entry, route(broker, request).await),
@@ -72,6 +73,7 @@ pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
 pub(super) fn audited(
     shard: &rt::Shard,
     network: &net::Network,
+    security: &SecurityOptions,
     request: &HttpRequest,
     refusal: Option<&HttpAnswer>,
 ) -> Option<audit::Entry> {
@@ -79,13 +81,11 @@ pub(super) fn audited(
     if ["GET", "HEAD"].contains(&method.as_str()) {
         return None;
     }
-    let what = format!(
-        "HTTP {method:.20} {path:.200}?{query:.500} {:.200}",
-        String::from_utf8_lossy(body)
-    );
+    let what =
+        format!("HTTP {method:.20} {path:.200}?{query} {:.200}", String::from_utf8_lossy(body));
     let what = what.trim_end_matches([' ', '?']);
     let Some(refusal) = refusal else {
-        let principal = if token.is_some() { "admin token" } else { "anonymous" };
+        let principal = if security.admin_token.is_some() { "admin token" } else { "anonymous" };
         return Some(audit::Entry::new(*peer, principal, format!("{what:?}")));
     };
     network.stats.denials.update(|count| count + 1);

@@ -211,7 +211,7 @@ pub const KEYS: &[Key] = &[
         Kind::Bool,
         Default::Is("false"),
         "Whether a start creates the first user although the cluster has had users before. Set it for \
-         one start if all users were deleted.",
+         one start if that user was deleted.",
         |config, value| config.security.creates_user_again = value.flag(),
     ),
     key(

@@ -24,6 +24,8 @@ use crate::config::{broker, client_metrics, group, BrokerView, Type};
 
 /// The most configurations in an answer: all those of 28,000 topics.
 const ENTRIES_MAX: usize = 1 << 20;
+/// So many bytes of values count as one more configuration.
+const ENTRY_BYTES: usize = 64;
 /// The most resources besides topics. Any name of a group has an answer, so no state limits their number.
 const OTHERS_MAX: usize = 10_000;
 
@@ -62,7 +64,7 @@ pub fn handle<A: Admin>(
         match described {
             Ok(configs) => {
                 let configs = shown(version, request, resource, configs);
-                entries += configs.len();
+                entries += configs.iter().map(weight).sum::<usize>();
                 result.with_configs(configs)
             }
             Err(refusal) => result
@@ -71,6 +73,12 @@ pub fn handle<A: Admin>(
         }
     });
     DescribeConfigsResponse::default().with_results(results.collect())
+}
+
+/// A long default of the brokers is repeated for each topic.
+fn weight(entry: &DescribeConfigsResourceResult) -> usize {
+    let values = entry.synonyms.iter().map(|it| &it.value).chain([&entry.value]);
+    1 + values.flatten().map(|value| value.len()).sum::<usize>() / ENTRY_BYTES
 }
 
 /// All configurations of one resource.

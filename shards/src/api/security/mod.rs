@@ -14,6 +14,7 @@ use net::{ConnectionContext, RequestKind, ResponseKind, StrBytes};
 
 use super::admin::{Admin, SUBMIT_TIMEOUT};
 use super::audit;
+use super::audit_text::described;
 use super::errors::Refusal;
 
 /// Handles a request for users, ACLs or quotas; none if it is another one.
@@ -53,14 +54,14 @@ async fn carry_out<A: Admin>(admin: &A, context: &ConnectionContext, items: &mut
     if changes.is_empty() {
         return;
     }
-    let entries =
-        Vec::from_iter(changes.iter().map(|it| audit::Entry::of(context, format!("{it:?}"))));
+    let entries = Vec::from_iter(changes.iter().map(|it| audit::Entry::of(context, described(it))));
     let adds_user = changes.iter().any(|change| matches!(change, Change::SetCredential(..)));
     if adds_user && admin.image().access().decoy_key.is_none() {
         changes.push(Change::SetDecoyKey(admin.entropy()));
     }
     let outcome = admin.submit(Command::ChangeAccess { changes }, SUBMIT_TIMEOUT).await;
-    entries.into_iter().filter(|_| outcome.is_ok()).for_each(audit::Entry::confirm);
+    let code = outcome.as_ref().err().map_or(0, |error| Refusal::from(error.clone()).code.code());
+    entries.into_iter().for_each(|entry| entry.settle(code));
     if let Err(error) = outcome {
         items
             .iter_mut()

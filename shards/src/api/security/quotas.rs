@@ -30,7 +30,8 @@ pub fn describe(
     let (code, message) = code_and_message(&check(request));
     let mut found = BTreeMap::<_, Vec<_>>::new();
     for ((entity, rate), limit) in &image.access().quotas {
-        if matches(request, entity) {
+        // An invalid filter may have any number of components.
+        if code == 0 && matches(request, entity) {
             let value = described::ValueData::default().with_key(key(*rate).into());
             found.entry(entity).or_default().push(value.with_value(limit.per_second()));
         }
