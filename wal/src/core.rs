@@ -137,6 +137,8 @@ pub(crate) struct State {
     pub stop: Stop,
     /// Data was refused for want of room, and no room has been made since.
     pub refusing: bool,
+    /// See [`crate::Wal::hold_back`].
+    pub holds_back: bool,
     /// Files up to this one are recycled even if they are full of live records, because the layers
     /// above cannot replace those.
     pub compact_up_to: FileSequence,

@@ -4,7 +4,7 @@
 //! memory, bodies read back and checked); a frame states that the log does not need the file any
 //! more, so that its absence does not count as damage; readers finish; the file loses its name and
 //! becomes a spare. There is one task per shard. It works when space is short, or when a file has
-//! no live records.
+//! few live records: otherwise one idle partition would keep half of the log in use.
 //!
 //! Why the log always accepts data again, where F is the size of a file:
 //! 1. Data leaves [`RESERVED_FILES`] whole files of the budget free; only data is refused.
@@ -80,6 +80,7 @@ pub(crate) fn candidate(state: &State, options: &WalOptions) -> Option<FileSeque
         free if free < RESERVED_FILES => oldest.file_bytes,
         RESERVED_FILES => oldest.file_bytes / 2,
         free if free <= (files / 4).max(RESERVED_FILES + 2) => oldest.file_bytes / 4,
+        free if free <= files * 3 / 4 => oldest.file_bytes / 64,
         _ => 0,
     };
     let gains = live <= worth && cost <= options.file_bytes.max(oldest.file_bytes) / 8 * 7;

@@ -337,7 +337,16 @@ impl Wal {
         if bytes > room {
             self.core.refuse();
         }
-        bytes <= room
+        bytes <= room && !self.core.state().holds_back
+    }
+
+    /// While this is set, [`Self::has_data_room`] admits nothing, because the layers above are short
+    /// of memory. What it has admitted is still taken.
+    pub fn hold_back(&self, holds_back: bool) {
+        let held = std::mem::replace(&mut self.core.state_mut().holds_back, holds_back);
+        if held && !holds_back {
+            self.core.room_bell.notify_all();
+        }
     }
 
     /// Reports that no checkpoint can replace further records. If data is refused nevertheless,

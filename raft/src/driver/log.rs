@@ -323,6 +323,10 @@ impl GroupLog {
         let gone = (index.0 - self.checkpoint.0) as usize;
         self.passed_bytes = self.end_bytes(index);
         self.slots.drain(..gone);
+        // Otherwise each group would keep the memory of its busiest moment.
+        if self.slots.capacity() > 4 * self.slots.len().max(16) {
+            self.slots.shrink_to(2 * self.slots.len());
+        }
         self.durable_slots = self.durable_slots.saturating_sub(gone);
         self.checkpoint = index;
         self.find_start();

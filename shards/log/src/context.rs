@@ -14,11 +14,13 @@ use super::files::Files;
 use super::partition::PartitionInner;
 use super::read_throttle::ReadThrottle;
 use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
+use crate::flush::crowding::Crowding;
 use crate::flush::round_pace::RoundPace;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
 
-/// The memory of a cached batch without its bytes.
-const CACHED_BATCH_OVERHEAD_BYTES: u64 = 160;
+/// The memory of a cached batch without its bytes: its places in two queues, their spare room, and
+/// its header in the frame.
+const CACHED_BATCH_OVERHEAD_BYTES: u64 = 320;
 
 /// The counters and gauges of one shard, for its metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -65,6 +67,7 @@ pub struct LogContext {
     pub(super) options: LogOptions,
     pub(super) stats: Cell<LogStats>,
     pub(super) dirty: RefCell<DirtyList>,
+    pub(super) crowding: Rc<Crowding>,
     /// Notified when a round may be due.
     pub(super) bell: Notify,
     /// One round, or one removal, at a time.
@@ -121,6 +124,7 @@ impl LogContext {
             shard,
             files,
             reader,
+            crowding: Crowding::new(options.cache_bytes),
             options,
             stats: Cell::default(),
             dirty: RefCell::default(),

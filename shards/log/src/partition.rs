@@ -23,6 +23,7 @@ use super::state::{ClosedSegment, LogState};
 use super::state_file::{self, parse_state_name};
 use super::syncs::Syncs;
 use super::types::{LogEntry, Offset, PartitionIdentity, Payload, SegmentConfig};
+use crate::flush::crowding::Crowd;
 use crate::flush::staged_batches::StagedEntry;
 use crate::read::segment_identity::check_active;
 use crate::segment::map::SegmentMap;
@@ -80,6 +81,8 @@ pub(super) struct PartitionInner {
     pub removed: Cell<bool>,
     /// Its part of the shard's dirty bytes; `None` while it is not in the list.
     dirty: Cell<Option<u64>>,
+    /// Its entries that a round would free.
+    pub crowd: Crowd,
     /// Segment files that no checkpoint names. They are removed before anything is written.
     pub strays: RefCell<Strays>,
     /// Folders of earlier generations may exist. They are removed before anything is written.
@@ -184,6 +187,7 @@ impl PartitionLog {
             config: RefCell::new(config),
             removed: Cell::new(false),
             dirty: Cell::new(None),
+            crowd: Crowd::of(&context.crowding),
             strays: RefCell::new(strays),
             has_older: Cell::new(identity.generation > 0),
             has_leftovers: Cell::new(true),
@@ -266,6 +270,11 @@ impl PartitionLog {
     /// The offset of the next committed record: the high watermark.
     pub fn log_end(&self) -> Offset {
         self.inner.state.borrow().next_offset
+    }
+
+    /// Whether a read from this offset begins among the recent batches, and not in a segment.
+    pub fn is_recent(&self, offset: Offset) -> bool {
+        self.inner.state.borrow().is_in_tail(offset)
     }
 
     /// Raft index and term of the last committed entry.
@@ -358,9 +367,16 @@ impl PartitionInner {
             let state = self.state.borrow();
             (state.writable_bytes(), state.has_retired() || self.has_older.get())
         };
+        self.count_crowd();
         if writable > 0 || retired {
             self.enter_dirty_list(writable);
         }
+    }
+
+    pub fn count_crowd(&self) {
+        let state = self.state.borrow();
+        let is_writable = state.writable_bytes() > 0 && !self.removed.get();
+        self.crowd.set(if is_writable { state.last_index.0 - state.flushed.index.0 } else { 0 });
     }
 
     /// Adds the partition to the next round if a batch begins a new segment by its time. Otherwise a
@@ -392,7 +408,7 @@ impl PartitionInner {
             dirty.since = Some(context.shard.now());
             context.bell.notify_one();
         }
-        if dirty.bytes >= context.options.dirty_bytes {
+        if dirty.bytes >= context.options.dirty_bytes || context.crowding.needs_round() {
             context.bell.notify_one();
         }
     }
@@ -400,6 +416,7 @@ impl PartitionInner {
     /// The partition was removed: its bytes do not count as dirty any more. The next round removes
     /// it from the list.
     fn leave_dirty_list(&self) {
+        self.crowd.set(0);
         if let Some(bytes) = self.dirty.take() {
             self.context.dirty.borrow_mut().bytes -= bytes;
         }

@@ -452,8 +452,16 @@ impl LogState {
         {
             self.tail.pop_front();
         }
+        self.trim_tail();
         self.recount_unwritten();
         self.assert_order();
+    }
+
+    /// Otherwise each partition would keep the memory of its busiest moment.
+    fn trim_tail(&mut self) {
+        if self.tail.capacity() > 4 * self.tail.len().max(16) {
+            self.tail.shrink_to(2 * self.tail.len());
+        }
     }
 
     /// Assigns positions to the pending batches up to `to`. The index of the active segment must
@@ -580,6 +588,7 @@ impl LogState {
         }
         if batch.index <= self.flushed.index {
             self.tail.drain(..=at);
+            self.trim_tail();
             return true;
         }
         match &batch.payload {
@@ -603,13 +612,17 @@ impl LogState {
         if offset >= bound.limit || offset >= self.next_offset {
             return Source::End;
         }
-        if self.tail.front().is_some_and(|front| front.base_offset <= offset) {
+        if self.is_in_tail(offset) {
             return self.tail_source(offset, bound);
         }
         match self.segment_at(offset) {
             Some(part) => Source::Segment(part),
             None => Source::Missing,
         }
+    }
+
+    pub fn is_in_tail(&self, offset: Offset) -> bool {
+        self.tail.front().is_some_and(|front| front.base_offset <= offset)
     }
 
     fn tail_source(&self, offset: Offset, bound: ReadBound) -> Source {

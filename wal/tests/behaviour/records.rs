@@ -359,3 +359,20 @@ fn the_offline_reader_tells_what_is_there() {
         assert!(text.contains(expected), "{expected} is not in\n{text}");
     }
 }
+
+/// Under pressure, flush rounds run at full speed.
+#[test]
+fn a_few_idle_records_put_the_log_under_no_pressure() {
+    rt::sim::run(1, |shard| async move {
+        let options = WalOptions { budget_bytes: 16 * OPTIONS.file_bytes, ..OPTIONS };
+        let (wal, _) = open_with(&shard, options).await.unwrap();
+        vote(&wal, 2, 5, 0).unwrap();
+        for index in 1..400 {
+            entry(&wal, 1, index, &[7; 16_000]).unwrap();
+            wal.wait_durable(checkpoint(&wal, 1, index).unwrap()).await.unwrap();
+            shard.sleep(Duration::from_millis(20)).await;
+            assert_eq!(wal.pressure(), Pressure::None, "at entry {index}");
+        }
+        assert!(wal.stats().relocated_records > 0);
+    });
+}

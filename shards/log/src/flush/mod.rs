@@ -1,6 +1,8 @@
 //! How batches reach their segments: in flush rounds, or staged before they are committed.
 
+pub(crate) mod crowding;
 pub(crate) mod flush_plan;
 pub(crate) mod round_pace;
 pub(crate) mod segment_flush;
+pub(crate) mod segment_writes;
 pub(crate) mod staged_batches;

@@ -91,7 +91,7 @@ impl LogContext {
     /// The time to wait after a write of `length` bytes.
     fn pause_after(&self, length: u64) -> Duration {
         let pace = &self.round_pace;
-        if pace.time.get().is_zero() || self.round.has_waiters() {
+        if pace.time.get().is_zero() || self.round.has_waiters() || self.crowding.is_urgent() {
             return Duration::ZERO;
         }
         // The data of this round and the data that arrives meanwhile must both fit into the cache.

@@ -1,50 +1,45 @@
 //! Flush rounds write the committed batches of all partitions of a shard to their segments.
 //!
-//! A round writes the segments (several partitions concurrently, with few writes in flight), syncs
+//! A round takes the partitions in groups, so that it needs few open files. For each group it
+//! writes the segments (several partitions concurrently, with few writes in flight), syncs
 //! every file that it has written, replaces the changed `.map`s, writes state that is too long for
 //! a checkpoint to a file (`state_file`), then writes the checkpoints, and when those are durable
 //! removes obsolete files. Nothing is removed before its replacement is durable, so after a crash
 //! at any point the last checkpoint is valid. There is one flusher per shard.
 //!
-//! If the disk is full, the affected part of the round ends; the data is safe in the WAL, and the
+//! If the disk is full or no more files can be opened, the affected part of the round ends; the data is safe in the WAL, and the
 //! next round tries again. Files below the log start are removed all the same. After any other error of
 //! a write or a sync, the caller stops the process.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
-use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rt::{Either, File, Mutation, Shard};
+use rt::{Either, Shard};
 use thiserror::Error;
 use wal::{Index, Owner, Term};
 
-use super::flush_plan::{Progress, Run, SegmentWrite};
-use super::staged_batches::Layout;
-use crate::checkpoint::{BLOCK, CHECKPOINT_MAX_BYTES};
+use super::segment_writes::{apply, sync_partition, write_partition};
+use crate::checkpoint::CHECKPOINT_MAX_BYTES;
 use crate::context::LogContext;
-use crate::files::{file_name, parse_name, FileKind};
-use crate::partition::{take_dirty, PartitionInner, Strays};
-use crate::read::ReadError;
-use crate::segment::index::INDEX_BLOCK_BYTES;
-use crate::segment::map::SegmentMap;
-use crate::state::Applied;
-use crate::state_file::{self, parse_state_name, Kept};
-use crate::syncs::{is_full, Since};
-use crate::types::{CommittedBatch, Local, Offset, PartitionIdentity, Payload, PlanInput};
+use crate::partition::{take_dirty, PartitionInner};
+use crate::state_file::Kept;
+use crate::syncs::is_full;
+use crate::types::{Local, PartitionIdentity};
 
 /// The number of partitions that a round processes concurrently. More of them would not make a
 /// round faster, but delay the writes of the log: their p99 is 1 to 6 ms beside 4 files, and 8 to
 /// 73 ms beside 32. One `syncfs` for all files would also wait for the writes of other programs.
 const WIDTH: usize = 4;
-/// The number of partitions whose state is updated before other tasks run. Each takes some
-/// microseconds, because its memory is not in the processor's caches; thousands at once would delay
-/// other requests.
-const CHECKPOINTS_AT_ONCE: usize = 64;
+/// The most partitions in a group. Their files are open at once, and their state is updated before
+/// other tasks run, which takes some microseconds for each.
+const GROUP_MAX: usize = 64;
+/// The errors of a process and of a host that have too many open files.
+const TOO_MANY_FILES: [i32; 2] = [24, 23];
 /// The pause after a round that found the disk full.
 pub(super) const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
 
@@ -121,7 +116,7 @@ pub struct RoundReport {
     pub checkpoints: usize,
     /// Segment bytes written.
     pub bytes: u64,
-    /// Partitions that met a full disk.
+    /// Partitions that met a full disk, or could not open a file.
     pub full: usize,
 }
 
@@ -137,6 +132,15 @@ pub struct Flusher {
 struct Control {
     pressed: Cell<bool>,
     stopping: Cell<bool>,
+    /// What the current round has lacked, and what the one before has.
+    lacks: Cell<Lacks>,
+    lacked: Cell<Lacks>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Lacks {
+    space: bool,
+    files: bool,
 }
 
 impl Flusher {
@@ -221,6 +225,7 @@ impl Flusher {
         };
         self.control.pressed.get()
             || dirty.bytes >= self.context.options.dirty_bytes
+            || self.context.crowding.needs_round()
             || self.context.shard.now() >= since + self.context.options.dirty_age
     }
 
@@ -230,65 +235,106 @@ impl Flusher {
         let _alone = context.round.acquire(1).await;
         let partitions: Vec<_> =
             take_dirty(context).into_iter().filter(|partition| !partition.removed.get()).collect();
+        let (mut report, mut full) = (RoundReport::default(), Vec::new());
+        // The index files of a group are open beside the segments that the shard keeps open.
+        let group = (context.options.open_files_max / 8).clamp(WIDTH, GROUP_MAX);
+        for partitions in partitions.chunks(group) {
+            self.flush_group(partitions, &mut report, &mut full).await?;
+        }
+        report.full = full.len();
+        report.checkpoints += self.make_space(full).await?;
+        let lacks = self.tell_lacks();
+        context.count(|stats| {
+            stats.rounds += 1;
+            stats.flushed_bytes += report.bytes;
+            stats.full_disk_rounds += u64::from(lacks.space);
+            stats.disk_full = lacks.space;
+        });
+        Ok(report)
+    }
+
+    /// Writes, syncs and closes the files of these partitions, and writes their checkpoints. Those
+    /// that must wait for the next round are added to `full`.
+    async fn flush_group(
+        &self,
+        partitions: &[Rc<PartitionInner>],
+        report: &mut RoundReport,
+        full: &mut Vec<Rc<PartitionInner>>,
+    ) -> Result<(), FlushError> {
+        let shard = &self.context.shard;
+        let partitions: Vec<_> =
+            partitions.iter().filter(|it| !it.removed.get()).cloned().collect();
         self.make_folders(&partitions).await?;
-        let mut report = RoundReport::default();
-        let written = side_by_side(&context.shard, partitions, |partition| async move {
+        let written = side_by_side(shard, partitions, |partition| async move {
             let outcome = write_partition(&partition).await;
             (partition, outcome)
         });
-        let (mut done, mut full) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
         for (partition, outcome) in written.await {
             if let Err(lost @ FlushError::Lost { .. }) = &outcome {
                 // The other partitions are not affected.
                 self.give_up(&partition, lost);
                 continue;
             }
-            match full_disk(outcome)? {
+            match self.unless_lacking(outcome)? {
                 Some(written) => done.push((partition, written)),
                 None => full.push(partition),
             }
         }
         let sink = Rc::clone(&self.sink);
-        let synced = side_by_side(&context.shard, done, move |(partition, written)| {
+        let synced = side_by_side(shard, done, move |(partition, written)| {
             let sink = Rc::clone(&sink);
             async move {
                 let outcome = sync_partition(&partition, written.as_ref(), &*sink).await;
                 (partition, written, outcome)
             }
         });
-        let mut synced = synced.await.into_iter();
-        while synced.len() > 0 {
-            let mut changed = Vec::new();
-            for (partition, written, outcome) in synced.by_ref().take(CHECKPOINTS_AT_ONCE) {
-                match full_disk(outcome)? {
-                    Some(kept) => {
-                        report.bytes += apply(&partition, written);
-                        changed.push((partition, kept));
-                    }
-                    None => full.push(partition),
+        let mut changed = Vec::new();
+        for (partition, written, outcome) in synced.await {
+            match self.unless_lacking(outcome)? {
+                Some(kept) => {
+                    report.bytes += apply(&partition, written);
+                    changed.push((partition, kept));
                 }
+                None => full.push(partition),
             }
-            report.checkpoints += changed.len();
-            self.checkpoint(changed).await?;
         }
-        report.full = full.len();
-        report.checkpoints += self.make_space(full).await?;
-        match (context.stats().disk_full, report.full > 0) {
+        report.checkpoints += changed.len();
+        self.checkpoint(changed).await
+    }
+
+    /// `None` if the disk is full or no file can be opened, so that the caller tries again.
+    fn unless_lacking<T>(&self, outcome: Result<T, FlushError>) -> Result<Option<T>, FlushError> {
+        let mut lacks = self.control.lacks.get();
+        match outcome {
+            Ok(value) => return Ok(Some(value)),
+            Err(FlushError::Poisoned(error)) if is_full(&error) => lacks.space = true,
+            Err(FlushError::Poisoned(error)) if lacks_files(&error) => lacks.files = true,
+            Err(error) => return Err(error),
+        }
+        self.control.lacks.set(lacks);
+        Ok(None)
+    }
+
+    /// Ends a round, and logs what it has lacked unless the round before has lacked the same.
+    fn tell_lacks(&self) -> Lacks {
+        let lacks = self.control.lacks.take();
+        let lacked = self.control.lacked.replace(lacks);
+        match (lacked.space, lacks.space) {
             (false, true) => tracing::warn!(
                 "the disk has no space for segments; the data stays in the write-ahead log, which accepts \
                  records as long as it has room"
             ),
             (true, false) => tracing::info!("the disk has space for segments again"),
-            // Every further round finds the same.
             _ => {}
         }
-        context.count(|stats| {
-            stats.rounds += 1;
-            stats.flushed_bytes += report.bytes;
-            stats.full_disk_rounds += u64::from(report.full > 0);
-            stats.disk_full = report.full > 0;
-        });
-        Ok(report)
+        if lacks.files && !lacked.files {
+            tracing::warn!(
+                "too many files are open, so records stay in the write-ahead log for now; raise the limit \
+                 of open files (ulimit -n, LimitNOFILE)"
+            );
+        }
+        lacks
     }
 
     /// The disk had no space for these partitions. Their next round writes everything again; what
@@ -296,13 +342,13 @@ impl Flusher {
     /// number of checkpoints.
     async fn make_space(&self, full: Vec<Rc<PartitionInner>>) -> Result<usize, FlushError> {
         let mut count = 0;
-        for partitions in full.chunks(CHECKPOINTS_AT_ONCE) {
+        for partitions in full.chunks(GROUP_MAX) {
             let mut changed = Vec::new();
             for partition in partitions {
                 partition.note_dirty();
                 if partition.state.borrow().has_given_up() {
                     let kept = sync_partition(partition, None, &*self.sink).await;
-                    changed.extend(full_disk(kept)?.map(|kept| (Rc::clone(partition), kept)));
+                    changed.extend(self.unless_lacking(kept)?.map(|it| (Rc::clone(partition), it)));
                 }
             }
             count += changed.len();
@@ -313,6 +359,7 @@ impl Flusher {
 
     /// The partition waits for a repair, unless another log has taken the place of this one.
     fn give_up(&self, partition: &PartitionInner, lost: &FlushError) {
+        partition.crowd.set(0);
         if !partition.removed.get() {
             self.sink.give_up(partition.identity.owner, lost.to_string());
         }
@@ -324,7 +371,7 @@ impl Flusher {
         let identities: Vec<_> = writing.map(|partition| partition.identity).collect();
         match self.context.files.make_dirs(&identities).await {
             // Each partition without a folder tries again and reports the error.
-            Err(error) if is_full(&error) => Ok(()),
+            Err(error) if is_full(&error) || lacks_files(&error) => Ok(()),
             made => Ok(made?),
         }
     }
@@ -417,271 +464,6 @@ where
     results
 }
 
-/// `None` if the disk is full, so that the caller tries again.
-fn full_disk<T>(outcome: Result<T, FlushError>) -> Result<Option<T>, FlushError> {
-    match outcome {
-        Ok(value) => Ok(Some(value)),
-        Err(FlushError::Poisoned(error)) if is_full(&error) => {
-            tracing::debug!(%error, "no space for a segment");
-            Ok(None)
-        }
-        Err(error) => Err(error),
-    }
-}
-
-/// The writes for a partition, which must be synced and then applied to its state.
-struct Written {
-    bytes: u64,
-    /// By segment and kind; one handle of each.
-    files: BTreeMap<(Offset, FileKind), File>,
-    maps: BTreeMap<Offset, SegmentMap>,
-    applied: Applied,
-    since: Since,
-}
-
-/// `None`: there was no whole block to write.
-type WrittenBlocks = Option<Written>;
-
-async fn write_partition(partition: &Rc<PartitionInner>) -> Result<WrittenBlocks, FlushError> {
-    {
-        let _turn = partition.files_turn.acquire(1).await;
-        remove_strays(partition).await?;
-        if partition.has_older.replace(false) {
-            partition.context.files.remove_older(&partition.identity).await?;
-        }
-        let first_left = partition.first_left().await;
-        partition.state.borrow_mut().retire(first_left);
-    }
-    match partition.load_active_index().await {
-        Err(ReadError::Io(error)) => return Err(FlushError::Poisoned(error)),
-        // Readers report damaged segments; the round continues without an index.
-        Err(_) => partition.state.borrow_mut().active_index = Some(Vec::new()),
-        Ok(()) => {}
-    }
-    let since = partition.syncs.now();
-    let mut progress = Progress::new(&partition.state.borrow());
-    let (mut bytes, mut files) = (0, BTreeMap::new());
-    loop {
-        let writes = plan_step(partition, &mut progress);
-        if writes.is_empty() {
-            break;
-        }
-        for write in writes {
-            bytes += write_segment(partition, &write, &mut files).await?;
-        }
-    }
-    if files.is_empty() {
-        return Ok(None);
-    }
-    let (maps, applied) = progress.end();
-    Ok(Some(Written { bytes, files, maps, applied, since }))
-}
-
-/// The next writes of a round; none at its end.
-fn plan_step(partition: &PartitionInner, progress: &mut Progress) -> Vec<SegmentWrite> {
-    let (context, config) = (&partition.context, partition.config.borrow());
-    let shard = &context.shard;
-    let input = PlanInput { config: &config, now_ms: shard.wall_ms(), random: shard.random() };
-    let mut state = partition.state.borrow_mut();
-    let Some(to) = progress.next_step(&state, context.options.step_batches) else {
-        return Vec::new();
-    };
-    state.place_pending(to, &input);
-    progress.step(&state, to, &input)
-}
-
-/// Removes segments that remain after a crash or a truncation and that no checkpoint names: the WAL
-/// has all of their data. The caller must hold the lock for files.
-pub(super) async fn remove_strays(partition: &Rc<PartitionInner>) -> io::Result<()> {
-    let files = &partition.context.files;
-    let strays = partition.strays.replace(Strays::These(Vec::new()));
-    let bases = match strays {
-        Strays::These(bases) => bases,
-        Strays::All => {
-            let listed = files.list(&partition.identity).await?;
-            for number in listed.iter().filter_map(|entry| parse_state_name(&entry.name)) {
-                files.remove_state(&partition.identity, number).await?;
-            }
-            listed.iter().filter_map(|entry| parse_name(&entry.name)).map(|name| name.0).collect()
-        }
-    };
-    for base in bases {
-        // Files are taken into use only with this lock, so a file cannot be removed and used at the
-        // same time.
-        let used = partition.state.borrow().stages_into(base);
-        if !used {
-            files.remove_segment(&partition.identity, base).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns the number of bytes, and adds the files that must be synced to `written`.
-async fn write_segment(
-    partition: &PartitionInner,
-    segment: &SegmentWrite,
-    written: &mut BTreeMap<(Offset, FileKind), File>,
-) -> Result<u64, FlushError> {
-    let files = &partition.context.files;
-    let (identity, base) = (&partition.identity, segment.base_offset);
-    let file = if segment.create {
-        files.create_segment(identity, base).await?
-    } else {
-        files.segment(identity, base).await?
-    };
-    let mut bytes = 0;
-    for run in segment.runs() {
-        write_run(partition, segment, &run, &file).await?;
-        bytes += run.end - run.position;
-    }
-    if segment.closed {
-        let _turn = partition.files_turn.acquire(1).await;
-        file.set_len(segment.to.0).await?;
-    }
-    // The first handle gets the errors of all writes since it was opened.
-    written.entry((base, FileKind::Segment)).or_insert(file);
-    if !segment.index_blocks.is_empty() {
-        let file = write_index(partition, segment).await?;
-        written.entry((base, FileKind::Index)).or_insert(file);
-    }
-    Ok(bytes)
-}
-
-/// Copies pieces of batches into aligned buffers and writes those, one after the other.
-async fn write_run(
-    partition: &PartitionInner,
-    segment: &SegmentWrite,
-    run: &Run,
-    file: &File,
-) -> Result<(), FlushError> {
-    let context = &partition.context;
-    let end = run.end.next_multiple_of(BLOCK);
-    assert!(run.position.is_multiple_of(BLOCK), "a direct write begins with a block");
-    assert!(run.position >= segment.from.0, "written blocks are never written again");
-    let mut position = run.position;
-    let mut pieces = run.pieces.iter();
-    let mut current: Bytes = Bytes::new();
-    while position < end {
-        let most = context.round_write_bytes().next_multiple_of(BLOCK).max(BLOCK);
-        let length = (end - position).min(most) as usize;
-        let mut buf = context.round_buffer(length);
-        while buf.len() < length {
-            if current.is_empty() {
-                let Some(next) = pieces.next() else { break };
-                current = piece(partition, &segment.batches[next.batch], &next.bytes).await?;
-            }
-            let part = current.split_to(current.len().min(length - buf.len()));
-            buf.extend_from_slice(&part);
-        }
-        // Only the last block of a segment that is being closed is not full.
-        assert!(buf.len() == length || segment.closed, "a whole block of batches");
-        buf.resize_zeroed(length);
-        context.write_for_round(file, buf, position).await?;
-        position += length as u64;
-    }
-    Ok(())
-}
-
-/// Reads some bytes of a batch; of a staged batch, only those that share a block with other
-/// batches.
-async fn piece(
-    partition: &PartitionInner,
-    batch: &CommittedBatch,
-    bytes: &Range<usize>,
-) -> Result<Bytes, FlushError> {
-    let (Payload::Wal(location), Some(at)) = (&batch.payload, batch.staged) else {
-        return Ok(payload(partition, batch).await?.slice(bytes.clone()));
-    };
-    let owner = partition.identity.owner;
-    let read = partition.context.reader.read_edges(owner, batch.index, *location).await;
-    let edge = read.and_then(|(_, edges)| {
-        let edge = Layout::new(at.position, batch.length).edge(&edges, bytes);
-        edge.ok_or(format!("its pointer has {} bytes of edges", edges.len()))
-    });
-    edge.map_err(|what| lost(partition, batch, what))
-}
-
-async fn payload(partition: &PartitionInner, batch: &CommittedBatch) -> Result<Bytes, FlushError> {
-    let location = match &batch.payload {
-        Payload::Memory { bytes, .. } => return Ok(bytes.clone()),
-        Payload::Wal(location) => *location,
-    };
-    let read = partition.context.reader.read(partition.identity.owner, batch.index, location).await;
-    let what = match read {
-        Ok(bytes) if bytes.len() == batch.length as usize => return Ok(bytes),
-        Ok(bytes) => format!("it has {} bytes instead of {}", bytes.len(), batch.length),
-        Err(what) => what,
-    };
-    Err(lost(partition, batch, what))
-}
-
-fn lost(partition: &PartitionInner, batch: &CommittedBatch, what: String) -> FlushError {
-    FlushError::Lost {
-        topic: partition.identity.topic_folder(),
-        partition: partition.identity.partition,
-        what: format!("entry {} cannot be read from the WAL: {what}", batch.index.0),
-    }
-}
-
-/// Writes index blocks. The file is created when the first one is full.
-async fn write_index(
-    partition: &PartitionInner,
-    segment: &SegmentWrite,
-) -> Result<File, FlushError> {
-    let context = &partition.context;
-    let name = file_name(segment.base_offset, FileKind::Index);
-    let dir = context.files.dir(&partition.identity).await?;
-    let options = rt::FileOptions::READ_WRITE_DIRECT;
-    let file = match dir.open_file(&name, options).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            dir.create_file(&name, options).await?
-        }
-        opened => opened?,
-    };
-    let mut end = 0;
-    for (number, block) in &segment.index_blocks {
-        let position = u64::from(*number) * INDEX_BLOCK_BYTES as u64;
-        assert_eq!(block.len(), INDEX_BLOCK_BYTES, "an index has whole blocks");
-        let mut buf = context.shard.buffer(INDEX_BLOCK_BYTES);
-        buf.extend_from_slice(block);
-        let _turn = context.writes.acquire(1).await;
-        file.write_at(buf, position).await?;
-        end = position + INDEX_BLOCK_BYTES as u64;
-    }
-    if segment.closed {
-        file.set_len(end).await?;
-    }
-    Ok(file)
-}
-
-/// Returns the epochs and producers for the partition's checkpoint.
-async fn sync_partition(
-    partition: &Rc<PartitionInner>,
-    written: Option<&Written>,
-    sink: &dyn CheckpointSink,
-) -> Result<Kept, FlushError> {
-    let owner = partition.identity.owner;
-    let producers = |after, bytes_max| sink.producers(owner, after, bytes_max);
-    let Some(written) = written else {
-        let flushed = partition.state.borrow().flushed;
-        return Ok(state_file::keep(partition, &producers, flushed).await?);
-    };
-    let unsynced = partition.context.shard.broken(Mutation::CheckpointBeforeSync);
-    for file in written.files.values().filter(|_| !unsynced) {
-        partition.syncs.sync(file, written.since).await?;
-    }
-    for (base_offset, map) in &written.maps {
-        // The replacement syncs the folder, including earlier names.
-        let dir = partition.context.files.dir(&partition.identity).await?;
-        let name = file_name(*base_offset, FileKind::Map);
-        dir.replace(&name, &map.encode(&partition.identity)).await?;
-    }
-    Ok(state_file::keep(partition, &producers, written.applied.flushed).await?)
-}
-
-/// The writes are durable: updates the state. Returns the number of bytes written.
-fn apply(partition: &Rc<PartitionInner>, written: Option<Written>) -> u64 {
-    let Some(Written { bytes, applied, .. }) = written else { return 0 };
-    partition.state.borrow_mut().apply(applied);
-    bytes
+fn lacks_files(error: &io::Error) -> bool {
+    rt::os_code(error).is_some_and(|code| TOO_MANY_FILES.contains(&code))
 }

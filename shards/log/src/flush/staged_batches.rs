@@ -22,7 +22,8 @@ use bytes::{Bytes, BytesMut};
 use rt::{Buf, File};
 use wal::{DiskError, Index, Location, PayloadDurable};
 
-use super::segment_flush::{remove_strays, FULL_DISK_PAUSE};
+use super::segment_flush::FULL_DISK_PAUSE;
+use super::segment_writes::remove_strays;
 use crate::checkpoint::BLOCK;
 use crate::context::LogContext;
 use crate::partition::{OpenError, PartitionInner, PartitionLog, Strays};

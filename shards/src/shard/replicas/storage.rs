@@ -83,6 +83,7 @@ impl Storage {
         let flusher = Flusher::new(&context, Rc::new(sink));
         shard.spawn(run(flusher.clone(), wal.clone())).detach();
         shard.spawn(watch(shard.clone(), wal.clone(), flusher.clone())).detach();
+        shard.spawn(hold_back(context.clone(), wal.clone())).detach();
         Ok(Storage { context, flusher, partitions })
     }
 
@@ -165,6 +166,14 @@ async fn watch(shard: Shard, wal: Wal, flusher: Flusher) {
         if idle_since.is_some_and(done) {
             wal.nothing_to_flush();
         }
+    }
+}
+
+/// Has producers and leaders wait, as for a full log, while too many batches wait for a round.
+async fn hold_back(context: Rc<LogContext>, wal: Wal) {
+    loop {
+        context.crowding_changes().await;
+        wal.hold_back(context.is_crowded());
     }
 }
 

@@ -1,0 +1,82 @@
+//! Bounds the memory of batches that wait for a flush round, which the cache cannot free.
+//!
+//! Until a batch is in its segment, the partition, its Raft group and the write-ahead log each keep
+//! a record of it. For short batches these take far more than the batch. So their number starts a
+//! round too, and at the limit the shard takes no more records. Only partitions that fill a block
+//! count, because no round could free the others. One per shard.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use rt::Notify;
+
+use crate::context::LogContext;
+
+/// What the three layers keep of one entry, with the spare room of their queues.
+const ENTRY_BYTES: u64 = 640;
+const LIMIT_MIN: u64 = 8192;
+
+pub(crate) struct Crowding {
+    entries: Cell<u64>,
+    limit: u64,
+    /// Notified when `entries` passes the limit, in either direction.
+    changed: Notify,
+}
+
+impl Crowding {
+    pub fn new(budget_bytes: u64) -> Rc<Crowding> {
+        let limit = (budget_bytes / ENTRY_BYTES).max(LIMIT_MIN);
+        Rc::new(Crowding { entries: Cell::new(0), limit, changed: Notify::new() })
+    }
+
+    pub fn needs_round(&self) -> bool {
+        self.entries.get() >= self.limit / 4
+    }
+
+    /// Whether the round must not take its time.
+    pub fn is_urgent(&self) -> bool {
+        self.entries.get() >= self.limit / 2
+    }
+
+    fn is_full(&self) -> bool {
+        self.entries.get() >= self.limit
+    }
+}
+
+/// The entries of one partition. They stop counting when it is dropped.
+pub(crate) struct Crowd {
+    all: Rc<Crowding>,
+    entries: Cell<u64>,
+}
+
+impl Crowd {
+    pub fn of(all: &Rc<Crowding>) -> Crowd {
+        Crowd { all: Rc::clone(all), entries: Cell::new(0) }
+    }
+
+    pub fn set(&self, entries: u64) {
+        let (all, was_full) = (&self.all, self.all.is_full());
+        all.entries.set(all.entries.get() - self.entries.replace(entries) + entries);
+        if all.is_full() != was_full {
+            all.changed.notify_one();
+        }
+    }
+}
+
+impl Drop for Crowd {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+impl LogContext {
+    /// Whether so many batches wait for a round that the shard must take no more for now.
+    pub fn is_crowded(&self) -> bool {
+        self.crowding.is_full()
+    }
+
+    /// Resolves when [`Self::is_crowded`] may have changed. There must be only one listener.
+    pub async fn crowding_changes(&self) {
+        self.crowding.changed.notified().await;
+    }
+}

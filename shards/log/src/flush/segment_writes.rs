@@ -1,0 +1,288 @@
+//! What a flush round does for one partition: it writes the whole blocks, syncs the files, and
+//! updates the state.
+//!
+//! The caller (`segment_flush`) keeps this order, and runs one round at a time on the partition's shard.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use rt::{File, Mutation};
+
+use super::flush_plan::{Progress, Run, SegmentWrite};
+use super::segment_flush::{CheckpointSink, FlushError};
+use super::staged_batches::Layout;
+use crate::checkpoint::BLOCK;
+use crate::files::{file_name, parse_name, FileKind};
+use crate::partition::{PartitionInner, Strays};
+use crate::read::ReadError;
+use crate::segment::index::INDEX_BLOCK_BYTES;
+use crate::segment::map::SegmentMap;
+use crate::state::Applied;
+use crate::state_file::{self, parse_state_name, Kept};
+use crate::syncs::Since;
+use crate::types::{CommittedBatch, Offset, Payload, PlanInput};
+
+/// The writes for a partition, which must be synced and then applied to its state.
+pub(super) struct Written {
+    bytes: u64,
+    /// By segment and kind; one handle of each.
+    files: BTreeMap<(Offset, FileKind), File>,
+    maps: BTreeMap<Offset, SegmentMap>,
+    applied: Applied,
+    since: Since,
+}
+
+/// `None`: there was no whole block to write.
+pub(super) type WrittenBlocks = Option<Written>;
+
+pub(super) async fn write_partition(
+    partition: &Rc<PartitionInner>,
+) -> Result<WrittenBlocks, FlushError> {
+    {
+        let _turn = partition.files_turn.acquire(1).await;
+        remove_strays(partition).await?;
+        if partition.has_older.replace(false) {
+            partition.context.files.remove_older(&partition.identity).await?;
+        }
+        let first_left = partition.first_left().await;
+        partition.state.borrow_mut().retire(first_left);
+    }
+    match partition.load_active_index().await {
+        Err(ReadError::Io(error)) => return Err(FlushError::Poisoned(error)),
+        // Readers report damaged segments; the round continues without an index.
+        Err(_) => partition.state.borrow_mut().active_index = Some(Vec::new()),
+        Ok(()) => {}
+    }
+    let since = partition.syncs.now();
+    let mut progress = Progress::new(&partition.state.borrow());
+    let (mut bytes, mut files) = (0, BTreeMap::new());
+    loop {
+        let writes = plan_step(partition, &mut progress);
+        if writes.is_empty() {
+            break;
+        }
+        for write in writes {
+            bytes += write_segment(partition, &write, &mut files).await?;
+        }
+    }
+    if files.is_empty() {
+        return Ok(None);
+    }
+    let (maps, applied) = progress.end();
+    Ok(Some(Written { bytes, files, maps, applied, since }))
+}
+
+/// The next writes of a round; none at its end.
+fn plan_step(partition: &PartitionInner, progress: &mut Progress) -> Vec<SegmentWrite> {
+    let (context, config) = (&partition.context, partition.config.borrow());
+    let shard = &context.shard;
+    let input = PlanInput { config: &config, now_ms: shard.wall_ms(), random: shard.random() };
+    let mut state = partition.state.borrow_mut();
+    let Some(to) = progress.next_step(&state, context.options.step_batches) else {
+        return Vec::new();
+    };
+    state.place_pending(to, &input);
+    progress.step(&state, to, &input)
+}
+
+/// Removes segments that remain after a crash or a truncation and that no checkpoint names: the WAL
+/// has all of their data. The caller must hold the lock for files.
+pub(super) async fn remove_strays(partition: &Rc<PartitionInner>) -> io::Result<()> {
+    let files = &partition.context.files;
+    let strays = partition.strays.replace(Strays::These(Vec::new()));
+    let bases = match strays {
+        Strays::These(bases) => bases,
+        Strays::All => {
+            let listed = files.list(&partition.identity).await?;
+            for number in listed.iter().filter_map(|entry| parse_state_name(&entry.name)) {
+                files.remove_state(&partition.identity, number).await?;
+            }
+            listed.iter().filter_map(|entry| parse_name(&entry.name)).map(|name| name.0).collect()
+        }
+    };
+    for base in bases {
+        // Files are taken into use only with this lock, so a file cannot be removed and used at the
+        // same time.
+        let used = partition.state.borrow().stages_into(base);
+        if !used {
+            files.remove_segment(&partition.identity, base).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the number of bytes, and adds the files that must be synced to `written`.
+async fn write_segment(
+    partition: &PartitionInner,
+    segment: &SegmentWrite,
+    written: &mut BTreeMap<(Offset, FileKind), File>,
+) -> Result<u64, FlushError> {
+    let files = &partition.context.files;
+    let (identity, base) = (&partition.identity, segment.base_offset);
+    let file = if segment.create {
+        files.create_segment(identity, base).await?
+    } else {
+        files.segment(identity, base).await?
+    };
+    let mut bytes = 0;
+    for run in segment.runs() {
+        write_run(partition, segment, &run, &file).await?;
+        bytes += run.end - run.position;
+    }
+    if segment.closed {
+        let _turn = partition.files_turn.acquire(1).await;
+        file.set_len(segment.to.0).await?;
+    }
+    // The first handle gets the errors of all writes since it was opened.
+    written.entry((base, FileKind::Segment)).or_insert(file);
+    if !segment.index_blocks.is_empty() {
+        let file = write_index(partition, segment).await?;
+        written.entry((base, FileKind::Index)).or_insert(file);
+    }
+    Ok(bytes)
+}
+
+/// Copies pieces of batches into aligned buffers and writes those, one after the other.
+async fn write_run(
+    partition: &PartitionInner,
+    segment: &SegmentWrite,
+    run: &Run,
+    file: &File,
+) -> Result<(), FlushError> {
+    let context = &partition.context;
+    let end = run.end.next_multiple_of(BLOCK);
+    assert!(run.position.is_multiple_of(BLOCK), "a direct write begins with a block");
+    assert!(run.position >= segment.from.0, "written blocks are never written again");
+    let mut position = run.position;
+    let mut pieces = run.pieces.iter();
+    let mut current: Bytes = Bytes::new();
+    while position < end {
+        let most = context.round_write_bytes().next_multiple_of(BLOCK).max(BLOCK);
+        let length = (end - position).min(most) as usize;
+        let mut buf = context.round_buffer(length);
+        while buf.len() < length {
+            if current.is_empty() {
+                let Some(next) = pieces.next() else { break };
+                current = piece(partition, &segment.batches[next.batch], &next.bytes).await?;
+            }
+            let part = current.split_to(current.len().min(length - buf.len()));
+            buf.extend_from_slice(&part);
+        }
+        // Only the last block of a segment that is being closed is not full.
+        assert!(buf.len() == length || segment.closed, "a whole block of batches");
+        buf.resize_zeroed(length);
+        context.write_for_round(file, buf, position).await?;
+        position += length as u64;
+    }
+    Ok(())
+}
+
+/// Reads some bytes of a batch; of a staged batch, only those that share a block with other
+/// batches.
+async fn piece(
+    partition: &PartitionInner,
+    batch: &CommittedBatch,
+    bytes: &Range<usize>,
+) -> Result<Bytes, FlushError> {
+    let (Payload::Wal(location), Some(at)) = (&batch.payload, batch.staged) else {
+        return Ok(payload(partition, batch).await?.slice(bytes.clone()));
+    };
+    let owner = partition.identity.owner;
+    let read = partition.context.reader.read_edges(owner, batch.index, *location).await;
+    let edge = read.and_then(|(_, edges)| {
+        let edge = Layout::new(at.position, batch.length).edge(&edges, bytes);
+        edge.ok_or(format!("its pointer has {} bytes of edges", edges.len()))
+    });
+    edge.map_err(|what| lost(partition, batch, what))
+}
+
+async fn payload(partition: &PartitionInner, batch: &CommittedBatch) -> Result<Bytes, FlushError> {
+    let location = match &batch.payload {
+        Payload::Memory { bytes, .. } => return Ok(bytes.clone()),
+        Payload::Wal(location) => *location,
+    };
+    let read = partition.context.reader.read(partition.identity.owner, batch.index, location).await;
+    let what = match read {
+        Ok(bytes) if bytes.len() == batch.length as usize => return Ok(bytes),
+        Ok(bytes) => format!("it has {} bytes instead of {}", bytes.len(), batch.length),
+        Err(what) => what,
+    };
+    Err(lost(partition, batch, what))
+}
+
+fn lost(partition: &PartitionInner, batch: &CommittedBatch, what: String) -> FlushError {
+    FlushError::Lost {
+        topic: partition.identity.topic_folder(),
+        partition: partition.identity.partition,
+        what: format!("entry {} cannot be read from the WAL: {what}", batch.index.0),
+    }
+}
+
+/// Writes index blocks. The file is created when the first one is full.
+async fn write_index(
+    partition: &PartitionInner,
+    segment: &SegmentWrite,
+) -> Result<File, FlushError> {
+    let context = &partition.context;
+    let name = file_name(segment.base_offset, FileKind::Index);
+    let dir = context.files.dir(&partition.identity).await?;
+    let options = rt::FileOptions::READ_WRITE_DIRECT;
+    let file = match dir.open_file(&name, options).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            dir.create_file(&name, options).await?
+        }
+        opened => opened?,
+    };
+    let mut end = 0;
+    for (number, block) in &segment.index_blocks {
+        let position = u64::from(*number) * INDEX_BLOCK_BYTES as u64;
+        assert_eq!(block.len(), INDEX_BLOCK_BYTES, "an index has whole blocks");
+        let mut buf = context.shard.buffer(INDEX_BLOCK_BYTES);
+        buf.extend_from_slice(block);
+        let _turn = context.writes.acquire(1).await;
+        file.write_at(buf, position).await?;
+        end = position + INDEX_BLOCK_BYTES as u64;
+    }
+    if segment.closed {
+        file.set_len(end).await?;
+    }
+    Ok(file)
+}
+
+/// Returns the epochs and producers for the partition's checkpoint.
+pub(super) async fn sync_partition(
+    partition: &Rc<PartitionInner>,
+    written: Option<&Written>,
+    sink: &dyn CheckpointSink,
+) -> Result<Kept, FlushError> {
+    let owner = partition.identity.owner;
+    let producers = |after, bytes_max| sink.producers(owner, after, bytes_max);
+    let Some(written) = written else {
+        let flushed = partition.state.borrow().flushed;
+        return Ok(state_file::keep(partition, &producers, flushed).await?);
+    };
+    let unsynced = partition.context.shard.broken(Mutation::CheckpointBeforeSync);
+    for file in written.files.values().filter(|_| !unsynced) {
+        partition.syncs.sync(file, written.since).await?;
+    }
+    for (base_offset, map) in &written.maps {
+        // The replacement syncs the folder, including earlier names.
+        let dir = partition.context.files.dir(&partition.identity).await?;
+        let name = file_name(*base_offset, FileKind::Map);
+        dir.replace(&name, &map.encode(&partition.identity)).await?;
+    }
+    Ok(state_file::keep(partition, &producers, written.applied.flushed).await?)
+}
+
+/// The writes are durable: updates the state. Returns the number of bytes written.
+pub(super) fn apply(partition: &Rc<PartitionInner>, written: Option<Written>) -> u64 {
+    let bytes = written.map_or(0, |Written { bytes, applied, .. }| {
+        partition.state.borrow_mut().apply(applied);
+        bytes
+    });
+    partition.count_crowd();
+    bytes
+}
