@@ -4,6 +4,7 @@
 //! whole batches, and can wait until one of the partitions has more data.
 
 pub mod sessions;
+pub(crate) mod waves;
 
 use bytes::Bytes;
 use log::{AbortedTransaction, Offset, PartitionLog, ReadAnswer, ReadError, ReadRequest};
@@ -77,6 +78,15 @@ impl FetchedPartition {
         self.records.iter().map(Bytes::len).sum()
     }
 
+    /// The offset up to which the consumer of `item` can read.
+    pub(crate) fn end_for(&self, item: &Item) -> i64 {
+        if item.read_committed {
+            self.last_stable_offset
+        } else {
+            self.high_watermark
+        }
+    }
+
     /// A client that waits for data must get this answer now, because it has to react to it.
     pub fn ends_wait(&self) -> bool {
         self.diverging.is_some()
@@ -92,11 +102,21 @@ pub async fn read(
     items: Vec<Item>,
     max_bytes: usize,
 ) -> Vec<FetchedPartition> {
+    read_sparingly(find, items, max_bytes, usize::MAX).await
+}
+
+/// As [`read`], but from the slot `recent_from` on, records that are only in segments are left out.
+pub(crate) async fn read_sparingly(
+    find: FindPartition<'_>,
+    items: Vec<Item>,
+    max_bytes: usize,
+    recent_from: usize,
+) -> Vec<FetchedPartition> {
     let mut left = max_bytes;
     let mut empty = true;
     let mut found = Vec::with_capacity(items.len());
     for item in items {
-        let one = read_partition(find, &item, left, empty).await;
+        let one = read_partition(find, &item, left, empty, item.slot >= recent_from).await;
         left = left.saturating_sub(one.bytes());
         empty &= one.records.is_empty();
         found.push(one);
@@ -109,6 +129,7 @@ async fn read_partition(
     item: &Item,
     left: usize,
     at_least_one: bool,
+    only_recent: bool,
 ) -> FetchedPartition {
     let partition = match find(item.group) {
         Ok(partition) => partition,
@@ -131,10 +152,11 @@ async fn read_partition(
     if found.diverging.is_some() || item.ask.fetch_offset >= up_to {
         return found;
     }
-    if max_bytes == 0 && !at_least_one {
+    let log = partition.borrow().log().clone();
+    let is_spared = only_recent && !log.is_recent(Offset(item.ask.fetch_offset));
+    if is_spared || (max_bytes == 0 && !at_least_one) {
         return found;
     }
-    let log = partition.borrow().log().clone();
     let request = ReadRequest {
         from: Offset(item.ask.fetch_offset),
         up_to: Offset(up_to),

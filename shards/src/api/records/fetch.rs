@@ -25,6 +25,7 @@ use crate::api::authorization::Caller;
 use crate::api::quotas;
 use crate::api::records::current_leaders::CurrentLeaders;
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
+use crate::fetch::waves::Waves;
 use crate::fetch::{self, FetchedPartition, Item};
 use crate::shard::Broker;
 
@@ -403,24 +404,43 @@ impl Slots {
         // Half of the limit counts as full, because the next batch may not have fitted.
         self.room_bytes = if granted < max_bytes { granted / 2 } else { usize::MAX };
         let max_bytes = granted.min(max_bytes);
-        let calls: Vec<_> = self
-            .items
-            .iter()
-            .map(|(shard, items)| {
-                let items = items.clone();
-                broker.call(*shard, move |broker| async move {
-                    fetch::read(&|group| broker.find_partition(group), items, max_bytes).await
-                })
+        let waves = Waves::plan(self.items.values().flatten(), max_bytes);
+        let recent_from = waves.as_ref().map_or(usize::MAX, Waves::first_spared);
+        self.read_wave(broker, self.items.clone(), max_bytes, recent_from).await;
+        if let Some(mut waves) = waves {
+            self.room_bytes = self.room_bytes.min(waves.full_bytes());
+            while let Some((items, left)) = waves.next(&self.found) {
+                let mut by_shard = BTreeMap::<_, Vec<_>>::new();
+                for item in items {
+                    by_shard.entry(broker.shard_of(item.group)).or_default().push(item);
+                }
+                self.read_wave(broker, by_shard, left, usize::MAX).await;
+            }
+        }
+        held.set(self.bytes());
+        Some(held)
+    }
+
+    async fn read_wave(
+        &mut self,
+        broker: &Broker,
+        items: BTreeMap<ShardId, Vec<Item>>,
+        max_bytes: usize,
+        recent_from: usize,
+    ) {
+        let call = |(shard, items)| {
+            broker.call(shard, move |broker| async move {
+                let find = |group| broker.find_partition(group);
+                fetch::read_sparingly(&find, items, max_bytes, recent_from).await
             })
-            .collect();
+        };
+        let calls: Vec<_> = items.into_iter().map(call).collect();
         for call in calls {
             for found in call.await {
                 let slot = found.slot;
                 self.found[slot] = Some(found);
             }
         }
-        held.set(self.bytes());
-        Some(held)
     }
 
     /// Resolves when one of the partitions has more data than was read.
@@ -447,12 +467,7 @@ impl Slots {
         let mut item = *item;
         if let Some(found) = &self.found[item.slot] {
             if found.error.is_none() {
-                let end = if item.read_committed {
-                    found.last_stable_offset
-                } else {
-                    found.high_watermark
-                };
-                item.ask.fetch_offset = item.ask.fetch_offset.max(end);
+                item.ask.fetch_offset = item.ask.fetch_offset.max(found.end_for(&item));
             }
         }
         item
