@@ -19,6 +19,7 @@ use super::access::Access;
 use super::command::{Assignment, ConfigResource, Endpoint};
 use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
+use super::tally::Tally;
 
 /// The Raft group of `__meta` itself. It is in no image.
 pub const META_GROUP: GroupId = GroupId(0);
@@ -147,7 +148,8 @@ pub(super) struct Topics {
     pub groups: BTreeMap<GroupId, GroupRange>,
     /// Names that contain `.` or `_`, with every `.` replaced by `_`. Metrics use these names, so
     /// no two topics may have the same one.
-    pub metric_names: BTreeMap<String, TopicId>,
+    pub metric_names: BTreeMap<Arc<str>, TopicId>,
+    pub tally: Tally,
 }
 
 /// Groups `first .. first + count` are partitions `first_partition ..` of `topic`.
@@ -253,6 +255,15 @@ impl Image {
         self.topics.by_name.values()
     }
 
+    pub fn tally(&self) -> &Tally {
+        &self.topics.tally
+    }
+
+    /// The group that the next new partition gets, unless another change comes first.
+    pub fn next_group(&self) -> GroupId {
+        self.next_group
+    }
+
     /// The topics whose name is `first` or comes after it, by name.
     pub fn topics_from<'a>(
         &'a self,
@@ -327,6 +338,7 @@ impl Image {
 impl Topics {
     /// Inserts a topic, or replaces the old version of it.
     pub fn insert(&mut self, topic: Arc<Topic>) {
+        self.tally.replace(self.by_id.get(&topic.id).map(|old| &**old), Some(&topic));
         self.forget_groups(&topic);
         self.add_groups(&topic);
         if let Some(name) = metric_name(&topic.name) {
@@ -337,6 +349,7 @@ impl Topics {
     }
 
     pub fn remove(&mut self, topic: &Topic) {
+        self.tally.replace(Some(topic), None);
         self.forget_groups(topic);
         if let Some(name) = metric_name(&topic.name) {
             self.metric_names.remove(&name);
@@ -372,8 +385,8 @@ impl Topics {
 }
 
 /// The name that metrics show, if another topic name could result in the same one.
-fn metric_name(name: &str) -> Option<String> {
-    name.contains(['.', '_']).then(|| name.replace('.', "_"))
+fn metric_name(name: &str) -> Option<Arc<str>> {
+    name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }
 
 impl Topic {

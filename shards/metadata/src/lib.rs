@@ -9,6 +9,7 @@
 //! and ids arrive in commands.
 
 pub mod access;
+mod changes;
 mod codec;
 mod command;
 mod error;
@@ -20,7 +21,9 @@ mod level;
 pub mod sizes;
 mod snapshot;
 mod state;
+mod tally;
 
+pub use changes::TopicChange;
 pub use codec::DecodeError;
 pub use command::{
     AlteredResource, Assignment, Command, ConfigChange, ConfigResource, DrainStep, Endpoint,
@@ -36,6 +39,7 @@ pub use image::{
 pub use level::{enabled_between, FORMAT_LEVEL, HEALING_LEVEL};
 pub use snapshot::SNAPSHOT_VERSION;
 pub use state::{State, FIRST_TERM, PRODUCER_ID_BLOCK};
+pub use tally::Tally;
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::access::{Access, Acl, Change, QuotaEntity, QuotaName, Token};
-use crate::{is_internal, Assignment, Command, ConfigResource, Image, NodeId};
+use crate::{is_internal, Assignment, Command, ConfigResource, Image, NodeId, Topic};
 
 const TOPIC_BYTES: usize = 1024;
 const PARTITION_BYTES: usize = 192;
@@ -26,16 +26,9 @@ impl Sizes {
     pub fn of(image: &Image) -> Sizes {
         let mut sizes = Sizes {
             version: image.version(),
-            bytes: of_access(image.access()),
-            ..Sizes::default()
+            bytes: image.tally().bytes + of_access(image.access()),
+            replicas: image.tally().replicas.clone(),
         };
-        for topic in image.topics() {
-            sizes.bytes +=
-                of_topic(&topic.name) + topic.configs.iter().map(of_config).sum::<usize>();
-            for partition in &topic.partitions {
-                sizes.add_partition(partition.replicas.iter().map(|it| it.node));
-            }
-        }
         for (resource, configs) in image.configured() {
             sizes.bytes += of_resource(resource) + configs.iter().map(of_config).sum::<usize>();
         }
@@ -82,13 +75,14 @@ impl Sizes {
     }
 
     fn add_partitions(&mut self, partitions: &[Assignment]) {
-        partitions.iter().for_each(|nodes| self.add_partition(nodes.iter().copied()));
+        self.bytes += partitions.len() * PARTITION_BYTES;
+        partitions.iter().flatten().for_each(|node| *self.replicas.entry(*node).or_default() += 1);
     }
+}
 
-    fn add_partition(&mut self, nodes: impl Iterator<Item = NodeId>) {
-        self.bytes += PARTITION_BYTES;
-        nodes.for_each(|node| *self.replicas.entry(node).or_default() += 1);
-    }
+pub(crate) fn of_whole_topic(topic: &Topic) -> usize {
+    let configs: usize = topic.configs.iter().map(of_config).sum();
+    of_topic(&topic.name) + configs + topic.partitions.len() * PARTITION_BYTES
 }
 
 fn of_topic(name: &str) -> usize {

@@ -645,3 +645,29 @@ proptest! {
         prop_assert_eq!(restored, state);
     }
 }
+
+#[test]
+fn changes_name_exactly_the_topics_that_differ() {
+    let mut state = with_broker();
+    for (id, name) in [(1, "a"), (2, "b"), (3, "c"), (4, "d")] {
+        one(&mut state, create(id, name, 2)).unwrap();
+    }
+    let old = state.image();
+    one(&mut state, register(2)).unwrap();
+    assert!(state.image().topics_changed_since(&old).is_empty());
+    one(&mut state, Command::DeleteTopics { topics: vec![topic_id(2)] }).unwrap();
+    one(&mut state, create(5, "b", 1)).unwrap();
+    one(&mut state, create(6, "e", 1)).unwrap();
+    let group = old.topic("c").unwrap().partitions[1].group;
+    let partitions = vec![(group, vec![NodeId(2), NodeId(1)])];
+    one(&mut state, Command::MoveReplicas { partitions }).unwrap();
+    let new = state.image();
+    let id = |topic: &Option<Arc<Topic>>| topic.as_ref().map_or(0, |it| it.id.0.as_u128());
+    let changes = new.topics_changed_since(&old);
+    let ids: Vec<_> = changes.iter().map(|it| (id(&it.old), id(&it.new))).collect();
+    assert_eq!(ids, [(2, 0), (0, 5), (3, 3), (0, 6)]);
+    let tally = new.tally();
+    assert_eq!(tally.replicas, [(NodeId(1), 8), (NodeId(2), 1)].into());
+    assert_eq!(tally.follows, [((NodeId(2), NodeId(1)), 1)].into());
+    assert_eq!(tally.moving, [group].into());
+}

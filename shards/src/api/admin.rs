@@ -23,6 +23,11 @@ pub trait Admin {
         false
     }
 
+    /// The number of this node's shards.
+    fn shards(&self) -> u16 {
+        1
+    }
+
     /// The metadata that this shard serves now.
     fn image(&self) -> Arc<Image>;
 

@@ -31,6 +31,10 @@ const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
 const ELECTION_CHECK: Duration = Duration::from_millis(2);
 
 impl Admin for Broker {
+    fn shards(&self) -> u16 {
+        self.shard().count()
+    }
+
     fn settings(&self) -> &Settings {
         &self.options().settings
     }

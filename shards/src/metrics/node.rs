@@ -55,12 +55,7 @@ impl Node {
             allowances: allowances(broker),
             reachable,
             topics: broker.image().topics().len(),
-            moving: broker
-                .image()
-                .topics()
-                .flat_map(|it| &it.partitions)
-                .filter(|it| it.moving.is_some())
-                .count(),
+            moving: broker.image().tally().moving.len(),
             in_too_few_racks: racks::concentrated(&broker.image()).count(),
             format_level: broker.image().format_level(),
             acknowledge: broker.options().acknowledge,

@@ -18,6 +18,9 @@ pub const FIGURES: &[Figure] = &[
     figure("kib_per_partition", "KiB each", 1),
 ];
 
+pub const TOPIC_FIGURES: &[Figure] =
+    &[figure("topics", "topics", 0), figure("create_cpu_ms", "CPU for one more, ms", 1)];
+
 const MB: f64 = (1u64 << 20) as f64;
 
 pub fn idle(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
@@ -40,6 +43,26 @@ pub fn idle(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
         ("create_1000_s".to_owned(), create_s),
         ("full_cpu_percent".to_owned(), full),
         ("kib_per_partition".to_owned(), more / 1024.0 / 10_000.0),
+    ]))
+}
+
+/// What a change of the metadata costs if there is much of it.
+pub fn many_topics(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    const MORE: u32 = 20;
+    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let names: Vec<String> = (0..turn.scaled(100_000)).map(|nth| format!("topic-{nth}")).collect();
+    for some in names.chunks(5_000) {
+        topics::create(&broker.address(), some, 1, 1, &[])?;
+    }
+    broker.rest(REST_AFTER_LOAD)?;
+    let before = broker.usage()?.cpu;
+    for nth in 0..MORE {
+        topics::create(&broker.address(), &[format!("more-{nth}")], 1, 1, &[])?;
+    }
+    let each = broker.usage()?.cpu.saturating_sub(before) / MORE;
+    Ok(Figures::from([
+        ("topics".to_owned(), names.len() as f64),
+        ("create_cpu_ms".to_owned(), 1000.0 * each.as_secs_f64()),
     ]))
 }
 

@@ -200,6 +200,17 @@ pub static ROWS: &[Row] = &[
         run: idle::idle,
     },
     Row {
+        name: "many-topics",
+        alias: None,
+        title: "one more topic",
+        how: "CPU time from /proc for creating a topic among 100,000 with one partition each",
+        target: "<= 0.1 of release 26be897",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: idle::TOPIC_FIGURES,
+        run: idle::many_topics,
+    },
+    Row {
         name: "produce-cost",
         alias: Some("P11"),
         title: "cost of a produce",

@@ -53,7 +53,7 @@ fn plan<A: Admin>(
         timeout_ms: request.timeout_ms,
         partitions: asked_partitions(image, &request.topics),
     };
-    let mut placer = Placer::new(image, |node| admin.is_alive(node));
+    let mut placer = Placer::new(image, admin.shards(), |node| admin.is_alive(node));
     whole.plan(&request.topics, |topic| &topic.name, |topic| check(image, &mut placer, topic))
 }
 

@@ -52,7 +52,7 @@ fn plan<A: Admin>(admin: &A, image: &Image, request: &CreateTopicsRequest) -> Pl
     let partitions = asked_partitions(&request.topics, &config);
     let whole = Whole { timeout_ms: request.timeout_ms, partitions };
     let (mut names, mut placer) =
-        (BTreeMap::new(), Placer::new(image, |node| admin.is_alive(node)));
+        (BTreeMap::new(), Placer::new(image, admin.shards(), |node| admin.is_alive(node)));
     whole.plan(
         &request.topics,
         |topic| &topic.name,
@@ -303,7 +303,8 @@ pub(crate) async fn ensure<A: Admin>(
     let config = BrokerConfig::resolve(admin.settings(), &image);
     let each = usize::try_from(config.num_partitions).unwrap_or_default();
     let excessive = names.len().saturating_mul(each) > PARTITIONS_MAX;
-    let (mut plan, mut placer) = (Plan::new(), Placer::new(&image, |node| admin.is_alive(node)));
+    let (mut plan, mut placer) =
+        (Plan::new(), Placer::new(&image, admin.shards(), |node| admin.is_alive(node)));
     for name in names {
         let topic = match excessive {
             true => Err(excessive_partitions()),

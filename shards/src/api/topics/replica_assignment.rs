@@ -1,15 +1,21 @@
 //! Selects the nodes for the replicas of new partitions. Pure functions, any shard.
 //!
-//! Leaders are spread evenly over the brokers, counting those of all clients' topics; `spread.rs` chooses the
-//! followers. Brokers that are down count only if there are too few others.
+//! Leaders are spread evenly over the brokers, counting those of all clients' topics, and then over each broker's
+//! shards, assuming that all have as many as this one. `spread.rs` chooses the followers.
+//! Brokers that are down count only if there are too few others.
 
 use std::collections::BTreeMap;
 
-use metadata::{Assignment, Image, NodeId};
+use metadata::{Assignment, GroupId, Image, NodeId};
 use net::ErrorCode;
+use rt::ShardId;
+use wal::shard_of;
 
 use crate::api::errors::Refusal;
 use crate::shard::membership::spread::Spread;
+
+/// The leaders of shards are counted among so many of the newest partitions. Older ones were spread in their time.
+const RECENT_GROUPS: u64 = 4096;
 
 /// Assigns the new partitions of one request.
 pub(super) struct Placer<'a> {
@@ -17,6 +23,7 @@ pub(super) struct Placer<'a> {
     are_alive: Vec<bool>,
     /// How many partitions each broker is to lead, with those that this has assigned.
     leads: Vec<usize>,
+    by_shard: ShardLeads,
     spread: Spread<'a>,
     /// The members of a cluster that can get replicas, also those that have not registered yet. None for a broker
     /// that stands alone.
@@ -24,14 +31,16 @@ pub(super) struct Placer<'a> {
 }
 
 impl Placer<'_> {
-    pub fn new(image: &Image, is_alive: impl Fn(NodeId) -> bool) -> Placer<'_> {
+    pub fn new(image: &Image, shards: u16, is_alive: impl Fn(NodeId) -> bool) -> Placer<'_> {
         let brokers: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
-        let leads = leaderships(image, &brokers);
+        let leads_of = |node| image.tally().leads.get(node).copied().unwrap_or_default();
+        let leads = brokers.iter().map(leads_of).collect();
+        let by_shard = ShardLeads::of(image, shards);
         let are_alive = brokers.iter().map(|broker| is_alive(*broker)).collect();
         let stays = |node| !image.is_leaving(node) && !image.stands_by(node);
         let is_cluster = image.brokers().any(|broker| broker.raft_endpoint().is_some());
         let members = is_cluster.then(|| image.members().filter(|it| stays(it.node)).count());
-        Placer { brokers, are_alive, leads, spread: Spread::of(image), members }
+        Placer { brokers, are_alive, leads, by_shard, spread: Spread::of(image), members }
     }
 
     /// The default number of replicas, or fewer until the cluster has enough nodes.
@@ -41,7 +50,7 @@ impl Placer<'_> {
 
     /// Assigns `partitions` new partitions to `replicas` brokers each.
     pub fn place(&mut self, partitions: usize, replicas: i16) -> Result<Vec<Assignment>, Refusal> {
-        let Placer { brokers, are_alive, leads, spread, .. } = self;
+        let Placer { brokers, are_alive, leads, by_shard, spread, .. } = self;
         let wanted = usize::try_from(replicas).unwrap_or_default();
         if wanted > brokers.len() || brokers.is_empty() {
             let message = format!(
@@ -56,8 +65,10 @@ impl Placer<'_> {
             (0..brokers.len()).filter(|at| are_alive[*at] || alive < wanted).collect();
         // All leaders first, so that the followers go where the leaders have left room.
         let lead = |_| {
-            let first = *able.iter().min_by_key(|at| leads[**at]).expect("there are brokers");
+            let rank = |at: &&usize| (leads[**at], by_shard.beside_next(brokers[**at]));
+            let first = *able.iter().min_by_key(rank).expect("there are brokers");
             leads[first] += 1;
+            by_shard.count(Some(brokers[first]));
             spread.count(&[], brokers[first]);
             vec![brokers[first]]
         };
@@ -73,17 +84,41 @@ impl Placer<'_> {
     }
 }
 
-/// How many partitions of clients' topics each broker is the preferred leader of.
-fn leaderships(image: &Image, brokers: &[NodeId]) -> Vec<usize> {
-    let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
-    for topic in image.topics().filter(|topic| !topic.is_internal()) {
-        for partition in &topic.partitions {
-            if let Some(preferred) = partition.replicas.first() {
-                *leads.entry(preferred.node).or_default() += 1;
-            }
+/// How many partitions each shard of each broker is to lead. A partition's shard follows from its group, and
+/// new partitions get consecutive groups.
+#[derive(Default)]
+struct ShardLeads {
+    shards: u16,
+    next_group: GroupId,
+    leads: BTreeMap<(NodeId, ShardId), usize>,
+}
+
+impl ShardLeads {
+    fn of(image: &Image, shards: u16) -> ShardLeads {
+        let has_choice = shards > 1 && image.brokers().len() > 1;
+        let recent = if has_choice { RECENT_GROUPS } else { 0 };
+        let next_group = GroupId(image.next_group().0.saturating_sub(recent));
+        let mut all = ShardLeads { shards, next_group, leads: BTreeMap::new() };
+        while all.next_group < image.next_group() {
+            let found =
+                image.partition_by_group(all.next_group).filter(|it| !it.topic.is_internal());
+            all.count(found.and_then(|it| Some(it.partition.replicas.first()?.node)));
         }
+        all
     }
-    brokers.iter().map(|node| leads.get(node).copied().unwrap_or_default()).collect()
+
+    /// How many a broker leads on the shard of the next group.
+    fn beside_next(&self, node: NodeId) -> usize {
+        self.leads.get(&(node, shard_of(self.next_group, self.shards))).copied().unwrap_or(0)
+    }
+
+    /// Notes the leader of the next group, if it has one.
+    fn count(&mut self, leader: Option<NodeId>) {
+        if let Some(node) = leader {
+            *self.leads.entry((node, shard_of(self.next_group, self.shards))).or_default() += 1;
+        }
+        self.next_group = self.next_group.next();
+    }
 }
 
 /// Checks the replicas that a client chose for one partition.
@@ -116,10 +151,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn all_shards_of_all_brokers_lead() {
+        for (nodes, shards, partitions) in [(3, 6, 240), (4, 8, 240), (8, 32, 2048), (30, 32, 9600)]
+        {
+            let mut placer = Placer {
+                brokers: (1..=nodes as i32).map(NodeId).collect(),
+                are_alive: vec![true; nodes],
+                leads: vec![0; nodes],
+                by_shard: ShardLeads { shards: shards as u16, ..ShardLeads::default() },
+                spread: Spread::default(),
+                members: None,
+            };
+            let placed = placer.place(partitions, 1).unwrap_or_else(|_| panic!("there are enough"));
+            let mut leads = BTreeMap::<_, usize>::new();
+            for (group, nodes) in placed.iter().enumerate() {
+                *leads.entry((nodes[0], group % shards)).or_default() += 1;
+            }
+            assert_eq!(leads.len(), nodes * shards);
+            let busiest = leads.values().max().unwrap();
+            assert!(4 * busiest * nodes * shards <= 5 * partitions, "{nodes} nodes: {busiest}");
+        }
+    }
+
+    #[test]
     fn brokers_that_are_down_get_replicas_only_if_they_are_needed() {
         let (brokers, spread) = ([1, 2, 3].map(NodeId).to_vec(), Spread::default());
         let are_alive = vec![true, false, true];
-        let mut placer = Placer { brokers, are_alive, leads: vec![0; 3], spread, members: None };
+        let (leads, by_shard) = (vec![0; 3], ShardLeads::default());
+        let mut placer = Placer { brokers, are_alive, leads, by_shard, spread, members: None };
         let mut place = |replicas| {
             let placed = placer.place(3, replicas).unwrap_or_else(|_| panic!("there are enough"));
             placed.iter().map(|nodes| nodes.iter().map(|node| node.0).collect()).collect()

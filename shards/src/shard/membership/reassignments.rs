@@ -59,7 +59,7 @@ pub(crate) async fn follow(broker: Broker) {
         broker.shard().sleep(INTERVAL).await;
         let (image, now) = (broker.image(), broker.shard().now());
         if std::mem::replace(&mut version, image.version()) != image.version() {
-            moving = groups_that_move(&image);
+            moving = image.tally().moving.iter().copied().collect();
             if image.move_bytes_per_second().is_none() {
                 broker.groups().limit_reads(Default::default(), 0);
             }
@@ -126,12 +126,6 @@ fn advance(
         tracing::debug!("the replicas of {group} do not change yet: {error}");
     }
     None
-}
-
-fn groups_that_move(image: &Image) -> Vec<GroupId> {
-    let partitions = image.topics().flat_map(|topic| &topic.partitions);
-    let moving = partitions.filter(|partition| partition.moving.is_some());
-    moving.map(|partition| partition.group).collect()
 }
 
 fn next_step(

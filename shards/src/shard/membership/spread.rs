@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{Image, NodeId};
+use metadata::{Image, NodeId, Tally};
 
 /// The racks of the nodes that have one.
 #[derive(Default)]
@@ -47,15 +47,9 @@ pub(crate) struct Spread<'a> {
 
 impl<'a> Spread<'a> {
     pub fn of(image: &'a Image) -> Spread<'a> {
-        let mut spread = Spread { racks: Racks::of(image), ..Spread::default() };
-        for partition in image.topics().flat_map(|topic| &topic.partitions) {
-            let nodes = partition.wanted_nodes();
-            for (place, node) in nodes.iter().enumerate() {
-                spread.count(&nodes[..place], *node);
-            }
-            spread.count_heir(&nodes);
-        }
-        spread
+        let Tally { wanted, follows, inherits, .. } = image.tally();
+        let (replicas, follows, inherits) = (wanted.clone(), follows.clone(), inherits.clone());
+        Spread { racks: Racks::of(image), replicas, follows, inherits }
     }
 
     /// One of `able` for a partition that is on `nodes`, its leader first. None if all of them have it.
@@ -108,10 +102,6 @@ impl<'a> Spread<'a> {
         let Some((leader, followers)) = nodes.split_first_mut() else { return };
         let inherits = |node: NodeId| self.inherits.get(&(*leader, node)).copied().unwrap_or(0);
         followers.sort_by_key(|node| (inherits(*node), *node < *leader, *node));
-        self.count_heir(nodes);
-    }
-
-    fn count_heir(&mut self, nodes: &[NodeId]) {
         if let [leader, heir, ..] = nodes {
             *self.inherits.entry((*leader, *heir)).or_default() += 1;
         }

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use log::{PartitionIdentity, PartitionLog};
-use metadata::{Image, NodeId, Topic, META_GROUP};
+use metadata::{Image, NodeId, Topic, TopicChange, META_GROUP};
 use raft::driver::Opened;
 use rt::Mutation;
 use wal::{
@@ -68,9 +68,11 @@ impl Broker {
     /// `__meta`'s checkpoint at the start of the node.
     pub async fn install_everywhere(&self, image: Arc<Image>, known: Arc<Image>) {
         let first = self.image().version() == 0;
+        // All shards have the same image now.
+        let changes: Arc<[TopicChange]> = changes(&self.image(), &image).into();
         let installed = self.call_all(move |broker| {
-            let (image, known) = (image.clone(), known.clone());
-            async move { broker.install(image, &known).await }
+            let (image, changes, known) = (image.clone(), changes.clone(), known.clone());
+            async move { broker.install(image, &changes, &known).await }
         });
         let led: Vec<(GroupId, Term)> = installed.await.into_iter().flatten().collect();
         if !led.is_empty() {
@@ -84,7 +86,12 @@ impl Broker {
     /// Has every shard know that this node leads these groups.
     pub(crate) async fn note_led(&self, led: Vec<(GroupId, Term)>) {
         let note = move |broker: Broker| {
-            broker.inner.led.borrow_mut().extend(led.iter().copied());
+            let image = broker.image();
+            let exists = |(group, _): &(GroupId, Term)| {
+                let is_known = *group != META_GROUP && image.has_given(*group);
+                !is_known || image.partition_by_group(*group).is_some()
+            };
+            broker.inner.led.borrow_mut().extend(led.iter().copied().filter(exists));
             led.iter().for_each(|(group, term)| {
                 broker.nodes().forget_leader(*group, *term);
                 broker.nodes().forget_in_sync(*group);
@@ -137,10 +144,15 @@ impl Broker {
     /// Opens the partitions that `image` adds to this shard, uses the image, and closes the
     /// partitions that it removes. Returns the groups that this shard leads now. To be called for
     /// one image after the other.
-    async fn install(&self, image: Arc<Image>, known: &Image) -> Vec<(GroupId, Term)> {
+    async fn install(
+        &self,
+        image: Arc<Image>,
+        changes: &[TopicChange],
+        known: &Image,
+    ) -> Vec<(GroupId, Term)> {
         let old = self.image();
-        self.resolve_topics(&old, &image);
-        let change = self.partition_table().prepare(self, &old, &image, known).await;
+        self.resolve_topics(&old, &image, changes);
+        let change = self.partition_table().follow(self, changes, &image, known).await;
         if old.broker_configs_version() != image.broker_configs_version() {
             let config = BrokerConfig::resolve(&self.options().settings, &image);
             self.coordinators().set_config(groups_config(&config));
@@ -157,11 +169,11 @@ impl Broker {
         // Another shard may lead new partitions already, and this one had no image with their replicas.
         self.nodes().tell_news();
         self.limit_batches();
-        self.inner
-            .led
-            .borrow_mut()
-            .retain(|group, _| *group == META_GROUP || image.partition_by_group(*group).is_some());
-        if old.topics().any(|topic| image.topic_by_id(topic.id).is_none()) {
+        let deleted = || changes.iter().filter_map(TopicChange::deleted);
+        for partition in deleted().flat_map(|topic| &topic.partitions) {
+            self.inner.led.borrow_mut().remove(&partition.group);
+        }
+        if deleted().next().is_some() {
             self.coordinators().topics_deleted();
             self.nodes().forget_deleted(&image);
         }
@@ -170,20 +182,37 @@ impl Broker {
 
     /// Resolves the configurations that `new` has changed since `old`, of all topics: each shard
     /// checks the batches that its own connections receive.
-    fn resolve_topics(&self, old: &Image, new: &Image) {
+    fn resolve_topics(&self, old: &Image, new: &Image, changes: &[TopicChange]) {
         let view = BrokerView::new(&self.options().settings, new);
         let defaults_changed = old.broker_configs_version() != new.broker_configs_version();
         let mut configs = self.inner.topic_configs.borrow_mut();
-        configs.retain(|topic, _| new.topic_by_id(*topic).is_some());
-        for topic in new.topics() {
-            let before = old.topic_by_id(topic.id);
-            let same = before.is_some_and(|before| before.configs_version == topic.configs_version);
+        for topic in changes.iter().filter_map(TopicChange::deleted) {
+            configs.remove(&topic.id);
+        }
+        for TopicChange { old: before, new: topic } in changes {
+            let Some(topic) = topic else { continue };
+            let same =
+                before.as_ref().is_some_and(|it| it.configs_version == topic.configs_version);
             if !same || defaults_changed {
                 let config = TopicConfig::resolve(&topic.configs, &view);
                 configs.insert(topic.id, Arc::new(config));
             }
         }
     }
+}
+
+/// The topics that shards must look at: all of them if the defaults of their configurations have changed.
+fn changes(old: &Image, new: &Image) -> Vec<TopicChange> {
+    let mut changes = new.topics_changed_since(old);
+    if old.broker_configs_version() != new.broker_configs_version() {
+        changes.retain(|change| change.new.is_none());
+        let pair = |topic: &Arc<Topic>| TopicChange {
+            old: old.topic_by_id(topic.id).cloned(),
+            new: Some(topic.clone()),
+        };
+        changes.extend(new.topics().map(pair));
+    }
+    changes
 }
 
 impl PartitionTable {
@@ -196,15 +225,20 @@ impl PartitionTable {
         new: &Image,
         known: &Image,
     ) -> Change {
+        self.follow(broker, &changes(old, new), new, known).await
+    }
+
+    async fn follow(
+        &self,
+        broker: &Broker,
+        changes: &[TopicChange],
+        new: &Image,
+        known: &Image,
+    ) -> Change {
         let node = broker.node_id();
-        let defaults_changed = old.broker_configs_version() != new.broker_configs_version();
-        let removed = self.take_removed(broker, old, new);
+        let removed = self.take_removed(broker, changes, new);
         let mut added = Vec::new();
-        for topic in new.topics() {
-            let before = old.topic_by_id(topic.id);
-            if before.is_some_and(|before| Arc::ptr_eq(before, topic)) && !defaults_changed {
-                continue;
-            }
+        for topic in changes.iter().filter_map(|change| change.new.as_ref()) {
             let Some(config) = broker.topic_config(topic.id) else { continue };
             for placed in self.placed_here(topic, node) {
                 let group = placed.owner.group;
@@ -236,11 +270,10 @@ impl PartitionTable {
     }
 
     /// Takes the partitions out of use that `new` does not have here any more.
-    fn take_removed(&self, broker: &Broker, old: &Image, new: &Image) -> Vec<Removed> {
+    fn take_removed(&self, broker: &Broker, changes: &[TopicChange], new: &Image) -> Vec<Removed> {
         let (node, mut removed) = (broker.node_id(), Vec::new());
-        for topic in old.topics() {
-            let same = new.topic_by_id(topic.id).is_some_and(|now| Arc::ptr_eq(now, topic));
-            let placed = if same { Vec::new() } else { self.placed_here(topic, node) };
+        for topic in changes.iter().filter_map(|change| change.old.as_ref()) {
+            let placed = self.placed_here(topic, node);
             for placed in placed.into_iter().filter(|placed| !names(new, placed.owner)) {
                 let group = placed.owner.group;
                 self.inner.diverged.borrow_mut().remove(&group);
