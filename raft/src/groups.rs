@@ -321,7 +321,12 @@ impl Groups {
     /// Wakes all groups that rest. To be called when a connection from another node has ended or was
     /// replaced, however short the interruption: that node may have lost its leaderships, or its data.
     pub fn wake_all(&self) {
-        self.inner.driver.borrow_mut().wake_all();
+        self.wake_where(|_| true);
+    }
+
+    /// The same for a caller that knows which groups may have a replica on that node.
+    pub fn wake_where(&self, is_affected: impl Fn(GroupId) -> bool) {
+        self.inner.driver.borrow_mut().wake_where(is_affected);
         self.wake();
     }
 

@@ -32,8 +32,14 @@ impl Driver {
     /// Wakes all groups that rest. To be called when a connection from another node has ended or was
     /// replaced, however short the interruption: that node may have lost its leaderships, or its data.
     pub fn wake_all(&mut self) {
+        self.wake_where(|_| true);
+    }
+
+    /// The same for a caller that knows which groups may have a replica on that node.
+    pub fn wake_where(&mut self, is_affected: impl Fn(GroupId) -> bool) {
         for key in 0..self.members.len() {
-            let Some(group) = group_at(&mut self.members, key) else { continue };
+            let group = group_at(&mut self.members, key);
+            let Some(group) = group.filter(|it| is_affected(it.owner().group)) else { continue };
             let (rested, greeting) = (group.rests(), group.look_around());
             self.effects.messages.extend(greeting);
             if rested {

@@ -89,13 +89,23 @@ impl NodeRequests {
         }
     }
 
+    /// Wakes the groups that have a replica on a node, or may have one. Raft messages go only to the replicas
+    /// in the image, so no group rests on any other.
+    fn wake_groups_with(&self, node: NodeId) {
+        let image = self.broker.image();
+        self.broker.groups().wake_where(|group| {
+            let found = image.partition_by_group(group);
+            found.is_none_or(|it| it.partition.is_on(node) || it.partition.moving.is_some())
+        });
+    }
+
     /// Another node cannot use these replicas. Their leaders, which may rest, are to know it.
     fn note_offline(&self, node: NodeId, body: &[u8]) {
         let groups = Fields::new(body).list(|fields| fields.u64().map(GroupId));
         match groups {
             Ok(groups) => {
                 if self.broker.nodes().note_offline(node, groups.into_iter().collect()) {
-                    self.broker.groups().wake_all();
+                    self.wake_groups_with(node);
                 }
             }
             Err(error) => tracing::warn!("node {node} sent a malformed notice: {error}"),
@@ -153,7 +163,7 @@ impl Handlers for NodeRequests {
         match kind {
             LEADERS => {}
             HEALTH => return self.note_health(node, body),
-            HANGS => return self.broker.groups().wake_all(),
+            HANGS => return self.wake_groups_with(node),
             OFFLINE => return self.note_offline(node, body),
             _ => return,
         }
@@ -167,7 +177,7 @@ impl Handlers for NodeRequests {
 
     fn peer_changed(&self, event: PeerEvent) {
         // Groups rest only as long as the connections between their nodes last.
-        self.broker.groups().wake_all();
+        self.wake_groups_with(event.node);
         let is_up = event.change == PeerChange::Up;
         self.broker.nodes().departures().note(event.node, is_up, self.broker.shard().now());
         match event.change {

@@ -1,8 +1,10 @@
 //! Many partitions in which nothing happens: what they cost, and what wakes them.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::CreateTopicsRequest;
 use rt::sim::{for_seeds, CrashKind, World};
 
@@ -97,6 +99,50 @@ fn idle_partitions_cost_next_to_nothing() {
         let took = client.shard.now() - since;
         assert!(took < Duration::from_secs(1), "partitions had no leader for {took:?}");
     });
+}
+
+#[test]
+fn the_death_of_a_node_wakes_no_partition_that_it_has_no_replica_of() {
+    let bytes_after_death = |partitions: i32| {
+        let cluster = settled(1);
+        cluster.client(move |client| async move {
+            let on_two =
+                CreatableReplicaAssignment::default().with_broker_ids(vec![1.into(), 2.into()]);
+            let all = (0..partitions).map(|number| on_two.clone().with_partition_index(number));
+            let topic =
+                CreatableTopic::default().with_name(name("idle")).with_assignments(all.collect());
+            let topic = topic.with_num_partitions(-1).with_replication_factor(-1);
+            let request =
+                CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+            assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
+        });
+        cluster.world.run_for(SETTLE);
+        let sent = || {
+            let sum = Rc::new(Cell::new(0));
+            let found = sum.clone();
+            cluster.client(move |client| {
+                let found = found.clone();
+                async move {
+                    let metrics = client.request(1, "GET", "/metrics").await;
+                    let lines = metrics
+                        .lines()
+                        .filter(|it| it.starts_with("chronik_raft_sent_bytes_total"));
+                    found.set(
+                        lines
+                            .map(|it| it.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
+                            .sum(),
+                    );
+                }
+            });
+            sum.get()
+        };
+        let before = sent();
+        cluster.crash(3, CrashKind::Kill);
+        cluster.world.run_for(SETTLE);
+        sent() - before
+    };
+    let (few, many) = (bytes_after_death(1), bytes_after_death(400));
+    assert!(many < 2 * few, "{many} bytes with many partitions, {few} with one");
 }
 
 /// A node loses its disk. Its successor gets all replicas back, also those without records.
