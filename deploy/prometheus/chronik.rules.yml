@@ -109,7 +109,8 @@ groups:
   - name: chronik-partitions
     rules:
       - alert: ChronikPartitionsWithoutLeader
-        expr: count by (job) (job_topic_partition:raft_leader:max == 0)
+        # A node that is cut off knows fewer leaders.
+        expr: min by (job) (chronik_partitions_without_leader) > 0
         for: 1m
         labels:
           severity: critical
@@ -118,11 +119,7 @@ groups:
           action: Start the nodes that have their replicas ("chronik-server topic describe" names them).
 
       - alert: ChronikPartitionsRefuseWrites
-        expr: |
-          count by (job) (
-            max by (job, topic, partition) (partition_has_min_isr) == 0
-            and on (job, topic, partition) job_topic_partition:raft_leader:max == 1
-          )
+        expr: sum by (job) (chronik_partitions_refusing_writes) > 0
         for: 1m
         labels:
           severity: critical
@@ -131,11 +128,7 @@ groups:
           action: Start the missing nodes. "chronik-server cluster status" lists the partitions.
 
       - alert: ChronikPartitionsUnderReplicated
-        expr: |
-          count by (job) (
-            job_topic_partition:partition_isr_size:max
-            < max by (job, topic, partition) (chronik_partition_replicas)
-          )
+        expr: sum by (job) (chronik_partitions_under_replicated) > 0
         for: 15m
         labels:
           severity: warning

@@ -538,6 +538,15 @@ const OPERATIONS: &[Key] = &[
          Further ones are only counted; 0 shows none.",
         |config, value| config.consumer_lag_series_max = value.number(),
     ),
+    key(
+        Section::Operations,
+        "partition_series_max",
+        Kind::Integer { min: 0, max: LONG },
+        Default::Unset("all partitions have series"),
+        "The maximum number of series of single partitions in /metrics; each partition has twelve. \
+         The sums for the node always count all partitions.",
+        |config, value| config.partition_series_max = Some(value.number()),
+    ),
     Key {
         environment: &["RUST_LOG"],
         ..key(

@@ -114,6 +114,7 @@ pub struct Config {
     pub request_memory_bytes: u64,
     pub kept: shards::config::KeptLimits,
     pub consumer_lag_series_max: u32,
+    pub partition_series_max: Option<u64>,
     pub log_filter: String,
     pub security: security::Security,
     /// What the operator set of Kafka's own settings, under Kafka's names. The rest have the
@@ -631,6 +632,7 @@ impl Config {
             request_memory_bytes: 0,
             kept: shards::config::KeptLimits::NONE,
             consumer_lag_series_max: 0,
+            partition_series_max: None,
             log_filter: String::new(),
             security: security::Security::default(),
             kafka: BTreeMap::new(),

@@ -4,6 +4,7 @@
 //! a free port with a folder of its own; nothing is shared, and everything is bounded in time.
 
 mod bombs;
+mod budgets;
 mod cli;
 mod clients;
 mod cluster;

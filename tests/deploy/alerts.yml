@@ -24,6 +24,9 @@ tests:
       - {series: 'chronik_partition_replicas{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '3x130'}
       - {series: 'chronik_partition_damaged{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '0x130'}
       - {series: 'chronik_partition_high_watermark{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '0+600x130'}
+      - {series: 'chronik_partitions_without_leader{job="chronik",instance="node1:9092"}', values: '0x130'}
+      - {series: 'chronik_partitions_refusing_writes{job="chronik",instance="node1:9092"}', values: '0x130'}
+      - {series: 'chronik_partitions_under_replicated{job="chronik",instance="node1:9092"}', values: '0x130'}
       - {series: 'chronik_disk_full{job="chronik",instance="node1:9092"}', values: '0x130'}
       - {series: 'chronik_wal_refusing{job="chronik",instance="node1:9092",shard="0"}', values: '0x130'}
       - {series: 'chronik_disk_size_bytes{job="chronik",instance="node1:9092"}', values: '1000x130'}
@@ -276,8 +279,8 @@ tests:
   - name: a partition has no leader
     interval: 1m
     input_series:
-      - {series: 'raft_leader{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '1x5 0x20'}
-      - {series: 'raft_leader{job="chronik",instance="node2:9092",topic="orders",partition="0"}', values: '0x25'}
+      - {series: 'chronik_partitions_without_leader{job="chronik",instance="node1:9092"}', values: '0x5 1x20'}
+      - {series: 'chronik_partitions_without_leader{job="chronik",instance="node2:9092"}', values: '7x25'}
     alert_rule_test:
       - {eval_time: 6m, alertname: ChronikPartitionsWithoutLeader, exp_alerts: []}
       - eval_time: 8m
@@ -291,8 +294,8 @@ tests:
   - name: a partition has a leader and too few replicas
     interval: 1m
     input_series:
-      - {series: 'raft_leader{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '1x25'}
-      - {series: 'partition_has_min_isr{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '1x5 0x20'}
+      - {series: 'chronik_partitions_refusing_writes{job="chronik",instance="node1:9092"}', values: '0x5 1x20'}
+      - {series: 'chronik_partitions_refusing_writes{job="chronik",instance="node2:9092"}', values: '0x25'}
     alert_rule_test:
       - {eval_time: 6m, alertname: ChronikPartitionsRefuseWrites, exp_alerts: []}
       - eval_time: 8m
@@ -306,8 +309,7 @@ tests:
   - name: a follower lags
     interval: 1m
     input_series:
-      - {series: 'chronik_partition_replicas{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '3x40'}
-      - {series: 'partition_isr_size{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '3x5 2x35'}
+      - {series: 'chronik_partitions_under_replicated{job="chronik",instance="node1:9092"}', values: '0x5 1x35'}
     alert_rule_test:
       - {eval_time: 19m, alertname: ChronikPartitionsUnderReplicated, exp_alerts: []}
       - eval_time: 22m

@@ -237,6 +237,8 @@ pub struct Options {
     pub disk_reserve_bytes: u64,
     /// The maximum number of consumer lag series in the metrics.
     pub consumer_lag_series_max: u32,
+    /// The maximum number of series of single partitions in the metrics.
+    pub partition_series_max: Option<u64>,
     /// Why the shards run on their I/O backend, as a word for the metrics.
     pub io_backend_reason: &'static str,
 }
@@ -303,6 +305,7 @@ impl Options {
             open_segments_max: 512,
             disk_reserve_bytes: 1 << 30,
             consumer_lag_series_max: 10_000,
+            partition_series_max: None,
             io_backend_reason: "configured",
         }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod io;
 pub(crate) mod node;
+pub(crate) mod partitions;
 pub mod samples;
 pub(crate) mod scrape;
 

@@ -8,18 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinators::consumer_groups::types::Committed;
-use metadata::META_GROUP;
 use replication::Snapshot;
-use wal::GroupId;
 
 use crate::metrics::io::shard_labels;
 use crate::metrics::node::Node;
+use crate::metrics::partitions::{self, Partitions, PARTITIONS_AT_ONCE};
 use crate::metrics::{Labels, Samples};
 use crate::partition::Partition;
-use crate::shard::{Broker, META_SHARD};
-
-/// How many partitions are collected before other tasks of the shard run.
-const PARTITIONS_AT_ONCE: usize = 64;
+use crate::shard::Broker;
 
 /// The counters of one shard.
 struct Gathered {
@@ -37,10 +33,12 @@ type Ends = BTreeMap<Arc<str>, BTreeMap<i32, i64>>;
 pub async fn scrape(broker: &Broker) -> String {
     let shards = broker.call_all(|broker| async move { one_shard(&broker).await }).await;
     let node = Node::gather(broker).await;
+    let leaderless = partitions::without_leader(broker).await;
     let lag_series_max = broker.options().consumer_lag_series_max;
     let print = move || {
         let mut all = Samples::default();
         node.add_to(&mut all);
+        all.merge(leaderless);
         lag(&mut all, &shards, lag_series_max);
         shards.into_iter().for_each(|shard| all.merge(shard.samples));
         all.text()
@@ -54,23 +52,13 @@ async fn one_shard(broker: &Broker) -> Gathered {
     shard(broker, &mut samples);
     crate::metrics::io::io(broker, &mut samples);
     replication(broker, &mut samples);
-    if broker.shard().id() == META_SHARD {
-        let labels = Labels::of(&[("topic", "__meta"), ("partition", "0")]);
-        // It has a replica on each node.
-        let (reachable, nodes) = super::node::reachable(broker);
-        let is_enough = reachable > nodes / 2;
-        let in_sync = InSync { replicas: reachable, assigned: nodes, is_enough };
-        group(broker, &mut samples, META_GROUP, &labels, in_sync);
-    }
-    for fault in broker.partition_table().faults(&broker.image()).iter().filter(|f| f.offline) {
-        damaged(&mut samples, &fault.topic, fault.partition, true);
-    }
+    let mut partitions = Partitions::begin(broker, &mut samples);
     let mut ends = Ends::new();
     let (mut topics, mut oldest) = (BTreeMap::new(), None);
     for some in broker.partition_table().partitions().chunks(PARTITIONS_AT_ONCE) {
         for partition in some {
             let partition = partition.borrow();
-            one_partition(broker, &mut samples, &partition);
+            partitions.add(broker, &mut samples, &partition);
             oldest = oldest.max(partition.oldest_transaction_age());
             *topics.entry(partition.identity().topic.clone()).or_default() += traffic(&partition);
             let identity = partition.identity();
@@ -79,6 +67,7 @@ async fn one_shard(broker: &Broker) -> Gathered {
         }
         broker.shard().yield_now().await;
     }
+    partitions.end(&mut samples);
     let help = "For how long the oldest transaction in the shard's partitions has been open; 0 without one.";
     let age = oldest.unwrap_or_default().as_secs_f64();
     samples.gauge("chronik_oldest_transaction_age_seconds", help, &shard_labels(broker), age);
@@ -149,77 +138,6 @@ fn replication(broker: &Broker, samples: &mut Samples) {
     }
     let help = "Attempts to connect to another node that failed.";
     add("chronik_raft_connections_failed_total", help, None, stats.connections_failed);
-}
-
-fn one_partition(broker: &Broker, samples: &mut Samples, partition: &Partition) {
-    let identity = partition.identity();
-    let number = identity.partition.to_string();
-    let labels = Labels::of(&[("topic", &identity.topic), ("partition", &number)]);
-    group(broker, samples, identity.owner.group, &labels, InSync::of(broker, partition));
-    let mut gauge = |name, help, value: f64| samples.gauge(name, help, &labels, value);
-    let help = "Offset of the first record that is not deleted.";
-    gauge("chronik_partition_log_start_offset", help, partition.log_start() as f64);
-    let help = "Offset behind the last committed record.";
-    gauge("chronik_partition_high_watermark", help, partition.high_watermark() as f64);
-    let help = "Bytes of the partition's batches.";
-    gauge("chronik_partition_size_bytes", help, partition.log().size_bytes() as f64);
-    if let Some(age) = partition.oldest_transaction_age() {
-        let help = "For how long the partition's oldest transaction has been open, if it has one.";
-        gauge("chronik_partition_transaction_age_seconds", help, age.as_secs_f64());
-    }
-    damaged(samples, &identity.topic, identity.partition, partition.unreadable().is_some());
-}
-
-fn damaged(samples: &mut Samples, topic: &str, partition: i32, is_damaged: bool) {
-    let labels = Labels::of(&[("topic", topic), ("partition", &partition.to_string())]);
-    let help = "1 if the partition is offline, or some of its records cannot be read.";
-    samples.gauge("chronik_partition_damaged", help, &labels, f64::from(u8::from(is_damaged)));
-}
-
-/// The replicas of a group that are in sync, as its leader says.
-#[derive(Clone, Copy)]
-struct InSync {
-    replicas: usize,
-    /// How many there should be.
-    assigned: usize,
-    /// For a write with acks=all.
-    is_enough: bool,
-}
-
-impl InSync {
-    fn of(broker: &Broker, partition: &Partition) -> InSync {
-        let (nodes, group) = (broker.nodes(), partition.identity().owner.group);
-        let leader = || nodes.leader_of(group).filter(|leader| nodes.is_alive(leader.node));
-        let mut in_sync = match partition.is_leader() {
-            true => nodes.in_sync(&broker.image(), group),
-            // None without a leader: nothing is accepted then.
-            false => leader().map(|leader| leader.in_sync).unwrap_or_default(),
-        };
-        in_sync.retain(|node| nodes.is_alive(*node));
-        let image = broker.image();
-        let replicas = image.partition_by_group(group).map_or(1, |it| it.partition.replicas.len());
-        let minimum = partition.config().min_insync_replicas as usize;
-        let placed = image.partition_by_group(group).filter(|_| image.ruler(group).is_none());
-        let needed = placed.map_or(1, |it| it.partition.needed_in_sync(minimum));
-        InSync { replicas: in_sync.len(), assigned: replicas, is_enough: in_sync.len() >= needed }
-    }
-}
-
-/// The metrics of Raft groups. The order of labels (topic, then partition) must not change, because
-/// operators' scripts match the text.
-fn group(broker: &Broker, samples: &mut Samples, group: GroupId, labels: &Labels, in_sync: InSync) {
-    let Some(status) = broker.groups().status(group) else { return };
-    let leads = f64::from(u8::from(status.is_leader));
-    let mut gauge = |name, help, value: f64| samples.gauge(name, help, labels, value);
-    gauge("raft_leader", "1 if this node leads the partition.", leads);
-    gauge("raft_is_leader", "1 if this node leads the partition.", leads);
-    gauge("raft_term", "Raft term.", status.term.0 as f64);
-    gauge("raft_commit_index", "Last committed index.", status.commit.0 as f64);
-    gauge("raft_applied_index", "Last applied index.", status.applied.0 as f64);
-    gauge("partition_isr_size", "In-sync replicas.", in_sync.replicas as f64);
-    gauge("chronik_partition_replicas", "Replicas, in sync or not.", in_sync.assigned as f64);
-    let is_enough = f64::from(u8::from(in_sync.is_enough));
-    gauge("partition_has_min_isr", "1 if acks=all is accepted.", is_enough);
 }
 
 /// The counters of a topic's partitions.

@@ -448,6 +448,7 @@ fn broker_options(
         open_segments_max: descriptors.segments as usize,
         disk_reserve_bytes: config.disk_reserve_bytes,
         consumer_lag_series_max: config.consumer_lag_series_max,
+        partition_series_max: config.partition_series_max,
         io_backend_reason: attempt.backend.reason(),
         ..Options::new(node, config.data_dir.clone())
     })

@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use rustix::process::{setrlimit, Resource, Rlimit};
+
 /// The numbers of io_uring_setup and io_uring_register on every architecture; io_uring_enter is between.
 const IO_URING_CALLS: (u32, u32) = (425, 427);
 
@@ -43,9 +45,17 @@ fn filter_io_uring(command: &mut Command, action: u32) {
 
 /// Makes allocations fail beyond this much writable memory.
 pub fn limit_memory(command: &mut Command, bytes: u64) {
-    let limit = libc::rlimit { rlim_cur: bytes, rlim_max: bytes };
-    // SAFETY: the closure makes only a system call, and `limit` outlives it.
-    unsafe { command.pre_exec(move || done(libc::setrlimit(libc::RLIMIT_DATA, &limit))) };
+    limit(command, Resource::Data, bytes);
+}
+
+pub fn limit_open_files(command: &mut Command, files: u64) {
+    limit(command, Resource::Nofile, files);
+}
+
+fn limit(command: &mut Command, resource: Resource, most: u64) {
+    let limit = Rlimit { current: Some(most), maximum: Some(most) };
+    // SAFETY: the closure makes only a system call.
+    unsafe { command.pre_exec(move || Ok(setrlimit(resource, limit)?)) };
 }
 
 /// Sets both limits of locked memory to at most `bytes`, and takes the capability that exempts root.

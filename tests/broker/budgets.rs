@@ -1,0 +1,114 @@
+//! Many partitions and many short batches stay within the node's open files, memory and series, and a
+//! Fetch reads about as much as it sends.
+
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::*;
+use rustix::process::{getrlimit, prlimit, Pid, Resource, Rlimit};
+
+use crate::hostile::{batch, name, produce_request};
+use crate::kept::create_topic;
+use crate::metrics::{scrape, value};
+use crate::support::memory::Memory;
+use crate::support::wire::Wire;
+use crate::support::{eventually, Broker};
+
+fn start(flags: &[&str], partitions: i32) -> (Broker, Wire) {
+    let broker = Broker::start_with(flags);
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(create_topic(&mut wire, "orders", partitions), 0);
+    (broker, wire)
+}
+
+/// One batch with a value of this size for each of the first partitions.
+fn produce_to(wire: &mut Wire, partitions: i32, bytes: usize) {
+    let mut request = produce_request("orders", Some(batch(&[&vec![7; bytes]])), -1);
+    let first = request.topic_data[0].partition_data.remove(0);
+    request.topic_data[0].partition_data =
+        (0..partitions).map(|number| first.clone().with_index(number)).collect();
+    let answer: ProduceResponse = wire.ask(ApiKey::Produce, 9, &request);
+    assert!(answer.responses[0].partition_responses.iter().all(|it| it.error_code == 0));
+}
+
+/// The bytes that a Fetch from the beginning gets of each partition.
+fn fetch_from(wire: &mut Wire, partitions: i32, each_bytes: i32, max_bytes: i32) -> Vec<usize> {
+    let one = FetchPartition::default().with_partition_max_bytes(each_bytes);
+    let all = (0..partitions).map(|number| one.clone().with_partition(number)).collect();
+    let topic = FetchTopic::default().with_topic(name("orders")).with_partitions(all);
+    let request = FetchRequest::default().with_max_bytes(max_bytes).with_topics(vec![topic]);
+    let answer: FetchResponse = wire.ask(ApiKey::Fetch, 11, &request);
+    let partitions = answer.responses[0].partitions.iter();
+    partitions.map(|it| it.records.as_ref().map_or(0, |records| records.len())).collect()
+}
+
+fn limit_files(broker: &Broker, files: u64) {
+    let limit = Rlimit { current: Some(files), maximum: getrlimit(Resource::Nofile).maximum };
+    prlimit(Pid::from_raw(broker.process() as i32), Resource::Nofile, limit).unwrap();
+}
+
+fn metric(broker: &Broker, name: &str) -> f64 {
+    value(&scrape(broker), name, &[]).unwrap_or_else(|| panic!("there is no {name}"))
+}
+
+#[test]
+fn a_round_has_few_files_open_and_waits_if_it_gets_none() {
+    let (mut broker, mut wire) = start(&["--shards", "1"], 1200);
+    limit_files(&broker, 3);
+    produce_to(&mut wire, 1200, 5000);
+    broker.wait_for_line("too many files are open");
+    broker.assert_alive();
+    limit_files(&broker, 2048);
+    eventually("all is flushed", || {
+        metric(&broker, "chronik_flush_bytes_total") >= 1200.0 * 4096.0
+    });
+    broker.kill();
+    broker.move_to(Box::new(|command: &mut std::process::Command| {
+        crate::support::confined::limit_open_files(command, 1024)
+    }));
+    broker.restart();
+    let mut wire = Wire::connect(broker.port());
+    produce_to(&mut wire, 1200, 5000);
+    eventually("all is flushed", || {
+        metric(&broker, "chronik_flush_bytes_total") >= 1200.0 * 4096.0
+    });
+    assert!(!broker.log().contains("too many files are open"));
+    assert!(fetch_from(&mut wire, 1200, 1 << 20, 50 << 20).iter().all(|bytes| *bytes > 10_000));
+}
+
+#[test]
+fn short_batches_take_no_more_memory_than_the_cache_allows() {
+    let (broker, mut wire) = start(&["--shards", "1", "--cache-memory-bytes", "16MiB"], 1000);
+    produce_to(&mut wire, 1000, 1);
+    let before = Memory::of(broker.process()).resident_bytes;
+    (0..400).for_each(|_| produce_to(&mut wire, 1000, 1));
+    // 60,000 of them fill no block, and stay in memory.
+    let grown = Memory::of(broker.process()).peak_resident_bytes - before;
+    assert!(grown < 110 << 20, "{} MiB", grown >> 20);
+}
+
+#[test]
+fn a_fetch_of_old_records_reads_about_as_much_as_it_sends() {
+    let (mut broker, mut wire) = start(&["--shards", "8"], 64);
+    (0..8).for_each(|_| produce_to(&mut wire, 64, 16_000));
+    assert!(broker.terminate().success());
+    broker.restart();
+    let mut wire = Wire::connect(broker.port());
+    let sent: usize = fetch_from(&mut wire, 64, 64 << 10, 512 << 10).iter().sum();
+    let read = metric(&broker, "chronik_read_disk_bytes_total");
+    assert!(sent > 480 << 10 && read <= 1.1 * sent as f64, "{read} bytes read, {sent} sent");
+    // Partitions that give less than they may leave room for the next ones, in order.
+    let sizes = fetch_from(&mut wire, 64, 1 << 20, 4 << 20);
+    assert!(sizes[..30].iter().all(|bytes| *bytes > 128_000), "{sizes:?}");
+    assert!(sizes[33..].iter().all(|bytes| *bytes < 17_000), "{sizes:?}");
+}
+
+#[test]
+fn series_of_partitions_have_a_limit_and_the_sums_count_all() {
+    let (broker, _wire) = start(&["--shards", "2", "--partition-series-max", "60"], 40);
+    let text = scrape(&broker);
+    let of_one = |line: &&str| line.contains("topic=\"orders\",partition=");
+    assert_eq!(text.lines().filter(of_one).count(), 60);
+    assert!(text.contains("raft_leader{topic=\"__meta\",partition=\"0\"} 1"));
+    for (name, count) in [("led", 40.0), ("without_series", 35.0), ("without_leader", 0.0)] {
+        assert_eq!(value(&text, &format!("chronik_partitions_{name}"), &[]), Some(count));
+    }
+}
