@@ -102,7 +102,7 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
     if let Some(caller) = caller.and_then(Caller::with_newer_image) {
         slots.deny(&plan, |topic| !caller.may_fetch(topic, stranger));
     }
-    let found = slots.fit(limits.max_bytes);
+    let found = slots.fit(&plan, limits.max_bytes);
     answer(&broker, &request, &plan, found, read_committed)
 }
 
@@ -473,8 +473,9 @@ impl Slots {
         item
     }
 
-    /// Applies the size limit of the answer to the partitions of all shards, in request order.
-    fn fit(self, max_bytes: usize) -> Vec<FetchedPartition> {
+    /// Applies the size limits to the partitions of all shards, in request order. Each read may have returned a
+    /// first batch beyond them, and only the first of the answer may stay.
+    fn fit(self, plan: &Plan, max_bytes: usize) -> Vec<FetchedPartition> {
         let mut left = max_bytes;
         let mut empty = true;
         let mut all = Vec::with_capacity(self.found.len());
@@ -482,7 +483,8 @@ impl Slots {
             let mut found = found.unwrap_or_else(|| {
                 FetchedPartition::failed(slot, ErrorCode::UnknownTopicOrPartition)
             });
-            fetch::fit(&mut found.records, left, empty);
+            let asked = usize::try_from(plan.partitions[slot].2.max_bytes).unwrap_or(0);
+            fetch::fit(&mut found.records, left.min(asked), empty);
             left = left.saturating_sub(found.bytes());
             empty &= found.records.is_empty();
             all.push(found);
