@@ -200,6 +200,11 @@ impl Files {
         self.files.borrow().entries.len()
     }
 
+    /// Closes the segment files that are in nobody's hands.
+    pub fn close_segments(&self) {
+        self.files.replace_with(|open| Recent::new(open.size_max));
+    }
+
     /// The memory that indexes take.
     pub fn index_bytes(&self) -> u64 {
         self.indexes.borrow().size

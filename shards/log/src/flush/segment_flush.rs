@@ -309,7 +309,11 @@ impl Flusher {
         match outcome {
             Ok(value) => return Ok(Some(value)),
             Err(FlushError::Poisoned(error)) if is_full(&error) => lacks.space = true,
-            Err(FlushError::Poisoned(error)) if lacks_files(&error) => lacks.files = true,
+            Err(FlushError::Poisoned(error)) if lacks_files(&error) => {
+                lacks.files = true;
+                // The write-ahead log cannot wait for its files.
+                self.context.files.close_segments();
+            }
             Err(error) => return Err(error),
         }
         self.control.lacks.set(lacks);
