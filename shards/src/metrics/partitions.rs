@@ -7,7 +7,6 @@
 use metadata::META_GROUP;
 use wal::GroupId;
 
-use crate::api::admin::Admin;
 use crate::metrics::{Labels, Samples};
 use crate::partition::Partition;
 use crate::shard::{Broker, META_SHARD};
@@ -120,8 +119,9 @@ impl Partitions {
 pub(super) async fn without_leader(broker: &Broker) -> Samples {
     let (image, mut count) = (broker.image(), 0);
     for (number, partition) in image.topics().flat_map(|topic| &topic.partitions).enumerate() {
-        let leader = broker.leadership(partition.group).leader;
-        count += u32::from(!leader.is_some_and(|node| broker.nodes().is_alive(node)));
+        let (group, nodes) = (partition.group, broker.nodes());
+        let is_led_elsewhere = || nodes.leader_of(group).is_some_and(|it| nodes.is_alive(it.node));
+        count += u32::from(broker.led_in(group).is_none() && !is_led_elsewhere());
         if number % PARTITIONS_AT_ONCE == 0 {
             broker.shard().yield_now().await;
         }
