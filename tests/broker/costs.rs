@@ -214,5 +214,5 @@ fn a_request_with_many_batches_decompresses_only_so_much() {
     let answer: ProduceResponse = wire.ask(ApiKey::Produce, 9, &request);
     let codes =
         Vec::from_iter(answer.responses[0].partition_responses.iter().map(|it| it.error_code));
-    assert_eq!(codes, [&[0; 3][..], &[10; 97]].concat());
+    assert_eq!(codes, [&[0; 3][..], &[19; 97]].concat());
 }

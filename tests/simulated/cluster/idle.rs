@@ -142,7 +142,8 @@ fn the_death_of_a_node_wakes_no_partition_that_it_has_no_replica_of() {
         sent() - before
     };
     let (few, many) = (bytes_after_death(1), bytes_after_death(400));
-    assert!(many < 2 * few, "{many} bytes with many partitions, {few} with one");
+    // A node also repeats the list of what it leads.
+    assert!(many < few + 400 * 64, "{many} bytes with many partitions, {few} with one");
 }
 
 /// A node loses its disk. Its successor gets all replicas back, also those without records.

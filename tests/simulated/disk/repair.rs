@@ -404,6 +404,8 @@ fn committed_entries_may_be_lost_behind_a_checkpoint() {
 #[test]
 fn metadata_in_doubt_is_kept() {
     let ground = offline::Ground::new();
+    // Recycling ends with frames that have no records, and whose loss would be none.
+    ground.world.run_for(Duration::from_secs(10));
     let given = Rc::new(Cell::new(-1));
     let first = given.clone();
     ground.client(move |shard, mut client| {

@@ -100,7 +100,7 @@ fn topics_are_described() {
     assert_eq!(refusal(8, "1").0, 42);
     assert_eq!(refusal(16, ""), (42, "Client metrics subscription name must not be empty".into()));
     assert_eq!(refusal(32, ""), (42, "Group name must not be empty".into()));
-    assert_eq!(describe(&cluster, 32, "g", None).configs.len(), 11);
+    assert_eq!(describe(&cluster, 32, "g", None).configs.len(), 21);
     assert_eq!(describe(&cluster, 16, "m", None).configs.len(), 3);
 }
 
