@@ -408,7 +408,7 @@ impl PartitionInner {
             dirty.since = Some(context.shard.now());
             context.bell.notify_one();
         }
-        if dirty.bytes >= context.options.dirty_bytes || context.crowding.needs_round() {
+        if context.has_enough_for_round(&dirty) {
             context.bell.notify_one();
         }
     }

@@ -255,7 +255,7 @@ pub struct LogOptions {
     pub cache_bytes: u64,
     /// Segment files open at once.
     pub open_files_max: usize,
-    /// A round starts when there is this much data to write.
+    /// A round starts at the latest when there is this much data to write.
     pub dirty_bytes: u64,
     /// A round starts when the oldest data is this old.
     pub dirty_age: std::time::Duration,

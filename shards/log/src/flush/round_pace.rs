@@ -5,43 +5,60 @@
 //! time too. If the nodes share a disk, rounds at full speed delayed frames by 50 to 110 ms. The
 //! amount that is written causes the delay, not the number of syncs.
 //!
-//! Nobody waits for most rounds. Such a round writes short pieces, one after the other, in three
-//! quarters of the time in which its data has arrived; half of that time is too fast. It becomes
-//! faster if much more arrives meanwhile, and goes on at full speed when the log is short of space,
-//! when the broker stops, and when a partition is to be removed. One per shard.
+//! Nobody waits for most rounds. Such a round writes short pieces, one after the other, as evenly as
+//! records arrive: each committed byte earns a little more than one byte of writing. If few arrive, it
+//! ends within three quarters of the time in which its data has gathered. It goes on at full speed
+//! while it is behind, when the log is short of space, when the broker stops, and when a partition is
+//! to be removed. One per shard.
 
 use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
-use rt::{Buf, File};
+use rt::{Buf, File, Instant};
 
-use crate::context::LogContext;
+use crate::context::{DirtyList, LogContext};
 
-/// The size of a write in a round that takes its time.
-const PIECE_BYTES: u64 = 128 << 10;
+/// A write of a round that takes its time has what the round must write in so many seconds, and at least so many
+/// bytes. With short writes alone, a busy shard lost a quarter of its throughput.
+const PIECE_SECONDS: f64 = 0.02;
+const PIECE_MIN_BYTES: u64 = 128 << 10;
+/// A round begins early with so many bytes, if its partitions have so many each. Then the disk is written to all
+/// the time, and no sync is spent on little data.
+const EARLY_BYTES: u64 = 8 << 20;
+const EARLY_PARTITION_BYTES: u64 = 256 << 10;
 /// The longest pause after such a write: a round notices after this time that it must hurry.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// If the data of a round has arrived within less time, throughput matters more than latency.
-const GATHERED_MIN: Duration = Duration::from_secs(1);
+/// The bytes of writing that a committed byte earns.
+const EARNED: f64 = 1.25;
+/// A round is behind if it has earned this part of the bytes that start one.
+const BEHIND_DIVISOR: u64 = 4;
 
 /// The current round.
 #[derive(Default)]
 pub(crate) struct RoundPace {
-    /// How much it has to write, and in which time; zero: at full speed.
-    bytes: Cell<u64>,
-    time: Cell<Duration>,
-    /// What has arrived since it began.
+    /// None at full speed.
+    plan: Cell<Option<Plan>>,
+    /// Since it began.
     arrived_bytes: Cell<u64>,
+    written_bytes: Cell<u64>,
+}
+
+#[derive(Clone, Copy)]
+struct Plan {
+    began: Instant,
+    /// The slowest speed.
+    bytes_per_second: f64,
 }
 
 impl RoundPace {
     /// A round begins for which nobody waits. Its data has arrived within this time.
-    pub fn spread(&self, bytes: u64, gathered: Duration) {
-        let is_fast = gathered < GATHERED_MIN;
-        self.time.set(if is_fast { Duration::ZERO } else { gathered * 3 / 4 });
-        self.bytes.set(bytes.max(1));
+    pub fn spread(&self, began: Instant, bytes: u64, gathered: Duration) {
+        let seconds = 0.75 * gathered.as_secs_f64();
+        let plan = || Plan { began, bytes_per_second: bytes.max(1) as f64 / seconds };
+        self.plan.set((seconds > 0.0).then(plan));
         self.arrived_bytes.set(0);
+        self.written_bytes.set(0);
     }
 
     /// A batch was committed.
@@ -51,19 +68,24 @@ impl RoundPace {
 
     /// The round ends, or must go on at full speed.
     pub fn hurry(&self) {
-        self.time.set(Duration::ZERO);
+        self.plan.set(None);
     }
 }
 
 impl LogContext {
+    /// Whether so much waits that a round is due.
+    pub(crate) fn has_enough_for_round(&self, dirty: &DirtyList) -> bool {
+        let early = EARLY_BYTES.max(dirty.partitions.len() as u64 * EARLY_PARTITION_BYTES);
+        dirty.bytes >= self.options.dirty_bytes.min(early) || self.crowding.needs_round()
+    }
+
     /// The maximum size of the next write of the round.
     pub(super) fn round_write_bytes(&self) -> u64 {
         let most = self.options.write_bytes as u64;
-        if self.takes_its_time() {
-            most.min(PIECE_BYTES)
-        } else {
-            most
-        }
+        let plan = self.round_pace.plan.get().filter(|_| self.pause().is_some());
+        let piece =
+            |plan: Plan| PIECE_MIN_BYTES.max((plan.bytes_per_second * PIECE_SECONDS) as u64);
+        plan.map_or(most, piece).min(most)
     }
 
     /// Writes a piece of the round.
@@ -73,31 +95,35 @@ impl LogContext {
         buf: Buf,
         position: u64,
     ) -> io::Result<()> {
-        let length = buf.len() as u64;
-        let permits = if self.takes_its_time() { self.options.writes_in_flight.max(1) } else { 1 };
+        let (length, written) = (buf.len() as u64, &self.round_pace.written_bytes);
+        // Short writes of many partitions would not keep up one after the other.
+        let is_alone =
+            self.pause().is_some_and(|pause| !pause.is_zero() || length >= PIECE_MIN_BYTES);
+        let permits = if is_alone { self.options.writes_in_flight.max(1) } else { 1 };
         let _turn = self.writes.acquire(permits).await;
         self.keep_round_buffer(file.write_at(buf, position).await?);
-        let pause = self.pause_after(length);
-        if !pause.is_zero() {
+        written.set(written.get() + length);
+        if let Some(pause) = self.pause().filter(|pause| !pause.is_zero()) {
             self.shard.sleep(pause).await;
         }
         Ok(())
     }
 
-    fn takes_its_time(&self) -> bool {
-        !self.pause_after(PIECE_BYTES).is_zero()
-    }
-
-    /// The time to wait after a write of `length` bytes.
-    fn pause_after(&self, length: u64) -> Duration {
+    /// The time until the round may write again. None if it must go at full speed.
+    fn pause(&self) -> Option<Duration> {
         let pace = &self.round_pace;
-        if pace.time.get().is_zero() || self.round.has_waiters() || self.crowding.is_urgent() {
-            return Duration::ZERO;
+        let Plan { began, bytes_per_second } = pace.plan.get()?;
+        if self.round.has_waiters() || self.crowding.is_urgent() {
+            return None;
         }
+        let by_time = bytes_per_second * self.shard.now().saturating_since(began).as_secs_f64();
+        let by_arrivals = EARNED * pace.arrived_bytes.get() as f64;
+        let written = pace.written_bytes.get() as f64;
         // The data of this round and the data that arrives meanwhile must both fit into the cache.
-        let limit = self.options.dirty_bytes.max(1);
-        let left = limit.saturating_sub(pace.arrived_bytes.get()) as f64 / limit as f64;
-        let share = length as f64 / pace.bytes.get() as f64 * (2.0 * left).min(1.0);
-        pace.time.get().mul_f64(share).min(PAUSE_MAX)
+        if by_arrivals - written > (self.options.dirty_bytes / BEHIND_DIVISOR) as f64 {
+            return None;
+        }
+        let ahead = (written - by_time.max(by_arrivals)).max(0.0);
+        Some(Duration::from_secs_f64((ahead / bytes_per_second).min(PAUSE_MAX.as_secs_f64())))
     }
 }

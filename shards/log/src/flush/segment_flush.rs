@@ -193,7 +193,7 @@ impl Flusher {
         let dirty = self.context.dirty.borrow();
         let now = self.context.shard.now();
         let gathered = dirty.since.map_or(Duration::ZERO, |since| now.saturating_since(since));
-        self.context.round_pace.spread(dirty.bytes, gathered);
+        self.context.round_pace.spread(now, dirty.bytes, gathered);
     }
 
     /// The WAL is short of space, so a round must run now.
@@ -224,8 +224,7 @@ impl Flusher {
             return false;
         };
         self.control.pressed.get()
-            || dirty.bytes >= self.context.options.dirty_bytes
-            || self.context.crowding.needs_round()
+            || self.context.has_enough_for_round(&dirty)
             || self.context.shard.now() >= since + self.context.options.dirty_age
     }
 
