@@ -51,9 +51,9 @@ fn metric(broker: &Broker, name: &str) -> f64 {
 
 #[test]
 fn a_round_has_few_files_open_and_waits_if_it_gets_none() {
-    let (mut broker, mut wire) = start(&["--shards", "1", "--wal-budget-bytes", "16MiB"], 1200);
+    let (mut broker, mut wire) = start(&["--shards", "1"], 1200);
     eventually("the log has its files", || {
-        metric(&broker, "chronik_wal_file_bytes") >= f64::from(16 << 20)
+        metric(&broker, "chronik_wal_file_bytes") >= f64::from(60 << 20)
     });
     limit_files(&broker, 3);
     produce_to(&mut wire, 100, 5000);
@@ -71,7 +71,7 @@ fn a_round_has_few_files_open_and_waits_if_it_gets_none() {
     eventually("all is flushed", || {
         metric(&broker, "chronik_flush_bytes_total") >= 1200.0 * 4096.0
     });
-    assert!(!broker.log().contains("too many files are open"));
+    assert_eq!(broker.log().matches("too many files are open").count(), 1);
     let sizes = fetch_from(&mut wire, 1200, 1 << 20, 50 << 20);
     assert!(sizes[..100].iter().all(|it| *it > 10_000) && sizes.iter().all(|it| *it > 5000));
 }

@@ -404,8 +404,9 @@ fn committed_entries_may_be_lost_behind_a_checkpoint() {
 #[test]
 fn metadata_in_doubt_is_kept() {
     let ground = offline::Ground::new();
-    // Recycling ends with frames that have no records, and whose loss would be none.
-    ground.world.run_for(Duration::from_secs(10));
+    // Files that are used again still have their old frames.
+    let disk = ground.world.disk(ground.node);
+    let before = Vec::from_iter(disk.files().into_iter().map(|it| (disk.read_file(&it), it)));
     let given = Rc::new(Cell::new(-1));
     let first = given.clone();
     ground.client(move |shard, mut client| {
@@ -417,13 +418,13 @@ fn metadata_in_doubt_is_kept() {
     });
     // The file `reached` names the last frames by then.
     ground.world.run_for(Duration::from_secs(2));
-    let disk = ground.world.disk(ground.node);
     ground.world.crash(ground.node, CrashKind::Kill);
     let logs = disk.files().into_iter().map(|path| path.to_string_lossy().into_owned());
     let logs = logs.filter(|path| path.contains("/wal/1/0/") && path.ends_with(".wal"));
     let written = |path: &String| {
         let bytes = disk.read_file(path).unwrap_or_default();
-        let last = bytes.iter().rposition(|byte| *byte != 0).unwrap_or_default() / 4096 * 4096;
+        let old = before.iter().find(|it| it.1.as_os_str() == &**path)?.0.as_ref()?;
+        let last = bytes.iter().zip(&old[..]).rposition(|(new, old)| new != old)? / 4096 * 4096;
         (last > 0).then(|| (path.clone(), last as u64))
     };
     let (path, last) = logs.filter_map(|path| written(&path)).max().expect("a log with frames");
