@@ -44,8 +44,9 @@ pub(super) async fn write_partition(
     {
         let _turn = partition.files_turn.acquire(1).await;
         remove_strays(partition).await?;
-        if partition.has_older.replace(false) {
+        if partition.has_older.get() {
             partition.context.files.remove_older(&partition.identity).await?;
+            partition.has_older.set(false);
         }
         let first_left = partition.first_left().await;
         partition.state.borrow_mut().retire(first_left);
@@ -91,10 +92,22 @@ fn plan_step(partition: &PartitionInner, progress: &mut Progress) -> Vec<Segment
 /// Removes segments that remain after a crash or a truncation and that no checkpoint names: the WAL
 /// has all of their data. The caller must hold the lock for files.
 pub(super) async fn remove_strays(partition: &Rc<PartitionInner>) -> io::Result<()> {
-    let files = &partition.context.files;
     let strays = partition.strays.replace(Strays::These(Vec::new()));
+    let removed = remove(partition, &strays).await;
+    if removed.is_err() {
+        // The next round tries again. A stray that stayed could later be taken for a closed segment.
+        partition.strays.replace_with(|since| match (strays, since) {
+            (Strays::These(old), Strays::These(new)) => Strays::These([&old[..], new].concat()),
+            _ => Strays::All,
+        });
+    }
+    removed
+}
+
+async fn remove(partition: &PartitionInner, strays: &Strays) -> io::Result<()> {
+    let files = &partition.context.files;
     let bases = match strays {
-        Strays::These(bases) => bases,
+        Strays::These(bases) => bases.clone(),
         Strays::All => {
             let listed = files.list(&partition.identity).await?;
             for number in listed.iter().filter_map(|entry| parse_state_name(&entry.name)) {
