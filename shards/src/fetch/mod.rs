@@ -40,6 +40,13 @@ pub struct Item {
     pub may_be_outdated: bool,
 }
 
+impl Item {
+    /// The partition's own limit.
+    pub(crate) fn asked_bytes(&self) -> usize {
+        usize::try_from(self.ask.max_bytes).unwrap_or(0)
+    }
+}
+
 /// The result of reading one partition.
 #[derive(Clone, Debug)]
 pub struct FetchedPartition {
@@ -148,7 +155,7 @@ async fn read_partition(
         Ok(checked) => checked,
         Err(found) => return found,
     };
-    let max_bytes = left.min(usize::try_from(item.ask.max_bytes).unwrap_or(0));
+    let max_bytes = left.min(item.asked_bytes());
     if found.diverging.is_some() || item.ask.fetch_offset >= up_to {
         return found;
     }

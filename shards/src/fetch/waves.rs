@@ -19,7 +19,7 @@ impl Waves {
         items: impl Iterator<Item = &'a Item> + Clone,
         max_bytes: usize,
     ) -> Option<Waves> {
-        if items.clone().map(asked_bytes).sum::<usize>() <= max_bytes {
+        if items.clone().map(Item::asked_bytes).sum::<usize>() <= max_bytes {
             return None;
         }
         let mut rest: Vec<Item> = items.copied().collect();
@@ -55,15 +55,11 @@ impl Waves {
     }
 }
 
-fn asked_bytes(item: &Item) -> usize {
-    usize::try_from(item.ask.max_bytes).unwrap_or(0)
-}
-
 /// How many of the first items may give so many bytes; at least one.
 fn covering(items: &[Item], bytes: usize) -> usize {
     let mut sum = 0;
-    let covers = |item| {
-        sum += asked_bytes(item);
+    let covers = |item: &Item| {
+        sum += item.asked_bytes();
         sum >= bytes
     };
     items.iter().position(covers).map_or(items.len(), |last| last + 1)

@@ -102,7 +102,7 @@ pub async fn handle(broker: Broker, request: Request, body: FetchRequest) -> Ans
     if let Some(caller) = caller.and_then(Caller::with_newer_image) {
         slots.deny(&plan, |topic| !caller.may_fetch(topic, stranger));
     }
-    let found = slots.fit(&plan, limits.max_bytes);
+    let found = slots.fit(limits.max_bytes);
     answer(&broker, &request, &plan, found, read_committed)
 }
 
@@ -441,6 +441,13 @@ impl Slots {
                 self.found[slot] = Some(found);
             }
         }
+        // Each shard may have read a first batch beyond its partition's limit. Only that of the answer may stay.
+        let first = self.found.iter().flatten().find(|it| !it.records.is_empty()).map(|it| it.slot);
+        for item in self.items.values().flatten().filter(|item| Some(item.slot) != first) {
+            if let Some(found) = &mut self.found[item.slot] {
+                fetch::fit(&mut found.records, item.asked_bytes(), false);
+            }
+        }
     }
 
     /// Resolves when one of the partitions has more data than was read.
@@ -473,9 +480,8 @@ impl Slots {
         item
     }
 
-    /// Applies the size limits to the partitions of all shards, in request order. Each read may have returned a
-    /// first batch beyond them, and only the first of the answer may stay.
-    fn fit(self, plan: &Plan, max_bytes: usize) -> Vec<FetchedPartition> {
+    /// Applies the size limit of the answer to the partitions of all shards, in request order.
+    fn fit(self, max_bytes: usize) -> Vec<FetchedPartition> {
         let mut left = max_bytes;
         let mut empty = true;
         let mut all = Vec::with_capacity(self.found.len());
@@ -483,8 +489,7 @@ impl Slots {
             let mut found = found.unwrap_or_else(|| {
                 FetchedPartition::failed(slot, ErrorCode::UnknownTopicOrPartition)
             });
-            let asked = usize::try_from(plan.partitions[slot].2.max_bytes).unwrap_or(0);
-            fetch::fit(&mut found.records, left.min(asked), empty);
+            fetch::fit(&mut found.records, left, empty);
             left = left.saturating_sub(found.bytes());
             empty &= found.records.is_empty();
             all.push(found);
