@@ -262,7 +262,8 @@ fn run(ground: &Ground, path: &str, damage: &Damage, seed: u64) -> Result<String
         Err(_) => return Ok("no repair".to_owned()),
     };
     let lines = said::Lines::default();
-    let served = said::heard(&lines, || serve(&repaired, ground.known(), seed));
+    // With the same seed, the broker would draw the names of the spare files that the repair has made.
+    let served = said::heard(&lines, || serve(&repaired, ground.known(), !seed));
     let served = served.map_err(|refusal| format!("no start: {refusal}"))?;
     let is_old = |line: &&String| line.contains("the write-ahead log of shard");
     if let Some(line) = lines.take().iter().find(is_old) {

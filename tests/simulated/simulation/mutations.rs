@@ -30,7 +30,9 @@ fn mutation_empty_ready_reported_early() {
 
 #[test]
 fn mutation_recover_without_sync() {
-    is_revealed(Mutation::RecoverWithoutSync, Faults::Acknowledgements, 60, &["LOST"]);
+    // A partition whose first records are lost answers every read with error 56.
+    let signs = ["LOST", "(0, 56)"];
+    is_revealed(Mutation::RecoverWithoutSync, Faults::Acknowledgements, 60, &signs);
 }
 
 #[test]
