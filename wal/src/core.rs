@@ -20,7 +20,7 @@ use crate::index::{LiveIndex, Replica};
 use crate::options::WalOptions;
 use crate::record::{Damage, Parts, RecordClass};
 use crate::recover::fence_parts;
-use crate::types::{FileSequence, FrameNumber, Identity, Location, Owner};
+use crate::types::{FileSequence, FrameNumber, HeldBack, Identity, Location, Owner};
 
 /// If no frame follows a durable one within this time, an empty frame confirms it.
 pub(crate) const CONFIRM_AFTER: Duration = Duration::from_millis(10);
@@ -138,7 +138,7 @@ pub(crate) struct State {
     /// Data was refused for want of room, and no room has been made since.
     pub refusing: bool,
     /// See [`crate::Wal::hold_back`].
-    pub holds_back: bool,
+    pub held_back: HeldBack,
     /// Files up to this one are recycled even if they are full of live records, because the layers
     /// above cannot replace those.
     pub compact_up_to: FileSequence,

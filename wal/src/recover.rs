@@ -386,7 +386,7 @@ fn build(
         poisoned: None,
         stop: Stop::Running,
         refusing: false,
-        holds_back: false,
+        held_back: Default::default(),
         compact_up_to: FileSequence(0),
         allowance_bytes: 0,
         disk_full: false,

@@ -122,3 +122,13 @@ pub struct Identity {
     /// The layout generation ([`crate::layout`]), which changes with the number of shards.
     pub generation: u32,
 }
+
+/// Whose data the log does not admit, because the layers above are short of memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum HeldBack {
+    #[default]
+    Nobody,
+    Clients,
+    /// The leaders on other nodes too.
+    Everybody,
+}

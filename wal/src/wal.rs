@@ -21,7 +21,7 @@ use crate::record::{
 use crate::recover::{self, Recovered};
 use crate::recycle;
 use crate::types::{
-    FrameNumber, HardState, Identity, Index, Location, Owner, ReplicaId, Term, LOG_ITSELF,
+    FrameNumber, HardState, HeldBack, Identity, Index, Location, Owner, ReplicaId, Term, LOG_ITSELF,
 };
 
 /// How urgently the layers above should write checkpoints, so that old files can be recycled.
@@ -333,18 +333,21 @@ impl Wal {
     /// advance, since an entry that Raft has accepted cannot be withdrawn. If there is no room, the
     /// log begins to free space.
     pub fn has_data_room(&self, bytes: u64) -> bool {
+        self.has_room_to_follow(bytes) && self.core.state().held_back == HeldBack::Nobody
+    }
+
+    /// The same for the entries of a leader on another node.
+    pub fn has_room_to_follow(&self, bytes: u64) -> bool {
         let room = self.core.state().data_room_bytes(&self.core.options);
         if bytes > room {
             self.core.refuse();
         }
-        bytes <= room && !self.core.state().holds_back
+        bytes <= room && self.core.state().held_back < HeldBack::Everybody
     }
 
-    /// While this is set, [`Self::has_data_room`] admits nothing, because the layers above are short
-    /// of memory. What it has admitted is still taken.
-    pub fn hold_back(&self, holds_back: bool) {
-        let held = std::mem::replace(&mut self.core.state_mut().holds_back, holds_back);
-        if held && !holds_back {
+    /// What was admitted before is still taken.
+    pub fn hold_back(&self, who: HeldBack) {
+        if std::mem::replace(&mut self.core.state_mut().held_back, who) > who {
             self.core.room_bell.notify_all();
         }
     }

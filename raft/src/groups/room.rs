@@ -69,7 +69,7 @@ impl Inner {
         // A message may be longer than the whole log: it is accepted while there is some room.
         let bytes = self.proposed_bytes.get() + (bytes as u64).min(self.turn_max_bytes);
         let waiting = self.driver.borrow().waiting_bytes();
-        let has_room = self.wal.has_data_room(waiting + bytes);
+        let has_room = self.wal.has_room_to_follow(waiting + bytes);
         if has_room {
             self.proposed_bytes.set(bytes);
         }

@@ -2,13 +2,15 @@
 //!
 //! Until a batch is in its segment, the partition, its Raft group and the write-ahead log each keep
 //! a record of it. For short batches these take far more than the batch. So their number starts a
-//! round too, and at the limit the shard takes no more records. Only partitions that fill a block
+//! round too, and at the limit the shard takes no more records from clients. Leaders are held back only at twice
+//! that, because they need far longer to go on. Only partitions that fill a block
 //! count, because no round could free the others. One per shard.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use rt::Notify;
+use wal::HeldBack;
 
 use crate::context::LogContext;
 
@@ -19,7 +21,7 @@ const LIMIT_MIN: u64 = 8192;
 pub(crate) struct Crowding {
     entries: Cell<u64>,
     limit: u64,
-    /// Notified when `entries` passes the limit, in either direction.
+    /// Notified when `entries` passes one of the two limits, in either direction.
     changed: Notify,
 }
 
@@ -38,8 +40,12 @@ impl Crowding {
         self.entries.get() >= self.limit / 2
     }
 
-    fn is_full(&self) -> bool {
-        self.entries.get() >= self.limit
+    fn held_back(&self) -> HeldBack {
+        match self.entries.get() / self.limit {
+            0 => HeldBack::Nobody,
+            1 => HeldBack::Clients,
+            _ => HeldBack::Everybody,
+        }
     }
 }
 
@@ -55,9 +61,9 @@ impl Crowd {
     }
 
     pub fn set(&self, entries: u64) {
-        let (all, was_full) = (&self.all, self.all.is_full());
+        let (all, before) = (&self.all, self.all.held_back());
         all.entries.set(all.entries.get() - self.entries.replace(entries) + entries);
-        if all.is_full() != was_full {
+        if all.held_back() != before {
             all.changed.notify_one();
         }
     }
@@ -70,12 +76,12 @@ impl Drop for Crowd {
 }
 
 impl LogContext {
-    /// Whether so many batches wait for a round that the shard must take no more for now.
-    pub fn is_crowded(&self) -> bool {
-        self.crowding.is_full()
+    /// Whose records the shard must not take now, because too many batches wait for a round.
+    pub fn held_back(&self) -> HeldBack {
+        self.crowding.held_back()
     }
 
-    /// Resolves when [`Self::is_crowded`] may have changed. There must be only one listener.
+    /// Resolves when [`Self::held_back`] may have changed. There must be only one listener.
     pub async fn crowding_changes(&self) {
         self.crowding.changed.notified().await;
     }

@@ -326,7 +326,7 @@ impl Flusher {
         match (lacked.space, lacks.space) {
             (false, true) => tracing::warn!(
                 "the disk has no space for segments; the data stays in the write-ahead log, which accepts \
-                 records as long as it has room"
+                 records as long as it has room and cache_memory_bytes allows"
             ),
             (true, false) => tracing::info!("the disk has space for segments again"),
             _ => {}

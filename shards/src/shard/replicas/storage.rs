@@ -173,7 +173,7 @@ async fn watch(shard: Shard, wal: Wal, flusher: Flusher) {
 async fn hold_back(context: Rc<LogContext>, wal: Wal) {
     loop {
         context.crowding_changes().await;
-        wal.hold_back(context.is_crowded());
+        wal.hold_back(context.held_back());
     }
 }
 
