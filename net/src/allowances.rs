@@ -1,8 +1,8 @@
 //! Limits what clients can make a node keep. All shards count in the same [`Allowance`].
 //!
-//! Whoever keeps something has a [`Share`], and asks before it grows because of a client. What is replayed from a log
-//! or comes from a leader is counted without asking, so a node always starts and follows. Two shards may be allowed the
-//! same last bytes, so a limit can be exceeded by one request for each shard.
+//! Each owner of such state counts it in a [`Share`], and asks the allowance before a client's request adds to it. State
+//! from a replay or from a leader is counted but never refused, so a node always starts and follows. Two shards may be
+//! granted the same remaining bytes, so a limit can be exceeded by one request for each shard.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::Arc;

@@ -64,7 +64,7 @@ impl Tally {
 
 fn add<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, step: isize) {
     let count = counts.entry(key).or_default();
-    *count = count.checked_add_signed(step).expect("only what was counted is removed");
+    *count = count.checked_add_signed(step).expect("a count never falls below zero");
     if *count == 0 {
         counts.remove(&key);
     }

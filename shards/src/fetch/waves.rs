@@ -33,7 +33,7 @@ impl Waves {
         self.rest.first().map_or(usize::MAX, |item| item.slot)
     }
 
-    /// With so many bytes the answer counts as full, since the rest is not worth another wave.
+    /// The size at which the answer counts as full. The remaining room is not worth another wave.
     pub fn full_bytes(&self) -> usize {
         self.max_bytes - self.max_bytes / 16
     }
@@ -55,7 +55,7 @@ impl Waves {
     }
 }
 
-/// How many of the first items may give so many bytes; at least one.
+/// The number of leading items whose limits add up to `bytes`. It is at least one, unless there are no items.
 fn covering(items: &[Item], bytes: usize) -> usize {
     let mut sum = 0;
     let covers = |item: &Item| {

@@ -15,7 +15,7 @@ use crate::shard::{Broker, META_SHARD};
 pub(super) const PARTITIONS_AT_ONCE: usize = 64;
 /// The series of a partition without an open transaction.
 const SERIES_EACH: u64 = 12;
-/// For so many partitions of a shard, troubles are shown beyond the limit.
+/// The most partitions of a shard whose damage or old transaction is shown beyond the limit.
 const TROUBLED_MAX: usize = 100;
 /// Beyond the limit, a transaction is shown when it is this old.
 const OLD_TRANSACTION_SECONDS: u64 = 60;

@@ -5,11 +5,10 @@
 //! time too. If the nodes share a disk, rounds at full speed delayed frames by 50 to 110 ms. The
 //! amount that is written causes the delay, not the number of syncs.
 //!
-//! Nobody waits for most rounds. Such a round writes short pieces, one after the other, as evenly as
-//! records arrive: each committed byte earns a little more than one byte of writing. If few arrive, it
-//! ends within three quarters of the time in which its data has gathered. It goes on at full speed
-//! while it is behind, when the log is short of space, when the broker stops, and when a partition is
-//! to be removed. One per shard.
+//! Most rounds are paced: they write one piece after the other, a little faster than records arrive.
+//! Under a light load, a round takes at most three quarters of the time that its data took to arrive.
+//! A round runs at full speed while it is behind, when the log is short of space, when the broker
+//! stops, and when a partition is to be removed. One per shard.
 
 use std::cell::Cell;
 use std::io;
@@ -19,13 +18,14 @@ use rt::{Buf, File, Instant};
 
 use crate::context::{DirtyList, LogContext};
 
-/// A write of a round that takes its time has what the round must write in so many seconds, and at least so many
-/// bytes. With short writes alone, a busy shard lost a quarter of its throughput.
+/// One paced write carries this many seconds of the round's planned rate. Writes of a fixed small size cost a busy
+/// shard a quarter of its throughput.
 const PIECE_SECONDS: f64 = 0.02;
+/// The lower limit of that size.
 const PIECE_MIN_BYTES: u64 = 128 << 10;
-/// A round begins early with so many bytes, if its partitions have so many each. Then the disk is written to all
-/// the time, and no sync is spent on little data.
+/// A round may start early at this many dirty bytes, so that a busy shard writes continuously.
 const EARLY_BYTES: u64 = 8 << 20;
+/// An early round also needs this average for each dirty partition, because each partition costs a sync.
 const EARLY_PARTITION_BYTES: u64 = 256 << 10;
 /// The longest pause after such a write: a round notices after this time that it must hurry.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -73,7 +73,7 @@ impl RoundPace {
 }
 
 impl LogContext {
-    /// Whether so much waits that a round is due.
+    /// Whether the dirty bytes or the number of waiting batches make a round due.
     pub(crate) fn has_enough_for_round(&self, dirty: &DirtyList) -> bool {
         let early = EARLY_BYTES.max(dirty.partitions.len() as u64 * EARLY_PARTITION_BYTES);
         dirty.bytes >= self.options.dirty_bytes.min(early) || self.crowding.needs_round()

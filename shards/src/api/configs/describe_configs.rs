@@ -24,7 +24,7 @@ use crate::config::{broker, client_metrics, group, BrokerView, Type};
 
 /// The most configurations in an answer: all those of 28,000 topics.
 const ENTRIES_MAX: usize = 1 << 20;
-/// So many bytes of values count as one more configuration.
+/// Long values count as one further configuration for each multiple of this size.
 const ENTRY_BYTES: usize = 64;
 /// The most resources besides topics. Any name of a group has an answer, so no state limits their number.
 const OTHERS_MAX: usize = 10_000;

@@ -225,8 +225,8 @@ impl Limits {
         }
     }
 
-    /// Reserves memory for records. Requests must not wait for ever for what they hold themselves: the longest
-    /// take as much again without waiting, and others give up.
+    /// Reserves memory for records. A long request holds memory itself, so an unlimited wait could deadlock. If memory
+    /// is short, the longest requests take up to their own size without waiting. Other long ones wait with a timeout.
     async fn reserve(&self, broker: &Broker) -> Option<Charge> {
         let memory = &broker.network().memory;
         match self.own_bytes {

@@ -100,7 +100,7 @@ pub async fn delete<A: Admin>(
         comparisons += left.len();
         if comparisons > COMPARISONS_MAX {
             return Err(invalid(
-                "There are too many ACLs for so many filters; send fewer at a time.",
+                "The request has too many filters for the number of ACLs; send fewer filters at a time.",
             ));
         }
         Ok(left.extract_if(.., |acl| matches(filter, acl)).map(Change::RemoveAcl).collect())

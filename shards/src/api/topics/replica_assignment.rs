@@ -14,7 +14,7 @@ use wal::shard_of;
 use crate::api::errors::Refusal;
 use crate::shard::membership::spread::Spread;
 
-/// The leaders of shards are counted among so many of the newest partitions. Older ones were spread in their time.
+/// The placer counts leaders by shard for this number of the newest partitions. The limit bounds the cost of a request.
 const RECENT_GROUPS: u64 = 4096;
 
 /// Assigns the new partitions of one request.
