@@ -164,6 +164,10 @@ mod tests {
             let (environment, named) = (environment.collect(), Some(file.clone()));
             let sources = Sources { environment, file: named, ..Sources::default() };
             let mut resolved = resolve(&sources).unwrap();
+            if *resolved.origin(KEY) == Origin::Default {
+                // The real ./data has records once a broker has run in this checkout.
+                resolved.config.data_dir = self.path("data");
+            }
             match choose_with(&mut resolved, &sources.environment, (&file, &self.path("old"))) {
                 Ok(warning) => (resolved.config.data_dir, warning.unwrap_or_default()),
                 Err(failure) => (PathBuf::new(), failure.to_string()),
