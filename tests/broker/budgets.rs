@@ -53,7 +53,7 @@ fn metric(broker: &Broker, name: &str) -> f64 {
 fn a_round_has_few_files_open_and_waits_if_it_gets_none() {
     let (mut broker, mut wire) = start(&["--shards", "1"], 1200);
     eventually("the log has its files", || {
-        metric(&broker, "chronik_wal_file_bytes") >= f64::from(60 << 20)
+        metric(&broker, "chronik_wal_file_bytes") >= f64::from(64 << 20)
     });
     limit_files(&broker, 3);
     produce_to(&mut wire, 100, 5000);
