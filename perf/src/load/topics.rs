@@ -23,6 +23,9 @@ const METADATA_VERSION: i16 = 9;
 const LIST_OFFSETS_VERSION: i16 = 6;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 
+/// Brokers refuse a request that creates more topics and partitions than this together.
+const CREATED_MAX: usize = 10_000;
+
 /// The longest that all partitions of a new topic may take to have leaders.
 const LEADERS_LIMIT: Duration = Duration::from_secs(180);
 /// How soon a broker is asked again that is not ready.
@@ -60,20 +63,22 @@ pub fn create(
             .with_name(StrBytes::from_string(name.clone()))
             .with_value(Some(StrBytes::from_string(value.clone())))
     };
-    let topics = names.iter().map(|name| {
+    let topic = |name: &String| {
         CreatableTopic::default()
             .with_name(topic_name(name))
             .with_num_partitions(partitions as i32)
             .with_replication_factor(replicas)
             .with_configs(configs.iter().map(config).collect())
-    });
-    let request =
-        CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(60_000);
-    for topic in connection.call(&request, CREATE_TOPICS_VERSION)?.topics {
-        let code = code_of(topic.error_code);
-        if code != ErrorCode::None && code != ErrorCode::TopicAlreadyExists {
-            let what = format!("creating topic {}", topic.name.0);
-            return Err(PerfError::Refused { what, code });
+    };
+    for names in names.chunks((CREATED_MAX / (partitions + 1)).max(1)) {
+        let topics = names.iter().map(topic).collect();
+        let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(60_000);
+        for topic in connection.call(&request, CREATE_TOPICS_VERSION)?.topics {
+            let code = code_of(topic.error_code);
+            if code != ErrorCode::None && code != ErrorCode::TopicAlreadyExists {
+                let what = format!("creating topic {}", topic.name.0);
+                return Err(PerfError::Refused { what, code });
+            }
         }
     }
     let leaders = wait_for_leaders(&mut connection, names, partitions)?;

@@ -1,7 +1,7 @@
 //! The least that makes a record durable before it is acknowledged: one write of whole blocks with
 //! `O_DIRECT` and `O_DSYNC`, over blocks that were written before.
 //!
-//! One file per connection, made when its first Produce arrives, and written over from the
+//! One file per connection, made or reused when its first Produce arrives, and written over from the
 //! beginning when it is full: nothing is ever read back. What has arrived by the time of a write
 //! goes out together.
 

@@ -14,7 +14,7 @@ mod produce;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -61,15 +61,22 @@ impl Topics {
 /// Serves until the process ends.
 pub fn serve(listener: TcpListener, default_partitions: i32, when: &When) -> io::Result<()> {
     let topics = Arc::new(Topics { default_partitions, created: Mutex::default() });
-    let port = listener.local_addr()?.port();
+    let (port, logs) = (listener.local_addr()?.port(), Arc::new(Mutex::new(Vec::new())));
     for (number, stream) in listener.incoming().enumerate() {
         let (stream, topics, when) = (stream?, topics.clone(), when.clone());
+        let logs = Arc::clone(&logs);
         thread::spawn(move || {
             let served = stream.set_nodelay(true).and_then(|()| match when {
                 When::After(delay) => serve_connection(stream, &topics, port, delay),
                 When::Durable(folder) => {
                     let path = folder.join(format!("connection-{number}"));
-                    serve_durably(stream, &topics, port, &path)
+                    let mut log = None;
+                    let spare = || logs.lock().expect("no holder panics").pop();
+                    let open = || spare().map_or_else(|| Log::create(&path), Ok);
+                    let served = serve_durably(stream, &topics, port, &mut log, open);
+                    // Creating a file would delay the first answers of the next load.
+                    logs.lock().expect("no holder panics").extend(log);
+                    served
                 }
             });
             if let Err(error) = served {
@@ -97,15 +104,20 @@ fn serve_connection(
 }
 
 /// What has arrived is made durable together, then answered.
-fn serve_durably(mut stream: TcpStream, topics: &Topics, port: u16, path: &Path) -> io::Result<()> {
+fn serve_durably(
+    mut stream: TcpStream,
+    topics: &Topics,
+    port: u16,
+    log: &mut Option<Log>,
+    open: impl Fn() -> io::Result<Log>,
+) -> io::Result<()> {
     let mut frames = Frames::new(stream.try_clone()?);
-    let mut log = None;
     let mut out = BytesMut::new();
     while let Some(frame) = frames.read()? {
         if answer(frame, topics, port, &mut out)? == ApiKey::Produce {
-            let log = match &mut log {
+            let log = match &mut *log {
                 Some(log) => log,
-                none => none.insert(Log::create(path)?),
+                none => none.insert(open()?),
             };
             log.gather(frame);
         }

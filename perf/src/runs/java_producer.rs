@@ -48,6 +48,17 @@ impl JavaProducer {
 
     /// Waits for the end of the load.
     pub fn finish(&mut self) -> Result<ProducerResult, PerfError> {
+        self.result(kafka::producer_result)
+    }
+
+    /// Runs `kafka-consumer-perf-test` in this JVM, and returns its MB/s.
+    pub fn consume(&mut self, arguments: &[String]) -> Result<f64, PerfError> {
+        self.begin(&[&["consume".to_owned()], arguments].concat())?;
+        self.result(kafka::consumer_mb_per_s)
+    }
+
+    /// Waits for the end of a tool, and returns the last line that `parse` understands.
+    fn result<T>(&mut self, parse: fn(&str) -> Option<T>) -> Result<T, PerfError> {
         let mut printed = Vec::new();
         for line in (&mut self.output).lines() {
             match line.map_err(PerfError::io(TOOL))? {
@@ -56,7 +67,7 @@ impl JavaProducer {
             }
         }
         self.worked += self.began.elapsed();
-        printed.iter().rev().find_map(|line| kafka::producer_result(line)).ok_or_else(|| {
+        printed.iter().rev().find_map(|line| parse(line)).ok_or_else(|| {
             let printed = printed.join("\n");
             PerfError::Codec(format!("{TOOL} printed no result (it needs a JDK):\n{printed}"))
         })

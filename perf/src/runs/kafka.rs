@@ -99,6 +99,11 @@ pub(super) fn producer_result(line: &str) -> Option<ProducerResult> {
     })
 }
 
+/// The column `fetch.MB.sec` of `kafka-consumer-perf-test`, which leaves out the time for joining the group.
+pub(super) fn consumer_mb_per_s(line: &str) -> Option<f64> {
+    line.split(", ").nth(8)?.parse().ok()
+}
+
 /// What `kafka-e2e-latency` prints at its end, in whole milliseconds but for the average.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EndToEndResult {

@@ -103,6 +103,14 @@ impl Stage {
         producers.iter_mut().map(JavaProducer::finish).collect()
     }
 
+    /// Runs `kafka-consumer-perf-test` in the JVM of the first producer, and returns its MB/s.
+    pub fn consume(&mut self, tools: &Tools, arguments: &[String]) -> Result<f64, PerfError> {
+        if self.producers.is_empty() {
+            self.producers.push(JavaProducer::start(tools)?);
+        }
+        self.producers[0].consume(arguments)
+    }
+
     pub fn are_producers_warm(&self, processes: usize) -> bool {
         self.producers.iter().take(processes).all(|producer| producer.worked() >= self.warm_up)
     }

@@ -12,7 +12,7 @@ use crate::load::topics;
 use crate::runs::kafka;
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
-use crate::runs::subject::Brokers;
+use crate::runs::subject::{Brokers, Running};
 
 const PARTITIONS: usize = 6;
 const MB: f64 = (1u64 << 20) as f64;
@@ -76,6 +76,11 @@ pub fn small(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 pub fn defaults(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     measure(turn, &DEFAULTS)
+}
+
+pub fn defaults_on_eight_shards(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let broker = Running::settled(turn.subject, turn.tools, &["--shards", "8"])?;
+    measure_on(turn, &DEFAULTS, &broker)
 }
 
 pub fn defaults_with_neighbour(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {

@@ -12,7 +12,7 @@ use crate::error::PerfError;
 use crate::load::topics::{self, End};
 use crate::runs::lab::{number, Turn};
 use crate::runs::record::Figures;
-use crate::runs::subject::{Brokers, Running};
+use crate::runs::subject::{Brokers, Running, REST_AFTER_START};
 
 pub const FAN_OUT_FIGURES: &[Figure] = &[
     figure("1_gb_per_cpu_s", "1 reader, GB/CPU-s", 1),
@@ -31,6 +31,9 @@ pub const COLD_FIGURES: &[Figure] = &[
     figure("quiet_p99_us", "producer p99 us", 0),
     figure("beside_p99_us", "beside the reader", 0),
 ];
+
+pub const CONSUMER_FIGURES: &[Figure] =
+    &[figure("mb_s", "MB/s", 0), figure("cpu_s_per_gb", "broker CPU-s/GB", 2)];
 
 pub const BACKLOG_FIGURES: &[Figure] = &[
     figure("backlog_mb", "backlog MB", 0),
@@ -105,6 +108,23 @@ fn ratio(figures: &mut Figures, name: &str, gb: f64, cpu_s: f64) {
     if cpu_s > 0.05 {
         figures.insert(name.to_owned(), gb / cpu_s);
     }
+}
+
+/// Apache's consumer reads what has just been written. Kafka still has that in the page cache.
+pub fn consumer(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let (broker, records) = (turn.node()?, turn.scaled(2 << 20));
+    let fill = format!("--topic read --records {records} --linger-ms 5 --warm-up 0 --duration 600");
+    turn.loadgen(&broker.address(), &fill.split(' ').collect::<Vec<_>>())?;
+    broker.rest(REST_AFTER_START)?;
+    rustix::fs::sync();
+    let read = format!("--topic read --messages {records} --bootstrap-server {}", broker.address());
+    let read: Vec<String> = read.split(' ').map(str::to_owned).collect();
+    turn.note("kafka-consumer-perf-test", &read);
+    let before = broker.usage()?.cpu;
+    let mb_s = turn.stage.consume(turn.tools, &read)?;
+    let cpu_s = broker.usage()?.cpu.saturating_sub(before).as_secs_f64();
+    let cpu_s_per_gb = cpu_s / (records as f64 * 1_024.0 / GB);
+    Ok(Figures::from([("mb_s".to_owned(), mb_s), ("cpu_s_per_gb".to_owned(), cpu_s_per_gb)]))
 }
 
 pub fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {

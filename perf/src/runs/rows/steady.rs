@@ -3,6 +3,7 @@
 use super::{figure, Figure};
 use crate::error::PerfError;
 use crate::runs::lab::{number, Turn};
+use crate::runs::metrics;
 use crate::runs::record::Figures;
 use crate::runs::subject::{Brokers, Running, REST_AFTER_LOAD};
 
@@ -22,6 +23,15 @@ pub const PARTITION_FIGURES: &[Figure] = &[
     figure("5000_p99_us", "5,000: p99 us", 0),
     figure("1_per_s", "1: records/s", 0),
     figure("5000_per_s", "5,000: records/s", 0),
+];
+
+pub const SLOW_FIGURES: &[Figure] = &[
+    figure("few_p99_us", "6: p99 us", 0),
+    figure("first_p99_us", "50,000, new: p99 us", 0),
+    figure("last_p99_us", "later: p99 us", 0),
+    figure("last_per_s", "records/s", 0),
+    figure("first_dirty_mb", "unflushed MB, first", 0),
+    figure("last_dirty_mb", "last", 0),
 ];
 
 pub const SOAK_FIGURES: &[Figure] = &[
@@ -76,6 +86,31 @@ pub fn producers(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 
 pub fn partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     over(turn, "--partitions", &["1", "100", "1000", "5000"], "--producers 4")
+}
+
+/// One rate over 6 partitions, and then three times over 50,000. The first of these loads creates their files.
+pub fn slow_partitions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let broker = Running::settled(turn.subject, turn.tools, &[])?;
+    let many = format!("--topic many --topics {} --partitions 1000", turn.scaled(50));
+    let loads = [
+        ("few", "--topic few", 20.0),
+        ("first", &many, 60.0),
+        ("middle", &many, 60.0),
+        ("last", &many, 60.0),
+    ];
+    let mut figures = Figures::new();
+    for (part, topics, seconds) in loads {
+        let duration = turn.scaled_seconds(seconds);
+        let flags =
+            format!("{topics} --rate 10000 --keys 10000000 --linger-ms 5 --duration {duration}");
+        let report = turn.loadgen(&broker.address(), &flags.split(' ').collect::<Vec<_>>())?;
+        figures.insert(format!("{part}_per_s"), wanted(&report, "/produced/records_per_s")?);
+        let p99_us = number(&report, "/produced/latency/p99_us");
+        figures.extend(p99_us.map(|us| (format!("{part}_p99_us"), us)));
+        let dirty_bytes = metrics::sum(&broker.address(), "chronik_dirty_bytes")?;
+        figures.insert(format!("{part}_dirty_mb"), dirty_bytes / f64::from(1 << 20));
+    }
+    Ok(figures)
 }
 
 /// Three loads on the same topic; retention is reached in the first.
