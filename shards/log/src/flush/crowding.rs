@@ -16,6 +16,8 @@ use crate::context::LogContext;
 
 /// What the three layers keep of one entry, with the spare room of their queues.
 const ENTRY_BYTES: u64 = 640;
+/// These entries of each partition do not count. Otherwise many slow partitions would each be written for a block or two.
+const FREE_ENTRIES: u64 = 32;
 const LIMIT_MIN: u64 = 8192;
 
 pub(crate) struct Crowding {
@@ -61,6 +63,7 @@ impl Crowd {
     }
 
     pub fn set(&self, entries: u64) {
+        let entries = entries.saturating_sub(FREE_ENTRIES);
         let (all, before) = (&self.all, self.all.held_back());
         all.entries.set(all.entries.get() - self.entries.replace(entries) + entries);
         if all.held_back() != before {

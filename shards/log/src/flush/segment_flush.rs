@@ -35,6 +35,9 @@ use crate::types::{Local, PartitionIdentity};
 /// round faster, but delay the writes of the log: their p99 is 1 to 6 ms beside 4 files, and 8 to
 /// 73 ms beside 32. One `syncfs` for all files would also wait for the writes of other programs.
 const WIDTH: usize = 4;
+/// A round of more partitions than this writes little to each and mostly waits for syncs, so it uses the second width.
+const MANY_PARTITIONS: usize = 4096;
+const WIDTH_FOR_MANY: usize = 16;
 /// The most partitions in a group. Their files are open at once, and their state is updated before
 /// other tasks run, which takes some microseconds for each.
 const GROUP_MAX: usize = 64;
@@ -237,8 +240,9 @@ impl Flusher {
         let (mut report, mut full) = (RoundReport::default(), Vec::new());
         // The index files of a group are open beside the segments that the shard keeps open.
         let group = (context.options.open_files_max / 8).clamp(WIDTH, GROUP_MAX);
+        let width = if partitions.len() > MANY_PARTITIONS { WIDTH_FOR_MANY } else { WIDTH };
         for partitions in partitions.chunks(group) {
-            self.flush_group(partitions, &mut report, &mut full).await?;
+            self.flush_group(partitions, width, &mut report, &mut full).await?;
         }
         report.full = full.len();
         report.checkpoints += self.make_space(full).await?;
@@ -257,6 +261,7 @@ impl Flusher {
     async fn flush_group(
         &self,
         partitions: &[Rc<PartitionInner>],
+        width: usize,
         report: &mut RoundReport,
         full: &mut Vec<Rc<PartitionInner>>,
     ) -> Result<(), FlushError> {
@@ -264,7 +269,7 @@ impl Flusher {
         let partitions: Vec<_> =
             partitions.iter().filter(|it| !it.removed.get()).cloned().collect();
         self.make_folders(&partitions).await?;
-        let written = side_by_side(shard, partitions, |partition| async move {
+        let written = side_by_side(shard, width, partitions, |partition| async move {
             let outcome = write_partition(&partition).await;
             (partition, outcome)
         });
@@ -281,7 +286,7 @@ impl Flusher {
             }
         }
         let sink = Rc::clone(&self.sink);
-        let synced = side_by_side(shard, done, move |(partition, written)| {
+        let synced = side_by_side(shard, width, done, move |(partition, written)| {
             let sink = Rc::clone(&sink);
             async move {
                 let outcome = sync_partition(&partition, written.as_ref(), &*sink).await;
@@ -435,9 +440,10 @@ impl Flusher {
     }
 }
 
-/// Runs `work` for all `items` in at most `WIDTH` concurrent tasks. The results are in any order.
+/// Runs `work` for all `items` in at most `width` concurrent tasks. The results are in any order.
 async fn side_by_side<T, R, F>(
     shard: &Shard,
+    width: usize,
     items: Vec<T>,
     work: impl Fn(T) -> F + Clone + 'static,
 ) -> Vec<R>
@@ -446,7 +452,7 @@ where
     R: 'static,
     F: Future<Output = R> + 'static,
 {
-    let width = items.len().min(WIDTH);
+    let width = items.len().min(width);
     let queue = Rc::new(RefCell::new(VecDeque::from(items)));
     let lane = |_| {
         let (queue, work) = (Rc::clone(&queue), work.clone());
