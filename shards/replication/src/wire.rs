@@ -17,6 +17,9 @@ use crate::hello::{HelloError, Message, BODY_MAX_BYTES, PREAMBLE_BYTES};
 
 /// The buffer for one read.
 const READ_BYTES: usize = 64 << 10;
+/// A connection with long frames gets a buffer for several of them, so fewer frames cross its end and must be copied.
+const BUSY_FRAMES: usize = 8;
+const BUSY_READ_BYTES: usize = 256 << 10;
 
 pub(crate) struct Wire(Transport);
 
@@ -108,12 +111,12 @@ pub(crate) enum Ended {
 pub(crate) struct Reader {
     buffer: BytesMut,
     /// The length of the longest frame so far: memory is allocated in advance for one as long.
-    trusted_bytes: usize,
+    longest_bytes: usize,
 }
 
 impl Reader {
     pub(crate) fn new() -> Reader {
-        Reader { buffer: BytesMut::new(), trusted_bytes: READ_BYTES }
+        Reader { buffer: BytesMut::new(), longest_bytes: 0 }
     }
 
     /// Reads the next frame. `max_bytes` returns the limit for a body of this kind, or refuses the
@@ -136,7 +139,7 @@ impl Reader {
                     }
                     let whole = HEADER_BYTES + length;
                     if self.buffer.len() >= whole {
-                        self.trusted_bytes = self.trusted_bytes.max(whole);
+                        self.longest_bytes = self.longest_bytes.max(whole);
                         let mut frame = self.buffer.split_to(whole).freeze();
                         frame::verify(&frame)?;
                         return Ok((kind, frame.split_off(HEADER_BYTES)));
@@ -155,13 +158,14 @@ impl Reader {
         }
     }
 
-    /// Reserves memory for the rest of a frame, up to `trusted_bytes`.
+    /// Reserves memory for the rest of a frame, up to the length of the longest frame so far.
     fn grow(&mut self, whole: usize) {
         let have = self.buffer.len();
         let missing = whole.saturating_sub(have);
-        let room = missing.min(self.trusted_bytes.max(have)).max(1);
+        let room = missing.min(self.longest_bytes.max(READ_BYTES).max(have)).max(1);
         if self.buffer.capacity() - have < room {
-            self.buffer.reserve(room.max(READ_BYTES));
+            let busy_bytes = self.longest_bytes.saturating_mul(BUSY_FRAMES);
+            self.buffer.reserve(room.max(busy_bytes.clamp(READ_BYTES, BUSY_READ_BYTES)));
         }
     }
 }
