@@ -18,8 +18,8 @@ use crate::tls::Detached;
 /// A connection moves after this many requests in a row. A producer without keys changes its
 /// partition sooner, unless its records are tiny, and a move costs no more than a few requests.
 const STREAK_REQUESTS: u32 = 256;
-/// Longer requests end a streak.
-const SHORT_BYTES: u32 = 32 << 10;
+/// Longer requests end a streak. This is a batch of the Java producer's default size for each of 16 partitions.
+const SHORT_BYTES: u32 = 256 << 10;
 
 /// Where the last Produce requests of a connection went.
 #[derive(Debug, Clone, Copy, Default)]
