@@ -316,6 +316,14 @@ impl File {
         &self.path
     }
 
+    /// The number of the file's disk; 0 if it is unknown. A simulated node has one disk.
+    pub(crate) fn device(&self) -> u64 {
+        match &self.inner {
+            FileInner::Uring(file) => file.status().map_or(0, |status| status.st_dev),
+            FileInner::Sim(_) => 0,
+        }
+    }
+
     /// Writes the whole buffer at `position` and returns it. The write is submitted at once and
     /// owned by the backend, so dropping the future does not cancel it.
     ///

@@ -9,7 +9,7 @@
 use std::io;
 use std::time::Duration;
 
-use rt::{Dir, File, FileOptions, Gate, Mutation, Shard};
+use rt::{Dir, DiskBudget, File, FileOptions, Gate, Mutation, Shard};
 
 use crate::format::FileHeader;
 use crate::options::Flush;
@@ -151,7 +151,7 @@ async fn fill(
     let options = FileOptions { read: false, ..FileOptions::READ_WRITE_DIRECT };
     let file = dir.create_file(name, options).await?;
     let mut zeros = shard.buffer(FILL_BYTES.min(bytes) as usize);
-    let mut position = 0;
+    let (budget, mut position) = (DiskBudget::of(shard), 0);
     while position < bytes {
         let (piece, pause) = match pace(bytes - position) {
             Pace::Fast => (FILL_BYTES, None),
@@ -162,7 +162,7 @@ async fn fill(
         };
         let began = shard.now();
         zeros.resize_zeroed(piece.min(bytes - position) as usize);
-        zeros = file.write_at(zeros, position).await?;
+        zeros = budget.write(&file, zeros, position, pause.is_none()).await?;
         position += zeros.len() as u64;
         if let Some(pause) = pause {
             let taken = shard.now().saturating_since(began);

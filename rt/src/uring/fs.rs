@@ -228,7 +228,8 @@ fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
     Ok(entries)
 }
 
-fn space(path: &Path) -> io::Result<Space> {
+/// The size and the free space of a folder's file system. This blocks.
+pub fn space(path: &Path) -> io::Result<Space> {
     let dir = fs::File::open(path)?;
     // SAFETY: all-zero is a valid value of this plain structure.
     let mut stat: libc::statvfs = unsafe { std::mem::zeroed() };
@@ -343,7 +344,7 @@ impl File {
         Ok(self.status()?.st_nlink > 0)
     }
 
-    fn status(&self) -> io::Result<libc::stat> {
+    pub(crate) fn status(&self) -> io::Result<libc::stat> {
         // SAFETY: all-zero is a valid value of this plain structure.
         let mut stat: libc::stat = unsafe { std::mem::zeroed() };
         // SAFETY: the descriptor is open and `stat` is valid for writes. The inode is in memory

@@ -24,7 +24,7 @@ use std::sync::{mpsc, Arc, Mutex};
 use std::thread::JoinHandle;
 
 pub use crate::linux::last_writes::wait_for_writes_below;
-pub use fs::create_dir;
+pub use fs::{create_dir, space};
 pub(crate) use host::Host;
 pub(crate) use queues::probe;
 

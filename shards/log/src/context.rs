@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
 
-use rt::{Buf, Dir, Instant, Mapped, Notify, Semaphore, Shard};
+use rt::{Buf, Dir, DiskBudget, Instant, Mapped, Notify, Semaphore, Shard};
 
 use super::files::Files;
 use super::partition::PartitionInner;
@@ -17,6 +17,7 @@ use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
 use crate::flush::crowding::Crowding;
 use crate::flush::round_pace::RoundPace;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
+use crate::read::ahead::ReadAhead;
 
 /// The memory of a cached batch without its bytes: its places in two queues, their spare room, and
 /// its header in the frame.
@@ -76,12 +77,14 @@ pub struct LogContext {
     pub(super) round_pace: RoundPace,
     /// Segment writes in flight.
     pub(super) writes: Semaphore,
+    pub(super) disk_budget: DiskBudget,
     /// Buffers that can be reused for the writes of rounds.
     round_buffers: RefCell<Vec<Buf>>,
     /// The bytes of staged batches that are being written.
     pub(super) staging: Semaphore,
     /// How segments are read.
     pub(super) read_throttle: ReadThrottle,
+    pub(super) read_ahead: ReadAhead,
     /// The passes of compaction and copies from other replicas that run now.
     pub(super) copies: Cell<u64>,
     cache: RefCell<CacheQueue>,
@@ -121,6 +124,7 @@ impl LogContext {
         let writes = Semaphore::new(options.writes_in_flight.max(1));
         let read_throttle = ReadThrottle::new(&shard);
         Rc::new(LogContext {
+            disk_budget: DiskBudget::of(&shard),
             shard,
             files,
             reader,
@@ -135,6 +139,7 @@ impl LogContext {
             round_buffers: RefCell::default(),
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             read_throttle,
+            read_ahead: ReadAhead::default(),
             copies: Cell::new(0),
             cache: RefCell::default(),
             fault: RefCell::default(),

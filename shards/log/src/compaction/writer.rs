@@ -181,7 +181,8 @@ impl SegmentWriter<'_> {
         };
         let next = context.shard.buffer(step_bytes(context) as usize);
         let full = std::mem::replace(&mut self.buffer, next);
-        self.written += file.write_at(full, self.written).await?.len() as u64;
+        self.written +=
+            context.disk_budget.write(&file, full, self.written, false).await?.len() as u64;
         Ok(self.file.insert(file).clone())
     }
 

@@ -101,7 +101,9 @@ impl LogContext {
             self.pause().is_some_and(|pause| !pause.is_zero() || length >= PIECE_MIN_BYTES);
         let permits = if is_alone { self.options.writes_in_flight.max(1) } else { 1 };
         let _turn = self.writes.acquire(permits).await;
-        self.keep_round_buffer(file.write_at(buf, position).await?);
+        self.keep_round_buffer(
+            self.disk_budget.write(file, buf, position, self.pause().is_none()).await?,
+        );
         written.set(written.get() + length);
         if let Some(pause) = self.pause().filter(|pause| !pause.is_zero()) {
             self.shard.sleep(pause).await;

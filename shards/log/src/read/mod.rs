@@ -5,6 +5,7 @@
 //! batch) and the epoch (it must match the history). Damaged data is never returned. Belongs to one
 //! shard.
 
+pub(crate) mod ahead;
 pub(crate) mod entries;
 pub(crate) mod index_rebuild;
 pub(crate) mod lookup;
