@@ -10,7 +10,7 @@ use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use rt::uring;
 
 use crate::failure::{Exit, Failure};
+use crate::further_folders;
 
 /// The name of the lock file in the data folder.
 const LOCK_FILE: &str = "lock";
@@ -41,6 +42,16 @@ impl DataFolder {
     /// Creates the folder if it is missing, and locks it. Call this before shards are started.
     pub fn claim(path: &Path) -> Result<DataFolder, Failure> {
         DataFolder::claim_within(path, LOCKED_LIMIT)
+    }
+
+    /// Claims the data folder and the further ones.
+    pub fn claim_all(first: &Path, more: &[PathBuf]) -> Result<Vec<DataFolder>, Failure> {
+        further_folders::check_places(first, more)?;
+        [first]
+            .into_iter()
+            .chain(more.iter().map(PathBuf::as_path))
+            .map(DataFolder::claim)
+            .collect()
     }
 
     fn claim_within(path: &Path, limit: Duration) -> Result<DataFolder, Failure> {

@@ -8,6 +8,7 @@ mod cli;
 mod config;
 mod failure;
 mod folder;
+mod further_folders;
 mod host;
 mod logging;
 mod secrets;

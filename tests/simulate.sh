@@ -5,6 +5,7 @@
 #   tests/simulate.sh --cluster=TEST [SEEDS] [FIRST]        another test of clusters, such as late:: or coordinators::
 #   tests/simulate.sh --parts [SEEDS, 30] [FIRST, 0]        log, segments and replicas by themselves, and damaged disks
 #   tests/simulate.sh --mutations                           the deliberate faults that take too long for `cargo test`
+#   tests/simulate.sh --large                               66 nodes, and 30 nodes with 100,000 partitions
 #   tests/simulate.sh --founding [STATES, 200000] [RUNS, 2000]   every order of events in the founding of a cluster, so many states in
 #                                                           each search, and random histories of 3, 5 and 7 nodes
 # `--seconds N` before SEEDS begins no seed after that time; SEEDS may be left out then, and FIRST is 1000.
@@ -25,6 +26,7 @@ parts      chronik-shards     --test replicas   -- .
 parts      chronik-log        --lib             -- ^tests::power::
 parts      chronik-simulated  --test simulated  -- ^disk::
 mutations  chronik-simulated  --test simulated  -- ^cluster::.*mutation_ ^simulation::.*mutation_ --ignored
+large      chronik-simulated  --test simulated  -- ^cluster::large:: --ignored
 founding   chronik-founding   --lib             -- ^tests::search:: ^tests::simulation::
 END
 }
@@ -43,7 +45,7 @@ case ${1:-} in
     mode=parts default=30
     export CHRONIK_DAMAGE=1 CHRONIK_POINTS=150 CHRONIK_REPAIRS=100
     ;;
---mutations | --founding) mode=${1#--} ;;
+--mutations | --founding | --large) mode=${1#--} ;;
 esac
 [ $mode = broker ] || shift
 export RUST_BACKTRACE=0 CHRONIK_THREADS="${CHRONIK_THREADS:-$(nproc)}"
@@ -55,7 +57,7 @@ fi
 if [ $mode = founding ]; then
     count CHRONIK_FOUNDING_STATES "${1:-200000}"
     count CHRONIK_FOUNDING_RUNS "${2:-2000}"
-elif [ $mode != mutations ]; then
+elif [ $mode != mutations ] && [ $mode != large ]; then
     count CHRONIK_SEEDS "${1:-$default}"
     export CHRONIK_SEED="${2:-$first}"
     [ "$CHRONIK_SEED" = 0 ] || count CHRONIK_SEED "$CHRONIK_SEED"

@@ -7,6 +7,7 @@
 use std::io;
 
 use rt::{Dir, Shard};
+use wal::folders::{Folders, MARK_FILE};
 use wal::layout::WAL_FOLDER;
 
 use crate::{formation, identity};
@@ -14,7 +15,8 @@ use crate::{formation, identity};
 const REMOVED: &str = "removed";
 const REJOINS: &str = "rejoins";
 /// What makes up a node. An operator may keep other files beside it.
-const DATA: [&str; 7] = [
+const DATA: [&str; 8] = [
+    wal::ages::AGE_FILE,
     identity::FILE,
     formation::FILE,
     "layout",
@@ -29,26 +31,40 @@ pub async fn note_removal(shard: &Shard, data: &Dir) -> io::Result<()> {
     data.replace(REMOVED, folder.as_bytes()).await
 }
 
-/// Sets the data aside if the node was removed.
-pub async fn set_aside(data: &Dir) -> io::Result<()> {
+/// Sets the data aside if the node was removed, also that in the further data folders.
+pub async fn set_aside(data: &Dir, more: &[Dir]) -> io::Result<()> {
     if !data.exists(REMOVED).await? {
         return Ok(());
     }
     let name = String::from_utf8_lossy(&data.read(REMOVED).await?).into_owned();
-    let aside = data.make_subdir(&name).await?;
-    for name in DATA {
-        if data.exists(name).await? {
-            data.rename_into(name, &aside, name).await?;
-        }
+    let (mut own, mut places) = (Vec::new(), Vec::new());
+    for further in more {
+        let is_own = Folders::belongs_to(further, data).await;
+        own.extend(is_own.map_err(|error| io::Error::other(error.to_string()))?.then_some(further));
     }
-    aside.sync().await?;
-    data.sync().await?;
+    // The mark and the layout tell whose a folder is, so they go last.
+    for data in own.into_iter().chain([data]) {
+        let aside = data.make_subdir(&name).await?;
+        for name in DATA {
+            if data.exists(name).await? {
+                data.rename_into(name, &aside, name).await?;
+            }
+        }
+        aside.sync().await?;
+        data.sync().await?;
+        if data.exists(MARK_FILE).await? {
+            data.rename_into(MARK_FILE, &aside, MARK_FILE).await?;
+            aside.sync().await?;
+            data.sync().await?;
+        }
+        places.push(aside.path().display().to_string());
+    }
     data.rename(REMOVED, REJOINS).await?;
     data.sync().await?;
     tracing::warn!(
         "this node was removed from its cluster, and joins it as a new one. Its old data is in {}; delete that \
          folder when you no longer need it",
-        aside.path().display()
+        places.join(" and ")
     );
     Ok(())
 }

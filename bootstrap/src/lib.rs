@@ -27,6 +27,7 @@ mod signs;
 use std::convert::Infallible;
 use std::future::Future;
 use std::io;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -39,11 +40,14 @@ use shards::connections::waiting::{Reason, WaitingRoom};
 use shards::connections::{listener, users};
 use shards::metadata::{
     Command, Endpoint, Member, NodeId, SubmitError, FEATURE_LEVEL, FORMAT_LEVEL, META_OWNER,
+    SCALING_LEVEL,
 };
 use shards::nodes::Membership;
 use shards::{lifecycle, Broker};
 use thiserror::Error;
 use uuid::Uuid;
+use wal::ages::Ages;
+use wal::folders::Folders;
 use wal::layout::{Layout, LayoutError};
 use wal::{shard_of, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
 
@@ -72,8 +76,13 @@ pub enum StartError {
     Identity(#[from] IdentityError),
     #[error("write-ahead log: {0}")]
     Wal(#[from] WalError),
-    #[error("write-ahead log: {0}")]
+    #[error("{what}{0}", what = if matches!(.0, LayoutError::Folder(_)) { "" } else { "write-ahead log: " })]
     Layout(#[from] LayoutError),
+    #[error(
+        "more_data_dirs needs format level {SCALING_LEVEL}, because earlier releases cannot read such a node: start \
+         without it, run `chronik-server cluster upgrade`, and set it again"
+    )]
+    FoldersNeedLevel,
     #[error(transparent)]
     Migration(#[from] MigrationError),
     #[error(transparent)]
@@ -126,6 +135,8 @@ pub struct Ready {
 struct Prepared {
     identity: Identity,
     layout: Layout,
+    /// The data folders, by their numbers in the layout.
+    folders: Vec<PathBuf>,
     flush: Flush,
     /// The cluster that this node is a member of, as it was founded.
     cluster: Option<Cluster>,
@@ -227,15 +238,24 @@ async fn prepare(
     data: &Dir,
     options: &Options,
 ) -> Result<(Prepared, String), StartError> {
-    if options.cluster.is_some() {
-        aside::set_aside(data).await?;
+    let mut more = Vec::new();
+    for path in &options.more_data_dirs {
+        more.push(shard.create_dir(path).await?);
     }
-    let layout = Layout::open(shard, data, shard.count()).await?;
+    if options.cluster.is_some() {
+        aside::set_aside(data, &more).await?;
+    }
+    let folders = Folders::find(shard, data, &options.more_data_dirs).await?;
+    let layout = Layout::open_in(shard, &folders, shard.count()).await?;
     let node_uuid = Uuid::from_bytes(layout.node);
     let node_id = options.settings.node().0;
     let identity = Identity::load_or_create(shard, data, node_id, node_uuid).await?;
     if identity.founded {
-        layout.require_logs(data).await?;
+        layout.require_logs_in(&folders).await?;
+    }
+    let adds_folders = folders.all().len() > usize::from(layout.folders);
+    if adds_folders && identity.founded && identity.format_level < SCALING_LEVEL {
+        return Err(StartError::FoldersNeedLevel);
     }
     let (flush, cost) = match options.wal_flush {
         FlushMode::Dsync => (Flush::Dsync, "as configured".to_owned()),
@@ -246,21 +266,28 @@ async fn prepare(
         }
     };
     let layout = migrate(shard, data, options, &identity, layout, flush).await?;
-    let layout = if layout.shards == shard.count() {
+    let layout = if layout.shards == shard.count() && !adds_folders {
         layout
     } else {
         let (was, is) = (layout.shards, shard.count());
-        tracing::info!("the number of shards changes from {was} to {is}; the logs are moved");
+        if was != is {
+            tracing::info!("the number of shards changes from {was} to {is}; the logs are moved");
+        }
+        if adds_folders {
+            tracing::info!("the logs are distributed over {} data folders", folders.all().len());
+        }
         let wal_options = options.wal_options(is, flush);
         let place = move |owner: Owner| shard_of(owner.group, is);
-        layout.change(shard, data, is, wal_options, place).await?
+        layout.change_in(shard, &folders, is, wal_options, place).await?
     };
     for id in 0..shard.count() {
         // Created here, one after the other, because the shards would create their parent folder at
         // the same time.
-        layout.wal_dir(data, ShardId(id)).await?;
+        layout.wal_dir_in(&folders, ShardId(id)).await?;
     }
-    Ok((Prepared { identity, layout, flush, cluster: None, told: Vec::new() }, cost))
+    Ages::of(folders.all().to_vec()).raise().await;
+    let folders = folders.all().iter().map(|data| data.path().to_owned()).collect();
+    Ok((Prepared { identity, layout, folders, flush, cluster: None, told: Vec::new() }, cost))
 }
 
 /// Brings the folder of an earlier release to today's formats.
@@ -294,7 +321,8 @@ async fn start_shard(
     membership: Option<Membership>,
 ) -> Result<Broker, StartError> {
     let layout = &prepared.layout;
-    let folder = layout.wal_dir(data, shard.id()).await?;
+    let with_log = shard.open_dir(&prepared.folders[layout.folder_of(shard.id())]).await?;
+    let folder = layout.wal_dir(&with_log, shard.id()).await?;
     let wal_options = options.wal_options(shard.count(), prepared.flush);
     let (wal, recovered) =
         Wal::open(shard, folder, wal_options, layout.identity(shard.id())).await?;

@@ -52,6 +52,8 @@ groups:
           sum by (job) (up{job=~"chronik.*"}) <= count by (job) (up{job=~"chronik.*"}) / 2
           or
           max by (job) (cluster_quorum_size) <= max by (job) (cluster_size) / 2
+          or
+          max by (job) (chronik_voters_reachable) <= max by (job) (chronik_voters) / 2
         for: 1m
         labels:
           severity: critical

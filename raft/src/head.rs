@@ -34,9 +34,14 @@ const FORMAT_WITH_MARKS: u8 = 3;
 const FIXED_BYTES: usize = 48;
 /// The maximum number of replicas of a group, so that its membership fits into every log.
 pub const REPLICAS_MAX: usize = 64;
-/// The longest head. A replica is in at most three lists, with at most 11 bytes in each.
-pub const HEAD_MAX_BYTES: usize =
-    FIXED_BYTES + 3 * 11 * REPLICAS_MAX + 2 + TERMS_MAX_BYTES + MARKS_MAX_BYTES;
+/// The maximum for `__meta`, group 0, which has a replica on every node. Its voters have the limit above.
+pub const META_REPLICAS_MAX: usize = 512;
+/// The longest head. A voter is in at most three lists and a learner in one, with at most 11 bytes in each.
+pub const HEAD_MAX_BYTES: usize = FIXED_BYTES
+    + 11 * (2 * REPLICAS_MAX + META_REPLICAS_MAX)
+    + 2
+    + TERMS_MAX_BYTES
+    + MARKS_MAX_BYTES;
 
 /// Raft's part of a checkpoint.
 #[derive(Debug, Clone, PartialEq)]
@@ -146,8 +151,8 @@ mod tests {
             voters: many.clone(),
             voters_outgoing: many.clone(),
             learners_next: many,
+            learners: vec![u64::MAX; META_REPLICAS_MAX - REPLICAS_MAX],
             auto_leave: true,
-            ..ConfState::default()
         };
         let mut terms = Terms::since(Index(1), Term(1));
         (2..=5_000).for_each(|at| terms.push(Index(at), Term(at)));

@@ -33,7 +33,10 @@ pub use entry::{
     body_of, entry_of, head_of, payload_of, Descriptor, EntryKind, Proposal, DESCRIPTOR_BYTES,
 };
 pub use groups::{payload_max_bytes, Groups, GroupsOptions, Outbound};
-pub use head::{decode_checkpoint, sole_voter, HeadError, RaftHead, HEAD_MAX_BYTES, REPLICAS_MAX};
+pub use head::{
+    decode_checkpoint, sole_voter, HeadError, RaftHead, HEAD_MAX_BYTES, META_REPLICAS_MAX,
+    REPLICAS_MAX,
+};
 pub use machine::{Committed, Installed, Leadership, Machine, Payload};
 pub use membership::changes_to_sole_voter;
 pub use raft_proto::eraftpb;

@@ -3,7 +3,7 @@
 //! Changes only the name in the lock file, which it locks while it reads, because the folder of a
 //! running broker changes. `--force-read` reads it without the lock.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
@@ -15,6 +15,7 @@ use shards::log::{
 use shards::metadata::Image;
 use shards::offline::metadata;
 use shards::META_SHARD;
+use wal::folders::Folders;
 use wal::inspect::InspectOptions;
 use wal::layout::{hyphens, Layout};
 use wal::repair::StoppedLog;
@@ -62,16 +63,17 @@ pub fn command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches);
-    let folder = options::of_folder(matches)?.data_dir;
+    let config = options::of_folder(matches)?;
+    let (folder, more) = (config.data_dir, config.more_data_dirs);
     let _claim = match matches.get_flag("force-read") {
         true => None,
-        false => Some(DataFolder::claim(&folder).map_err(|failure| {
+        false => Some(DataFolder::claim_all(&folder, &more).map_err(|failure| {
             failure.detail(
                 "use --force-read to read it without the lock; the output may be inconsistent",
             )
         })?),
     };
-    on_shard(move |shard| async move { job.show(&shard, &folder).await })
+    on_shard(move |shard| async move { job.show(&shard, &folder, &more).await })
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,13 +97,17 @@ impl Job {
         }
     }
 
-    async fn show(&self, shard: &Shard, folder: &Path) -> Result<(), Failure> {
+    async fn show(&self, shard: &Shard, folder: &Path, more: &[PathBuf]) -> Result<(), Failure> {
         let data =
             shard.open_dir(folder).await.map_err(|error| unreadable("data folder", error))?;
         let layout = Layout::load(&data).await.map_err(|error| unreadable("layout", error))?;
         if self.parts != ["node"] {
             super::old_folder::refuse(&data).await?;
         }
+        let folders = async || {
+            let found = Folders::find(shard, &data, more).await;
+            found.map_err(|error| Failure::new(Exit::DataFolder, error.to_string()))
+        };
         for part in PARTS {
             if !self.parts.is_empty() && !self.parts.iter().any(|wanted| wanted == part) {
                 continue;
@@ -110,8 +116,8 @@ impl Job {
             match part {
                 "node" => show_node(&data, layout.as_ref()).await?,
                 "metadata" => show_metadata(shard, &data, layout.as_ref()).await?,
-                "wal" => self.show_wal(shard, &data, layout.as_ref()).await?,
-                _ => self.show_segments(shard, &data, layout.as_ref()).await?,
+                "wal" => self.show_wal(shard, &folders().await?, layout.as_ref()).await?,
+                _ => self.show_segments(shard, &folders().await?, layout.as_ref()).await?,
             }
         }
         Ok(())
@@ -120,12 +126,13 @@ impl Job {
     async fn show_wal(
         &self,
         shard: &Shard,
-        data: &Dir,
+        all: &Folders,
         layout: Option<&Layout>,
     ) -> Result<(), Failure> {
         let Some(layout) = layout else { return nothing() };
         for number in 0..layout.shards {
             print(&format!("shard {number}\n"));
+            let data = &all.all()[layout.folder_of(ShardId(number))];
             let Some(dir) = log_folder(data, layout, number).await? else {
                 nothing()?;
                 continue;
@@ -142,16 +149,29 @@ impl Job {
     async fn show_segments(
         &self,
         shard: &Shard,
-        data: &Dir,
+        all: &Folders,
         layout: Option<&Layout>,
     ) -> Result<(), Failure> {
-        let failed = |error| unreadable("segments", error);
-        let Some(topics) = subfolder(data, shards::storage::FOLDER).await? else {
-            return nothing();
-        };
-        let checkpoints = Checkpoints::read(shard, data, layout).await?;
+        let checkpoints = Checkpoints::read(shard, all, layout).await?;
         let mut any = false;
-        for topic in folders(&topics).await? {
+        for data in all.all() {
+            let Some(topics) = subfolder(data, shards::storage::FOLDER).await? else { continue };
+            if all.all().len() > 1 {
+                print(&format!("data folder {}\n", data.path().display()));
+            }
+            any |= self.show_topics(&topics, &checkpoints).await?;
+        }
+        match any {
+            true => Ok(()),
+            false => nothing(),
+        }
+    }
+
+    /// Returns whether a replica in this folder has segments.
+    async fn show_topics(&self, topics: &Dir, checkpoints: &Checkpoints) -> Result<bool, Failure> {
+        let failed = |error| unreadable("segments", error);
+        let mut any = false;
+        for topic in folders(topics).await? {
             let dir = topics.open_subdir(&topic).await.map_err(failed)?;
             for number in folders(&dir).await? {
                 let dir = dir.open_subdir(&number).await.map_err(failed)?;
@@ -165,10 +185,7 @@ impl Job {
                 }
             }
         }
-        match any {
-            true => Ok(()),
-            false => nothing(),
-        }
+        Ok(any)
     }
 
     /// Returns whether the replica has segments.
@@ -206,12 +223,13 @@ impl Checkpoints {
     /// As far as they can be read: `inspect wal` shows what is wrong with them.
     async fn read(
         shard: &Shard,
-        data: &Dir,
+        all: &Folders,
         layout: Option<&Layout>,
     ) -> Result<Checkpoints, Failure> {
         let mut found = Vec::new();
         let Some(layout) = layout else { return Ok(Checkpoints(found)) };
         for number in 0..layout.shards {
+            let data = &all.all()[layout.folder_of(ShardId(number))];
             let Some(dir) = log_folder(data, layout, number).await? else { continue };
             let identity = layout.identity(ShardId(number));
             let Ok(log) = StoppedLog::read(shard, &dir, identity).await else { continue };

@@ -92,7 +92,16 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
     resolved.warnings.extend(warning);
     let root = sources.environment.get(cgroup::ROOT_VARIABLE).filter(|root| !root.is_empty());
     let limits = cgroup::Limits::read(root.map_or(Path::new("/"), Path::new));
-    sizing::fit(&mut resolved, limits, rt::uring::Options::default().shard_count());
+    // A data folder may not exist yet.
+    let space = |folder: &Path| {
+        let folder = std::path::absolute(folder).ok()?;
+        rt::uring::space(folder.ancestors().find(|it| it.exists())?).ok()
+    };
+    let disk = resolved.config.data_dirs().filter_map(space).reduce(|one, other| rt::Space {
+        total_bytes: one.total_bytes.min(other.total_bytes),
+        available_bytes: one.available_bytes.min(other.available_bytes),
+    });
+    sizing::fit(&mut resolved, limits, rt::uring::Options::default().shard_count(), disk);
     Ok(resolved)
 }
 
@@ -109,7 +118,7 @@ fn check(sources: &Sources) -> Result<Resolved, Failure> {
     })
 }
 
-/// Adds `--data-dir` and `--config`, for commands that work on the folder of a stopped broker.
+/// Adds `--data-dir`, `--more-data-dirs` and `--config`, for commands that work on the folder of a stopped broker.
 pub fn with_folder(command: Command) -> Command {
     command
         .arg(
@@ -117,6 +126,11 @@ pub fn with_folder(command: Command) -> Command {
                 .long("data-dir")
                 .value_name("FOLDER")
                 .help("The data folder [default: ./data] [env: CHRONIK_DATA_DIR]"),
+        )
+        .arg(
+            Arg::new("more-data-dirs").long("more-data-dirs").value_name("PATH,...").help(
+                "The further data folders, if the node has any [env: CHRONIK_MORE_DATA_DIRS]",
+            ),
         )
         .arg(
             Arg::new("config")
@@ -129,9 +143,10 @@ pub fn with_folder(command: Command) -> Command {
 
 /// The configuration for such a command. Fails if the data folder does not exist.
 pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
-    let flag = matches.get_one::<String>("data-dir").cloned();
+    let flag =
+        |name: &str| Some((name.replace('-', "_"), matches.get_one::<String>(name)?.clone()));
     let sources = Sources {
-        flags: flag.into_iter().map(|folder| ("data_dir".to_owned(), folder)).collect(),
+        flags: ["data-dir", "more-data-dirs"].into_iter().filter_map(flag).collect(),
         environment: environment(),
         file: matches.get_one::<PathBuf>("config").cloned(),
         host: host_name(),
@@ -141,10 +156,11 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
         eprintln!("warning: {warning}");
     }
     let config = resolved.config;
-    match config.data_dir.is_dir() {
-        true => Ok(config),
-        false => {
-            let message = format!("there is no data folder {}", config.data_dir.display());
+    let missing = config.data_dirs().find(|path| !path.is_dir()).map(Path::to_owned);
+    match missing {
+        None => Ok(config),
+        Some(path) => {
+            let message = format!("there is no data folder {}", path.display());
             let hint = "--data-dir names the folder of a broker";
             Err(Failure::new(Exit::DataFolder, message).hint(hint))
         }

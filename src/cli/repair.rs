@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::fmt;
 use std::future::Future;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bootstrap::Identity;
@@ -16,6 +16,7 @@ use rt::{Either, Shard};
 use shards::metadata::NodeId;
 use shards::nodes::replacement;
 use shards::repair::{DamagedPartition, Loss, MendedMetadata, Progress, Remedy, RepairError, Site};
+use wal::folders::Folders;
 use wal::WalOptions;
 
 use super::client::connect::on_shard;
@@ -49,15 +50,20 @@ pub fn command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let config = options::of_folder(matches)?;
-    let folder = config.data_dir;
-    let _claim = DataFolder::claim(&folder)?;
-    let job =
-        Job { folder, budget_bytes: config.wal_budget_bytes, yes: confirm::is_given(matches) };
+    let (folder, more) = (config.data_dir, config.more_data_dirs);
+    let _claims = DataFolder::claim_all(&folder, &more)?;
+    let job = Job {
+        folder,
+        more,
+        budget_bytes: config.wal_budget_bytes,
+        yes: confirm::is_given(matches),
+    };
     on_shard(move |shard| async move { job.run(&shard).await })
 }
 
 struct Job {
     folder: PathBuf,
+    more: Vec<PathBuf>,
     /// Of the write-ahead log.
     budget_bytes: u64,
     yes: bool,
@@ -72,8 +78,10 @@ impl Job {
         super::old_folder::refuse(&data).await?;
         let identity = Identity::load(&data).await.map_err(|error| unusable(&error))?;
         let node = identity.map(|identity| NodeId(identity.node_id));
+        let folders =
+            Folders::find(shard, &data, &self.more).await.map_err(|error| unusable(&error))?;
         let site = match node {
-            Some(node) => Site::open(shard, &data, node).await,
+            Some(node) => Site::open_in(shard, folders, node).await,
             None => Ok(None),
         };
         let (Some(node), Some(site)) = (node, site.map_err(failed)?) else {
@@ -98,7 +106,9 @@ impl Job {
             let options = WalOptions::for_shards(self.budget_bytes, site.shards());
             let repairing = site.repair(&damaged, options);
             let aside = watched(shard, &site, repairing).await.map_err(failed)?;
-            print(&done(repairable, aside.map(|aside| self.folder.join(aside)).as_deref()));
+            let folders = [&self.folder].into_iter().chain(&self.more);
+            let places = folders.filter_map(|folder| Some(folder.join(aside.as_ref()?)));
+            print(&done(repairable, &places.filter(|place| place.is_dir()).collect::<Vec<_>>()));
         }
         match hopeless {
             0 => Ok(()),
@@ -158,9 +168,9 @@ fn count(partitions: usize) -> String {
     }
 }
 
-fn done(repaired: Repairable, aside: Option<&Path>) -> String {
+fn done(repaired: Repairable, places: &[PathBuf]) -> String {
     let mut text = format!("\nrepaired {repaired}; start the broker\n");
-    if let Some(aside) = aside {
+    for aside in places {
         text += &format!(
             "the damaged files are in {}; delete them when you no longer need them\n",
             aside.display()

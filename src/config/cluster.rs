@@ -424,7 +424,8 @@ pub fn warnings(config: &Config) -> Vec<String> {
         ));
     }
     let nodes = peers.len();
-    if nodes % 2 == 0 {
+    // Of more nodes, only five vote.
+    if nodes % 2 == 0 && nodes <= 6 {
         let survived = (nodes - 1) / 2;
         found.push(format!(
             "[[peers]] lists {nodes} nodes, an even number: the cluster survives the failure of \

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use wal::layout::WAL_FOLDER;
 
-use super::{Origin, Resolved, Value};
+use super::{Config, Origin, Resolved, Value};
 use crate::failure::{Exit, Failure};
 
 /// Names the data folder for the case that no option does.
@@ -25,6 +25,13 @@ const UNIT: (&str, &str) = ("/etc/chronik/chronik.toml", "/var/lib/chronik");
 const KEY: &str = "data_dir";
 /// A node creates the first of these before it stores anything else.
 const SIGNS_OF_DATA: [&str; 3] = ["layout", "node", WAL_FOLDER];
+
+impl Config {
+    /// `data_dir`, then `more_data_dirs`.
+    pub fn data_dirs(&self) -> impl Iterator<Item = &Path> {
+        [&self.data_dir].into_iter().chain(&self.more_data_dirs).map(|path| path.as_path())
+    }
+}
 
 /// Sets `data_dir` to the folder that every command uses. Returns a warning if there are records in
 /// a place where the operator may not expect them.
@@ -109,7 +116,7 @@ fn in_both(default: &Path, named: &Path, origin: &Origin) -> Failure {
         )
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
+pub fn is_same(one: &Path, other: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     let identity = |path: &Path| path.metadata().map(|it| (it.dev(), it.ino())).ok();
     one == other || identity(one).is_some_and(|one| Some(one) == identity(other))

@@ -22,6 +22,8 @@ pub enum Written {
     Text(String),
     /// An array of tables: of each, its line and its keys.
     Tables(Vec<(usize, Vec<Setting>)>),
+    /// An array without elements.
+    Empty,
     /// A date, an array of scalars or another thing that no option takes.
     Other,
 }
@@ -72,6 +74,7 @@ fn written(source: &str, value: &DeValue<'_>) -> Written {
             .map_or(Written::Other, |number| Written::Text(number.to_string())),
         DeValue::Float(number) => Written::Text(number.as_str().to_string()),
         DeValue::Boolean(value) => Written::Text(value.to_string()),
+        DeValue::Array(elements) if elements.is_empty() => Written::Empty,
         DeValue::Array(elements) => {
             let table = |element: &toml::Spanned<DeValue<'_>>| match element.get_ref() {
                 DeValue::Table(table) => {
@@ -84,12 +87,12 @@ fn written(source: &str, value: &DeValue<'_>) -> Written {
                 _ => None,
             };
             let texts: Option<Vec<_>> = elements.iter().map(text).collect();
-            if let Some(texts) = texts.filter(|texts| !texts.is_empty()) {
+            if let Some(texts) = texts {
                 // As it is written everywhere else.
                 return Written::Text(texts.join(","));
             }
             let tables: Option<Vec<_>> = elements.iter().map(table).collect();
-            tables.filter(|tables| !tables.is_empty()).map_or(Written::Other, Written::Tables)
+            tables.map_or(Written::Other, Written::Tables)
         }
         _ => Written::Other,
     }
@@ -127,7 +130,7 @@ mod tests {
     #[test]
     fn what_no_option_takes_is_kept_so_that_it_can_be_named() {
         assert_eq!(flat("peers = [1, 2]\n"), [("peers".into(), Written::Other, 1)]);
-        assert_eq!(flat("peers = []\n"), [("peers".into(), Written::Other, 1)]);
+        assert_eq!(flat("peers = []\n"), [("peers".into(), Written::Empty, 1)]);
     }
 
     #[test]

@@ -148,12 +148,33 @@ const BROKER: &[Key] = &[
     ),
     key(
         Section::Node,
+        "more_data_dirs",
+        Kind::Folders,
+        Default::Unset("all data is in data_dir"),
+        "Further data folders, each on a disk of its own. Logs and new partitions are spread over all folders. \
+         They must exist. A folder can be added, and its path may change, but the node does not start without one that it has used.",
+        |config, value| {
+            config.more_data_dirs = value.text().split(',').map(|path| path.trim().into()).collect();
+        },
+    ),
+    key(
+        Section::Node,
         "shards",
         Kind::Integer { min: 1, max: 1_024 },
         Default::Unset("one per CPU that this process may use, at most its CPU quota rounded up"),
         "How many shards to run. Each shard is one thread with its own log and listener. The \
          number may change between starts.",
         |config, value| config.shards = Some(value.number()),
+    ),
+    key(
+        Section::Node,
+        "partitions_per_shard",
+        Kind::Integer { min: 1, max: 1_024 },
+        Default::Is("8"),
+        "Up to this many partitions of a new topic share a shard of their leader, because each shard of a \
+         request costs a write to the disk. With 1, they are spread over all shards: choose that if one \
+         core cannot carry so many partitions. The node that is asked to create the topic decides.",
+        |config, value| config.partitions_per_shard = value.number(),
     ),
     key(
         Section::Node,
@@ -450,7 +471,8 @@ const BROKER: &[Key] = &[
         Kind::Bytes { min: 64 * MIB, max: LONG },
         Default::Is("1073741824"),
         "The disk space of the write-ahead logs of all shards together. It is allocated in \
-         advance, so that the log never runs out of space.",
+         advance, so that the log never runs out of space. With more than two shards the default is 512 MiB \
+         for each, but at most a twentieth of the disk and a quarter of its free space.",
         |config, value| config.wal_budget_bytes = value.number(),
     ),
     key(
@@ -501,7 +523,8 @@ const BROKER: &[Key] = &[
         Kind::Bytes { min: 16 * MIB, max: LONG },
         Default::Is("134217728"),
         "Memory of all shards together for recent records: those not yet in segment files, and \
-         those cached for consumers. Under a memory limit the default is at most an eighth of it.",
+         those cached for consumers. With more than two shards the default is 64 MiB for each, but at most an \
+         eighth of the machine's memory. Under a memory limit it is at most an eighth of that limit.",
         |config, value| config.cache_memory_bytes = value.number(),
     ),
     key(

@@ -101,6 +101,8 @@ pub struct Config {
     /// Whether `node_id` means nothing until [`Config::choose_node_id`] is called.
     pub lacks_node_id: bool,
     pub data_dir: PathBuf,
+    pub more_data_dirs: Vec<PathBuf>,
+    pub partitions_per_shard: usize,
     /// `None`: one per CPU of the affinity mask.
     pub shards: Option<u16>,
     /// `None`: io_uring where it works, and epoll elsewhere.
@@ -317,6 +319,13 @@ impl Resolver {
                 (file::Written::Tables(tables), Kind::Peers) => {
                     self.choose_peers(key, &tables, path, origin);
                 }
+                (file::Written::Empty, Kind::Folders) => {}
+                // These would take any text.
+                (_, Kind::Folders | Kind::Path) => self.mistakes.push(Mistake::Illegal {
+                    origin: origin.to_string(),
+                    name: key.name.into(),
+                    message: format!("this list or date is not {}", key.kind.legal()),
+                }),
                 _ => self.choose(key, "a list or date", origin),
             }
         }
@@ -621,6 +630,8 @@ impl Config {
             is_pod: false,
             lacks_node_id: false,
             data_dir: PathBuf::new(),
+            more_data_dirs: Vec::new(),
+            partitions_per_shard: 0,
             shards: None,
             io_backend: None,
             acknowledge: Acknowledge::Durable,

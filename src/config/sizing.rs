@@ -1,7 +1,9 @@
-//! Fits the number of shards and the memory budgets to the limits of the control group.
+//! Fits the number of shards and the budgets to the machine and to the limits of the control group.
 //!
-//! Only defaults change, and only downwards. A value that the operator has set stays, with a warning
-//! if it does not fit. Reads nothing: the limits are arguments.
+//! Only defaults change. A value that the operator has set stays, with a warning if it does not fit.
+//! Reads nothing: the limits are arguments.
+
+use rt::Space;
 
 use super::{Origin, Resolved, Value};
 use crate::host::cgroup::{Limits, Quota};
@@ -25,6 +27,10 @@ const KEPT: [(&str, u64); 5] = [
 ];
 /// The lowest value that the options of requests and of the cache accept.
 const BUDGET_MIN_MIB: u64 = 16;
+
+/// What the defaults of the cache and of the write-ahead log give to each shard, if the machine can afford it.
+const CACHE_PER_SHARD_MIB: u64 = 64;
+const LOG_PER_SHARD_MIB: u64 = 512;
 
 /// What the start screen and `doctor` say about shards and memory.
 #[derive(Clone, Debug, Default)]
@@ -50,9 +56,16 @@ impl Sizing {
     }
 }
 
-/// `cpus` is the number of CPUs in the affinity mask.
-pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16) {
+/// `cpus` is the number of CPUs in the affinity mask, and `disk` the least space of all data folders.
+pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Space>) {
     let shards = shards(resolved, limits.cpu, cpus);
+    let count = resolved.config.shards.unwrap_or(cpus).into();
+    let memory_bytes = limits.memory_bytes.into_iter().chain(limits.host_memory_bytes).min();
+    let cache_max_mib = memory_bytes.map_or(0, |bytes| (bytes / 8) >> 20);
+    grow(resolved, "cache_memory_bytes", (CACHE_PER_SHARD_MIB, count), cache_max_mib);
+    // In whole GiB, so that the budget seldom changes with the free space.
+    let log_max_gib = disk.map_or(0, |it| (it.total_bytes / 20).min(it.available_bytes / 4) >> 30);
+    grow(resolved, "wal_budget_bytes", (LOG_PER_SHARD_MIB, count), log_max_gib << 10);
     let follows_quota = matches!(resolved.origin("shards"), Origin::Host(_));
     let memory = memory(resolved, limits.memory_bytes);
     limits.memory_bytes.into_iter().for_each(|bytes| kept(resolved, bytes));
@@ -78,6 +91,19 @@ fn shards(resolved: &mut Resolved, quota: Option<Quota>, cpus: u16) -> Fit {
     Fit { text, warning: None }
 }
 
+/// Raises a default to `each_mib` for each shard, but not above `max_mib`.
+fn grow(resolved: &mut Resolved, name: &str, (each_mib, shards): (u64, u64), max_mib: u64) {
+    let bytes = ((each_mib * shards).min(max_mib) << 20) as i64;
+    let default = resolved.value(name).filter(|_| *resolved.origin(name) == Origin::Default);
+    if default.is_some_and(|default| bytes > default.number()) {
+        resolved.derive(
+            name,
+            Value::Integer(bytes),
+            &format!("for {shards} shards on this machine"),
+        );
+    }
+}
+
 fn kept(resolved: &mut Resolved, limit_bytes: u64) {
     let reason = format!("from the memory limit of {} MiB", limit_bytes >> 20);
     for (name, divisor) in KEPT {
@@ -98,7 +124,7 @@ fn memory(resolved: &mut Resolved, limit_bytes: Option<u64>) -> Fit {
         let mut from = String::new();
         if let Some((limit_mib, limit)) = &limit {
             let share_mib = (limit_mib / divisor).max(BUDGET_MIN_MIB);
-            if *resolved.origin(name) != Origin::Default {
+            if !matches!(resolved.origin(name), Origin::Default | Origin::Host(_)) {
                 from = " (as set)".to_owned();
             } else if share_mib < mib {
                 mib = share_mib;
@@ -139,10 +165,28 @@ mod tests {
         let flags = flags.iter().map(|(name, text)| (name.to_string(), text.to_string()));
         let mut resolved =
             resolve(&Sources { flags: flags.collect(), ..Sources::default() }).unwrap();
-        let limits =
-            Limits { cpu: quota.map(Quota), memory_bytes: memory_mib.map(|mib| mib << 20) };
-        fit(&mut resolved, limits, 16);
+        let limits = Limits {
+            cpu: quota.map(Quota),
+            memory_bytes: memory_mib.map(|mib| mib << 20),
+            host_memory_bytes: None,
+        };
+        fit(&mut resolved, limits, 16, None);
         resolved
+    }
+
+    #[test]
+    fn cache_and_log_grow_with_the_shards_within_the_means_of_the_machine() {
+        let grown = |cpus, memory_gib: u64, (total_gib, free_gib): (u64, u64)| {
+            let mut resolved = resolve(&Sources::default()).unwrap();
+            let limits = Limits { host_memory_bytes: Some(memory_gib << 30), ..Limits::default() };
+            let disk = Space { total_bytes: total_gib << 30, available_bytes: free_gib << 30 };
+            fit(&mut resolved, limits, cpus, Some(disk));
+            (resolved.config.cache_memory_bytes >> 20, resolved.config.wal_budget_bytes >> 20)
+        };
+        assert_eq!(grown(1, 128, (2000, 2000)), (128, 1024));
+        assert_eq!(grown(32, 128, (2000, 2000)), (2048, 16 << 10));
+        assert_eq!(grown(32, 4, (100, 100)), (512, 5 << 10));
+        assert_eq!(grown(32, 1, (2000, 7)), (128, 1024));
     }
 
     fn budgets_mib(resolved: &Resolved) -> (u64, u64, Option<u64>) {
@@ -166,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn budgets_shrink_with_the_limit_and_never_grow() {
+    fn budgets_shrink_with_the_limit() {
         for (limit, budgets, warnings) in [
             (None, (512, 128, None), 0),
             (Some(65_536), (512, 128, None), 0),
@@ -175,7 +219,7 @@ mod tests {
             (Some(256), (64, 32, Some(16)), 0),
             (Some(40), (16, 16, Some(16)), 1),
         ] {
-            let resolved = fitted(&[], None, limit);
+            let resolved = fitted(&[("shards", "2")], None, limit);
             assert_eq!(budgets_mib(&resolved), budgets, "{limit:?}");
             assert_eq!(resolved.sizing.warnings().count(), warnings, "{limit:?}");
         }

@@ -196,7 +196,9 @@ fn every_option_of_our_own_changes_exactly_its_own_field() {
             Kind::Choice(words) => words.iter().map(|word| word.to_string()).collect(),
             Kind::Socket(_) => vec!["127.0.0.1".into(), "[::1]:8600".into()],
             Kind::Address => vec!["::1".into(), "127.0.0.2".into()],
-            Kind::Host | Kind::Hosts | Kind::Text | Kind::Path => vec!["one".into(), "two".into()],
+            Kind::Host | Kind::Hosts | Kind::Text | Kind::Path | Kind::Folders => {
+                vec!["one".into(), "two".into()]
+            }
             Kind::Addresses(_) => vec!["one".into(), "two:7000".into()],
             Kind::Search => vec!["one".into(), "provider=aws".into()],
             Kind::Secret | Kind::Password => vec!["a".repeat(16), "b".repeat(16)],

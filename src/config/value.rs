@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use shards::config::PeerOptions;
 use shards::nodes::RAFT_PORT;
+use wal::folders::FOLDERS_MAX;
 
 use super::peers;
 
@@ -53,6 +54,8 @@ pub enum Kind {
     /// An IP address to listen on.
     Address,
     Path,
+    /// The paths of further data folders, separated by commas.
+    Folders,
     /// One of a fixed set of words.
     Choice(&'static [&'static str]),
     /// The nodes of a cluster.
@@ -137,6 +140,7 @@ impl Kind {
             Kind::Socket(_) => "ADDRESS[:PORT]",
             Kind::Address => "ADDRESS",
             Kind::Path => "PATH",
+            Kind::Folders => "PATH,...",
             Kind::Choice(_) => "WORD",
             Kind::Peers => "ID@HOST:PORT,...",
         }
@@ -168,6 +172,9 @@ impl Kind {
             Kind::Socket(port) => format!("an IP address, with a port unless it is {port}"),
             Kind::Address => "an IP address of this machine, such as 0.0.0.0 or ::1".into(),
             Kind::Path => "a path".into(),
+            Kind::Folders => {
+                format!("a list of 1 to {} paths with a comma between each two", FOLDERS_MAX - 1)
+            }
             Kind::Choice(words) => format!("one of: {}", words.join(", ")),
             Kind::Peers => peers::FORM.into(),
         }
@@ -190,6 +197,9 @@ impl Kind {
                 .then(|| Value::Secret(text.into())),
             Kind::Password => is_line(text).then(|| Value::Secret(text.into())),
             Kind::Text | Kind::Path => is_line(text).then(|| Value::Text(text.into())),
+            Kind::Folders => (text.split(',').all(|path| is_line(path.trim()))
+                && text.split(',').count() < FOLDERS_MAX)
+                .then(|| Value::Text(text.into())),
             Kind::Host => is_host(text).then(|| Value::Text(text.into())),
             Kind::Hosts => {
                 text.split(',').all(|host| is_host(host.trim())).then(|| Value::Text(text.into()))

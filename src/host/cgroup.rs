@@ -22,6 +22,8 @@ const UNLIMITED_BYTES: u64 = 1 << 62;
 pub struct Limits {
     pub cpu: Option<Quota>,
     pub memory_bytes: Option<u64>,
+    /// All memory of the machine, if it is known.
+    pub host_memory_bytes: Option<u64>,
 }
 
 /// Processor time, in thousandths of a CPU. At least 1.
@@ -35,8 +37,14 @@ impl Limits {
         Limits {
             cpu: folders("cpu").filter_map(|folder| quota(&folder)).min(),
             memory_bytes: folders("memory").filter_map(|folder| memory_bytes(&folder)).min(),
+            host_memory_bytes: host_memory_bytes(&text(&root.join("proc/meminfo"))),
         }
     }
+}
+
+fn host_memory_bytes(meminfo: &str) -> Option<u64> {
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    total.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
 impl Quota {

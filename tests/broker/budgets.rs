@@ -12,7 +12,7 @@ use crate::support::memory::Memory;
 use crate::support::wire::Wire;
 use crate::support::{eventually, Broker};
 
-fn start(flags: &[&str], partitions: i32) -> (Broker, Wire) {
+pub fn start(flags: &[&str], partitions: i32) -> (Broker, Wire) {
     let broker = Broker::start_with(flags);
     let mut wire = Wire::connect(broker.port());
     assert_eq!(create_topic(&mut wire, "orders", partitions), 0);
@@ -20,7 +20,7 @@ fn start(flags: &[&str], partitions: i32) -> (Broker, Wire) {
 }
 
 /// One batch with a value of this size for each of the first partitions.
-fn produce_to(wire: &mut Wire, partitions: i32, bytes: usize) {
+pub fn produce_to(wire: &mut Wire, partitions: i32, bytes: usize) {
     let mut request = produce_request("orders", Some(batch(&[&vec![7; bytes]])), -1);
     let first = request.topic_data[0].partition_data.remove(0);
     request.topic_data[0].partition_data =
@@ -30,7 +30,7 @@ fn produce_to(wire: &mut Wire, partitions: i32, bytes: usize) {
 }
 
 /// The bytes that a Fetch from the beginning gets of each partition.
-fn fetch_from(wire: &mut Wire, partitions: i32, each_bytes: i32, max_bytes: i32) -> Vec<usize> {
+pub fn fetch_from(wire: &mut Wire, partitions: i32, each_bytes: i32, max_bytes: i32) -> Vec<usize> {
     let one = FetchPartition::default().with_partition_max_bytes(each_bytes);
     let all = (0..partitions).map(|number| one.clone().with_partition(number)).collect();
     let topic = FetchTopic::default().with_topic(name("orders")).with_partitions(all);
@@ -101,6 +101,57 @@ fn a_fetch_of_old_records_reads_about_as_much_as_it_sends() {
     let sizes = fetch_from(&mut wire, 64, 1 << 20, 4 << 20);
     assert!(sizes[..30].iter().all(|bytes| *bytes > 128_000), "{sizes:?}");
     assert!(sizes[33..].iter().all(|bytes| *bytes < 17_000), "{sizes:?}");
+}
+
+#[test]
+fn a_consumer_of_old_records_is_one_read_ahead_and_gets_each_record_once() {
+    let (mut broker, mut wire) = start(&[], 1);
+    (0..40).for_each(|_| produce_to(&mut wire, 1, 16_000));
+    assert!(broker.terminate().success());
+    broker.restart();
+    let (mut wire, mut offset) = (Wire::connect(broker.port()), 0);
+    let mut fetch = |max_bytes: i32| {
+        let one =
+            FetchPartition::default().with_partition_max_bytes(max_bytes).with_fetch_offset(offset);
+        let topic = FetchTopic::default().with_topic(name("orders")).with_partitions(vec![one]);
+        let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
+        let answer: FetchResponse = wire.ask(ApiKey::Fetch, 11, &request);
+        let records = answer.responses[0].partitions[0].records.clone().unwrap();
+        assert_eq!(records[..8], offset.to_be_bytes());
+        offset += records.len() as i64 / 16_000;
+        records.len()
+    };
+    let sent: usize = (0..6).map(|_| fetch(50_000)).sum();
+    eventually("the next read is made", || {
+        metric(&broker, "chronik_read_disk_bytes_total") >= (sent + sent / 6) as f64
+    });
+    assert_eq!([fetch(20_000), fetch(1), fetch(1), fetch(1)], [sent / 18; 4]);
+}
+
+#[test]
+fn the_partitions_of_a_topic_share_a_shard_unless_the_setting_spreads_them() {
+    for (each, busy) in [("8", 1), ("3", 2), ("1", 4)] {
+        let (broker, mut wire) = start(&["--shards", "4", "--partitions-per-shard", each], 6);
+        produce_to(&mut wire, 6, 100_000);
+        let text = scrape(&broker);
+        let written = |shard: &&str| {
+            value(&text, "chronik_wal_bytes_total", &[&format!("shard=\"{shard}\"")])
+        };
+        let has_records = |shard: &&&str| written(shard).unwrap() > 100_000.0;
+        assert_eq!(["0", "1", "2", "3"].iter().filter(has_records).count(), busy);
+    }
+}
+
+#[test]
+fn the_cache_grows_with_the_shards_unless_it_is_set() {
+    let cache = |flags: &[&str]| {
+        let broker = Broker::start_with(flags);
+        broker.wait_for_line("MiB for the cache");
+        broker.log()
+    };
+    assert!(cache(&["--shards", "3"]).contains("192 MiB for the cache"));
+    assert!(cache(&["--shards", "3", "--cache-memory-bytes", "128MiB"])
+        .contains("128 MiB for the cache"));
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod clients;
 mod cluster;
 mod costs;
 mod disks;
+mod folders;
 mod guards;
 mod guides;
 mod hostile;

@@ -199,6 +199,23 @@ tests:
               summary: 'chronik refuses all writes: the nodes that are up (1) are no majority.'
               action: 'Start the missing nodes, or restore the network between them. Do not delete any data folder.'
 
+  - name: most voters of a large cluster are down
+    interval: 1m
+    input_series:
+      - {series: 'cluster_size{job="chronik",instance="node1:9092"}', values: '9x25'}
+      - {series: 'cluster_quorum_size{job="chronik",instance="node1:9092"}', values: '7x5 6x20'}
+      - {series: 'chronik_voters{job="chronik",instance="node1:9092"}', values: '5x25'}
+      - {series: 'chronik_voters_reachable{job="chronik",instance="node1:9092"}', values: '3x5 2x20'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ChronikNoMajority, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ChronikNoMajority
+        exp_alerts:
+          - exp_labels: {job: chronik, severity: critical}
+            exp_annotations:
+              summary: 'chronik refuses all writes: the nodes that are up (2) are no majority.'
+              action: 'Start the missing nodes, or restore the network between them. Do not delete any data folder.'
+
   - name: two nodes lead the metadata
     interval: 1m
     input_series:

@@ -1,8 +1,8 @@
 //! The node's `layout` file, which names the current folders of the logs, and the change to another
-//! number of shards.
+//! number of shards or data folders.
 //!
-//! A generation is a folder with one log per shard. The file names the current generation; all
-//! others are removed. A change of the number of shards creates generation g + 1: every live record
+//! A generation is a folder in each data folder, and has one log per shard. The file names the current generation; all
+//! others are removed. A change creates generation g + 1: every live record
 //! of g is copied to the logs of g + 1, those are stopped and durable, then the layout file is
 //! replaced by rename, then g is removed. After a crash at any point, either g or g + 1 is
 //! complete. Runs on one shard before any group runs, one WAL at a time; the caller holds the data
@@ -16,6 +16,7 @@ use rt::{Dir, FileOptions, Shard, ShardId};
 
 use crate::error::{DiskError, WalError};
 use crate::files::LogFile;
+use crate::folders::{FolderError, Folders};
 use crate::import::Import;
 use crate::index::{log_bytes, Replica};
 use crate::options::WalOptions;
@@ -25,11 +26,12 @@ use crate::recycle::{self, Live};
 use crate::replay::{self, LogFolder};
 use crate::types::{FileSequence, Identity, Owner};
 
-const LAYOUT_FILE: &str = "layout";
+pub(crate) const LAYOUT_FILE: &str = "layout";
 /// The folder of the logs within the data folder.
 pub const WAL_FOLDER: &str = "wal";
 const FIRST_WORDS: &str = "chronik layout ";
-const VERSION: u32 = 1;
+/// A node with one data folder writes version 1, which every release reads.
+const VERSION: u32 = 2;
 
 /// The contents of the layout file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +40,9 @@ pub struct Layout {
     pub node: [u8; 16],
     pub generation: u32,
     pub shards: u16,
+    /// The number of data folders, and the checksum of the ids of the further ones ([`crate::folders`]).
+    pub folders: u16,
+    pub folders_crc: u32,
 }
 
 /// Why a data folder's layout cannot be used.
@@ -50,7 +55,7 @@ pub enum LayoutError {
     Damaged(&'static str),
     #[error(
         "the data folder was written by another version of Chronik (its layout is {0}; this \
-         version supports {VERSION}); start that version, or a newer one"
+         version supports up to {VERSION}); start that version, or a newer one"
     )]
     Newer(u32),
     #[error(
@@ -80,6 +85,8 @@ pub enum LayoutError {
          before, and change the number afterwards"
     )]
     Lost { shard: u16, shards: u16, damage: Damage },
+    #[error(transparent)]
+    Folder(#[from] FolderError),
     #[error("{0}")]
     Disk(#[from] DiskError),
     /// Reading the old generation or writing the new one failed.
@@ -99,6 +106,11 @@ impl Layout {
         Identity { node: self.node, shard, generation: self.generation }
     }
 
+    /// The number of the data folder that has the log of a shard.
+    pub fn folder_of(&self, shard: ShardId) -> usize {
+        usize::from(shard.0 % self.folders)
+    }
+
     /// Reads the layout of a data folder; `None` if there is none yet.
     pub async fn load(data: &Dir) -> Result<Option<Layout>, LayoutError> {
         if !data.exists(LAYOUT_FILE).await? {
@@ -115,17 +127,28 @@ impl Layout {
     /// removed, but only if the layout matches the folders. The number of shards is that of the
     /// data folder. If it differs from `shards`, call [`Self::change`].
     pub async fn open(shard: &Shard, data: &Dir, shards: u16) -> Result<Layout, LayoutError> {
-        let layout = match Layout::load(data).await? {
+        Layout::open_in(shard, &data.into(), shards).await
+    }
+
+    /// The same for all data folders. If there are more than the layout has, call [`Self::change_in`].
+    pub async fn open_in(
+        shard: &Shard,
+        folders: &Folders,
+        shards: u16,
+    ) -> Result<Layout, LayoutError> {
+        let layout = match Layout::load(folders.first()).await? {
             Some(layout) => layout,
             None => {
-                let layout = Layout { node: uuid(shard.entropy()), generation: 1, shards };
-                data.replace(LAYOUT_FILE, layout.render().as_bytes()).await?;
+                let node = uuid(shard.entropy());
+                let layout = Layout { node, generation: 1, shards, folders: 1, folders_crc: 0 };
+                folders.first().replace(LAYOUT_FILE, layout.render().as_bytes()).await?;
                 layout
             }
         };
-        layout.check_generations(data).await?;
-        layout.replaces_others(data).await?;
-        remove_leftovers(data, layout.generation).await?;
+        for data in folders.of(&layout)? {
+            layout.check_generations(data).await?;
+        }
+        layout.replace_others(folders).await?;
         Ok(layout)
     }
 
@@ -146,27 +169,33 @@ impl Layout {
         }
     }
 
-    /// Stores a copy of the layout file with the logs that it names, before the logs of the
-    /// previous generation are removed. So an old layout file that is restored later can be
-    /// recognised.
-    async fn replaces_others(&self, data: &Dir) -> Result<(), LayoutError> {
-        // The first generation has no predecessor.
-        if self.generation > 1 && generations(data).await?.contains(&self.generation) {
-            let dir = generation_dir(data, self.generation).await?;
-            if !dir.exists(LAYOUT_FILE).await? {
-                // A killed process may have replaced the layout file without making that durable.
-                data.sync().await?;
-                dir.replace(LAYOUT_FILE, self.render().as_bytes()).await?;
+    /// Stores a copy of the layout file with the logs that it names, and then removes all other
+    /// generations. So an old layout file that is restored later can be recognised.
+    async fn replace_others(&self, folders: &Folders) -> Result<(), LayoutError> {
+        for data in folders.of(self)? {
+            // The first generation has no predecessor.
+            if self.generation > 1 && generations(data).await?.contains(&self.generation) {
+                let dir = generation_dir(data, self.generation).await?;
+                if !dir.exists(LAYOUT_FILE).await? {
+                    // A killed process may have replaced the layout file without making that durable.
+                    folders.first().sync().await?;
+                    dir.replace(LAYOUT_FILE, self.render().as_bytes()).await?;
+                }
             }
         }
-        Ok(())
+        remove_leftovers(folders, self.generation).await
     }
 
     /// Checks that every shard has a log. Only for a node whose logs were all opened once; before
     /// that, some may not exist yet.
     pub async fn require_logs(&self, data: &Dir) -> Result<(), LayoutError> {
+        self.require_logs_in(&data.into()).await
+    }
+
+    /// The same for all data folders.
+    pub async fn require_logs_in(&self, folders: &Folders) -> Result<(), LayoutError> {
         for shard in 0..self.shards {
-            if !self.has_log(data, shard).await? {
+            if !self.has_log(folders.of_log(self, ShardId(shard))?, shard).await? {
                 return Err(LayoutError::LogMissing { shard, generation: self.generation });
             }
         }
@@ -186,6 +215,11 @@ impl Layout {
     }
 
     /// The folder of one shard's log; created if it does not exist.
+    pub async fn wal_dir_in(&self, folders: &Folders, shard: ShardId) -> Result<Dir, LayoutError> {
+        self.wal_dir(folders.of_log(self, shard)?, shard).await
+    }
+
+    /// The same, if `data` is the data folder with that log. The log of shard 0 is in the first one.
     pub async fn wal_dir(&self, data: &Dir, shard: ShardId) -> Result<Dir, LayoutError> {
         let mut dir = data.clone();
         let names = [WAL_FOLDER.to_owned(), self.generation.to_string(), shard.0.to_string()];
@@ -206,9 +240,33 @@ impl Layout {
         options: WalOptions,
         place: impl Fn(Owner) -> ShardId,
     ) -> Result<Layout, LayoutError> {
-        let next = self.begin_next(data, shards).await?;
+        self.change_in(shard, &data.into(), shards, options, place).await
+    }
+
+    /// The same for all data folders. The next generation uses the new ones too.
+    pub async fn change_in(
+        &self,
+        shard: &Shard,
+        folders: &Folders,
+        shards: u16,
+        options: WalOptions,
+        place: impl Fn(Owner) -> ShardId,
+    ) -> Result<Layout, LayoutError> {
+        folders.of(self)?;
+        remove_leftovers(folders, self.generation).await?;
+        let next = Layout {
+            generation: self.generation + 1,
+            shards,
+            folders: folders.all().len() as u16,
+            folders_crc: folders.mark_new(shard, self).await?,
+            node: self.node,
+        };
+        for data in folders.all().iter().skip(usize::from(shards)) {
+            // It gets no log, but shows which generation is the current one.
+            data.make_subdir(WAL_FOLDER).await?.make_subdir(&next.generation.to_string()).await?;
+        }
         // The new logs are written one after the other; the old ones are only read.
-        let old = self.read_all(shard, data).await?;
+        let old = self.read_all(shard, folders).await?;
         let live: u64 = old.iter().map(OldWal::live_bytes).sum();
         // The new log may have smaller files.
         let longest = old.iter().map(|old| old.longest_bytes).max().unwrap_or_default();
@@ -216,36 +274,39 @@ impl Layout {
             let target = ShardId(target);
             let error =
                 |error| LayoutError::Wal { shard: target.0, generation: next.generation, error };
-            let dir = next.wal_dir(data, target).await?;
+            let dir = next.wal_dir_in(folders, target).await?;
             let opened = Import::open(shard, dir, options, next.identity(target), live, longest);
             let import = opened.await.map_err(error)?;
             let moved = move_to(&import, &old, |owner| place(owner) == target).await;
             let finished = import.finish().await;
             moved.and(finished).map_err(error)?;
         }
-        next.switch(data).await?;
+        next.switch_in(folders).await?;
         Ok(next)
     }
 
     /// Removes what exists of a later generation, and returns the layout of the next one. It does not
     /// count before [`Self::switch`].
     pub async fn begin_next(&self, data: &Dir, shards: u16) -> Result<Layout, LayoutError> {
-        remove_leftovers(data, self.generation).await?;
+        remove_leftovers(&data.into(), self.generation).await?;
         Ok(Layout { generation: self.generation + 1, shards, ..*self })
     }
 
     /// Makes this generation the current one, and removes the others. Its logs must be durable. After
     /// an error, either generation may be the current one.
     pub async fn switch(&self, data: &Dir) -> Result<(), LayoutError> {
-        data.replace(LAYOUT_FILE, self.render().as_bytes()).await?;
-        self.replaces_others(data).await?;
-        remove_leftovers(data, self.generation).await
+        self.switch_in(&data.into()).await
     }
 
-    async fn read_all(&self, shard: &Shard, data: &Dir) -> Result<Vec<OldWal>, LayoutError> {
+    async fn switch_in(&self, folders: &Folders) -> Result<(), LayoutError> {
+        folders.first().replace(LAYOUT_FILE, self.render().as_bytes()).await?;
+        self.replace_others(folders).await
+    }
+
+    async fn read_all(&self, shard: &Shard, folders: &Folders) -> Result<Vec<OldWal>, LayoutError> {
         let mut old = Vec::new();
         for number in 0..self.shards {
-            let dir = self.wal_dir(data, ShardId(number)).await?;
+            let dir = self.wal_dir_in(folders, ShardId(number)).await?;
             let identity = self.identity(ShardId(number));
             let read = read_old(shard, &dir, identity).await.map_err(|error| LayoutError::Wal {
                 shard: number,
@@ -261,9 +322,12 @@ impl Layout {
     }
 
     fn render(&self) -> String {
-        let mut text = format!("{FIRST_WORDS}{VERSION}\n");
-        let Layout { node, generation, shards } = self;
+        let Layout { node, generation, shards, folders, folders_crc } = self;
+        let mut text = format!("{FIRST_WORDS}{}\n", if *folders > 1 { VERSION } else { 1 });
         let _ = write!(text, "node {}\ngeneration {generation}\nshards {shards}\n", hyphens(node));
+        if *folders > 1 {
+            let _ = write!(text, "folders {folders}\nfolders_crc {folders_crc:08x}\n");
+        }
         let crc = crc32c::crc32c(text.as_bytes());
         let _ = writeln!(text, "crc {crc:08x}");
         text
@@ -276,7 +340,7 @@ impl Layout {
         let first = text.lines().next().and_then(|line| line.strip_prefix(FIRST_WORDS));
         let version: u32 =
             first.and_then(|version| version.parse().ok()).ok_or(damaged("version"))?;
-        if version != VERSION {
+        if !(1..=VERSION).contains(&version) {
             return Err(LayoutError::Newer(version));
         }
         let (body, crc) = text.rsplit_once("crc ").ok_or(damaged("it has no checksum"))?;
@@ -295,7 +359,14 @@ impl Layout {
         if shards == 0 {
             return Err(damaged("shards"));
         }
-        Ok(Layout { node, generation, shards })
+        if version == 1 {
+            return Ok(Layout { node, generation, shards, folders: 1, folders_crc: 0 });
+        }
+        let folders =
+            field("folders")?.parse().ok().filter(|it| *it > 1).ok_or(damaged("folders"))?;
+        let folders_crc =
+            u32::from_str_radix(field("folders_crc")?, 16).map_err(|_| damaged("folders"))?;
+        Ok(Layout { node, generation, shards, folders, folders_crc })
     }
 }
 
@@ -375,11 +446,13 @@ async fn generation_dir(data: &Dir, generation: u32) -> Result<Dir, LayoutError>
     Ok(logs.open_subdir(&generation.to_string()).await?)
 }
 
-async fn remove_leftovers(data: &Dir, keep: u32) -> Result<(), LayoutError> {
-    for generation in generations(data).await?.into_iter().filter(|found| *found != keep) {
-        let dir = data.open_subdir(WAL_FOLDER).await?;
-        dir.remove_subdir_all(&generation.to_string()).await?;
-        dir.sync().await?;
+async fn remove_leftovers(folders: &Folders, keep: u32) -> Result<(), LayoutError> {
+    for data in folders.all() {
+        for generation in generations(data).await?.into_iter().filter(|found| *found != keep) {
+            let dir = data.open_subdir(WAL_FOLDER).await?;
+            dir.remove_subdir_all(&generation.to_string()).await?;
+            dir.sync().await?;
+        }
     }
     Ok(())
 }
@@ -403,7 +476,7 @@ pub fn hyphens(uuid: &[u8; 16]) -> String {
     text
 }
 
-fn from_hyphens(text: &str) -> Option<[u8; 16]> {
+pub(crate) fn from_hyphens(text: &str) -> Option<[u8; 16]> {
     let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b'-').collect();
     let mut uuid = [0; 16];
     if digits.len() != 32 {
@@ -419,7 +492,8 @@ fn from_hyphens(text: &str) -> Option<[u8; 16]> {
 mod tests {
     use super::*;
 
-    const LAYOUT: Layout = Layout { node: *b"0123456789abcdef", generation: 3, shards: 8 };
+    const LAYOUT: Layout =
+        Layout { node: *b"0123456789abcdef", generation: 3, shards: 8, folders: 1, folders_crc: 0 };
 
     /// The layout file of version 1: it may never change.
     #[test]
@@ -445,8 +519,8 @@ mod tests {
 
     #[test]
     fn a_newer_layout_is_named() {
-        let body = "chronik layout 2\nanything\n";
+        let body = "chronik layout 3\nanything\n";
         let text = format!("{body}crc {:08x}\n", crc32c::crc32c(body.as_bytes()));
-        assert!(matches!(Layout::parse(text.as_bytes()), Err(LayoutError::Newer(2))));
+        assert!(matches!(Layout::parse(text.as_bytes()), Err(LayoutError::Newer(3))));
     }
 }

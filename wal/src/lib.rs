@@ -11,6 +11,7 @@
 //! group, replica, index and term. Everything but [`layout`], [`probe`] and [`inspect`] belongs to
 //! one shard.
 
+pub mod ages;
 mod background;
 mod buffers;
 mod builder;
@@ -18,6 +19,7 @@ mod core;
 mod error;
 mod fields;
 mod files;
+pub mod folders;
 pub mod format;
 mod frame_scan;
 mod gather;

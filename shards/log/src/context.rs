@@ -10,6 +10,7 @@ use std::rc::{Rc, Weak};
 
 use rt::{Buf, Dir, DiskBudget, Instant, Mapped, Notify, Semaphore, Shard};
 
+use super::disks::Disks;
 use super::files::Files;
 use super::partition::PartitionInner;
 use super::read_throttle::ReadThrottle;
@@ -120,7 +121,18 @@ struct Cached {
 impl LogContext {
     /// `topics` is the node's folder of topics, which all shards share.
     pub fn new(shard: Shard, topics: Dir, reader: Reader, options: LogOptions) -> Rc<Self> {
-        let files = Files::new(topics, options.open_files_max, options.cache_bytes / 4);
+        LogContext::on_disks(shard, vec![topics], reader, options)
+    }
+
+    /// The same with the folder of topics of each data folder.
+    pub fn on_disks(
+        shard: Shard,
+        topics: Vec<Dir>,
+        reader: Reader,
+        options: LogOptions,
+    ) -> Rc<Self> {
+        let files =
+            Files::new(Disks::new(&shard, topics), options.open_files_max, options.cache_bytes / 4);
         let writes = Semaphore::new(options.writes_in_flight.max(1));
         let read_throttle = ReadThrottle::new(&shard);
         Rc::new(LogContext {
@@ -145,6 +157,11 @@ impl LogContext {
             fault: RefCell::default(),
             closing: Cell::new(false),
         })
+    }
+
+    /// The place in the list of [`Self::on_disks`] of the folder that has a partition. `None` if it has no files yet.
+    pub async fn disk_of(&self, identity: &PartitionIdentity) -> io::Result<Option<usize>> {
+        Ok(self.files.disks.find(identity).await?.map(|home| home.disk))
     }
 
     /// The broker is stopping: writes that wait for disk space fail.

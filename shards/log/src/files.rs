@@ -5,7 +5,7 @@
 //! a path, without a file descriptor, so all folders are kept.
 
 use std::cell::{Cell, RefCell};
-use std::collections::btree_map::{BTreeMap, Entry};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -13,8 +13,12 @@ use std::rc::Rc;
 use rt::{Dir, DirEntry, File, FileOptions, Mapped, Semaphore};
 use wal::ReplicaId;
 
+use super::disks::{Disks, Home};
 use super::state_file::state_name;
 use super::types::{Offset, PartitionIdentity};
+
+/// The number of new folders that are synced concurrently.
+const SYNCS_AT_ONCE: usize = 4;
 
 /// The kinds of files in a partition's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -157,19 +161,17 @@ impl<T: Clone> Recent<T> {
 
 /// An existing folder.
 #[derive(Clone)]
-struct Folder {
-    dir: Dir,
+pub(super) struct Folder {
+    pub dir: Dir,
     /// Its name is durable, because this process has synced the parent folder.
-    named: bool,
+    pub named: bool,
 }
 
 /// The open handles of one shard.
 pub(super) struct Files {
-    topics: Dir,
+    pub disks: Disks,
     files: RefCell<Recent<File>>,
     indexes: RefCell<Recent<Rc<Mapped>>>,
-    /// By topic.
-    topic_folders: RefCell<BTreeMap<[u8; 16], Folder>>,
     folders: RefCell<BTreeMap<FolderKey, Folder>>,
     /// Held while folders are made or removed.
     folders_turn: Semaphore,
@@ -177,13 +179,11 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// `topics` is the folder that holds one folder per topic; all shards share it.
-    pub fn new(topics: Dir, open_files_max: usize, index_bytes_max: u64) -> Self {
+    pub fn new(disks: Disks, open_files_max: usize, index_bytes_max: u64) -> Self {
         Files {
-            topics,
+            disks,
             files: RefCell::new(Recent::new(open_files_max as u64)),
             indexes: RefCell::new(Recent::new(index_bytes_max)),
-            topic_folders: RefCell::default(),
             folders: RefCell::default(),
             folders_turn: Semaphore::new(1),
             opened: Cell::new(0),
@@ -210,9 +210,9 @@ impl Files {
         self.indexes.borrow().size
     }
 
-    /// The free disk space; none if it is unknown.
+    /// The free space of the fullest disk; none if it is unknown.
     pub async fn available_bytes(&self) -> u64 {
-        self.topics.space().await.map_or(0, |space| space.available_bytes)
+        self.disks.available_bytes().await
     }
 
     /// The replica's folder; `NotFound` if it has none yet.
@@ -221,21 +221,16 @@ impl Files {
         if let Some(folder) = self.folders.borrow().get(&key) {
             return Ok(folder.dir.clone());
         }
-        let topic = self.topic_dir(identity).await?;
-        let partition = topic.open_subdir(&identity.partition_folder()).await?;
+        let partition = self.partition_dir(identity).await?.ok_or_else(|| {
+            let (topic, partition) = (identity.topic_folder(), identity.partition_folder());
+            io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("the folder topics/{topic}/{partition} is missing"),
+            )
+        })?;
         let dir = partition.open_subdir(&identity.replica_folder()).await?;
         let found = Folder { dir: dir.clone(), named: false };
         self.folders.borrow_mut().entry(key).or_insert(found);
-        Ok(dir)
-    }
-
-    async fn topic_dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
-        if let Some(folder) = self.topic_folders.borrow().get(&identity.topic) {
-            return Ok(folder.dir.clone());
-        }
-        let dir = self.topics.open_subdir(&identity.topic_folder()).await?;
-        let found = Folder { dir: dir.clone(), named: false };
-        self.topic_folders.borrow_mut().entry(identity.topic).or_insert(found);
         Ok(dir)
     }
 
@@ -263,32 +258,20 @@ impl Files {
         let (mut topics, mut made) = (BTreeMap::new(), Vec::with_capacity(unnamed.len()));
         let mut partitions = Vec::with_capacity(unnamed.len());
         for identity in unnamed {
-            let topic = match topics.entry(identity.topic) {
-                Entry::Occupied(topic) => topic.into_mut(),
-                Entry::Vacant(topic) => topic.insert(self.make_topic_dir(&identity).await?),
-            };
-            let partition = subdir(topic, &identity.partition_folder()).await?;
+            let Home { disk, topic, partition } = self.disks.make(&identity).await?;
             let dir = subdir(&partition, &identity.replica_folder()).await?;
             made.push((FolderKey::new(&identity), Folder { dir, named: true }));
+            topics.insert((identity.topic, disk), topic);
             partitions.push(partition);
         }
-        for parent in partitions.iter().chain(topics.values()) {
-            parent.sync().await?;
+        let parents: Vec<&Dir> = partitions.iter().chain(topics.values()).collect();
+        for parents in parents.chunks(SYNCS_AT_ONCE) {
+            let synced =
+                rt::join_all(parents.iter().map(|parent| parent.sync()).collect::<Vec<_>>()).await;
+            synced.into_iter().collect::<io::Result<()>>()?;
         }
         self.folders.borrow_mut().extend(made);
         Ok(())
-    }
-
-    async fn make_topic_dir(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
-        let known = self.topic_folders.borrow().get(&identity.topic).cloned();
-        if let Some(folder) = known.filter(|folder| folder.named) {
-            return Ok(folder.dir);
-        }
-        let dir = subdir(&self.topics, &identity.topic_folder()).await?;
-        self.topics.sync().await?;
-        let folder = Folder { dir: dir.clone(), named: true };
-        self.topic_folders.borrow_mut().insert(identity.topic, folder);
-        Ok(dir)
     }
 
     /// The replica's files; none if it has no folder.
@@ -313,8 +296,7 @@ impl Files {
 
     /// The folder of all replicas of the partition, if there is one.
     async fn partition_dir(&self, identity: &PartitionIdentity) -> io::Result<Option<Dir>> {
-        let Some(topic) = existing(self.topic_dir(identity).await)? else { return Ok(None) };
-        existing(topic.open_subdir(&identity.partition_folder()).await)
+        Ok(self.disks.find(identity).await?.map(|home| home.partition))
     }
 
     /// The highest generation of which the replica has a folder.
@@ -442,12 +424,9 @@ impl Files {
     pub async fn remove_replica(&self, identity: &PartitionIdentity) -> io::Result<()> {
         let _turn = self.folders_turn.acquire(1).await;
         self.forget(&FolderKey::range(identity));
+        let home = self.disks.find(identity).await;
         self.forget_topic(identity);
-        let topic = existing(self.topics.open_subdir(&identity.topic_folder()).await)?;
-        let Some(topic) = topic else { return Ok(()) };
-        let name = identity.partition_folder();
-        let partition = existing(topic.open_subdir(&name).await)?;
-        let Some(partition) = partition else { return Ok(()) };
+        let Some(Home { topic, partition, .. }) = home? else { return Ok(()) };
         let folders = partition.list().await?.into_iter();
         let (own, others): (Vec<_>, Vec<_>) =
             folders.partition(|folder| identity.generation_of(&folder.name).is_some());
@@ -457,7 +436,7 @@ impl Files {
         if !others.is_empty() {
             return partition.sync().await;
         }
-        topic.remove_subdir_all(&name).await?;
+        topic.remove_subdir_all(&identity.partition_folder()).await?;
         topic.sync().await
     }
 
@@ -478,7 +457,7 @@ impl Files {
         let (topic, partition) = (identity.topic, i32::MIN);
         let first = FolderKey { topic, partition, replica: ReplicaId(0), generation: 0 };
         if folders.range(first..).next().is_none_or(|(key, _)| key.topic != topic) {
-            self.topic_folders.borrow_mut().remove(&topic);
+            self.disks.forget_topic(topic);
         }
     }
 }
@@ -492,7 +471,7 @@ pub(super) fn existing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// The folder, which is created if necessary, but not synced.
-async fn subdir(parent: &Dir, name: &str) -> io::Result<Dir> {
+pub(super) async fn subdir(parent: &Dir, name: &str) -> io::Result<Dir> {
     match parent.create_subdir(name).await {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             parent.open_subdir(name).await

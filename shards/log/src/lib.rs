@@ -12,6 +12,7 @@ mod checkpoint;
 mod codec;
 mod compaction;
 mod context;
+mod disks;
 mod epochs;
 mod files;
 mod flush;

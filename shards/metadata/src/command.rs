@@ -27,6 +27,7 @@
 //! 20 RevivePartitions term u64, list<{group u64, began u64, keep option<u64>, list<node i32>}>
 //! 21 StandBy          node i32, node_uuid [16], step u8: 1 admit | 2 end | 3 forget
 //! 22 LimitMoves       bytes_per_second u64
+//! 23 OnShards         shards u16, list<list<shard u16>>, kind u8: 4 | 6, its body       from format level 3 on
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -41,6 +42,7 @@ use super::error::MetaError;
 use super::healing::{self, Revival, StandByStep};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
+use super::shard_choice::ShardChoice;
 
 /// The version this build writes and the newest it reads.
 pub const COMMAND_VERSION: u8 = 1;
@@ -103,6 +105,8 @@ pub enum Command {
     StandBy { node: NodeId, node_uuid: Uuid, step: StandByStep },
     /// Limits how fast all moves together copy records; 0 lifts the limit.
     LimitMoves { bytes_per_second: u64 },
+    /// A [`Command::CreateTopics`] or [`Command::CreatePartitions`] whose partitions begin on chosen shards.
+    OnShards { choice: ShardChoice, command: Box<Command> },
 }
 
 /// See [`Command::Drain`].
@@ -233,6 +237,7 @@ impl Command {
             Command::RevivePartitions { .. } => 20,
             Command::StandBy { .. } => 21,
             Command::LimitMoves { .. } => 22,
+            Command::OnShards { .. } => 23,
         }
     }
 
@@ -298,6 +303,7 @@ impl Command {
                 w.u8(*step as u8);
             }
             Command::LimitMoves { bytes_per_second } => w.u64(*bytes_per_second),
+            Command::OnShards { choice, command } => write_on_shards(w, choice, command),
         }
     }
 
@@ -355,9 +361,25 @@ impl Command {
                 step: healing::read_step(r)?,
             },
             22 => Command::LimitMoves { bytes_per_second: r.u64()? },
+            23 => read_on_shards(r)?,
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }
+}
+
+fn write_on_shards(w: &mut Writer, choice: &ShardChoice, command: &Command) {
+    choice.write(w);
+    w.u8(command.kind());
+    command.encode_body(w);
+}
+
+fn read_on_shards(r: &mut Fields<'_>) -> Result<Command, DecodeError> {
+    let choice = ShardChoice::read(r)?;
+    let command = match r.u8()? {
+        kind @ (4 | 6) => Box::new(Command::decode_body(kind, r)?),
+        other => return Err(DecodeError::Kind { what: "command for chosen shards", found: other }),
+    };
+    Ok(Command::OnShards { choice, command })
 }
 
 fn read_drain_step(r: &mut Fields<'_>) -> Result<DrainStep, DecodeError> {

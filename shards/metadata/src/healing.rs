@@ -15,6 +15,7 @@ use super::command::{read_assignment, write_assignment, Assignment, Outcome};
 use super::error::MetaError;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Image, Partition, Replica, Topic};
+use super::shard_choice::Chosen;
 use super::state::State;
 
 /// The plan for restarting a partition that has lost its majority.
@@ -127,7 +128,7 @@ impl State {
         self.check_assignments(&topic.name, std::slice::from_ref(&nodes))?;
         self.check_staying(nodes.iter())?;
         self.pass_epochs();
-        let empty = self.place(&[nodes]).remove(0);
+        let empty = self.place(&[nodes], Chosen::default()).remove(0);
         self.reserve_epochs(self.first_term.next());
         Arc::make_mut(&mut self.change().topics).remove(&topic);
         self.put_partition(&topic, number, empty);

@@ -5,8 +5,8 @@
 //! Publication is copy on write: each group of maps is an `Arc`, cloned only when that group
 //! changes while an older image is still held, and the values in the maps are `Arc`s themselves. So
 //! a change copies pointers (one map of topics), never a topic; a topic's partitions lie in its own
-//! value, and groups are found through ranges, so the copy is linear in topics and not in
-//! partitions. Maps are ordered: lists and encodings are the same on every node.
+//! value, and groups are found through ranges, so the copy is linear in topics and in the partitions with
+//! chosen shards. Maps are ordered: lists and encodings are the same on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -144,7 +144,7 @@ pub struct Replica {
 pub(super) struct Topics {
     pub by_name: BTreeMap<Arc<str>, Arc<Topic>>,
     pub by_id: BTreeMap<TopicId, Arc<Topic>>,
-    /// Partitions that were created together have consecutive groups: one range each, by its first.
+    /// One range for each run of partitions with consecutive groups, by its first.
     pub groups: BTreeMap<GroupId, GroupRange>,
     /// Names that contain `.` or `_`, with every `.` replaced by `_`. Metrics use these names, so
     /// no two topics may have the same one.
@@ -306,6 +306,15 @@ impl Image {
         let number = range.first_partition + within;
         let partition = topic.partitions.get(number as usize)?;
         Some(AddressedPartition { topic, number: i32::try_from(number).ok()?, partition })
+    }
+
+    /// The partitions of clients' topics, the newest first.
+    pub fn newest_partitions(&self) -> impl Iterator<Item = &Partition> {
+        let ranges = self.topics.groups.values().rev();
+        let ranges = ranges.map(|range| (&self.topics.by_id[&range.topic], range));
+        ranges.filter(|(topic, _)| !topic.is_internal()).flat_map(|(topic, range)| {
+            topic.partitions[range.first_partition as usize..][..range.count as usize].iter().rev()
+        })
     }
 
     /// What was set on a resource; `None` if nothing (or no such topic).

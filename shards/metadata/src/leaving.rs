@@ -9,6 +9,7 @@ use super::command::{DrainStep, Outcome};
 use super::error::MetaError;
 use super::ids::{GroupId, NodeId, Term};
 use super::image::{Image, Partition, Topic};
+use super::shard_choice::Chosen;
 use super::state::State;
 
 impl State {
@@ -58,7 +59,7 @@ impl State {
                     Some(replica) => {
                         (partition.replicas, partition.moving) = (vec![replica], None);
                     }
-                    None => *partition = self.place(&[vec![node]]).remove(0),
+                    None => *partition = self.place(&[vec![node]], Chosen::default()).remove(0),
                 }
             }
             Arc::make_mut(&mut self.change().topics).remove(topic);

@@ -47,6 +47,7 @@ impl Sizes {
                     sizes.add_partitions(&topic.partitions);
                 }
             }
+            Command::OnShards { command, .. } => return Sizes::added_by(command, image),
             Command::CreatePartitions { topics } => {
                 topics.iter().for_each(|more| sizes.add_partitions(&more.added));
             }

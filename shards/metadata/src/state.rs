@@ -21,6 +21,7 @@ use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId, REPLICAS_MAX};
 use super::image::{
     Broker, Configs, Image, Member, Move, Partition, Replica, Topic, FEATURE_LEVEL,
 };
+use super::shard_choice::{Chosen, ShardChoice};
 
 /// How many producer ids a node reserves at a time.
 pub const PRODUCER_ID_BLOCK: i32 = 1000;
@@ -99,7 +100,17 @@ impl State {
 
     /// Applies a committed command with the time in the entry.
     pub fn apply(&mut self, command: Command, now_ms: i64) -> Result<Outcome, MetaError> {
+        self.apply_on(&ShardChoice::default(), command, now_ms)
+    }
+
+    fn apply_on(
+        &mut self,
+        choice: &ShardChoice,
+        command: Command,
+        now_ms: i64,
+    ) -> Result<Outcome, MetaError> {
         match command {
+            Command::OnShards { choice, command } => self.apply_on(&choice, *command, now_ms),
             Command::Found { cluster_id, feature_level, members } => {
                 self.found(cluster_id, feature_level, members)
             }
@@ -107,13 +118,13 @@ impl State {
                 self.register(node, node_uuid, endpoints, rack, now_ms)
             }
             Command::UnregisterBroker { node } => self.unregister(node),
-            Command::CreateTopics { topics } => {
-                Ok(each(topics, |topic| self.create_topic(topic, now_ms)))
-            }
+            Command::CreateTopics { topics } => Ok(each((0..).zip(topics), |(at, topic)| {
+                self.create_topic(topic, choice.of_topic(at), now_ms)
+            })),
             Command::DeleteTopics { topics } => Ok(each(topics, |id| self.delete_topic(id))),
-            Command::CreatePartitions { topics } => {
-                Ok(each(topics, |more| self.add_partitions(more)))
-            }
+            Command::CreatePartitions { topics } => Ok(each((0..).zip(topics), |(at, more)| {
+                self.add_partitions(more, choice.of_topic(at))
+            })),
             Command::AlterConfigs { resources } => Ok(each(resources, |r| self.alter_configs(r))),
             Command::AllocateProducerIds { node } => self.allocate_producer_ids(node),
             Command::SetFeatureLevel { level } => self.set_feature_level(level),
@@ -284,7 +295,12 @@ impl State {
         partition.moving = Some(Move { began: self.image.version + 1, from, to });
     }
 
-    fn create_topic(&mut self, new: NewTopic, now_ms: i64) -> Result<(), MetaError> {
+    fn create_topic(
+        &mut self,
+        new: NewTopic,
+        chosen: Chosen<'_>,
+        now_ms: i64,
+    ) -> Result<(), MetaError> {
         self.check_new_name(&new.name)?;
         if self.image.topic_by_id(new.id).is_some() {
             return Err(MetaError::TopicIdInUse(new.id));
@@ -295,7 +311,7 @@ impl State {
         self.check_assignments(&new.name, &new.partitions)?;
         self.check_staying(new.partitions.iter().flatten())?;
 
-        let partitions = self.place(&new.partitions);
+        let partitions = self.place(&new.partitions, chosen);
         self.reserve_epochs(self.first_term.next());
         let image = self.change();
         let topic = Arc::new(Topic {
@@ -374,12 +390,16 @@ impl State {
         self.first_term = self.first_term.max(term.min(FIRST_TERM_MAX));
     }
 
-    /// Gives each new partition the next group and each of its replicas the next replica id.
+    /// Gives each new partition the next group on its shard, and each of its replicas the next replica id.
     /// Neither is ever reused, not even after a deletion, because old log records contain them.
-    pub(super) fn place(&mut self, assignments: &[Assignment]) -> Vec<Partition> {
-        let place_one = |nodes: &Assignment| {
-            let group = self.next_group;
-            self.next_group.0 += 1;
+    pub(super) fn place(
+        &mut self,
+        assignments: &[Assignment],
+        chosen: Chosen<'_>,
+    ) -> Vec<Partition> {
+        let place_one = |(place, nodes): (usize, &Assignment)| {
+            let group = chosen.group(place, self.next_group);
+            self.next_group = group.next();
             let replicas = nodes.iter().map(|node| {
                 let id = self.next_replica;
                 self.next_replica.0 += 1;
@@ -390,7 +410,7 @@ impl State {
             let first_term = self.first_term;
             Partition { group, first_term, replicas, first_voters, moving: None }
         };
-        assignments.iter().map(place_one).collect()
+        assignments.iter().enumerate().map(place_one).collect()
     }
 
     fn delete_topic(&mut self, id: TopicId) -> Result<(), MetaError> {
@@ -406,7 +426,11 @@ impl State {
         self.first_term = self.first_term.max(self.image.epochs_max.min(FIRST_TERM_MAX));
     }
 
-    fn add_partitions(&mut self, more: MorePartitions) -> Result<(), MetaError> {
+    fn add_partitions(
+        &mut self,
+        more: MorePartitions,
+        chosen: Chosen<'_>,
+    ) -> Result<(), MetaError> {
         let topic =
             self.image.topic_by_id(more.topic).ok_or(MetaError::UnknownTopic(more.topic))?.clone();
         let found = topic.partitions.len() as u32;
@@ -418,7 +442,7 @@ impl State {
         if more.added.is_empty() {
             return Ok(());
         }
-        let added = self.place(&more.added);
+        let added = self.place(&more.added, chosen);
         self.reserve_epochs(self.first_term.next());
         let mut topic = Topic::clone(&topic);
         topic.partitions.extend(added);
@@ -528,6 +552,9 @@ impl State {
     }
 }
 
-fn each<T>(items: Vec<T>, apply: impl FnMut(T) -> Result<(), MetaError>) -> Outcome {
+fn each<T>(
+    items: impl IntoIterator<Item = T>,
+    apply: impl FnMut(T) -> Result<(), MetaError>,
+) -> Outcome {
     Outcome::Each(items.into_iter().map(apply).collect())
 }

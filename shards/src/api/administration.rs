@@ -20,7 +20,9 @@ pub fn answer(broker: Broker, request: Request, body: RequestKind) -> LocalFutur
             return tokens::handle(broker, request, body).await;
         }
         if let RequestKind::AlterReplicaLogDirs(body) = &body {
-            return Answer::Message(cluster::alter_replica_log_dirs::handle(&broker, body).into());
+            return Answer::Message(
+                cluster::alter_replica_log_dirs::handle(&broker, body).await.into(),
+            );
         }
         match answer_of_administration(&broker, &request.context, request.version, body).await {
             Ok(response) => Answer::Message(response),

@@ -15,6 +15,7 @@ use net::ConnectionContext;
 use wal::GroupId;
 
 use crate::api::groups::Groups;
+use crate::api::topics::packing::pack;
 use crate::api::{Admin, Host, Leadership, Quorum};
 use crate::config::Settings;
 use crate::partition::epoch_of;
@@ -50,6 +51,7 @@ impl Admin for Broker {
     async fn submit(&self, command: Command, timeout: Duration) -> Result<Outcome, SubmitError> {
         let (before, growing) = (self.image(), growing_topics(&command));
         let _reserved = reserve(self, &Sizes::added_by(&command, &before))?;
+        let command = pack(command, &before, self.shards(), self.options().partitions_per_shard);
         let until = self.shard().now() + timeout;
         let submitted = self.shard().timeout(timeout, Broker::submit(self, command)).await;
         let outcome = submitted.unwrap_or(Err(SubmitError::TimedOut))?;

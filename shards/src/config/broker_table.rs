@@ -101,7 +101,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("log.cleaner.threads", Int, Some("1"), AtLeast(0), ClusterWide, "Threads that clean compacted logs.").without(THREADS),
     row("log.cleanup.policy", List, Some("delete"), OneOf(&["compact", "delete"]), ClusterWide, "Default of cleanup.policy."),
     row("log.dir", String, Some("./data"), Any, ReadOnly, "The data folder, if log.dirs is not set."),
-    row("log.dirs", List, None, Any, ReadOnly, "The data folder."),
+    row("log.dirs", List, None, Any, ReadOnly, "The data folders."),
     row("log.flush.interval.messages", Long, MAX, AtLeast(1), ClusterWide, "Default of flush.messages.").without(DURABLE),
     row("log.flush.interval.ms", Long, None, Any, ClusterWide, "Default of flush.ms.").without(DURABLE),
     row("log.index.interval.bytes", Int, Some("4096"), AtLeast(0), ClusterWide, "Default of index.interval.bytes."),

@@ -193,6 +193,10 @@ pub struct Options {
     pub healing: HealingOptions,
     pub security: SecurityOptions,
     pub data_dir: PathBuf,
+    /// Further data folders, each on a disk of its own.
+    pub more_data_dirs: Vec<PathBuf>,
+    /// The most partitions of a new topic that one shard of a node leads, while there are shards without any.
+    pub partitions_per_shard: usize,
     pub bind_addr: IpAddr,
     pub kafka_port: u16,
     /// A separate port for metrics and health.
@@ -283,6 +287,8 @@ impl Options {
             healing: HealingOptions::default(),
             security: SecurityOptions::default(),
             data_dir,
+            more_data_dirs: Vec::new(),
+            partitions_per_shard: 1,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             kafka_port: 9092,
             admin_port: None,

@@ -40,6 +40,7 @@ pub async fn status(broker: &Broker) -> Value {
         leads.extend(leader);
     }
     let led_by = |node: NodeId| leads.iter().filter(|leader| **leader == node).count();
+    let voters = broker.nodes().voters(&image);
     let nodes = image.brokers().map(|node| {
         let address = node.endpoints.first().map(|it| format!("{}:{}", it.host, it.port));
         json!({
@@ -52,6 +53,7 @@ pub async fn status(broker: &Broker) -> Value {
             "leads": led_by(node.id),
             "rack": node.rack,
             "stands_by": image.stands_by(node.id),
+            "votes": voters.contains(&node.id),
             "leaving": image.is_leaving(node.id).then(|| leaving(broker, node.id)),
         })
     });
@@ -59,13 +61,12 @@ pub async fn status(broker: &Broker) -> Value {
     let listed = broker.nodes().membership().map(|it| it.peers.clone()).unwrap_or_default();
     let missing = listed.iter().filter(|peer| image.broker(peer.node).is_none()).map(|peer| {
         let id = peer.node.0;
-        json!({ "id": id, "joined": false, "reachable": false, "leads": 0, "raft_address": peer.address })
+        json!({ "id": id, "joined": false, "reachable": false, "leads": 0, "votes": false, "raft_address": peer.address })
     });
     let size = image.brokers().len();
     let nodes: Vec<Value> = nodes.chain(missing).collect();
     let reachable = nodes.iter().filter(|node| node["reachable"] == true).count();
-    let waiting: Vec<&Value> = nodes.iter().filter(|node| node["stands_by"] == true).collect();
-    let waiting_up = waiting.iter().filter(|node| node["reachable"] == true).count();
+    let voters_up = voters.iter().filter(|node| broker.nodes().is_alive(**node)).count();
     let controller =
         broker.leadership(META_GROUP).leader.filter(|node| broker.nodes().is_alive(*node));
     json!({
@@ -75,7 +76,7 @@ pub async fn status(broker: &Broker) -> Value {
         "format_level": image.format_level(),
         "size": size,
         "reachable": reachable,
-        "has_quorum": reachable - waiting_up > (size - waiting.len()) / 2,
+        "has_quorum": voters_up > voters.len() / 2,
         "nodes": nodes,
         "partitions": {
             "count": count,

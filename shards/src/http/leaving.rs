@@ -32,7 +32,8 @@ impl Progress {
             }
         }
         let partitions = partitions_on(&image, node).count();
-        let staying: Vec<NodeId> = image.staying().map(|other| other.id).collect();
+        let mut staying = broker.nodes().voters(&image);
+        staying.retain(|other| !image.is_leaving(*other));
         let down: Vec<&NodeId> =
             staying.iter().filter(|other| !broker.nodes().is_alive(**other)).collect();
         // Its vote on the metadata goes only if those that are left can decide without it.

@@ -269,6 +269,8 @@ struct Health {
     lacks_keys: bool,
     /// Members of the cluster that cannot be reached, and whether the others are a majority.
     unreachable: (Vec<NodeId>, bool),
+    /// Whether the cluster has nodes with replicas that do not vote on the metadata.
+    has_learners: bool,
     /// The partitions with a replica here that refuse records with acks=all for lack of replicas, and one of them.
     below_minimum: (usize, String),
     /// By topic and partition.
@@ -285,13 +287,18 @@ impl Health {
         let mut faults: Vec<PartitionFault> = faults.into_iter().flatten().collect();
         faults.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let is_disk_full = broker.is_disk_full() || full.contains(&true);
-        let unreachable = broker.nodes().unreachable(&broker.image());
+        let image = broker.image();
+        let (unreachable, voters) =
+            (broker.nodes().unreachable(&image), broker.nodes().voters(&image));
+        let has_learners =
+            image.brokers().any(|it| !voters.contains(&it.id) && !image.stands_by(it.id));
         let below_minimum = below_minimum(broker);
         Health {
             is_stopping: broker.is_stopping(),
             is_disk_full,
             lacks_keys: broker.options().security.issuer_keys() == Some(0),
             unreachable,
+            has_learners,
             below_minimum,
             faults,
         }
@@ -317,6 +324,7 @@ impl Health {
         let lost = (!down.is_empty()).then(|| {
             let effect = match has_majority {
                 true => "the others do its work",
+                false if self.has_learners => "the voters have no majority, so topics cannot be changed",
                 false => {
                     "the cluster has no majority, so records are refused and topics cannot be changed"
                 }

@@ -22,6 +22,8 @@ pub fn reachable(broker: &Broker) -> (usize, usize) {
 pub struct Node {
     members: usize,
     reachable: usize,
+    /// For each node that votes on the metadata: whether it can be reached.
+    voters: Vec<bool>,
     topics: usize,
     moving: usize,
     in_too_few_racks: usize,
@@ -43,7 +45,8 @@ pub struct Node {
 impl Node {
     pub async fn gather(broker: &Broker) -> Node {
         let (reachable, members) = reachable(broker);
-        let security = &broker.options().security;
+        let (security, voters) =
+            (&broker.options().security, broker.nodes().voters(&broker.image()));
         let for_clients =
             security.listeners.iter().filter_map(|it| Some(it.tls.as_ref()?.current()));
         let for_clients = for_clients.chain(security.admin_tls.iter().map(|it| it.current()));
@@ -54,6 +57,7 @@ impl Node {
             issuer_keys: security.issuer_keys(),
             allowances: allowances(broker),
             reachable,
+            voters: voters.into_iter().map(|node| broker.nodes().is_alive(node)).collect(),
             topics: broker.image().topics().len(),
             moving: broker.image().tally().moving.len(),
             in_too_few_racks: racks::concentrated(&broker.image()).count(),
@@ -75,6 +79,9 @@ impl Node {
         gauge("cluster_size", "Members of the cluster.", self.members as f64);
         let reachable = self.reachable as f64;
         gauge("cluster_quorum_size", "Members that are reachable now.", reachable);
+        gauge("chronik_voters", "Nodes that vote on the metadata.", self.voters.len() as f64);
+        let reachable = self.voters.iter().filter(|it| **it).count() as f64;
+        gauge("chronik_voters_reachable", "Voters that are reachable now.", reachable);
         gauge("chronik_topics", "Topics, internal ones included.", self.topics as f64);
         let help = "Partitions of the cluster whose replicas move or are refilled.";
         gauge("chronik_partitions_moving", help, self.moving as f64);

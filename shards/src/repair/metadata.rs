@@ -12,6 +12,7 @@ use metadata::{Command, Image, State, TopicId, META_GROUP, META_OWNER};
 use raft::eraftpb::ConfState;
 use raft::{RaftHead, Terms};
 use rt::Dir;
+use wal::folders::Folders;
 use wal::repair::{StoppedLog, SurvivingReplica};
 use wal::{HardState, Index, Owner, RecordRef, RecoveredReplica, ReplicaId, Term, Wal};
 
@@ -37,7 +38,7 @@ pub struct MendedMetadata {
 
 impl MendedMetadata {
     pub(super) async fn read(
-        data: &Dir,
+        folders: &Folders,
         logs: &[StoppedLog],
         fault: String,
         now_ms: i64,
@@ -48,7 +49,7 @@ impl MendedMetadata {
         let head = replica.checkpoint.as_ref().map(|(_, _, body)| raft::decode_checkpoint(body));
         let head = head.and_then(Result::ok).map(|(head, _)| head);
         let has_peers = head.as_ref().is_some_and(|head| head.membership.voters.len() > 1);
-        let (mut state, snapshot) = newest_snapshot(data).await?;
+        let (mut state, snapshot) = newest_snapshot(folders.first()).await?;
         let mut last = snapshot;
         for entry in replica.entries.iter().filter(|entry| entry.index > snapshot) {
             if entry.index != last.next() {
@@ -82,7 +83,7 @@ impl MendedMetadata {
             term: terms.into_iter().max().unwrap_or_default(),
         };
         if mended.are_changes_in_doubt {
-            mended.give_up_changes(data, logs, now_ms).await?;
+            mended.give_up_changes(folders, logs, now_ms).await?;
         }
         Ok(mended)
     }
@@ -98,7 +99,7 @@ impl MendedMetadata {
 
     async fn give_up_changes(
         &mut self,
-        data: &Dir,
+        folders: &Folders,
         logs: &[StoppedLog],
         now_ms: i64,
     ) -> Result<(), RepairError> {
@@ -117,7 +118,8 @@ impl MendedMetadata {
                 self.fault
             )));
         }
-        if let Some(folder) = unknown_folder(data, &image).await? {
+        for data in folders.all() {
+            let Some(folder) = unknown_folder(data, &image).await? else { continue };
             return Err(unreadable(&format!(
                 "{}; nobody knows whose records are in the folder {folder}: delete it if its topic was \
                  deleted, else move it out of the data folder",

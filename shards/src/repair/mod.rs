@@ -19,6 +19,7 @@ use std::sync::Arc;
 use ::metadata::{Image, NodeId, Partition, Topic};
 use log::{LogContext, PartitionIdentity};
 use rt::{Dir, Shard, ShardId};
+use wal::folders::Folders;
 use wal::layout::{Layout, LayoutError};
 use wal::repair::{StoppedLog, SurvivingReplica};
 use wal::{shard_of, Owner, Wal, WalError, WalOptions};
@@ -72,7 +73,7 @@ pub struct Progress {
 /// The data folder of a stopped broker.
 pub struct Site {
     shard: Shard,
-    data: Dir,
+    folders: Folders,
     layout: Layout,
     node: NodeId,
     /// By shard.
@@ -91,15 +92,27 @@ impl Site {
         data: &Dir,
         node: NodeId,
     ) -> Result<Option<Site>, RepairError> {
+        Site::open_in(shard, data.into(), node).await
+    }
+
+    /// The same with all data folders.
+    pub async fn open_in(
+        shard: &Shard,
+        folders: Folders,
+        node: NodeId,
+    ) -> Result<Option<Site>, RepairError> {
+        let data = folders.first();
         let Some(layout) = Layout::load(data).await? else { return Ok(None) };
-        layout.require_logs(data).await?;
+        layout.require_logs_in(&folders).await?;
         let mut logs = Vec::new();
         for number in (0..layout.shards).map(ShardId) {
-            let dir = layout.wal_dir(data, number).await?;
+            let dir = layout.wal_dir_in(&folders, number).await?;
             logs.push(StoppedLog::read(shard, &dir, layout.identity(number)).await?);
         }
         let mended = match metadata_fault(&logs) {
-            Some(fault) => Some(MendedMetadata::read(data, &logs, fault, shard.wall_ms()).await?),
+            Some(fault) => {
+                Some(MendedMetadata::read(&folders, &logs, fault, shard.wall_ms()).await?)
+            }
             None => None,
         };
         let metadata = match &mended {
@@ -112,17 +125,19 @@ impl Site {
                 metadata
             }
         };
-        let topics = match data.open_subdir(storage::FOLDER).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let is_new = metadata.image.topics().len() == 0;
-                return if is_new { Ok(None) } else { Err(error.into()) };
+        let mut topics = Vec::new();
+        for data in folders.of(&layout).map_err(LayoutError::from)? {
+            match data.open_subdir(storage::FOLDER).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    let is_new = metadata.image.topics().len() == 0;
+                    return if is_new { Ok(None) } else { Err(error.into()) };
+                }
+                opened => topics.push(opened?),
             }
-            opened => opened?,
-        };
-        let context = LogContext::stopped(shard, topics);
-        let (shard, data) = (shard.clone(), data.clone());
-        let surveyed = Cell::default();
-        Ok(Some(Site { shard, data, layout, node, logs, metadata, mended, context, surveyed }))
+        }
+        let context = LogContext::stopped_on_disks(shard, topics);
+        let (shard, surveyed) = (shard.clone(), Cell::default());
+        Ok(Some(Site { shard, folders, layout, node, logs, metadata, mended, context, surveyed }))
     }
 
     /// What is left of the metadata, if it is damaged: no broker starts before it is repaired.
@@ -238,7 +253,7 @@ impl Site {
     }
 
     /// Repairs what can be repaired, the metadata first. `options` are those of each shard's log. Answers the folder in
-    /// which the damaged files are, below the data folder, if there are any.
+    /// which the damaged files are, below the data folder that had them, if there are any.
     pub async fn repair(
         &self,
         damaged: &[DamagedPartition],
@@ -255,7 +270,7 @@ impl Site {
         if self.mended.is_some() {
             by_shard.entry(crate::META_SHARD).or_default();
         }
-        let aside = Aside::new(&self.data, self.shard.wall_ms()).await?;
+        let aside = Aside::new(&self.folders, self.shard.wall_ms()).await?;
         for (number, plans) in by_shard {
             let metadata = self.mended.as_ref().filter(|_| number == crate::META_SHARD);
             let needs_log = metadata.is_some() || plans.iter().any(|plan| plan.needs_log());
@@ -296,7 +311,7 @@ impl Site {
     }
 
     async fn open_log(&self, number: ShardId, options: WalOptions) -> Result<Wal, RepairError> {
-        let dir = self.layout.wal_dir(&self.data, number).await?;
+        let dir = self.layout.wal_dir_in(&self.folders, number).await?;
         let options = WalOptions { fill_ahead: false, ..options };
         let identity = self.layout.identity(number);
         let (wal, _) = Wal::open(&self.shard, dir, options, identity).await?;
@@ -311,11 +326,14 @@ impl Site {
         aside: &Aside,
     ) -> Result<(), RepairError> {
         if let (Some(metadata), Some(wal)) = (metadata, wal) {
-            metadata.write(&self.data, wal).await?;
+            metadata.write(self.folders.first(), wal).await?;
         }
         for plan in plans {
+            // The files get a second name, which must be on their own disk.
+            let data =
+                &self.folders.all()[self.context.disk_of(plan.identity()).await?.unwrap_or(0)];
             let folder = match plan.replaces_files() {
-                true => Some(aside.folder(plan.identity()).await?),
+                true => Some(aside.folder(data, plan.identity()).await?),
                 false => None,
             };
             self.carry_out(plan, wal, folder.as_ref()).await?;
@@ -355,27 +373,28 @@ impl From<OfflineError> for RepairError {
 
 /// Where damaged files go: a folder for each run, made when it is needed.
 struct Aside {
-    data: Dir,
     run: String,
     used: Cell<bool>,
 }
 
 impl Aside {
-    async fn new(data: &Dir, now_ms: i64) -> io::Result<Aside> {
+    async fn new(folders: &Folders, now_ms: i64) -> io::Result<Aside> {
         let mut run = time_name(now_ms);
-        if data.exists(ASIDE_FOLDER).await? {
-            let all = data.open_subdir(ASIDE_FOLDER).await?;
-            // Of a run that was interrupted in the same second.
-            while all.exists(&run).await? {
-                run.push('+');
+        for data in folders.all() {
+            if data.exists(ASIDE_FOLDER).await? {
+                let all = data.open_subdir(ASIDE_FOLDER).await?;
+                // Of a run that was interrupted in the same second.
+                while all.exists(&run).await? {
+                    run.push('+');
+                }
             }
         }
-        Ok(Aside { data: data.clone(), run, used: Cell::new(false) })
+        Ok(Aside { run, used: Cell::new(false) })
     }
 
-    async fn folder(&self, identity: &PartitionIdentity) -> io::Result<Dir> {
+    async fn folder(&self, data: &Dir, identity: &PartitionIdentity) -> io::Result<Dir> {
         self.used.set(true);
-        let mut dir = self.data.clone();
+        let mut dir = data.clone();
         let names = [identity.topic_folder(), identity.partition_folder()];
         for name in [ASIDE_FOLDER, &self.run].into_iter().chain(names.iter().map(String::as_str)) {
             dir = dir.make_subdir(name).await?;

@@ -432,17 +432,30 @@ impl Broker {
 
     /// The data folder. Kafka's tools take only absolute paths.
     pub fn data_folder(&self) -> String {
-        let named = &self.options().data_dir;
-        std::path::absolute(named).as_ref().unwrap_or(named).display().to_string()
+        absolute(&self.options().data_dir)
+    }
+
+    /// All data folders: the first one, then the further ones as the options list them.
+    pub(crate) fn data_folders(&self) -> impl Iterator<Item = &Dir> {
+        [self.data()].into_iter().chain(self.partition_table().storage().more_folders())
     }
 
     pub fn data(&self) -> &Dir {
         &self.inner.parts.data
     }
 
+    /// The space of the data folder that has the least of it free.
     pub async fn space(&self) -> std::io::Result<rt::Space> {
-        self.data().space().await
+        let mut least = self.data().space().await?;
+        for data in self.data_folders().skip(1) {
+            least = std::cmp::min_by_key(least, data.space().await?, |it| it.available_bytes);
+        }
+        Ok(least)
     }
+}
+
+pub(crate) fn absolute(path: &std::path::Path) -> String {
+    std::path::absolute(path).as_deref().unwrap_or(path).display().to_string()
 }
 
 fn limits(config: &BrokerConfig, options: &Options) -> net::Limits {

@@ -271,4 +271,5 @@ async fn stop_parts(broker: Broker, limit: Duration) {
     if let Some(error) = broker.wal().poisoned() {
         fail_stop(&error, broker.wal());
     }
+    broker.partition_table().storage().raise_ages().await;
 }

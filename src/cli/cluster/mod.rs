@@ -76,6 +76,8 @@ struct Membership {
     leaving: Vec<(i64, String)>,
     /// Those that have no replica and no vote until somebody rebalances.
     standing_by: Vec<i64>,
+    /// Those that vote on the metadata. Empty if the node does not say.
+    voters: Vec<i64>,
     /// A paragraph about the replicas that move.
     moves: String,
     releases: upgrade::Releases,
@@ -168,12 +170,13 @@ fn membership(body: &Value) -> Membership {
     let address = |node: &Value| node["raft_address"].as_str().unwrap_or("-").to_owned();
     let leaving = nodes().filter(|node| node["leaving"].is_object());
     let progress = |node: &Value| members::describe(&node["leaving"]);
+    let with = |flag: &str| {
+        nodes().filter(|node| node[flag] == true).filter_map(|node| node["id"].as_i64()).collect()
+    };
     Membership {
         releases: upgrade::Releases::of(body),
-        standing_by: nodes()
-            .filter(|node| node["stands_by"] == true)
-            .filter_map(|node| node["id"].as_i64())
-            .collect(),
+        standing_by: with("stands_by"),
+        voters: with("votes"),
         moves: String::new(),
         missing: missing.filter_map(|node| Some((node["id"].as_i64()?, address(node)))).collect(),
         leaving: leaving.filter_map(|node| Some((node["id"].as_i64()?, progress(node)))).collect(),
@@ -211,31 +214,48 @@ fn text(
     let nodes = cluster.brokers.len();
     let up = cluster.brokers.iter().filter(|broker| !broker.is_fenced).count();
     let (id, controller) = (&cluster.cluster_id, cluster.controller_id.0);
-    let stands_by = |broker: &&DescribeClusterBroker| {
-        membership.standing_by.contains(&broker.broker_id.0.into())
-    };
-    let waiting = cluster.brokers.iter().filter(stands_by);
-    let needed = (nodes - waiting.clone().count()) / 2
-        + 1
-        + waiting.filter(|broker| !broker.is_fenced).count();
+    let (missing_majority, voters) = majority(cluster, membership);
     // Without a majority there is none, whatever the protocol needs to name.
-    let controller = if up < needed { "-".to_owned() } else { controller.to_string() };
+    let controller =
+        if missing_majority.is_some() { "-".to_owned() } else { controller.to_string() };
     let mut out = format!("cluster {id}: {up} of {nodes} nodes up, controller {controller}\n\n");
-    if up < needed {
-        let _ = write!(
-            out,
-            "no majority: {needed} nodes must be up. Until then records are refused, and topics cannot be \
-             changed\n\n"
-        );
-    }
+    out.extend(missing_majority.as_deref());
     let table = nodes_table(cluster, &partitions, membership);
-    let _ = write!(out, "{table}{}", membership.releases.summary());
+    let _ = write!(out, "{table}{}{voters}", membership.releases.summary());
     for (id, progress) in &membership.leaving {
         let _ = write!(out, "\nnode {id} is leaving: {progress}");
     }
     out += &membership.moves;
     let (lacking, all_led) = lacking(&partitions);
-    (out + &lacking, all_led && up >= needed)
+    (out + &lacking, all_led && missing_majority.is_none())
+}
+
+/// A paragraph if the voters have no majority, and one that names them if other nodes only follow.
+fn majority(
+    cluster: &DescribeClusterResponse,
+    membership: &Membership,
+) -> (Option<String>, String) {
+    let is_in =
+        |ids: &[i64], broker: &DescribeClusterBroker| ids.contains(&broker.broker_id.0.into());
+    let (waiting, mut voting): (Vec<_>, Vec<_>) =
+        cluster.brokers.iter().partition(|broker| is_in(&membership.standing_by, broker));
+    let is_part = !membership.voters.is_empty() && membership.voters.len() < voting.len();
+    voting.retain(|broker| !is_part || is_in(&membership.voters, broker));
+    let up = |brokers: &[&DescribeClusterBroker]| brokers.iter().filter(|it| !it.is_fenced).count();
+    let (needed, voters) = (voting.len() / 2 + 1, list(&membership.voters));
+    let missing = (up(&voting) < needed).then(|| match is_part {
+        true => format!(
+            "no majority: {needed} of the nodes {voters} must be up. Until then topics cannot be changed, and \
+             partitions may get no new leaders\n\n"
+        ),
+        false => format!(
+            "no majority: {} nodes must be up. Until then records are refused, and topics cannot be changed\n\n",
+            needed + up(&waiting)
+        ),
+    });
+    let named =
+        is_part.then(|| format!("\nvoters of the metadata: {voters}; the other nodes follow it\n"));
+    (missing, named.unwrap_or_default())
 }
 
 fn nodes_table(

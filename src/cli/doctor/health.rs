@@ -5,12 +5,14 @@
 //! somebody reads them, or by `repair`.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bootstrap::Identity;
 use rt::Shard;
 use shards::metadata::NodeId;
 use shards::repair::{OfflinePartition, RepairError, Site};
+use wal::folders::Folders;
+use wal::layout::LayoutError;
 
 use super::check::{Check, Verdict};
 use super::ready;
@@ -32,7 +34,8 @@ pub fn partitions(config: &Config, folder: &Path) -> Check {
     if !folder.join(NODE_FILE).exists() {
         return Check::ok(WHAT, "none yet");
     }
-    let claim = match DataFolder::claim(folder) {
+    let more = config.more_data_dirs.clone();
+    let claim = match DataFolder::claim_all(folder, &more) {
         Ok(claim) => claim,
         Err(in_use) => return ask_broker(config, &in_use.message),
     };
@@ -42,7 +45,7 @@ pub fn partitions(config: &Config, folder: &Path) -> Check {
             Ok(data) if old_folder::is_old(&data).await => {
                 Ok(Check::ok(WHAT, format!("{}; the next start migrates it", old_folder::FOUND)))
             }
-            _ => Ok(stopped(open_all(&shard, &path).await)),
+            _ => Ok(stopped(open_all(&shard, &path, &more).await)),
         }
     });
     drop(claim);
@@ -63,6 +66,12 @@ fn stopped(opened: Result<Option<Opened>, RepairError>) -> Check {
         Err(error @ RepairError::Metadata(_)) => {
             Check::bad(WHAT, Verdict::Fail, error.to_string(), crate::cli::repair::WITHOUT_METADATA)
         }
+        Err(RepairError::Layout(LayoutError::Folder(error))) => Check::bad(
+            WHAT,
+            Verdict::Fail,
+            "the data folders do not belong together",
+            error.to_string(),
+        ),
         Err(error) => Check::bad(WHAT, Verdict::Warn, error.to_string(), REPAIR),
     }
 }
@@ -74,12 +83,17 @@ struct Opened {
     offline: Vec<OfflinePartition>,
 }
 
-async fn open_all(shard: &Shard, folder: &Path) -> Result<Option<Opened>, RepairError> {
+async fn open_all(
+    shard: &Shard,
+    folder: &Path,
+    more: &[PathBuf],
+) -> Result<Option<Opened>, RepairError> {
     let data = shard.open_dir(folder).await?;
     let Some(identity) = Identity::load(&data).await.map_err(std::io::Error::other)? else {
         return Ok(None);
     };
-    let Some(site) = Site::open(shard, &data, NodeId(identity.node_id)).await? else {
+    let folders = Folders::find(shard, &data, more).await?;
+    let Some(site) = Site::open_in(shard, folders, NodeId(identity.node_id)).await? else {
         return Ok(None);
     };
     let metadata = site.damaged_metadata().map(|damaged| damaged.fault.clone());

@@ -147,7 +147,10 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
                 disk(&probe),
                 free_space(space.available_bytes, config.disk_reserve_bytes, needed),
             ];
-            checks.extend((!is_new).then(|| health::partitions(config, &data)));
+            checks.extend(further_folders(config, backend));
+            let has_all =
+                crate::further_folders::check_places(&data, &config.more_data_dirs).is_ok();
+            checks.extend((!is_new && has_all).then(|| health::partitions(config, &data)));
             checks
         }
         Err(failure) => vec![Check::bad(
@@ -157,6 +160,31 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
             "make it writable by this user, or name another folder with --data-dir",
         )],
     }
+}
+
+/// The same checks of the disk for each of `more_data_dirs`.
+fn further_folders(config: &Config, backend: IoBackend) -> Vec<Check> {
+    const WHAT: &str = "more folders";
+    let failed =
+        |it: Failure| Check::bad(WHAT, Verdict::Fail, it.message, it.hint.unwrap_or_default());
+    let mut checks: Vec<Check> = match crate::further_folders::check(config) {
+        Ok(warnings) => {
+            warnings.into_iter().map(|it| Check::bad(WHAT, Verdict::Warn, it, "")).collect()
+        }
+        Err(failure) => return vec![failed(failure)],
+    };
+    for path in &config.more_data_dirs {
+        match measure(backend, path.clone()) {
+            Ok((probe, space)) => checks.extend([
+                Check::ok(WHAT, path.display().to_string()),
+                machine::file_system(path),
+                disk(&probe),
+                free_space(space.available_bytes, config.disk_reserve_bytes, 0),
+            ]),
+            Err(failure) => checks.push(failed(failure)),
+        }
+    }
+    checks
 }
 
 /// The folder, or its nearest existing parent.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bootstrap::Remains;
 use rt::Shard;
 use shards::config::PeerOptions;
+use wal::folders::Folders;
 use wal::WalOptions;
 
 use crate::cli::client::connect::{host_and_port, on_shard};
@@ -34,11 +35,13 @@ pub fn run(config: &Config) -> Result<(), Failure> {
     let listed = config.peers.iter().filter(|peer| peer.node != own.node);
     let listed = listed.map(|peer| (peer.node.0, raft_address(peer))).collect();
     let (folder, budget_bytes) = (config.data_dir.clone(), config.wal_budget_bytes);
+    let more = config.more_data_dirs.clone();
     on_shard(move |shard| async move {
         let failed =
             |error: &dyn std::fmt::Display| Failure::new(Exit::DataFolder, error.to_string());
         let data = shard.open_dir(&folder).await.map_err(|error| failed(&error))?;
-        let remains = Remains::read(&shard, &data).await.map_err(|error| failed(&error))?;
+        let folders = Folders::find(&shard, &data, &more).await.map_err(|error| failed(&error))?;
+        let remains = Remains::read_in(&shard, &folders).await.map_err(|error| failed(&error))?;
         if remains.survey.others.is_empty() {
             tracing::warn!(
                 "force_bootstrap has no effect: this node is the only one of its cluster"

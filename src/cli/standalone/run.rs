@@ -76,7 +76,10 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let (mut security, reloader) = secrets::load(&mut config)?;
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
-    let _folder = DataFolder::claim(&config.data_dir)?;
+    for warning in crate::further_folders::check(&config)? {
+        tracing::warn!("{warning}");
+    }
+    let _folders = DataFolder::claim_all(&config.data_dir, &config.more_data_dirs)?;
     // If the file is missing the folder is new, and the start reports a damaged one.
     let identity =
         std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
@@ -86,7 +89,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     if config.force_bootstrap {
         force::run(&config)?;
     }
-    if let Some(warning) = file_system_warning(&config.data_dir) {
+    for warning in config.data_dirs().filter_map(file_system_warning) {
         tracing::warn!("{warning}");
     }
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
@@ -132,7 +135,7 @@ fn screen(
         is_pinned: launch.binds(),
         sizing: attempt.sizing.clone(),
         backend: attempt.backend.clone(),
-        data_dir: absolute(&config.data_dir),
+        data_dir: data_dirs(config).into(),
         bind: SocketAddr::new(config.bind_addr, bound.port()),
         dual_stack: config.bind_addr.is_unspecified() && bound.is_ipv6(),
         advertised: advertised(options, bound.port()),
@@ -406,10 +409,8 @@ fn broker_options(
         format!("PLAINTEXT://{}", host_and_port(host, port))
     });
     let listener = SocketAddr::new(config.bind_addr, bound.port());
-    let mut facts = vec![
-        ("listeners", format!("PLAINTEXT://{listener}")),
-        ("log.dirs", absolute(&config.data_dir).display().to_string()),
-    ];
+    let mut facts =
+        vec![("listeners", format!("PLAINTEXT://{listener}")), ("log.dirs", data_dirs(config))];
     facts.extend(advertised.map(|listener| ("advertised.listeners", listener)));
     facts.extend(security_facts(config, &security));
     facts.extend(config.kafka.iter().map(|(name, value)| (*name, value.clone())));
@@ -437,6 +438,8 @@ fn broker_options(
         advertised_port: config.advertised_port,
         settings,
         security,
+        more_data_dirs: config.more_data_dirs.clone(),
+        partitions_per_shard: config.partitions_per_shard,
         wal_flush: config.wal_flush,
         acknowledge: config.acknowledge,
         wal_budget_bytes: config.wal_budget_bytes,
@@ -464,6 +467,15 @@ fn host_and_port(host: &str, port: u16) -> String {
         Ok(address) => SocketAddr::new(address, port).to_string(),
         Err(_) => format!("{host}:{port}"),
     }
+}
+
+/// The absolute paths of all data folders, separated by commas.
+fn data_dirs(config: &Config) -> String {
+    config
+        .data_dirs()
+        .map(|path| absolute(path).display().to_string())
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 fn absolute(path: &std::path::Path) -> PathBuf {

@@ -97,19 +97,24 @@ impl ClusterClient {
 
     /// Waits until so many nodes vote on the metadata. One that joins gets its vote a moment after clients see it.
     pub async fn voters(&self, asked: usize, count: usize) {
+        while self.voting(asked).await.len() < count {
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    /// The nodes that vote on the metadata now, by id.
+    pub async fn voting(&self, asked: usize) -> Vec<usize> {
         let partition = PartitionData::default().with_partition_index(0);
         let topic = TopicData::default()
             .with_topic_name(name("__cluster_metadata"))
             .with_partitions(vec![partition]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        loop {
-            let answer = self.call(asked, &request, 2).await;
-            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            if partitions.flat_map(|partition| &partition.current_voters).count() >= count {
-                return;
-            }
-            self.shard.sleep(PAUSE).await;
-        }
+        let answer = self.call(asked, &request, 2).await;
+        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let voters = partitions.flat_map(|partition| &partition.current_voters);
+        let mut nodes: Vec<usize> = voters.map(|voter| voter.replica_id.0 as usize).collect();
+        nodes.sort_unstable();
+        nodes
     }
 
     /// Removes a node that is dead from the cluster, as soon as `asked` sees that it is.

@@ -14,7 +14,7 @@ const RECORDS: i64 = 3;
 const REMOVED: &str = "this node was removed from the cluster";
 
 impl ClusterClient {
-    async fn remove(&self, asked: usize, node: usize, action: &str) -> String {
+    pub(super) async fn remove(&self, asked: usize, node: usize, action: &str) -> String {
         let path = format!("/cluster/remove?node={node}&action={action}");
         self.request(asked, "POST", &path).await
     }

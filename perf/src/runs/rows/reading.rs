@@ -88,7 +88,7 @@ fn full_speed(
     figures: &mut Figures,
 ) -> Result<(), PerfError> {
     let records = turn.scaled(IN_MEMORY_RECORDS).to_string();
-    let common = "--topic recent --partitions 6 --warm-up 0 --duration 600";
+    let common = "--topic recent --partitions 12 --warm-up 0 --duration 600";
     let fill = common.split(' ').chain(["--linger-ms", "5", "--batch-size", "65536"]);
     let fill: Vec<&str> = fill.chain(["--records", &records]).collect();
     turn.loadgen(&broker.address(), &fill)?;

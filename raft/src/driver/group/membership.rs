@@ -12,14 +12,14 @@ use prost::Message as _;
 use raft_proto::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use raft_rs::eraftpb::EntryType;
 use raft_rs::{Changer, Progress, ProgressState, StateRole};
-use wal::{HardState, Index, RecordRef, ReplicaId, Term};
+use wal::{GroupId, HardState, Index, RecordRef, ReplicaId, Term};
 
 use super::{Group, Recent, Turn};
 use crate::driver::journal::JournalError;
 use crate::driver::log::membership_data;
 use crate::driver::{MembershipError, MembershipStep};
 use crate::entry::MEMBERSHIP_MAX_BYTES;
-use crate::REPLICAS_MAX;
+use crate::{META_REPLICAS_MAX, REPLICAS_MAX};
 
 impl Group {
     /// Whether this replica is the only voter, so that it elects itself and commits alone.
@@ -101,7 +101,11 @@ impl Group {
         let ConfState { voters, learners, .. } = self.membership();
         let mut replicas: BTreeSet<u64> = voters.iter().chain(learners).copied().collect();
         replicas.extend(steps.iter().map(|step| step.replica().0));
-        match replicas.len() <= REPLICAS_MAX {
+        let promoted = steps.iter().filter(|step| matches!(step, MembershipStep::Voter(_))).count();
+        let has_room = self.owner.group == GroupId(0)
+            && replicas.len() <= META_REPLICAS_MAX
+            && voters.len() + promoted <= REPLICAS_MAX;
+        match replicas.len() <= REPLICAS_MAX || has_room {
             true => Ok(()),
             false => Err(MembershipError::TooManyReplicas),
         }

@@ -1,9 +1,9 @@
 //! AlterReplicaLogDirs (key 34), versions 1 and 2. KIP-113.
 //!
-//! There is one directory, the data folder, so a replica can only be told to stay where it is. The rollback files of
-//! `kafka-reassign-partitions` do that. Nothing is changed.
+//! A replica can only be told to stay where it is, as the rollback files of `kafka-reassign-partitions` do. A move to
+//! another data folder gets POLICY_VIOLATION. Nothing is changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -13,17 +13,34 @@ use kafka_protocol::messages::{
 };
 use net::ErrorCode;
 
+use super::describe_log_dirs::measure;
+use crate::api::scatter::Scatter;
+use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
-pub fn handle(
+pub async fn handle(
     broker: &Broker,
     request: &AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let (image, folder) = (broker.image(), broker.data_folder());
+    let (image, mut scatter) = (broker.image(), Scatter::default());
+    let paths: Vec<String> = broker.data_folders().map(|data| absolute(data.path())).collect();
+    let topics = request.dirs.iter().flat_map(|folder| &folder.topics);
+    let named = topics.filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
+    let named =
+        named.flat_map(|(topic, numbers)| numbers.iter().filter_map(|it| topic.partition(*it)));
+    let groups: BTreeSet<_> = named.map(|partition| partition.group).collect();
+    groups.iter().for_each(|group| scatter.ask(broker, *group, ()));
+    let found: BTreeMap<_, _> =
+        groups.into_iter().zip(scatter.send(broker, measure).await).collect();
     answer(request, |path, topic, number| {
         match image.topic(topic).and_then(|topic| topic.partition(number)) {
-            _ if path != folder => ErrorCode::LogDirNotFound,
-            Some(partition) if partition.is_on(broker.node_id()) => ErrorCode::None,
+            _ if paths.iter().all(|it| it != path) => ErrorCode::LogDirNotFound,
+            Some(partition) if partition.is_on(broker.node_id()) => {
+                match paths[found[&partition.group].folder] == path {
+                    true => ErrorCode::None,
+                    false => ErrorCode::PolicyViolation,
+                }
+            }
             // The tool asks again until the move has brought the replica here.
             Some(_) => ErrorCode::ReplicaNotAvailable,
             None => ErrorCode::UnknownTopicOrPartition,

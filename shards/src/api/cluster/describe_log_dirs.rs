@@ -1,6 +1,6 @@
 //! DescribeLogDirs (key 35), versions 1 to 5. KIP-113; KIP-827 (sizes of the disk, version 4).
 //!
-//! There is one directory, the data folder, and it has the replicas of this node. The size of a partition counts
+//! Each data folder is a directory. A replica without segments is shown in the first one. The size of a partition counts
 //! its records on disk and those that are still in the write-ahead log.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use net::{Answer, ErrorCode, Request};
 
 use crate::api::scatter::{Ask, Scatter};
+use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
 pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) -> Answer {
@@ -47,21 +48,31 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
             }
         }
     }
-    let sizes = scatter.send(&broker, measure).await;
-    let mut topics: BTreeMap<StrBytes, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for ((name, number), size) in names.into_iter().zip(sizes) {
+    let mut folders: Vec<Topics> = broker.data_folders().map(|_| Topics::new()).collect();
+    for ((name, number), found) in names.into_iter().zip(scatter.send(&broker, measure).await) {
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(number)
-            .with_partition_size(size);
-        topics.entry(name).or_default().push(partition);
+            .with_partition_size(found.bytes);
+        folders[found.folder].entry(name).or_default().push(partition);
     }
+    let mut results = Vec::new();
+    for (data, topics) in broker.data_folders().zip(folders) {
+        results.push(describe(data, topics).await);
+    }
+    let response = DescribeLogDirsResponse::default().with_results(results);
+    Answer::Message(ResponseKind::DescribeLogDirs(response))
+}
+
+type Topics = BTreeMap<StrBytes, Vec<DescribeLogDirsPartition>>;
+
+async fn describe(data: &rt::Dir, topics: Topics) -> DescribeLogDirsResult {
     let topics = topics.into_iter().map(|(name, partitions)| {
         DescribeLogDirsTopic::default().with_name(TopicName(name)).with_partitions(partitions)
     });
     let mut result = DescribeLogDirsResult::default()
-        .with_log_dir(StrBytes::from_string(broker.data_folder()))
+        .with_log_dir(StrBytes::from_string(absolute(data.path())))
         .with_topics(topics.collect());
-    match broker.space().await {
+    match data.space().await {
         Ok(space) => {
             result.total_bytes = i64::try_from(space.total_bytes).unwrap_or(i64::MAX);
             result.usable_bytes = i64::try_from(space.available_bytes).unwrap_or(i64::MAX);
@@ -71,14 +82,28 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
             result.error_code = ErrorCode::KafkaStorageError.code();
         }
     }
-    let response = DescribeLogDirsResponse::default().with_results(vec![result]);
-    Answer::Message(ResponseKind::DescribeLogDirs(response))
+    result
 }
 
-async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, i64)> {
-    let size = |ask: Ask<()>| {
-        let bytes = broker.partition(ask.group).map_or(0, |p| p.borrow().log().size_bytes());
-        (ask.slot, i64::try_from(bytes).unwrap_or(i64::MAX))
-    };
-    asks.into_iter().map(size).collect()
+/// A replica of this node.
+#[derive(Default)]
+pub(super) struct Found {
+    /// Its place among the data folders.
+    pub folder: usize,
+    bytes: i64,
+}
+
+pub(super) async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
+    let (context, mut all) = (broker.partition_table().storage().context(), Vec::new());
+    for ask in asks {
+        let mut found = Found::default();
+        if let Some(log) = broker.partition(ask.group).map(|it| it.borrow().log().clone()) {
+            found.bytes = i64::try_from(log.size_bytes()).unwrap_or(i64::MAX);
+            if broker.data_folders().nth(1).is_some() {
+                found.folder = context.disk_of(log.identity()).await.ok().flatten().unwrap_or(0);
+            }
+        }
+        all.push((ask.slot, found));
+    }
+    all
 }

@@ -7,4 +7,5 @@ pub mod delete_topics;
 pub mod describe_topic_partitions;
 pub mod elect_leaders;
 pub mod metadata;
+pub(crate) mod packing;
 mod replica_assignment;

@@ -15,7 +15,7 @@ use crate::api::errors::Refusal;
 use crate::shard::membership::spread::Spread;
 
 /// The placer counts leaders by shard for this number of the newest partitions. The limit bounds the cost of a request.
-const RECENT_GROUPS: u64 = 4096;
+pub(super) const RECENT_PARTITIONS: usize = 4096;
 
 /// Assigns the new partitions of one request.
 pub(super) struct Placer<'a> {
@@ -68,7 +68,7 @@ impl Placer<'_> {
             let rank = |at: &&usize| (leads[**at], by_shard.beside_next(brokers[**at]));
             let first = *able.iter().min_by_key(rank).expect("there are brokers");
             leads[first] += 1;
-            by_shard.count(Some(brokers[first]));
+            by_shard.count(brokers[first]);
             spread.count(&[], brokers[first]);
             vec![brokers[first]]
         };
@@ -85,7 +85,7 @@ impl Placer<'_> {
 }
 
 /// How many partitions each shard of each broker is to lead. A partition's shard follows from its group, and
-/// new partitions get consecutive groups.
+/// new partitions get consecutive groups unless their shards are chosen (`packing.rs`).
 #[derive(Default)]
 struct ShardLeads {
     shards: u16,
@@ -96,15 +96,15 @@ struct ShardLeads {
 impl ShardLeads {
     fn of(image: &Image, shards: u16) -> ShardLeads {
         let has_choice = shards > 1 && image.brokers().len() > 1;
-        let recent = if has_choice { RECENT_GROUPS } else { 0 };
-        let next_group = GroupId(image.next_group().0.saturating_sub(recent));
-        let mut all = ShardLeads { shards, next_group, leads: BTreeMap::new() };
-        while all.next_group < image.next_group() {
-            let found =
-                image.partition_by_group(all.next_group).filter(|it| !it.topic.is_internal());
-            all.count(found.and_then(|it| Some(it.partition.replicas.first()?.node)));
+        let mut leads = BTreeMap::new();
+        for partition in
+            image.newest_partitions().take(if has_choice { RECENT_PARTITIONS } else { 0 })
+        {
+            *leads
+                .entry((partition.replicas[0].node, shard_of(partition.group, shards)))
+                .or_default() += 1;
         }
-        all
+        ShardLeads { shards, next_group: image.next_group(), leads }
     }
 
     /// How many a broker leads on the shard of the next group.
@@ -112,11 +112,9 @@ impl ShardLeads {
         self.leads.get(&(node, shard_of(self.next_group, self.shards))).copied().unwrap_or(0)
     }
 
-    /// Notes the leader of the next group, if it has one.
-    fn count(&mut self, leader: Option<NodeId>) {
-        if let Some(node) = leader {
-            *self.leads.entry((node, shard_of(self.next_group, self.shards))).or_default() += 1;
-        }
+    /// Notes the leader of the next group.
+    fn count(&mut self, leader: NodeId) {
+        *self.leads.entry((leader, shard_of(self.next_group, self.shards))).or_default() += 1;
         self.next_group = self.next_group.next();
     }
 }

@@ -63,7 +63,7 @@ pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, S
         }
         if shard.now() >= until {
             let reason = "this node cannot reach its leader; a majority of the nodes must run, \
-                          and reach each other";
+                          and reach each other. In a large cluster only the voters count, which `cluster status` names";
             return Err(SubmitError::Unavailable(reason.to_owned()));
         }
         shard.sleep(PAUSE).await;

@@ -166,8 +166,7 @@ pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
         }
     }
     if broker.shard().id() == META_SHARD && is_led_by(META_GROUP) {
-        let mut nodes = image.brokers().map(|broker| broker.id);
-        campaign(META_GROUP, &mut nodes);
+        campaign(META_GROUP, &mut broker.nodes().voters(&image).into_iter());
     }
     let (groups, shard) = (broker.groups().clone(), broker.shard().clone());
     let campaigning = async move {

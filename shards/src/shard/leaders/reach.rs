@@ -59,7 +59,9 @@ async fn give_way(broker: &Broker) {
     if own.len() >= image.members().count() {
         return;
     }
-    let able = own.iter().copied().filter(|node| *node != broker.node_id());
+    let voters = broker.nodes().voters(&image);
+    let able =
+        own.iter().copied().filter(|node| *node != broker.node_id() && voters.contains(node));
     let able = able.filter(|node| !broker.nodes().is_full(*node) && !image.is_leaving(*node));
     let asked = able.map(|node| async move {
         let answer = ask(broker, node, WHOM_DO_YOU_REACH).await.ok()?;

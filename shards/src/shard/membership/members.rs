@@ -1,9 +1,9 @@
 //! Puts into effect who belongs to the cluster. The image names the members, each with its replica of
-//! `__meta`: every node connects to them and expects their UUIDs, and the leader of `__meta` makes voters of
-//! their replicas and removes those of others.
+//! `__meta`: every node connects to them and expects their UUIDs, and the leader of `__meta` adds their
+//! replicas and removes those of others.
 //!
-//! A replica is added as a learner, which counts for nothing, and votes as soon as it has caught up. Only the
-//! second node waits for a third one: two voters need each other for every change. A node that leaves loses its
+//! A replica is added as a learner, which counts for nothing. If it is to vote (`voters.rs`), it does so as soon as it has
+//! caught up. Only the second node waits for a third one: two voters need each other for every change. A node that leaves loses its
 //! vote before it loses its place in the image, since all connections end with that. No step
 //! is remembered anywhere: each turn compares the image with the group's membership and takes the next one. So
 //! it does not matter which nodes fail in between, or who leads. On shard 0.
@@ -11,23 +11,28 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use metadata::{Image, Member, META_GROUP};
+use metadata::{Image, Member, NodeId, META_GROUP, SCALING_LEVEL};
 use raft::driver::{Follower, MembershipError, MembershipStep};
 use raft::eraftpb::ConfState;
 use replication::{NodeUuid, Peer};
-use wal::ReplicaId;
+use wal::{Index, ReplicaId};
 
 use super::draining;
+use super::spread::Racks;
+use super::voters::{self, Candidate, Standing, VOTERS_MAX};
+use crate::shard::healing::replacement::SILENCE;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// A voter gives its vote only to a learner that lacks at most this many entries.
+const LAG_MAX_ENTRIES: u64 = 64;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let Some(cluster) = broker.nodes().membership().cloned() else { return };
-    let (mut peers, mut decides_alone) = (Vec::new(), false);
+    let (mut peers, mut noted) = (Vec::new(), (false, Vec::new()));
     loop {
         broker.shard().sleep(INTERVAL).await;
         let image = broker.image();
@@ -39,12 +44,16 @@ pub(crate) async fn follow(broker: Broker) {
             cluster.network.set_peers(known.clone());
             peers = known;
         }
-        let membership = broker.groups().membership(META_GROUP);
-        let has_only_vote = membership
-            .is_some_and(|now| now.voters == [cluster.replica.0] && now.voters_outgoing.is_empty());
-        if std::mem::replace(&mut decides_alone, has_only_vote) != has_only_vote {
+        let now = broker.groups().membership(META_GROUP).unwrap_or_default();
+        let has_only_vote = now.voters == [cluster.replica.0] && now.voters_outgoing.is_empty();
+        let node_of = |voter: &u64| broker.node_of(META_GROUP, ReplicaId(*voter));
+        let mut voters: Vec<NodeId> = now.voters.iter().filter_map(node_of).collect();
+        voters.sort_unstable();
+        if (noted.0, &noted.1) != (has_only_vote, &voters) {
+            noted = (has_only_vote, voters.clone());
             let note = move |broker: Broker| {
                 broker.nodes().note_decides_alone(has_only_vote);
+                broker.nodes().note_voters(voters.clone());
                 std::future::ready(())
             };
             broker.call_all(note).await;
@@ -76,21 +85,38 @@ fn take_step(broker: &Broker) {
         let node = broker.node_of(META_GROUP, replica);
         node.is_some_and(|node| broker.nodes().is_alive(node))
     };
-    let steps = next_steps(&image, &membership, &followers, &is_alive);
+    let candidates = candidates(broker, &image, &membership, &followers);
+    // With an open Raft port, a node must be able to lead the metadata in order to change users and ACLs.
+    let is_limited =
+        image.format_level() >= SCALING_LEVEL && !broker.options().security.distrusts_peers();
+    let wanted = match is_limited {
+        true => voters::choose(&candidates, &Racks::of(&image)),
+        false => candidates.iter().map(|it| it.replica).collect(),
+    };
+    let steps = member_step(&image, &membership, &is_alive).unwrap_or_else(|| {
+        let voters_max = if is_limited { VOTERS_MAX } else { usize::MAX };
+        vote_steps(&candidates, (&wanted, voters_max), (&membership, status.commit), &is_alive)
+    });
     if steps.is_empty() {
         return;
     }
     match groups.propose_membership(META_GROUP, &steps) {
-        Ok(_) => steps.iter().for_each(|step| tell(broker, step)),
+        Ok(_) => steps.iter().for_each(|step| tell(broker, step, &membership)),
         Err(MembershipError::LeaderLeaves) => give_way(broker, &followers),
         // An earlier change is under way, the replica lacks too much, or another node leads by now.
         Err(error) => tracing::debug!("the membership of __meta does not change yet: {error}"),
     }
 }
 
-fn tell(broker: &Broker, step: &MembershipStep) {
+fn tell(broker: &Broker, step: &MembershipStep, before: &ConfState) {
     let node = |replica| broker.node_of(META_GROUP, replica).unwrap_or(broker.node_id());
     match *step {
+        MembershipStep::Learner(replica) if before.voters.contains(&replica.0) => {
+            tracing::info!(
+                "Node {} gives up its vote, and only follows the metadata",
+                node(replica)
+            );
+        }
         MembershipStep::Learner(replica) => {
             tracing::info!("Node {} joins: it is sent the metadata", node(replica));
         }
@@ -103,15 +129,14 @@ fn tell(broker: &Broker, step: &MembershipStep) {
     }
 }
 
-/// The changes that are made next, all at once; none if the members are those that the metadata name.
-fn next_steps(
+/// The next removal or addition of a replica. `None` if there is none to make now: a removal may have to wait for other voters.
+fn member_step(
     image: &Image,
     now: &ConfState,
-    followers: &[Follower],
     is_alive: &dyn Fn(ReplicaId) -> bool,
-) -> Vec<MembershipStep> {
+) -> Option<Vec<MembershipStep>> {
     if !image.is_founded() {
-        return Vec::new();
+        return Some(Vec::new());
     }
     let staying = |member: &&Member| !draining::is_done(image, member.node);
     let members: Vec<ReplicaId> =
@@ -124,29 +149,68 @@ fn next_steps(
         // Those that are left must be able to decide without it.
         let answering = votes.iter().filter(|replica| is_alive(ReplicaId(**replica))).count();
         if 2 * answering > votes.len() {
-            return vec![MembershipStep::Remove(ReplicaId(*removed))];
-        }
-        if !votes.is_empty() {
-            return Vec::new();
+            return Some(vec![MembershipStep::Remove(ReplicaId(*removed))]);
         }
     }
     let is_known = |replica: &u64| now.voters.contains(replica) || now.learners.contains(replica);
-    if let Some(new) = members.iter().find(|replica| !is_known(&replica.0)) {
-        return vec![MembershipStep::Learner(*new)];
-    }
-    let able = |follower: &&Follower| {
-        let mut standing_by = image.standing_by().filter_map(|node| image.member(node));
-        !follower.is_voter
-            && is_alive(follower.replica)
-            && is_member(&follower.replica.0)
-            && standing_by.all(|member| member.replica != follower.replica)
+    let has_room = image.format_level() >= SCALING_LEVEL
+        || now.voters.len() + now.learners.len() < raft::REPLICAS_MAX;
+    let new = members.iter().find(|replica| has_room && !is_known(&replica.0))?;
+    Some(vec![MembershipStep::Learner(*new)])
+}
+
+/// The members that vote, and those that could.
+fn candidates(
+    broker: &Broker,
+    image: &Image,
+    now: &ConfState,
+    followers: &[Follower],
+) -> Vec<Candidate> {
+    let (nodes, time) = (broker.nodes(), broker.shard().now());
+    let candidate = |&Member { node, replica, .. }: &Member| {
+        let standing = match now.voters.contains(&replica.0) {
+            true if node == nodes.own() => Standing::Leads,
+            true if nodes.silent_for(node, time) >= SILENCE => Standing::Absent,
+            true => Standing::Votes,
+            false if image.stands_by(node) || !nodes.is_alive(node) => return None,
+            false => Standing::Follows(Reverse(
+                followers.iter().find(|it| it.replica == replica)?.matched,
+            )),
+        };
+        Some(Candidate { node, replica, standing })
     };
-    let mut able: Vec<&Follower> = followers.iter().filter(able).collect();
-    able.sort_by_key(|follower| Reverse(follower.matched));
-    // With two voters, the failure of either stops the cluster: one alone is better until there are three.
-    let together = if votes.len() == 1 { 2 } else { 1 };
-    let new = able.chunks_exact(together).next().unwrap_or_default();
-    new.iter().map(|follower| MembershipStep::Voter(follower.replica)).collect()
+    image.members().filter(|it| !draining::is_done(image, it.node)).filter_map(candidate).collect()
+}
+
+/// The next change of the voters towards `wanted`, made all at once; empty if there is none, or if it must wait.
+fn vote_steps(
+    candidates: &[Candidate],
+    (wanted, voters_max): (&[ReplicaId], usize),
+    (now, commit): (&ConfState, Index),
+    is_alive: &dyn Fn(ReplicaId) -> bool,
+) -> Vec<MembershipStep> {
+    let (mut new, votes): (Vec<&Candidate>, Vec<&Candidate>) =
+        candidates.iter().partition(|it| matches!(it.standing, Standing::Follows(_)));
+    new.retain(|it| wanted.contains(&it.replica));
+    new.sort_by_key(|it| it.standing);
+    if !new.is_empty() && votes.len() < voters_max {
+        // With two voters, the failure of either stops the cluster: one alone is better until there are three.
+        let together = if votes.len() == 1 { 2 } else { 1 };
+        let new = new.chunks_exact(together).next().unwrap_or_default();
+        return new.iter().map(|it| MembershipStep::Voter(it.replica)).collect();
+    }
+    let surplus = votes.iter().filter(|it| !wanted.contains(&it.replica));
+    let Some(old) = surplus.min_by_key(|it| is_alive(it.replica)) else { return Vec::new() };
+    let nearly_all = Index(commit.0.saturating_sub(LAG_MAX_ENTRIES).max(1));
+    let has_successor =
+        new.first().is_none_or(|it| it.standing <= Standing::Follows(Reverse(nearly_all)));
+    // A voter that leaves the cluster is no candidate, but still counts.
+    let answering =
+        now.voters.iter().filter(|it| **it != old.replica.0 && is_alive(ReplicaId(**it)));
+    match has_successor && 2 * answering.count() > now.voters.len() - 1 {
+        true => vec![MembershipStep::Learner(old.replica)],
+        false => Vec::new(),
+    }
 }
 
 /// This node was removed from the cluster and still leads: another one takes over, and removes it.

@@ -10,6 +10,7 @@ pub(crate) mod reassignments;
 pub mod removal;
 pub(crate) mod spread;
 pub(crate) mod standing_by;
+mod voters;
 
 use metadata::META_GROUP;
 

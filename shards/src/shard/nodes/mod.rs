@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata::{Image, Member, NodeId, Replica, META_GROUP, META_OWNER};
+use metadata::{Image, Member, NodeId, Replica, META_GROUP, META_OWNER, SCALING_LEVEL};
 use replication::{ClusterId, Network, NodeUuid, Peer};
 use rt::{Instant, Notify, Shard};
 use wal::{GroupId, Owner, ReplicaId, Term};
@@ -134,6 +134,8 @@ struct Inner {
     unaware: Notify,
     /// Whether this node alone votes on the metadata.
     decides_alone: Cell<bool>,
+    /// The nodes that vote on the metadata, by id. Empty until shard 0 has told them.
+    voters: RefCell<Vec<NodeId>>,
     /// This node leads something new, or other replicas of it are in sync.
     news: Notify,
     has_news: Cell<bool>,
@@ -159,6 +161,7 @@ impl Nodes {
             moved: RefCell::default(),
             unaware: Notify::new(),
             decides_alone: Cell::new(false),
+            voters: RefCell::default(),
             news: Notify::new(),
             has_news: Cell::new(false),
             has_synced: Cell::new(false),
@@ -265,13 +268,29 @@ impl Nodes {
         self.inner.decides_alone.set(decides_alone);
     }
 
-    /// The members of the cluster that cannot be reached, and whether the others are a majority.
+    pub(crate) fn note_voters(&self, voters: Vec<NodeId>) {
+        self.inner.voters.replace(voters);
+    }
+
+    /// The nodes that vote on the metadata, by id. Below format level 3, all members but those that stand by vote or are
+    /// about to.
+    pub fn voters(&self, image: &Image) -> Vec<NodeId> {
+        let known = self.inner.voters.borrow();
+        match image.format_level() >= SCALING_LEVEL && !known.is_empty() {
+            true => known.clone(),
+            false => {
+                image.brokers().map(|it| it.id).filter(|node| !image.stands_by(*node)).collect()
+            }
+        }
+    }
+
+    /// The members of the cluster that cannot be reached, and whether a majority of the voters can.
     pub fn unreachable(&self, image: &Image) -> (Vec<NodeId>, bool) {
         let members = image.brokers().map(|broker| broker.id);
         let down: Vec<NodeId> = members.filter(|node| !self.is_alive(*node)).collect();
-        let votes = |node: &NodeId| !image.stands_by(*node);
-        let voters = image.brokers().filter(|broker| votes(&broker.id)).count();
-        let has_majority = 2 * down.iter().filter(|node| votes(node)).count() < voters.max(1);
+        let voters = self.voters(image);
+        let has_majority =
+            2 * voters.iter().filter(|node| !self.is_alive(**node)).count() < voters.len().max(1);
         (down, has_majority || self.inner.decides_alone.get())
     }
 

@@ -136,8 +136,10 @@ impl Broker {
         if !image.is_founded() {
             return;
         }
-        if let Err(error) = storage.sweep(self.data(), &image).await {
-            tracing::warn!("cannot remove files of deleted topics: {error}");
+        for data in self.data_folders() {
+            if let Err(error) = storage.sweep(data, &image).await {
+                tracing::warn!("cannot remove files of deleted topics: {error}");
+            }
         }
     }
 
@@ -431,6 +433,11 @@ impl PartitionTable {
                  broker and run `chronik-server repair`",
                 nodes::replacement(broker.node_id()),
             ),
+            None if broker.data_folders().nth(1).is_some() => {
+                "stop the broker and run `chronik-server repair` with its --data-dir and --more-data-dirs, or restore \
+                 all data folders from one backup"
+                    .to_owned()
+            }
             None => format!(
                 "stop the broker and run `chronik-server repair --data-dir {}`, or restore the data \
                  folder from a backup",

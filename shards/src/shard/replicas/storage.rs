@@ -22,6 +22,7 @@ use net::record_scan::scan;
 use raft::driver::JournalError;
 use raft::Groups;
 use rt::{Dir, Shard};
+use wal::ages::{Ages, RAISE_EVERY};
 use wal::{GroupId, Index, Location, Owner, Pressure, Wal};
 
 use crate::config::Options;
@@ -35,7 +36,7 @@ use crate::shard::disk_failure;
 pub const FIRST_INDEX: Index = Index(5);
 
 /// The folder of the segments within the data folder.
-pub const FOLDER: &str = "topics";
+pub const FOLDER: &str = wal::folders::TOPICS_FOLDER;
 /// How often the free space in the write-ahead log is checked.
 const PRESSURE_CHECK: Duration = Duration::from_millis(250);
 /// The limits for the number of bytes that start a flush round.
@@ -52,6 +53,10 @@ pub type Partitions = Rc<RefCell<BTreeMap<GroupId, PartitionRef>>>;
 
 #[derive(Clone)]
 pub struct Storage {
+    /// The further data folders, as the options list them.
+    more: Rc<[Dir]>,
+    /// On shard 0 of a node with several data folders.
+    ages: Option<Rc<Ages>>,
     context: Rc<LogContext>,
     flusher: Flusher,
     partitions: Partitions,
@@ -66,7 +71,12 @@ impl Storage {
         wal: &Wal,
         options: &Options,
     ) -> std::io::Result<Storage> {
-        let topics = data.make_subdir(FOLDER).await?;
+        let (mut topics, mut more) = (vec![data.make_subdir(FOLDER).await?], Vec::new());
+        for path in &options.more_data_dirs {
+            let data = shard.open_dir(path).await?;
+            topics.push(data.make_subdir(FOLDER).await?);
+            more.push(data);
+        }
         let reader = Rc::new(FromWal { wal: wal.clone() });
         let shares = u64::from(shard.count());
         let logged_max_bytes = raft::payload_max_bytes(wal.body_max_bytes()) as u32;
@@ -77,14 +87,19 @@ impl Storage {
             open_files_max: options.open_segments_max,
             ..LogOptions::default()
         };
-        let context = LogContext::new(shard.clone(), topics, reader, options);
+        let context = LogContext::on_disks(shard.clone(), topics, reader, options);
         let partitions = Partitions::default();
         let sink = Sink { groups: groups.clone(), partitions: partitions.clone() };
         let flusher = Flusher::new(&context, Rc::new(sink));
         shard.spawn(run(flusher.clone(), wal.clone())).detach();
         shard.spawn(watch(shard.clone(), wal.clone(), flusher.clone())).detach();
         shard.spawn(hold_back(context.clone(), wal.clone())).detach();
-        Ok(Storage { context, flusher, partitions })
+        let ages = (shard.id().0 == 0 && !more.is_empty())
+            .then(|| Rc::new(Ages::of([data].into_iter().chain(&more).cloned().collect())));
+        if let Some(ages) = &ages {
+            shard.spawn(grow_older(shard.clone(), ages.clone())).detach();
+        }
+        Ok(Storage { more: more.into(), ages, context, flusher, partitions })
     }
 
     /// Removes the folders of topics that `image` does not have: a crash prevented their deletion.
@@ -99,6 +114,17 @@ impl Storage {
             }
         }
         topics.sync().await
+    }
+
+    /// Makes copies of single data folders from before now recognisable.
+    pub(crate) async fn raise_ages(&self) {
+        if let Some(ages) = &self.ages {
+            ages.raise().await;
+        }
+    }
+
+    pub(crate) fn more_folders(&self) -> &[Dir] {
+        &self.more
     }
 
     pub fn context(&self) -> &Rc<LogContext> {
@@ -313,6 +339,13 @@ impl RecordSearch for Search {
         });
         scanned.map_err(|error| error.to_string())?;
         Ok(found)
+    }
+}
+
+async fn grow_older(shard: Shard, ages: Rc<Ages>) {
+    loop {
+        shard.sleep(RAISE_EVERY).await;
+        ages.raise().await;
     }
 }
 

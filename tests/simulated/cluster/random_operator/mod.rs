@@ -78,6 +78,7 @@ impl Settings {
         }
         options.replication.snapshot_threshold = 6;
         options.healing.rejoins = self.are_pods;
+        options.partitions_per_shard = if self.are_pods { 1 } else { 2 };
         options
     }
 }

@@ -1,0 +1,138 @@
+//! The folders `topics` of a node's data folders, and which of them has a partition.
+//!
+//! Nothing records that: a partition is where its folder is found. So an operator can move the folder
+//! to another disk while the broker is stopped. New partitions take turns at the disks that have
+//! enough free space. Belongs to one shard; the turn is shared by all shards.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
+
+use rt::{Dir, Shard};
+
+use crate::files::{existing, subdir, Folder};
+use crate::types::PartitionIdentity;
+
+/// The number of partitions of the node that have been given a disk.
+#[derive(Clone, Default)]
+struct Turn(Arc<AtomicUsize>);
+
+pub(super) struct Disks {
+    /// The folder `topics` of each data folder.
+    roots: Vec<Dir>,
+    /// The folders of topics that are known to exist, by topic and disk.
+    topics: RefCell<BTreeMap<([u8; 16], usize), Folder>>,
+    turn: Turn,
+}
+
+/// The folder of all replicas of a partition.
+pub(super) struct Home {
+    pub disk: usize,
+    pub topic: Dir,
+    pub partition: Dir,
+}
+
+impl Disks {
+    pub fn new(shard: &Shard, roots: Vec<Dir>) -> Disks {
+        assert!(!roots.is_empty(), "a node has a data folder");
+        Disks { roots, topics: RefCell::default(), turn: shard.common(Turn::default) }
+    }
+
+    /// The free space of the fullest disk; none if it is unknown.
+    pub async fn available_bytes(&self) -> u64 {
+        self.available().await.into_iter().min().unwrap_or(0)
+    }
+
+    async fn available(&self) -> Vec<u64> {
+        let mut all = Vec::with_capacity(self.roots.len());
+        for root in &self.roots {
+            all.push(root.space().await.map_or(0, |space| space.available_bytes));
+        }
+        all
+    }
+
+    /// The partition's folder, if it has one. An error if two disks have folders of this replica.
+    pub async fn find(&self, identity: &PartitionIdentity) -> io::Result<Option<Home>> {
+        let mut found = Vec::new();
+        for disk in 0..self.roots.len() {
+            let Some(topic) = existing(self.topic(identity, disk).await)? else { continue };
+            let partition = existing(topic.open_subdir(&identity.partition_folder()).await)?;
+            found.extend(partition.map(|partition| Home { disk, topic, partition }));
+        }
+        if found.len() <= 1 {
+            return Ok(found.pop());
+        }
+        // A crash can bring back the folder of an earlier replica.
+        let mut own = Vec::new();
+        for (place, home) in found.iter().enumerate() {
+            let folders = home.partition.list().await?;
+            own.extend(
+                folders
+                    .iter()
+                    .any(|it| identity.generation_of(&it.name).is_some())
+                    .then_some(place),
+            );
+        }
+        if let [one, other, ..] = own[..] {
+            let [one, other] = [one, other].map(|at| found[at].partition.path().display());
+            let what = format!(
+                "both {one} and {other} have its files; move the wrong one out of the data folders"
+            );
+            return Err(io::Error::other(what));
+        }
+        Ok(Some(found.swap_remove(own.pop().unwrap_or(0))))
+    }
+
+    async fn topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
+        if let Some(folder) = self.topics.borrow().get(&(identity.topic, disk)) {
+            return Ok(folder.dir.clone());
+        }
+        let dir = self.roots[disk].open_subdir(&identity.topic_folder()).await?;
+        let found = Folder { dir: dir.clone(), named: false };
+        self.topics.borrow_mut().entry((identity.topic, disk)).or_insert(found);
+        Ok(dir)
+    }
+
+    /// The partition's folder, made if there is none. The name of its topic's folder is durable, but not its own.
+    pub async fn make(&self, identity: &PartitionIdentity) -> io::Result<Home> {
+        let disk = match self.roots.len() {
+            1 => 0,
+            _ => match self.find(identity).await? {
+                Some(home) => home.disk,
+                None => self.choose().await,
+            },
+        };
+        let topic = self.make_topic(identity, disk).await?;
+        let partition = subdir(&topic, &identity.partition_folder()).await?;
+        Ok(Home { disk, topic, partition })
+    }
+
+    /// The next one of the disks that have at least half as much free space as the emptiest.
+    async fn choose(&self) -> usize {
+        let available = self.available().await;
+        let most = available.iter().copied().max().unwrap_or(0);
+        let roomy: Vec<usize> =
+            (0..available.len()).filter(|at| available[*at] >= most / 2).collect();
+        roomy[self.turn.0.fetch_add(1, Ordering::Relaxed) % roomy.len()]
+    }
+
+    async fn make_topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
+        let known = self.topics.borrow().get(&(identity.topic, disk)).cloned();
+        if let Some(folder) = known.filter(|folder| folder.named) {
+            return Ok(folder.dir);
+        }
+        let dir = subdir(&self.roots[disk], &identity.topic_folder()).await?;
+        self.roots[disk].sync().await?;
+        let folder = Folder { dir: dir.clone(), named: true };
+        self.topics.borrow_mut().insert((identity.topic, disk), folder);
+        Ok(dir)
+    }
+
+    pub fn forget_topic(&self, topic: [u8; 16]) {
+        for disk in 0..self.roots.len() {
+            self.topics.borrow_mut().remove(&(topic, disk));
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! A node with several data folders.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kafka_protocol::messages::*;
+
+use crate::budgets::{fetch_from, produce_to, start};
+use crate::support::wire::Wire;
+use crate::support::{run, Broker};
+
+const PARTITIONS: i32 = 9;
+
+struct Node {
+    broker: Broker,
+    disks: tempfile::TempDir,
+}
+
+impl Node {
+    /// A stopped node that began with one folder and now has three. Each partition has two records.
+    fn stopped() -> Node {
+        let (mut broker, mut wire) = start(&["--shards", "2"], PARTITIONS);
+        // These stay in the write-ahead log.
+        produce_to(&mut wire, PARTITIONS, 100);
+        broker.kill();
+        let mut node = Node { broker, disks: tempfile::tempdir().unwrap() };
+        ["a", "b", "d"].iter().for_each(|name| fs::create_dir(node.disk(name)).unwrap());
+        node.broker.restart_with(&["--shards", "2", "--more-data-dirs", &node.more(&["a", "b"])]);
+        produce_to(&mut Wire::connect(node.broker.port()), PARTITIONS, 20_000);
+        assert!(node.broker.terminate().success());
+        node
+    }
+
+    fn disk(&self, name: &str) -> PathBuf {
+        self.disks.path().join(name)
+    }
+
+    fn more(&self, names: &[&str]) -> String {
+        let paths: Vec<_> =
+            names.iter().map(|name| self.disk(name).display().to_string()).collect();
+        paths.join(",")
+    }
+
+    /// The exit code and the text of a command on the stopped node.
+    fn run(&self, command: &str, names: &[&str]) -> (Option<i32>, String) {
+        let (data, more) = (self.broker.data_dir(), self.more(names));
+        let mut words: Vec<&str> = command.split(' ').collect();
+        words.extend(["--data-dir", data.to_str().unwrap()]);
+        words.extend(["--more-data-dirs", &more].iter().filter(|_| !names.is_empty()));
+        let output = run(&words);
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    }
+
+    /// Starts it, and returns how many partitions each folder has.
+    fn serves_all(&mut self, names: &[&str], shards: &str) -> Vec<usize> {
+        self.broker.restart_with(&["--shards", shards, "--more-data-dirs", &self.more(names)]);
+        let mut wire = Wire::connect(self.broker.port());
+        let sizes = fetch_from(&mut wire, PARTITIONS, 1 << 20, 50 << 20);
+        assert!(sizes.iter().all(|bytes| *bytes > 20_200), "{sizes:?}");
+        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let answer: DescribeLogDirsResponse = wire.ask(ApiKey::DescribeLogDirs, 4, &request);
+        self.broker.kill();
+        answer
+            .results
+            .iter()
+            .map(|it| it.topics.iter().map(|it| it.partitions.len()).sum())
+            .collect()
+    }
+}
+
+fn first_in(folder: &Path) -> PathBuf {
+    fs::read_dir(folder).unwrap().next().unwrap().unwrap().path()
+}
+
+#[test]
+fn logs_and_partitions_are_spread_and_found_again_under_other_paths() {
+    let mut node = Node::stopped();
+    assert!(node.broker.data_dir().join("wal/2/0").is_dir() && node.disk("a/wal/2/1").is_dir());
+    assert_eq!(node.serves_all(&["a", "b"], "2"), [3, 3, 3]);
+    fs::rename(node.disk("a"), node.disk("c")).unwrap();
+    let partition = first_in(&first_in(&node.disk("c/topics")));
+    let moved = first_in(&node.disk("b/topics")).join(partition.file_name().unwrap());
+    fs::rename(partition, moved).unwrap();
+    assert_eq!(node.serves_all(&["b", "c"], "3"), [3, 4, 2]);
+    assert_eq!(node.serves_all(&["c", "b", "d"], "1"), [3, 2, 4, 0]);
+}
+
+#[test]
+fn nothing_runs_without_one_of_the_folders_or_with_that_of_another_node() {
+    let (mut node, other) = (Node::stopped(), Node::stopped());
+    fs::create_dir(node.disk("unmounted")).unwrap();
+    fs::rename(other.disk("b"), node.disk("foreign")).unwrap();
+    let cases: [(&[&str], i32, &str); 7] = [
+        (&["a", "b", "typo"], 4, "there is no "),
+        (&["a", "b", "a/topics"], 2, "lie in each other"),
+        (&[], 4, "number 1 of the further ones is missing"),
+        (&["a"], 4, "number 2 of the further ones is missing"),
+        (&["a", "unmounted"], 4, "number 2 of the further ones is missing"),
+        (&["a", "b", "foreign"], 4, "does not belong to the node"),
+        (&["a", "b", "a/."], 2, "are the same folder"),
+    ];
+    for command in ["standalone --bind-addr 127.0.0.1 --kafka-port 0", "repair --yes", "inspect"] {
+        for (names, code, reason) in cases {
+            let (exit, text) = node.run(command, names);
+            assert!(
+                exit == Some(code) && text.contains(reason),
+                "{command} {names:?}: {exit:?} {text}"
+            );
+        }
+    }
+    // The first disk is not mounted.
+    let (data, away) = (node.broker.data_dir(), node.broker.data_dir().with_extension("away"));
+    fs::rename(&data, &away).unwrap();
+    let (exit, text) = node.run("standalone --bind-addr 127.0.0.1 --kafka-port 0", &["a", "b"]);
+    assert!(exit == Some(4) && !data.join("layout").exists(), "{text}");
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&away, &data).unwrap();
+    assert_eq!(node.serves_all(&["a", "b"], "2"), [3, 3, 3]);
+}
+
+#[test]
+fn an_older_copy_of_one_folder_is_refused() {
+    let mut node = Node::stopped();
+    let copy = std::process::Command::new("cp")
+        .arg("-a")
+        .args(["b", "old"].map(|it| node.disk(it)))
+        .status();
+    assert!(copy.unwrap().success());
+    node.serves_all(&["a", "b"], "2");
+    let (exit, text) = node.run("standalone --bind-addr 127.0.0.1 --kafka-port 0", &["a", "old"]);
+    assert!(exit == Some(4) && text.contains("old is older than"), "{text}");
+    assert_eq!(node.serves_all(&["a", "b"], "2"), [3, 3, 3]);
+}
+
+#[test]
+fn a_folder_without_room_is_not_added_and_doctor_says_so() {
+    let mut node = Node::stopped();
+    for command in ["doctor", "standalone --bind-addr 127.0.0.1 --kafka-port 0"] {
+        let (exit, text) =
+            node.run(&format!("{command} --disk-reserve-bytes 9000TiB"), &["a", "b", "d"]);
+        assert!(
+            exit != Some(0) && text.contains("for its write-ahead logs and the reserve"),
+            "{text}"
+        );
+    }
+    assert_eq!(node.serves_all(&["a", "b"], "2"), [3, 3, 3]);
+}
+
+#[test]
+fn a_file_names_the_folders_in_a_list_which_may_be_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("chronik.toml");
+    for (value, is_valid) in [("[]", true), ("[\"a\", \"b\"]", true), ("[1, \"b\"]", false)] {
+        fs::write(&file, format!("more_data_dirs = {value}\n")).unwrap();
+        let output = run(&["config", "check", "--config", file.to_str().unwrap()]);
+        assert_eq!(output.status.success(), is_valid, "{value}: {output:?}");
+        assert!(!String::from_utf8_lossy(&output.stdout).contains("list or date"));
+    }
+}
+
+#[test]
+fn damage_on_a_further_disk_is_found_and_repaired_there() {
+    let node = Node::stopped();
+    let replica = first_in(&first_in(&first_in(&node.disk("b/topics"))));
+    let segment = replica.join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[100] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    assert!(node.run("inspect segments", &["a", "b"]).1.contains("DAMAGE"));
+    let (exit, text) = node.run("repair --yes", &["b", "a"]);
+    assert!(exit == Some(0) && text.contains(node.disk("b/damaged").to_str().unwrap()), "{text}");
+    assert!(node.run("repair", &["a", "b"]).1.contains("no partition needs a repair"));
+}
