@@ -61,6 +61,8 @@ P
     if [ "$2" != 1 ]; then
         printf '%s\n' offsets.topic.num.partitions=1 >>"$folder/$id.properties"
         place=(--peers "$peers" --shards 1 --wal-budget-bytes 64MiB --offsets-topic-num-partitions 1)
+        # As for Kafka above. With the defaults, the internal topics would get more replicas than the test gives them.
+        place+=(--offsets-topic-replication-factor 1 --transaction-state-log-replication-factor 1)
     fi
     kafka kafka.tools.StorageTool format -t 4L6g3nShT-eMCtK--X86sw -c "$folder/$id.properties" >"$folder/kafka-$id.log" 2>&1
     # Not by the function above: its process would be a shell, and Java would survive it.
