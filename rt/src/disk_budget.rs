@@ -1,6 +1,6 @@
 //! One limit for the background writes of all shards to a disk.
 //!
-//! A durable write waits for everything that the disk was given before it. Each shard paces its own
+//! A durable write waits for all earlier writes to the same disk. Each shard paces its own
 //! background work, but many shards together could still fill the disk's queue. So they count their
 //! bytes in flight together, and a write waits while the disk has its share. Shards cannot wake each
 //! other here, so a waiting write looks again after a short sleep.

@@ -171,8 +171,8 @@ const BROKER: &[Key] = &[
         "partitions_per_shard",
         Kind::Integer { min: 1, max: 1_024 },
         Default::Is("8"),
-        "Up to this many partitions of a new topic share a shard of their leader, because each shard of a \
-         request costs a write to the disk. With 1, they are spread over all shards: choose that if one \
+        "The most partitions of a new topic that share one shard of their leader. A request costs one disk \
+         write for each shard that it reaches. With 1, they are spread over all shards: choose that if one \
          core cannot carry so many partitions. The node that is asked to create the topic decides.",
         |config, value| config.partitions_per_shard = value.number(),
     ),

@@ -2,8 +2,9 @@
 //! `__meta`: every node connects to them and expects their UUIDs, and the leader of `__meta` adds their
 //! replicas and removes those of others.
 //!
-//! A replica is added as a learner, which counts for nothing. If it is to vote (`voters.rs`), it does so as soon as it has
-//! caught up. Only the second node waits for a third one: two voters need each other for every change. A node that leaves loses its
+//! A replica is added as a learner, which counts for nothing. `voters.rs` chooses the voters, and a chosen learner is
+//! promoted when it has caught up. The second and third voters are promoted together, because two voters tolerate no failure.
+//! A node that leaves loses its
 //! vote before it loses its place in the image, since all connections end with that. No step
 //! is remembered anywhere: each turn compares the image with the group's membership and takes the next one. So
 //! it does not matter which nodes fail in between, or who leads. On shard 0.
