@@ -50,6 +50,14 @@ pub fn of(nodes: &Nodes, is_later: bool) -> String {
     lines.join("\n") + "\n"
 }
 
+pub fn assert_same(expected: &str, found: &str, what: &str) {
+    let (expected, found): (BTreeSet<_>, BTreeSet<_>) =
+        (expected.lines().collect(), found.lines().collect());
+    let lost: Vec<_> = expected.difference(&found).take(10).collect();
+    let new: Vec<_> = found.difference(&expected).take(10).collect();
+    assert!(lost.is_empty() && new.is_empty(), "{what}: lost {lost:#?}, new {new:#?}");
+}
+
 /// The settings that somebody has changed.
 fn settings(nodes: &Nodes, kind: i8, name: &str) -> Vec<String> {
     let resource = message!(DescribeConfigsResource {
@@ -175,6 +183,9 @@ fn producers(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
     answer.topics[0].partitions[0].active_producers.iter().map(line).collect()
 }
 
+/// How often the nodes of a cluster are asked for their groups.
+const LISTINGS: usize = 8;
+
 fn groups(nodes: &Nodes) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     for name in ["classic", "consumer", "simple"] {
@@ -186,13 +197,19 @@ fn groups(nodes: &Nodes) -> BTreeSet<String> {
             }));
         }
     }
-    // Their coordinators have loaded them by now.
-    for port in &nodes.0 {
-        let listed = Nodes(vec![*port]).ask(5, &ListGroupsRequest::default(), |it| it.error_code);
-        let line = |it: &list_groups_response::ListedGroup| {
-            format!("group {} {} {:?}", it.group_id.0, it.group_type, it.protocol_type)
-        };
-        lines.extend(listed.groups.iter().map(line));
+    // A group that moves between two nodes while they are asked is listed by neither.
+    for _ in 0..LISTINGS {
+        for port in &nodes.0 {
+            let listed = Nodes(vec![*port]).ask(5, &ListGroupsRequest::default(), |it| it.error_code);
+            let line = |it: &list_groups_response::ListedGroup| {
+                format!("group {} {} {:?}", it.group_id.0, it.group_type, it.protocol_type)
+            };
+            lines.extend(listed.groups.iter().map(line));
+        }
+        if nodes.0.len() == 1 {
+            break;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(200));
     }
     lines
 }

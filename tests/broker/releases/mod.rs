@@ -11,7 +11,6 @@ mod rolling;
 mod surface;
 mod workload;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
@@ -94,12 +93,8 @@ fn recorded(release: &str, name: &str) -> String {
 
 /// Compares everything that the nodes serve with what the release has served.
 fn assert_whole(nodes: &Nodes, release: &str, name: &str) {
-    let (expected, found) = (recorded(release, name), contents::of(nodes, release != FIRST));
-    let (expected, found): (BTreeSet<_>, BTreeSet<_>) =
-        (expected.lines().collect(), found.lines().collect());
-    let lost: Vec<_> = expected.difference(&found).take(10).collect();
-    let new: Vec<_> = found.difference(&expected).take(10).collect();
-    assert!(lost.is_empty() && new.is_empty(), "{release}/{name}: lost {lost:#?}, new {new:#?}");
+    let found = contents::of(nodes, release != FIRST);
+    contents::assert_same(&recorded(release, name), &found, &format!("{release}/{name}"));
 }
 
 fn open_node(release: &str, name: &str) -> Broker {
@@ -135,7 +130,7 @@ fn a_node_of_every_release_opens_whole_and_goes_on() {
         let checked = run(&["repair", "--data-dir", broker.data_dir().to_str().unwrap()]);
         assert_eq!(checked.stdout, b"no partition needs a repair\n", "{checked:?}");
         broker.restart();
-        assert!(contents::of(&nodes, release != FIRST) == before, "{release}/{name} has changed");
+        contents::assert_same(&before, &contents::of(&nodes, release != FIRST), &name);
     }
 }
 

@@ -60,7 +60,7 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     node.wait_for_line("written by a newer version of Chronik");
     node.move_to(new());
     node.restart();
-    assert!(contents::of(&nodes, true) == before);
+    contents::assert_same(&before, &contents::of(&nodes, true), "after the refused start");
 }
 
 /// Restarts a node with another binary, as the manual says.
