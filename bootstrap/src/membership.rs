@@ -97,6 +97,7 @@ async fn find(
         uuid: identity.node_uuid,
         cluster_name: &cluster.name,
         is_member: known.is_some(),
+        signer: options.aws_signer.clone(),
     };
     let finder = match &cluster.discovery {
         // On the heap: the future of a start is large already.

@@ -14,7 +14,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 METADATA, API_SERVER = "169.254.169.254", "10.96.0.1"
 REGION = "eu-west-1"
 EC2 = f"ec2.{REGION}.amazonaws.com"
-ROLE = {"AccessKeyId": "ASIAEXAMPLE", "SecretAccessKey": "a secret/key+", "Token": "a session=="}
+ROLE = {"AccessKeyId": "ASIAEXAMPLE", "SecretAccessKey": "a secret/key+", "Token": "a session==",
+        "Expiration": "2999-01-01T00:00:00Z"}
 ACCOUNT = "/run/secrets/kubernetes.io/serviceaccount"
 
 
@@ -108,7 +109,7 @@ class Aws:
 
 def signature(headers, body):
     """What the header `Authorization` must be: Signature Version 4 with the credentials of the role."""
-    time, names = headers["X-Amz-Date"], ["host", "x-amz-date", "x-amz-security-token"]
+    time, names = headers["X-Amz-Date"], ["host", "x-amz-content-sha256", "x-amz-date", "x-amz-security-token"]
     if headers["X-Amz-Security-Token"] != ROLE["Token"]:
         return None
     lines = "".join(f"{name}:{headers[name]}\n" for name in names)

@@ -1,18 +1,17 @@
 //! The private addresses of the virtual machines at AWS (EC2) that have a tag.
 //!
-//! The credentials come from the variables that all programs for AWS understand, or from the role of this machine.
+//! Requests are signed with the credentials of this process ([`rt::AwsSigner`]).
 //! They need the permission `ec2:DescribeInstances`.
 
 use std::collections::BTreeSet;
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
-use rt::Shard;
-use serde_json::Value;
+use rt::{AwsSigner, Shard};
 
 use crate::client::{request, Client};
-use crate::signature::{sign, Credentials, Scope};
 use crate::{encoded, Environment, Found, Settings};
 
 const METADATA: &str = "http://169.254.169.254";
@@ -22,54 +21,59 @@ const STATES: [&str; 4] = ["pending", "running", "stopping", "stopped"];
 const API_VERSION: &str = "2016-11-15";
 /// An answer names the next page. This many are read at most.
 const PAGES_MAX: usize = 100;
+/// A source of credentials has this much time.
+const SIGNATURE_LIMIT: Duration = Duration::from_secs(10);
 
 pub struct Aws {
     tag_key: String,
     tag_value: String,
     /// `None`: that of this machine.
     region: Option<String>,
-    /// `None`: those of this machine's role.
-    credentials: Option<[String; 2]>,
-    session_token: Option<String>,
     /// `None`: the region's own.
     endpoint: Option<String>,
-    metadata: String,
+    /// `None`: this machine must not be asked.
+    metadata: Option<String>,
 }
 
 impl Aws {
     pub fn new(settings: &mut Settings, environment: &Environment) -> Result<Aws, String> {
         let variable = |name: &str| environment.get(name).filter(|it| !it.is_empty()).cloned();
         let first = |names: [&str; 2]| names.into_iter().find_map(variable);
-        let key = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
+        let is_disabled =
+            variable("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let metadata =
+            variable("AWS_EC2_METADATA_SERVICE_ENDPOINT").unwrap_or_else(|| METADATA.to_owned());
         Ok(Aws {
             tag_key: settings.require("tag_key")?,
             tag_value: settings.require("tag_value")?,
             region: settings.take("region").or_else(|| first(["AWS_REGION", "AWS_DEFAULT_REGION"])),
-            credentials: key.map(|(id, secret)| [id, secret]),
-            session_token: variable("AWS_SESSION_TOKEN"),
             endpoint: first(["AWS_ENDPOINT_URL_EC2", "AWS_ENDPOINT_URL"]),
-            metadata: variable("AWS_EC2_METADATA_SERVICE_ENDPOINT")
-                .unwrap_or_else(|| METADATA.to_owned()),
+            metadata: (!is_disabled).then_some(metadata),
         })
     }
 
-    pub async fn addresses(&self, shard: &Shard, client: &Client) -> io::Result<Found> {
-        let metadata = Metadata { shard, client, server: self.metadata.trim_end_matches('/') };
-        let region = match &self.region {
-            Some(region) => region.clone(),
-            None => metadata.region().await?,
-        };
-        let credentials = match &self.credentials {
-            Some([key_id, secret]) => Credentials {
-                key_id: key_id.clone(),
-                secret: secret.clone(),
-                token: self.session_token.clone(),
-            },
-            None => metadata.credentials().await?,
+    pub async fn addresses(
+        &self,
+        shard: &Shard,
+        client: &Client,
+        signer: &dyn AwsSigner,
+    ) -> io::Result<Found> {
+        let region = match (&self.region, &self.metadata) {
+            (Some(region), _) => region.clone(),
+            (None, Some(server)) => region(shard, client, server.trim_end_matches('/')).await?,
+            (None, None) => {
+                return Err(io::Error::other(
+                    "the region is unknown, and AWS_EC2_METADATA_DISABLED forbids asking this machine: set AWS_REGION",
+                ))
+            }
         };
         let (mut addresses, mut page) = (BTreeSet::new(), None);
         for _ in 0..PAGES_MAX {
-            let request = self.question(&region, &credentials, shard.wall_ms(), page.as_deref())?;
+            let request = shard
+                .timeout(SIGNATURE_LIMIT, self.question(&region, signer, page.as_deref()))
+                .await;
+            let request =
+                request.unwrap_or_else(|_| Err(no_credentials("no source has answered")))?;
             let answer = client.send(shard, request).await?.success()?;
             let answer = String::from_utf8_lossy(&answer);
             addresses.extend(texts(&answer, &["instancesSet", "item", "privateIpAddress"]));
@@ -81,11 +85,10 @@ impl Aws {
         Ok(Found { addresses, without_address: Vec::new() })
     }
 
-    fn question(
+    async fn question(
         &self,
         region: &str,
-        credentials: &Credentials,
-        wall_ms: i64,
+        signer: &dyn AwsSigner,
         page: Option<&str>,
     ) -> io::Result<Request<Bytes>> {
         let (key, value) = (encoded(&self.tag_key), encoded(&self.tag_value));
@@ -102,59 +105,42 @@ impl Aws {
         let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
         let usual = || format!("https://ec2.{region}.{domain}");
         let endpoint = self.endpoint.clone().unwrap_or_else(usual);
-        let endpoint = endpoint.trim_end_matches('/');
-        let host = endpoint.split_once("://").map_or("", |(_, host)| host);
-        let request = Request::post(format!("{endpoint}/"))
+        let (url, body) = (format!("{}/", endpoint.trim_end_matches('/')), Bytes::from(body));
+        let headers =
+            signer.sign("ec2", region, &url, body.clone()).await.map_err(no_credentials)?;
+        let mut request = Request::post(url)
             .header("content-type", "application/x-www-form-urlencoded; charset=utf-8");
-        let scope = Scope { region, service: "ec2", wall_ms };
-        let request = sign(request, credentials, &scope, host, body.as_bytes());
-        request.body(body.into()).map_err(io::Error::other)
+        // The client adds the host.
+        for (name, value) in headers.into_iter().filter(|(name, _)| name != "host") {
+            request = request.header(name, value);
+        }
+        request.body(body).map_err(io::Error::other)
     }
 }
 
-/// What a virtual machine is told of itself (IMDSv2).
-struct Metadata<'a> {
-    shard: &'a Shard,
-    client: &'a Client,
-    server: &'a str,
+fn no_credentials(reason: impl std::fmt::Display) -> io::Error {
+    io::Error::other(format!(
+        "there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give this machine, pod or \
+         task a role; in a container the machine's metadata need a hop limit of 2 ({reason})"
+    ))
 }
 
-impl Metadata<'_> {
-    async fn region(&self) -> io::Result<String> {
-        self.read("placement/region").await
-    }
-
-    /// The temporary credentials of the machine's role.
-    async fn credentials(&self) -> io::Result<Credentials> {
-        let folder = "iam/security-credentials/";
-        let roles = self.read(folder).await?;
-        let role = roles.lines().next().unwrap_or_default();
-        let found: Value = serde_json::from_str(&self.read(&format!("{folder}{role}")).await?)?;
-        let field = |name: &str| found[name].as_str().map(str::to_owned);
-        let key = field("AccessKeyId").zip(field("SecretAccessKey"));
-        let (key_id, secret) =
-            key.ok_or_else(|| io::Error::other("the role has no credentials"))?;
-        Ok(Credentials { key_id, secret, token: field("Token") })
-    }
-
-    async fn read(&self, path: &str) -> io::Result<String> {
-        let (shard, client, server) = (self.shard, self.client, self.server);
-        let explained = |error: io::Error| {
-            io::Error::other(format!(
-                "this machine does not tell its {path}: set AWS_REGION, AWS_ACCESS_KEY_ID and \
-                 AWS_SECRET_ACCESS_KEY, or give it a role; in a container its metadata need a hop limit of \
-                 2 ({error})"
-            ))
-        };
-        let life = [("x-aws-ec2-metadata-token-ttl-seconds", "60"), ("content-length", "0")];
-        let token = request("PUT", &format!("{server}/latest/api/token"), &life)?;
-        let token = client.send(shard, token).await.and_then(|answer| answer.success());
-        let token = String::from_utf8_lossy(&token.map_err(explained)?).into_owned();
-        let url = format!("{server}/latest/meta-data/{path}");
-        let question = request("GET", &url, &[("x-aws-ec2-metadata-token", token.trim())])?;
-        let answer = client.send(shard, question).await.and_then(|answer| answer.success());
-        Ok(String::from_utf8_lossy(&answer.map_err(explained)?).trim().to_owned())
-    }
+/// Asks a virtual machine where it is (IMDSv2).
+async fn region(shard: &Shard, client: &Client, server: &str) -> io::Result<String> {
+    let explained = |error: io::Error| {
+        io::Error::other(format!(
+            "this machine does not tell its region: set AWS_REGION; in a container its metadata need a hop limit \
+             of 2 ({error})"
+        ))
+    };
+    let life = [("x-aws-ec2-metadata-token-ttl-seconds", "60"), ("content-length", "0")];
+    let token = request("PUT", &format!("{server}/latest/api/token"), &life)?;
+    let token = client.send(shard, token).await.and_then(|answer| answer.success());
+    let token = String::from_utf8_lossy(&token.map_err(explained)?).into_owned();
+    let url = format!("{server}/latest/meta-data/placement/region");
+    let question = request("GET", &url, &[("x-aws-ec2-metadata-token", token.trim())])?;
+    let answer = client.send(shard, question).await.and_then(|answer| answer.success());
+    Ok(String::from_utf8_lossy(&answer.map_err(explained)?).trim().to_owned())
 }
 
 /// The texts of all XML elements whose names, from the outside in, end with `path`. The answers of AWS have no

@@ -8,12 +8,12 @@ mod aws;
 mod client;
 mod enrolment;
 mod kubernetes;
-mod signature;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 
-use rt::Shard;
+use rt::{AwsSigner, Shard};
 
 use client::Client;
 pub use enrolment::{Enrolment, Roll};
@@ -25,6 +25,7 @@ pub type Environment = BTreeMap<String, String>;
 pub struct Provider {
     client: Client,
     kind: Kind,
+    signer: Option<Arc<dyn AwsSigner>>,
 }
 
 enum Kind {
@@ -49,7 +50,12 @@ impl Provider {
             }
         };
         settings.end()?;
-        Ok(Provider { client: Client::default(), kind })
+        Ok(Provider { client: Client::default(), kind, signer: None })
+    }
+
+    /// AWS answers only signed requests.
+    pub fn signed_by(self, signer: Option<Arc<dyn AwsSigner>>) -> Provider {
+        Provider { signer, ..self }
     }
 
     /// The name in messages.
@@ -63,7 +69,13 @@ impl Provider {
     /// The nodes that exist now, whether they run or not.
     pub async fn find(&self, shard: &Shard) -> io::Result<Found> {
         match &self.kind {
-            Kind::Aws(aws) => aws.addresses(shard, &self.client).await,
+            Kind::Aws(aws) => {
+                let signer = self
+                    .signer
+                    .as_deref()
+                    .ok_or_else(|| io::Error::other("nothing can sign the request"))?;
+                aws.addresses(shard, &self.client, signer).await
+            }
             Kind::Kubernetes(kubernetes) => kubernetes.addresses(shard, &self.client).await,
         }
     }
@@ -127,7 +139,7 @@ impl Settings {
     }
 }
 
-/// Encodes everything but letters, digits and `-_.~`, as URLs and signatures want it.
+/// Encodes everything but letters, digits and `-_.~`, as URLs want it.
 fn encoded(text: &str) -> String {
     let encode = |byte: u8| match byte {
         b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {

@@ -51,6 +51,7 @@ pub struct Own<'a> {
     pub cluster_name: &'a str,
     /// Whether it belongs to a cluster already.
     pub is_member: bool,
+    pub signer: Option<std::sync::Arc<dyn rt::AwsSigner>>,
 }
 
 impl Own<'_> {
@@ -81,7 +82,7 @@ impl Finder {
                 Way::Addresses(addresses.clone(), Some(either::Undecided::new(shard, gossip, own)))
             }
             Method::Provider { text, environment } => {
-                let provider = registries::Watch::new(text, environment, own.peer.raft_port);
+                let provider = registries::Watch::new(text, environment, own);
                 Way::Provider(provider.map_err(FormationError::Provider)?)
             }
             Method::Enrolment(url) => {

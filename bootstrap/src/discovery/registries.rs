@@ -36,9 +36,10 @@ impl Watch {
     pub fn new(
         text: &str,
         environment: &BTreeMap<String, String>,
-        raft_port: u16,
+        own: &Own<'_>,
     ) -> Result<Watch, String> {
-        Ok(Watch { provider: Provider::new(text, environment)?, raft_port })
+        let provider = Provider::new(text, environment)?.signed_by(own.signer.clone());
+        Ok(Watch { provider, raft_port: own.peer.raft_port })
     }
 
     pub fn announce(&self, places: &mut Places) {

@@ -14,11 +14,13 @@ pub(crate) mod fs;
 mod host;
 pub(crate) mod net;
 mod network;
+mod objects;
 mod pages;
 mod seeds;
 mod world;
 
 pub(crate) use host::Host;
+pub use objects::{Bucket, BucketCounts, BucketFaults};
 pub use seeds::{assert_revealed, for_seeds};
 
 use std::cell::{Cell, RefCell};

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::NodeId;
@@ -245,6 +246,8 @@ pub struct Options {
     pub partition_series_max: Option<u64>,
     /// Why the shards run on their I/O backend, as a word for the metrics.
     pub io_backend_reason: &'static str,
+    /// For [`Method::Provider`] with AWS.
+    pub aws_signer: Option<Arc<dyn rt::AwsSigner>>,
 }
 
 impl Options {
@@ -313,6 +316,7 @@ impl Options {
             consumer_lag_series_max: 10_000,
             partition_series_max: None,
             io_backend_reason: "configured",
+            aws_signer: None,
         }
     }
 }

@@ -453,8 +453,19 @@ fn broker_options(
         consumer_lag_series_max: config.consumer_lag_series_max,
         partition_series_max: config.partition_series_max,
         io_backend_reason: attempt.backend.reason(),
+        aws_signer: aws_signer(config)?,
         ..Options::new(node, config.data_dir.clone())
     })
+}
+
+/// Only a node that asks AWS for others needs one.
+fn aws_signer(config: &Config) -> Result<Option<Arc<dyn rt::AwsSigner>>, Failure> {
+    if !config.retry_join.as_ref().is_some_and(|text| text.contains("aws")) {
+        return Ok(None);
+    }
+    let signer = cloud::Signer::start(config.surroundings.clone());
+    let signer = signer.map_err(|error| machine("the thread for AWS cannot be started", &error))?;
+    Ok(Some(Arc::new(signer)))
 }
 
 fn advertised(options: &Options, port: u16) -> Option<String> {

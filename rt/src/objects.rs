@@ -1,0 +1,63 @@
+//! Object storage, as four operations, and signatures for AWS.
+//!
+//! The binary implements these traits with a real client, and [`crate::sim::Bucket`] is the fake. An
+//! implementation makes one attempt and has no time limit: both are up to the caller, so that the
+//! simulator covers them. Dropping a future withdraws its request, which may still take effect.
+
+use std::fmt::Debug;
+use std::future::Future;
+use std::ops::Range;
+use std::pin::Pin;
+
+use bytes::Bytes;
+
+use crate::Shard;
+
+/// A request that is under way.
+pub type ObjectRequest<T> = Pin<Box<dyn Future<Output = Result<T, ObjectError>>>>;
+
+/// Why a request has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectError {
+    /// The key is taken, or another request for it is under way.
+    #[error("the object exists already")]
+    Exists,
+    #[error("the object does not exist")]
+    Missing,
+    /// The credentials or the bucket are wrong. Another attempt will not help soon.
+    #[error("{0}")]
+    Refused(String),
+    /// The request may have taken effect.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// The objects under one prefix of a bucket. Keys have the form `FOLDER/NAME`.
+pub trait Objects: Debug + Send + Sync {
+    /// The bucket and the prefix, for messages.
+    fn url(&self) -> String;
+
+    /// Stores the pieces as one object, unless the key is taken.
+    fn create(&self, shard: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()>;
+
+    /// Reads a range that is not empty. The result is shorter if the object ends before the range does.
+    fn read(&self, shard: &Shard, key: &str, range: Range<u64>) -> ObjectRequest<Bytes>;
+
+    /// The names in a folder that come after `after`, in any order.
+    fn list(&self, shard: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>>;
+
+    /// Deletes objects. One that does not exist is no error.
+    fn delete(&self, shard: &Shard, keys: Vec<String>) -> ObjectRequest<()>;
+}
+
+/// Signs requests to AWS with the credentials of this process.
+pub trait AwsSigner: Debug + Send + Sync {
+    /// The headers that a POST request to `url` with this body needs.
+    fn sign(
+        &self,
+        service: &str,
+        region: &str,
+        url: &str,
+        body: Bytes,
+    ) -> ObjectRequest<Vec<(String, String)>>;
+}

@@ -1,0 +1,44 @@
+//! Turns the errors of `object_store` into one line that says what to change.
+
+use object_store::Error;
+use rt::ObjectError;
+
+/// The most characters of a server's text that are shown.
+const TEXT_MAX: usize = 300;
+const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
+const DENIED: [&str; 3] = ["401 Unauthorized", "403 Forbidden", "ExpiredToken"];
+
+pub fn explained(error: &Error) -> ObjectError {
+    let whole = error.to_string();
+    let said = said(error, &whole);
+    let has = |words: &[&str]| words.iter().any(|word| whole.contains(word));
+    if has(&NO_BUCKET) {
+        ObjectError::Refused(
+            "the bucket does not exist: create it, or correct object_store.bucket".to_owned(),
+        )
+    } else if has(&DENIED)
+        || matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
+    {
+        ObjectError::Refused(format!(
+            "the store refuses the credentials ({said}): correct them, and allow them to list, read, create and \
+             delete objects"
+        ))
+    } else if has(&["redirect without LOCATION"]) {
+        ObjectError::Refused("the bucket is in another region: set object_store.region".to_owned())
+    } else {
+        ObjectError::Failed(said)
+    }
+}
+
+/// The code and the message in a server's XML, or else the error with its first cause.
+fn said(error: &Error, whole: &str) -> String {
+    let element = |name: &str| whole.split_once(&format!("<{name}>"))?.1.split(['<', '\n']).next();
+    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
+    let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+    let text = match (element("Code"), element("Message")) {
+        (Some(code), Some(message)) => format!("{code}: {message}"),
+        _ if whole.contains(&cause) => whole.to_owned(),
+        _ => format!("{cause} ({whole})"),
+    };
+    text.chars().take(TEXT_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect()
+}
