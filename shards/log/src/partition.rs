@@ -24,7 +24,7 @@ use super::state_file::{self, parse_state_name};
 use super::syncs::Syncs;
 use super::types::{LogEntry, Offset, PartitionIdentity, Payload, SegmentConfig};
 use crate::flush::crowding::Crowd;
-use crate::flush::staged_batches::StagedEntry;
+use crate::flush::staged_batches::{StagedEntry, StagingFile};
 use crate::read::segment_identity::check_active;
 use crate::segment::map::SegmentMap;
 
@@ -103,6 +103,8 @@ pub(super) struct PartitionInner {
     pub settled: Cell<Offset>,
     /// The results of the syncs of its files.
     pub syncs: Syncs,
+    /// The segment file that has the room of the state.
+    pub room_file: RefCell<Option<Rc<StagingFile>>>,
     /// Space for staging is being allocated.
     pub making_room: Cell<bool>,
     /// The entry of which it was last asked whether it would be staged, and the time in milliseconds.
@@ -196,6 +198,7 @@ impl PartitionLog {
             lacks_room: Cell::new(false),
             files_turn: Semaphore::new(1),
             syncs: Syncs::default(),
+            room_file: RefCell::default(),
             making_room: Cell::new(false),
             asked: Cell::new(None),
             rebuilt: RefCell::default(),

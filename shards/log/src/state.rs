@@ -17,7 +17,7 @@ use super::types::{
     CommittedBatch, LastBatch, LogEntry, Offset, Payload, PlanInput, Position, StagedAt,
     BARE_BODY_MAX_BYTES,
 };
-use crate::flush::staged_batches::{Room, StagedEntry};
+use crate::flush::staged_batches::StagedEntry;
 use crate::segment::batch_positions::{BatchPositions, Cursor, Pin, Upcoming};
 use crate::segment::index::{IndexCursor, IndexEntry};
 use crate::segment::map::{BareEntry, ClosedFacts};
@@ -64,6 +64,13 @@ pub(super) struct Flushed {
     pub index: Index,
     pub term: Term,
     pub next_offset: Offset,
+}
+
+/// Allocated space for staging, up to a position in the newest segment.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Room {
+    pub segment: Offset,
+    pub upto: u64,
 }
 
 /// What a finished round changes.
@@ -121,6 +128,12 @@ pub(super) struct ReadBound {
     pub at_least_one: bool,
 }
 
+/// ```text
+/// entries_start <= flushed.index <= last_index
+/// end of closed <= active.base_offset <= flushed.next_offset <= next_offset
+/// active.sealed <= active.written
+/// ```
+/// `log_start <= next_offset` holds too, except while a start commits entries again.
 pub(super) struct LogState {
     pub log_start: Offset,
     /// The log end: the offset of the next record.

@@ -50,6 +50,7 @@ pub(super) async fn write_partition(
         }
         let first_left = partition.first_left().await;
         partition.state.borrow_mut().retire(first_left);
+        partition.close_lost_room();
     }
     match partition.load_active_index().await {
         Err(ReadError::Io(error)) => return Err(FlushError::Poisoned(error)),

@@ -29,6 +29,7 @@ use crate::context::LogContext;
 use crate::partition::{OpenError, PartitionInner, PartitionLog, Strays};
 use crate::segment::batch;
 use crate::segment::batch_positions::{Pin, Upcoming};
+use crate::state::Room;
 use crate::syncs::is_full;
 use crate::types::{Offset, PartitionIdentity, PlanInput, Position, StagedAt};
 
@@ -95,16 +96,8 @@ impl Layout {
     }
 }
 
-/// The room for staging.
-pub(crate) struct Room {
-    pub segment: Offset,
-    /// End of the allocated space.
-    upto: u64,
-    file: Rc<StagingFile>,
-}
-
 /// A segment file, and the sync that several staged batches share.
-struct StagingFile {
+pub(crate) struct StagingFile {
     file: File,
     written: Cell<u64>,
     synced: Cell<u64>,
@@ -191,6 +184,7 @@ impl PartitionLog {
     /// Uncommitted entries from `from` on are truncated.
     pub fn unstage(&self, from: Index) {
         let begun = self.inner.state.borrow_mut().unplace(from);
+        self.inner.close_lost_room();
         if let Strays::These(strays) = &mut *self.inner.strays.borrow_mut() {
             strays.extend(begun);
         }
@@ -232,6 +226,24 @@ impl PartitionInner {
         act(&mut self.state.borrow_mut(), &input)
     }
 
+    /// To be called when the state may have given up its room.
+    pub fn close_lost_room(&self) {
+        if self.state.borrow().room.is_none() {
+            self.room_file.take();
+        }
+    }
+
+    /// The open file of a segment that has the room.
+    fn file_of_room(&self, segment: Offset) -> Option<Rc<StagingFile>> {
+        let (room, file) = (self.state.borrow().room, self.room_file.borrow().clone());
+        assert_eq!(
+            room.is_some(),
+            file.is_some(),
+            "the room has an open file, and nothing else has"
+        );
+        file.filter(|_| room.is_some_and(|room| room.segment == segment))
+    }
+
     /// The file, if there is room at this position. Allocates more room when little is left.
     fn room_for(self: &Rc<Self>, at: StagedAt, length: u32) -> Option<Rc<StagingFile>> {
         let end = Layout::new(at.position, length).blocks().end;
@@ -240,7 +252,7 @@ impl PartitionInner {
         let state = self.state.borrow();
         let room = state.room.as_ref().filter(|room| room.segment == at.segment);
         let upto = room.map_or(0, |room| room.upto);
-        let file = room.filter(|_| end <= upto).map(|room| Rc::clone(&room.file));
+        let file = self.file_of_room(at.segment).filter(|_| end <= upto);
         if end + step / 2 > upto && !self.making_room.get() {
             // Not much more than the segment needs; unused space is freed when it is closed.
             let most = self.config.borrow().segment_bytes.next_multiple_of(BLOCK);
@@ -426,13 +438,7 @@ async fn try_room(
     if partition.context.files.available_bytes().await < more + LEFT_ON_DISK_BYTES {
         return Ok(());
     }
-    let known = partition
-        .state
-        .borrow()
-        .room
-        .as_ref()
-        .and_then(|room| (room.segment == segment).then(|| Rc::clone(&room.file)));
-    let file = match known {
+    let file = match partition.file_of_room(segment) {
         Some(file) => file,
         None => Rc::new(StagingFile::open(partition, segment).await?),
     };
@@ -442,7 +448,8 @@ async fn try_room(
         allocated => allocated?,
     }
     if newest(partition) {
-        partition.state.borrow_mut().room = Some(Room { segment, upto, file });
+        partition.state.borrow_mut().room = Some(Room { segment, upto });
+        partition.room_file.replace(Some(file));
     }
     Ok(())
 }
