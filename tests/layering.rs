@@ -26,6 +26,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("shards/metadata", &["security", "wal", "raft", "log"]),
     ("shards/log", &["rt", "wal", "net"]),
     ("shards/coordinators", &["rt", "net"]),
+    ("shards/backup", &["rt", "wal", "net", "log", "metadata"]),
     (
         "shards",
         &[
@@ -93,6 +94,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "replication",
             "shards",
             "founding",
+            "backup",
             "bootstrap",
             "cloud",
             "heap",
@@ -172,7 +174,8 @@ fn files(ending: &str) -> Vec<String> {
 /// Not what cargo builds, nor the folders that the README's commands make.
 fn holds_sources(folder: &Path) -> bool {
     let name = folder.file_name().unwrap().to_string_lossy();
-    let is_ignored = ["data", "certs"].iter().any(|ignored| folder == root().join(ignored));
+    let is_ignored =
+        ["data", "bucket", "certs"].iter().any(|ignored| folder == root().join(ignored));
     !(is_ignored || name == "target" || name.starts_with('.') || is_cache(folder))
 }
 
@@ -252,6 +255,7 @@ const ROOMS: &[&str] = &[
     "repair",
     "metrics",
     "api",
+    "backup",
     "http",
     "connections",
     "lib.rs",

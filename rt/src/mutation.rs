@@ -42,11 +42,23 @@ pub enum Mutation {
     StableOffsetAhead,
     /// A compacted segment replaces the old ones before it is synced.
     SwapBeforeSync,
+    /// Transactions commit while the ends of partitions are noted for a point.
+    CommitDuringCut,
+    /// The ends of clients' partitions are noted before those of `__consumer_offsets`.
+    RecordsBeforeOffsets,
+    /// A tombstone gets its delete horizon before a remote segment has it.
+    TombstoneBeforeBackup,
+    /// Local retention deletes records that no remote segment has.
+    LocalStartAhead,
+    /// A collection overlooks the objects that a restore has brought back into use.
+    CollectAdopted,
+    /// A block from the bucket is served without its check.
+    IgnoreBlockChecksum,
 }
 
 impl Mutation {
     /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 18] = [
+    pub const ALL: [Mutation; 24] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::EmptyReadyReportedEarly,
         Mutation::SkipVoteSync,
@@ -65,6 +77,12 @@ impl Mutation {
         Mutation::AcceptFencedEpoch,
         Mutation::StableOffsetAhead,
         Mutation::SwapBeforeSync,
+        Mutation::CommitDuringCut,
+        Mutation::RecordsBeforeOffsets,
+        Mutation::TombstoneBeforeBackup,
+        Mutation::LocalStartAhead,
+        Mutation::CollectAdopted,
+        Mutation::IgnoreBlockChecksum,
     ];
 
     /// Its bit in a set of mutations.

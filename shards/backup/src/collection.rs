@@ -1,0 +1,93 @@
+//! Deletes what no point of the history needs.
+//!
+//! First a point says which one is the *oldest* from now on. That proves that this cluster still owns the prefix, and no
+//! later restore chooses an older one. An object that is born after point N is introduced by point N + 1 or never. So
+//! one that is born before the oldest point is needed only if that point refers to it, or a later adoption does.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::{stream, StreamExt};
+use rt::Mutation;
+
+use crate::format::{Kind, Manifest, PartitionState, Reference, Summary};
+use crate::{history, Catalog, Error, Store};
+
+/// For the list of a whole folder.
+const LIST_PATIENCE: Duration = Duration::from_secs(1800);
+const MANIFESTS_AT_ONCE: usize = 4;
+
+/// The point that is to be the oldest, if that is a later one than so far.
+pub async fn horizon(
+    store: &Store,
+    newest: &Summary,
+    history: Duration,
+) -> Result<Option<u64>, Error> {
+    let history_ms = i64::try_from(history.as_millis()).unwrap_or(i64::MAX);
+    let Some(old) = history::at(store, newest, newest.time_ms.saturating_sub(history_ms)).await?
+    else {
+        return Ok(None);
+    };
+    // A clock that jumps ahead, or a long stop, must not end the whole history at once.
+    let kept = history_ms as u64 / u64::from(newest.interval_ms.max(1)) / 2;
+    let last = old.number.min(newest.number.saturating_sub(kept));
+    if last <= newest.oldest {
+        return Ok(None);
+    }
+    // The history begins with a point that can be restored.
+    let consistent = history::summary(store, last).await?.consistent;
+    if consistent <= newest.oldest {
+        return Ok(None);
+    }
+    Ok(Some(history::summary(store, consistent).await?.full).filter(|full| *full > newest.oldest))
+}
+
+/// Returns the number of deleted objects. It can be stopped at any moment.
+pub async fn collect(store: &Store, newest: &Catalog) -> Result<usize, Error> {
+    let (oldest, mut needed) = (newest.summary.oldest, BTreeSet::new());
+    let adoptions =
+        newest.adoptions.iter().filter(|_| !store.shard().broken(Mutation::CollectAdopted));
+    for number in adoptions.chain([&oldest]) {
+        mark(store, &history::load(store, *number).await?, &mut needed).await?;
+    }
+    let points = history::numbers(store, 0).await?.into_iter().filter(|number| *number < oldest);
+    let points: Vec<String> = points.map(Summary::key).collect();
+    store.delete(&points).await?;
+    let mut count = points.len();
+    for folder in [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::Metadata].map(Kind::folder) {
+        let is_garbage = |(born, id)| born < oldest && !needed.contains(&id);
+        let mut garbage = Vec::new();
+        for some in store.list(folder, "", LIST_PATIENCE).await?.chunks(1024) {
+            let names =
+                some.iter().filter(|name| Reference::parse_name(name).is_some_and(is_garbage));
+            garbage.extend(names.map(|name| format!("{folder}/{name}")));
+            store.shard().yield_now().await;
+        }
+        store.delete(&garbage).await?;
+        count += garbage.len();
+    }
+    Ok(count)
+}
+
+async fn mark(
+    store: &Store,
+    catalog: &Catalog,
+    needed: &mut BTreeSet<[u8; 16]>,
+) -> Result<(), Error> {
+    needed.extend(catalog.packs.iter().chain(&catalog.metadata).map(|object| object.id));
+    let of_partition = async |state: &PartitionState| {
+        let mut manifest = Manifest::load(store, state).await?;
+        let mut objects: Vec<Reference> =
+            manifest.pages.iter().map(|page| page.object).chain(state.manifest).collect();
+        manifest.flatten(store, state.start).await?;
+        objects.extend(manifest.segments.iter().map(|segment| segment.object));
+        Ok::<_, Error>(objects)
+    };
+    let states =
+        catalog.partitions().map(|(_, state)| state).filter(|state| state.manifest.is_some());
+    let mut found = stream::iter(states).map(&of_partition).buffer_unordered(MANIFESTS_AT_ONCE);
+    while let Some(objects) = found.next().await {
+        needed.extend(objects?.iter().map(|object| object.id));
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! The chain of points: finds the newest one, loads the catalog of any one, searches by time, and adds the next.
+//!
+//! A point is created only if its number is free, so each number has one winner. That fences every writer that has
+//! not seen the newest point.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{stream, Stream, StreamExt};
+
+use crate::format::{Changes, FormatError, Kind, Quality, Summary, SUMMARY_MAX_BYTES};
+use crate::{Catalog, Error, Store};
+
+/// At least every so many points one is full.
+pub const FULL_EVERY: u64 = 60;
+/// The points that are read at the same time.
+const READ_AT_ONCE: usize = 8;
+/// How many damaged points are passed in the search for a readable one.
+const DAMAGED_MAX: usize = 200;
+/// For the list of the last points, and for that of all.
+const SHORT_LIST: Duration = Duration::from_secs(10);
+const LONG_LIST: Duration = Duration::from_secs(120);
+
+/// The numbers of the points from `first` on, ascending.
+pub async fn numbers(store: &Store, first: u64) -> Result<Vec<u64>, Error> {
+    let (after, patience) = match first {
+        0 => (String::new(), LONG_LIST),
+        _ => (format!("{:020}", first - 1), SHORT_LIST),
+    };
+    let names = store.list(Kind::Point.folder(), &after, patience).await?;
+    let mut numbers: Vec<u64> =
+        names.iter().filter(|it| it.len() == 20).filter_map(|it| it.parse().ok()).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+/// The catalog of the newest point. `known` is an earlier result, which saves reads.
+pub async fn newest(store: &Store, known: Option<&Arc<Catalog>>) -> Result<Arc<Catalog>, Error> {
+    if let Some(known) = known.filter(|known| known.number() > 0) {
+        match numbers(store, known.number()).await?.last() {
+            Some(last) if *last == known.number() => return Ok(known.clone()),
+            Some(last) if last - known.number() <= FULL_EVERY => {
+                match extend(store, Catalog::clone(known), known.number() + 1..=*last).await {
+                    (catalog, Ok(())) => return Ok(Arc::new(catalog)),
+                    (_, Err(error)) if error.is_loss() => {}
+                    (_, Err(error)) => return Err(error),
+                }
+            }
+            _ => {}
+        }
+    }
+    newest_readable(store, &numbers(store, 0).await?).await.map(Arc::new)
+}
+
+/// If the newest point cannot be read, the result is a broken catalog with its number.
+async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
+    let Some(&newest) = numbers.last() else { return Ok(Catalog::default()) };
+    let (mut below, mut loss) = (u64::MAX, Error::Gap);
+    for &number in numbers.iter().rev().take(DAMAGED_MAX) {
+        if number >= below {
+            continue;
+        }
+        let (mut catalog, outcome) = match summary(store, number).await {
+            Ok(summary) => {
+                below = summary.full;
+                extend(store, Catalog::default(), summary.full..=number).await
+            }
+            Err(error) => (Catalog::default(), Err(error)),
+        };
+        match outcome {
+            Err(error) if !error.is_loss() => return Err(error),
+            Err(error) => loss = error,
+            Ok(()) => {}
+        }
+        if catalog.number() > 0 {
+            if catalog.number() < newest {
+                tracing::error!("{loss}; the backup goes on from point {}", catalog.number());
+                (catalog.summary.number, catalog.crc) = (newest, 0);
+                catalog.summary.quality = Quality::Inconsistent;
+            }
+            return Ok(catalog);
+        }
+    }
+    Err(Error::Refused(format!(
+        "none of the last points can be read ({loss}): set another object_store.prefix"
+    )))
+}
+
+/// The catalog of exactly this point.
+pub async fn load(store: &Store, number: u64) -> Result<Catalog, Error> {
+    let full = summary(store, number).await?.full;
+    let (catalog, outcome) = extend(store, Catalog::default(), full..=number).await;
+    outcome.map(|()| catalog)
+}
+
+/// Applies points up to the first one that fails.
+async fn extend(
+    store: &Store,
+    mut catalog: Catalog,
+    numbers: RangeInclusive<u64>,
+) -> (Catalog, Result<(), Error>) {
+    let mut points = std::pin::pin!(points(store, numbers));
+    while let Some((number, point)) = points.next().await {
+        let mut next = catalog.clone();
+        let applied = point.and_then(|(summary, changes, crc)| {
+            next.apply(summary, changes, crc)
+                .map_err(|fault| Error::of_format(&Summary::key(number), fault))
+        });
+        if applied.is_err() {
+            return (catalog, applied);
+        }
+        catalog = next;
+        store.shard().yield_now().await;
+    }
+    (catalog, Ok(()))
+}
+
+pub(crate) type Point = (Summary, Changes, u32);
+
+pub(crate) fn points(
+    store: &Store,
+    numbers: RangeInclusive<u64>,
+) -> impl Stream<Item = (u64, Result<Point, Error>)> + '_ {
+    let read = async |number| {
+        let (_, length) = start_of(store, number).await?;
+        store.read(&Summary::key(number), 0..length, |bytes| Summary::decode_whole(&bytes)).await
+    };
+    stream::iter(numbers)
+        .map(move |number| async move { (number, read(number).await) })
+        .buffered(READ_AT_ONCE)
+}
+
+pub async fn summary(store: &Store, number: u64) -> Result<Summary, Error> {
+    Ok(start_of(store, number).await?.0)
+}
+
+/// The summaries of these points, as far as they are not lost.
+pub async fn summaries(store: &Store, numbers: RangeInclusive<u64>) -> Result<Vec<Summary>, Error> {
+    let read = stream::iter(numbers).map(|number| summary(store, number)).buffered(READ_AT_ONCE);
+    read.collect::<Vec<_>>()
+        .await
+        .into_iter()
+        .filter(|it| !it.as_ref().is_err_and(Error::is_loss))
+        .collect()
+}
+
+async fn start_of(store: &Store, number: u64) -> Result<(Summary, u64), Error> {
+    let check = |bytes: bytes::Bytes| match Summary::decode(&bytes)? {
+        (summary, _) if summary.number != number => {
+            Err(FormatError::Contradiction("it is another point"))
+        }
+        decoded => Ok(decoded),
+    };
+    store.read(&Summary::key(number), 0..SUMMARY_MAX_BYTES, check).await
+}
+
+/// The last point that can be restored and is not later than a time.
+pub async fn at(store: &Store, newest: &Summary, time_ms: i64) -> Result<Option<Summary>, Error> {
+    let (mut low, mut high, mut found) = (newest.oldest.max(1), newest.number, None);
+    while low <= high {
+        let middle = low + (high - low) / 2;
+        match summary(store, middle).await {
+            Ok(summary) if summary.time_ms > time_ms => high = middle - 1,
+            Ok(summary) => (low, found) = (middle + 1, Some(summary)),
+            // Rules of a bucket remove the oldest objects first.
+            Err(error) if error.is_loss() => low = middle + 1,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(found)
+}
+
+/// Writes the point after `before`, and returns its catalog. Of `summary`, this sets the numbers of points other than
+/// `oldest`. A claim has only what `changes` lists.
+///
+/// After [`Error::Taken`] or [`Error::Missing`], `before` was not the newest catalog.
+pub async fn append(
+    store: &Store,
+    before: &Catalog,
+    mut summary: Summary,
+    changes: Changes,
+    wants_full: bool,
+) -> Result<Catalog, Error> {
+    let (last, number) = (&before.summary, before.number() + 1);
+    let is_claim = summary.quality == Quality::Claim;
+    let is_full = wants_full || is_claim || before.is_broken() || number - last.full >= FULL_EVERY;
+    (summary.number, summary.previous_crc) = (number, before.crc);
+    summary.full = if is_full { number } else { last.full };
+    summary.claim = if is_claim { number } else { last.claim };
+    (summary.consistent, summary.consistent_ms) = match summary.quality {
+        Quality::Consistent => (number, summary.time_ms),
+        _ => (last.consistent, last.consistent_ms),
+    };
+    let mut next = if is_claim { Catalog::default() } else { before.clone() };
+    next.summary = summary;
+    next.change(changes.clone()).expect("new partitions are listed in order");
+    let (pieces, crc) = next.summary.encode(&if is_full { next.as_changes() } else { changes });
+    next.crc = crc;
+    let key = Summary::key(number);
+    if !store.create(&key, pieces).await? {
+        return Err(Error::Taken(number));
+    }
+    // The number is free again when its point is collected, and all are free in a bucket that was emptied.
+    let listed = numbers(store, before.number()).await?;
+    if before.number() > 0 && listed.first() != Some(&before.number()) {
+        if listed.last() == Some(&number) {
+            store.delete(&[key]).await?;
+        }
+        return Err(Error::Missing(Summary::key(before.number())));
+    }
+    match listed.last() > Some(&number) {
+        true => Err(Error::Taken(number + 1)),
+        false => Ok(next),
+    }
+}

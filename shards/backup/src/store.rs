@@ -1,0 +1,273 @@
+//! Requests to the bucket, with time limits, retries and checksums. Nothing that fails a check is returned.
+//!
+//! Belongs to one shard, which has at most [`REQUESTS_MAX`] requests under way. Cheap to clone.
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rt::{Mutation, ObjectError, ObjectRequest, Objects, Semaphore, Shard};
+
+use crate::format::{Block, FormatError, Reference};
+use crate::{Error, Object};
+
+const REQUESTS_MAX: u64 = 32;
+/// A request may take this long, and a second more for each [`SLOWEST_BYTES_PER_S`].
+const PATIENCE: Duration = Duration::from_secs(10);
+const SLOWEST_BYTES_PER_S: u64 = 256 << 10;
+/// How often a request may fail, and how often it may return wrong bytes.
+const ATTEMPTS: u32 = 4;
+/// The pause before the second attempt. It doubles.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// The most keys in one request that deletes.
+const DELETED_AT_ONCE: usize = 250;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Create,
+    Read,
+    List,
+    Delete,
+}
+
+impl Operation {
+    pub const NAMES: [&str; 4] = ["create", "read", "list", "delete"];
+}
+
+/// Counters, by [`Operation`] where they are arrays.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoreStats {
+    pub requests: [u64; 4],
+    pub errors: [u64; 4],
+    pub uploaded_bytes: u64,
+    pub downloaded_bytes: u64,
+}
+
+#[derive(Clone)]
+pub struct Store(Rc<Inner>);
+
+struct Inner {
+    shard: Shard,
+    objects: Arc<dyn Objects>,
+    slots: Semaphore,
+    stats: Cell<StoreStats>,
+}
+
+impl Store {
+    pub fn new(shard: &Shard, objects: Arc<dyn Objects>) -> Store {
+        let (shard, slots) = (shard.clone(), Semaphore::new(REQUESTS_MAX));
+        Store(Rc::new(Inner { shard, objects, slots, stats: Cell::default() }))
+    }
+
+    pub fn shard(&self) -> &Shard {
+        &self.0.shard
+    }
+
+    pub fn url(&self) -> String {
+        self.0.objects.url()
+    }
+
+    pub fn stats(&self) -> StoreStats {
+        self.0.stats.get()
+    }
+
+    pub async fn upload(&self, object: Object) -> Result<Reference, Error> {
+        let key = object.reference.key();
+        match self.create(&key, object.pieces).await? {
+            true => Ok(object.reference),
+            false => Err(Error::Unavailable(format!(
+                "the store returns other bytes than it was given for {key}"
+            ))),
+        }
+    }
+
+    /// The decoded head of an object.
+    pub async fn head<T>(
+        &self,
+        object: &Reference,
+        decode: fn(&[u8]) -> Result<T, FormatError>,
+    ) -> Result<T, Error> {
+        self.read(&object.key(), 0..object.body().start, |bytes| decode(object.open(&bytes)?)).await
+    }
+
+    /// The same, and the body from the same request. That is not verified yet: see [`Store::block_of`].
+    pub(crate) async fn whole<T>(
+        &self,
+        object: &Reference,
+        decode: fn(&[u8]) -> Result<T, FormatError>,
+    ) -> Result<(T, Bytes), Error> {
+        let body = object.body();
+        let check = |bytes: Bytes| {
+            let head = decode(object.open(&bytes)?)?;
+            Ok((head, bytes.slice(bytes.len().min(body.start as usize)..)))
+        };
+        self.read(&object.key(), 0..body.end, check).await
+    }
+
+    pub(crate) async fn block(&self, object: &Reference, block: &Block) -> Result<Bytes, Error> {
+        let start = object.body().start + block.position;
+        let is_trusted = self.shard().broken(Mutation::IgnoreBlockChecksum);
+        let check = |bytes: Bytes| {
+            (is_trusted || block.matches(&bytes)).then_some(bytes).ok_or(FormatError::Checksum)
+        };
+        self.read(&object.key(), start..start + u64::from(block.bytes), check).await
+    }
+
+    /// A block of a body that was read. It is read again if it is wrong there.
+    pub(crate) async fn block_of(
+        &self,
+        object: &Reference,
+        body: &Bytes,
+        block: &Block,
+    ) -> Result<Bytes, Error> {
+        let range = block.position as usize..block.position as usize + block.bytes as usize;
+        match body.get(range.clone()).is_some_and(|bytes| block.matches(bytes)) {
+            true => Ok(body.slice(range)),
+            false => self.block(object, block).await,
+        }
+    }
+
+    /// Refuses a store that would let two clusters write the same point.
+    pub async fn check_conditions(&self) -> Result<(), Error> {
+        let key = format!("probes/{:032x}", u128::from_be_bytes(self.shard().entropy()));
+        self.create(&key, vec![Bytes::from_static(b"first")]).await?;
+        let second =
+            || self.0.objects.create(self.shard(), &key, vec![Bytes::from_static(b"second")]);
+        let attempt = async || {
+            match self.request(Operation::Create, PATIENCE, second).await {
+            Ok(()) => Err(Error::Refused(
+                "the store overwrites objects in spite of `If-None-Match: *`, so two clusters could destroy each \
+                 other's backup: use a store that supports conditional writes"
+                    .to_owned(),
+            )),
+            Err(ObjectError::Exists) => Ok(()),
+            Err(error) => Err(Error::of_request(&key, error)),
+        }
+        };
+        let outcome = self.retry(attempt).await;
+        let deleted = self.delete(std::slice::from_ref(&key)).await;
+        outcome.and(deleted)
+    }
+
+    /// False if the key has other contents. The first piece must identify all of them.
+    pub(crate) async fn create(&self, key: &str, pieces: Vec<Bytes>) -> Result<bool, Error> {
+        let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
+        let attempt = async || {
+            let create = || self.0.objects.create(self.shard(), key, pieces.clone());
+            match self.request(Operation::Create, patience(bytes), create).await {
+                Ok(()) => Ok(true),
+                // That may be an earlier attempt whose answer was lost.
+                Err(ObjectError::Exists) => self.begins_with(key, &pieces[0]).await,
+                Err(error) => Err(Error::of_request(key, error)),
+            }
+        };
+        let is_ours = self.retry(attempt).await?;
+        self.count(|stats| stats.uploaded_bytes += bytes);
+        Ok(is_ours)
+    }
+
+    async fn begins_with(&self, key: &str, start: &Bytes) -> Result<bool, Error> {
+        let check = |bytes: Bytes| (bytes == *start).then_some(()).ok_or(FormatError::Checksum);
+        match self.read(key, 0..start.len() as u64, check).await {
+            Ok(()) => Ok(true),
+            Err(Error::Damaged { .. }) => Ok(false),
+            Err(Error::Missing(_)) => {
+                Err(Error::Unavailable(format!("another request for {key} is under way")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn read<T>(
+        &self,
+        key: &str,
+        range: Range<u64>,
+        check: impl Fn(Bytes) -> Result<T, FormatError>,
+    ) -> Result<T, Error> {
+        let attempt = async || {
+            let read = || self.0.objects.read(self.shard(), key, range.clone());
+            let bytes =
+                self.request(Operation::Read, patience(range.end - range.start), read).await;
+            let bytes = bytes.map_err(|error| Error::of_request(key, error))?;
+            self.count(|stats| stats.downloaded_bytes += bytes.len() as u64);
+            check(bytes).map_err(|fault| {
+                self.count(|stats| stats.errors[Operation::Read as usize] += 1);
+                Error::of_format(key, fault)
+            })
+        };
+        self.retry(attempt).await
+    }
+
+    pub(crate) async fn list(
+        &self,
+        folder: &str,
+        after: &str,
+        patience: Duration,
+    ) -> Result<Vec<String>, Error> {
+        let attempt = async || {
+            let names = self.request(Operation::List, patience, || {
+                self.0.objects.list(self.shard(), folder, after)
+            });
+            names.await.map_err(|error| Error::of_request(folder, error))
+        };
+        self.retry(attempt).await
+    }
+
+    pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), Error> {
+        for some in keys.chunks(DELETED_AT_ONCE) {
+            let attempt = async || {
+                let delete = || self.0.objects.delete(self.shard(), some.to_vec());
+                let deleted = self.request(Operation::Delete, 6 * PATIENCE, delete).await;
+                deleted.map_err(|error| Error::of_request(&some[0], error))
+            };
+            self.retry(attempt).await?;
+        }
+        Ok(())
+    }
+
+    async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+        let (mut failed, mut wrong) = (0, 0);
+        loop {
+            let outcome = attempt().await;
+            match outcome {
+                Err(Error::Unavailable(_)) if failed + 1 < ATTEMPTS => {
+                    let share = 0.5 + (self.shard().random() % 1000) as f64 / 1000.0;
+                    self.shard().sleep(FIRST_PAUSE.mul_f64(share) * (1 << failed)).await;
+                    failed += 1;
+                }
+                Err(Error::Damaged { .. }) if wrong + 1 < ATTEMPTS => wrong += 1,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn request<T>(
+        &self,
+        operation: Operation,
+        patience: Duration,
+        start: impl FnOnce() -> ObjectRequest<T>,
+    ) -> Result<T, ObjectError> {
+        let _slot = self.0.slots.acquire(1).await;
+        self.count(|stats| stats.requests[operation as usize] += 1);
+        let silent =
+            |_| Err(ObjectError::Failed(format!("no answer within {} s", patience.as_secs())));
+        let outcome = self.shard().timeout(patience, start()).await.unwrap_or_else(silent);
+        if matches!(outcome, Err(ObjectError::Failed(_) | ObjectError::Refused(_))) {
+            self.count(|stats| stats.errors[operation as usize] += 1);
+        }
+        outcome
+    }
+
+    fn count(&self, change: impl FnOnce(&mut StoreStats)) {
+        let mut stats = self.0.stats.get();
+        change(&mut stats);
+        self.0.stats.set(stats);
+    }
+}
+
+fn patience(bytes: u64) -> Duration {
+    PATIENCE + Duration::from_secs(bytes / SLOWEST_BYTES_PER_S)
+}

@@ -1,0 +1,87 @@
+//! Checks that a point can be restored, and that the history is whole. It needs only the bucket, and writes nothing.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use futures_util::StreamExt;
+
+use crate::format::{FormatError, MetadataHead, Summary};
+use crate::replay::{replay, Depth, Found};
+use crate::{history, Catalog, Error, PartitionKey, Store};
+
+/// Something that is lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// The records that it concerns, if that is known.
+    pub records: Option<(PartitionKey, Range<i64>)>,
+    pub reason: Error,
+}
+
+/// Reads all points of the history, and checks that each follows the one before it.
+pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error> {
+    let mut points = std::pin::pin!(history::points(store, newest.oldest.max(1)..=newest.number));
+    let (mut before, mut damage) = (None, Vec::new());
+    while let Some((number, point)) = points.next().await {
+        let follows = |summary: &Summary| {
+            summary.is_full() || before.is_none_or(|crc| crc == summary.previous_crc)
+        };
+        let reason = match &point {
+            Ok((summary, ..)) if follows(summary) => None,
+            Ok(_) => {
+                let fault = FormatError::Contradiction("it does not follow the point before it");
+                Some(Error::Damaged { key: Summary::key(number), fault })
+            }
+            Err(error) if error.is_loss() => Some(error.clone()),
+            Err(error) => return Err(error.clone()),
+        };
+        damage.extend(reason.map(|reason| (number, Damage { records: None, reason })));
+        before = point.ok().map(|(.., crc)| crc);
+    }
+    // A running cluster may have collected points meanwhile.
+    let oldest =
+        if damage.is_empty() { 0 } else { history::newest(store, None).await?.summary.oldest };
+    Ok(damage
+        .into_iter()
+        .filter(|(number, _)| *number >= oldest)
+        .map(|(_, damage)| damage)
+        .collect())
+}
+
+/// Checks every object to which a catalog refers, and that no offset is missing. `progress` gets the size of the
+/// batches that were read.
+pub async fn contents(
+    store: &Store,
+    catalog: &Catalog,
+    depth: Depth,
+    mut progress: impl FnMut(u64),
+) -> Result<Vec<Damage>, Error> {
+    let mut damage = Vec::new();
+    if let Some(metadata) = &catalog.metadata {
+        match store.head(metadata, MetadataHead::decode).await {
+            Err(reason) if reason.is_loss() => damage.push(Damage { records: None, reason }),
+            other => drop(other?),
+        }
+    }
+    let all: BTreeMap<PartitionKey, i64> = catalog.partitions().map(|(key, _)| (key, 0)).collect();
+    let check = async |key, found| {
+        match found {
+            Found::Hole(offsets, reason) => {
+                damage.push(Damage { records: Some((key, offsets)), reason })
+            }
+            Found::Batches(batches) => {
+                progress(batches.iter().map(|batch| batch.bytes.len() as u64).sum());
+                for batch in batches.iter().filter(|batch| batch.check_crc().is_err()) {
+                    let reason = Error::Damaged {
+                        key: "with this batch".to_owned(),
+                        fault: FormatError::Checksum,
+                    };
+                    let offsets = batch.header.base_offset..batch.header.next_offset();
+                    damage.push(Damage { records: Some((key, offsets)), reason });
+                }
+            }
+        }
+        true
+    };
+    replay(store, catalog, &all, depth, check).await?;
+    Ok(damage)
+}
