@@ -217,6 +217,7 @@ async fn start_in_steps(
         if let Some(room) = waiting_room {
             room.close().await;
         }
+        broker.call_all(|broker| async move { shards::backup::start(&broker) }).await;
         let admin_port = open_ports(&broker).await?;
         let cluster_id = broker.image().cluster_id();
         on_ready(Ready {

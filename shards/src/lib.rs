@@ -3,6 +3,7 @@
 //! Lives on every shard of a node; see ARCHITECTURE.md for the life of a produce and of a fetch.
 
 pub mod api;
+pub mod backup;
 pub mod config;
 pub mod connections;
 pub mod fetch;

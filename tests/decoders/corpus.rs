@@ -141,6 +141,7 @@ fn checkpoint() -> LogCheckpoint {
     epochs.assign(6, Offset(3));
     epochs.assign(9, Offset(40));
     LogCheckpoint {
+        remote_start: None,
         generation: 1,
         flushed_index: Index(77),
         flushed_term: Term(9),

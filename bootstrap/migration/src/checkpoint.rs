@@ -79,6 +79,7 @@ pub fn decode_log(bytes: &Bytes) -> Result<LogCheckpoint, Malformed> {
         flushed_term,
         next_offset,
         log_start,
+        remote_start: None,
         entries_start: flushed_index,
         active,
         state_file: None,

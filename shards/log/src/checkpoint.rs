@@ -13,8 +13,10 @@ use super::types::{LastBatch, Offset, PartitionIdentity, Position};
 
 /// "CKLC", little endian.
 pub const CHECKPOINT_MAGIC: u32 = u32::from_le_bytes(*b"CKLC");
-/// The only supported version.
+/// The version without a remote start.
 pub const CHECKPOINT_VERSION: u16 = 5;
+/// The version with one, from format level 4 on.
+const REMOTE_VERSION: u16 = 6;
 const FLAG_ACTIVE: u16 = 1;
 const FLAG_STATE_FILE: u16 = 2;
 /// The maximum number of epochs in a checkpoint. If there are more, the older ones are in the state
@@ -29,8 +31,8 @@ pub(super) const EPOCH_BYTES: usize = 12;
 /// could be recycled.
 pub const CHECKPOINT_MAX_BYTES: usize =
     FIXED_BYTES + EPOCHS_INLINE * EPOCH_BYTES + PRODUCERS_INLINE_BYTES;
-/// The fixed fields, the active segment, the state file, two counts and the checksum.
-const FIXED_BYTES: usize = 72 + 80 + 32 + 2 * 4 + 4;
+/// The fixed fields, the remote start, the active segment, the state file, two counts and the checksum.
+const FIXED_BYTES: usize = 72 + 8 + 80 + 32 + 2 * 4 + 4;
 /// The value of the last batch if nothing is sealed.
 const NO_BATCH: LastBatch = LastBatch { position: Position(0), crc: 0 };
 /// Direct writes are whole blocks of this size.
@@ -99,6 +101,8 @@ pub struct LogCheckpoint {
     pub next_offset: Offset,
     /// First offset that may be read.
     pub log_start: Offset,
+    /// The first offset that may be read from the bucket, if that is a lower one.
+    pub remote_start: Option<Offset>,
     /// Raft index of the last entry that no segment has any more: those behind it up to
     /// `flushed_index` can be read back.
     pub entries_start: Index,
@@ -126,7 +130,8 @@ impl LogCheckpoint {
         let variable_bytes = EPOCH_BYTES * epochs.len() + self.producers.len();
         let mut out = Vec::with_capacity(FIXED_BYTES + variable_bytes);
         out.extend_from_slice(&CHECKPOINT_MAGIC.to_le_bytes());
-        out.extend_from_slice(&CHECKPOINT_VERSION.to_le_bytes());
+        let version = if self.remote_start.is_some() { REMOTE_VERSION } else { CHECKPOINT_VERSION };
+        out.extend_from_slice(&version.to_le_bytes());
         let flags = if self.active.is_some() { FLAG_ACTIVE } else { 0 }
             | if self.state_file.is_some() { FLAG_STATE_FILE } else { 0 };
         out.extend_from_slice(&flags.to_le_bytes());
@@ -138,6 +143,7 @@ impl LogCheckpoint {
         out.extend_from_slice(&self.next_offset.0.to_le_bytes());
         out.extend_from_slice(&self.log_start.0.to_le_bytes());
         out.extend_from_slice(&self.entries_start.0.to_le_bytes());
+        out.extend(self.remote_start.iter().flat_map(|start| start.0.to_le_bytes()));
         if let Some(active) = &self.active {
             out.extend_from_slice(&active.base_offset.0.to_le_bytes());
             out.extend_from_slice(&active.first_index.0.to_le_bytes());
@@ -171,7 +177,9 @@ impl LogCheckpoint {
         bytes: &Bytes,
         identity: Option<&PartitionIdentity>,
     ) -> Result<LogCheckpoint, FormatError> {
-        let (flags, mut fields) = preamble(bytes, CHECKPOINT_MAGIC, CHECKPOINT_VERSION, identity)?;
+        let has_remote = bytes.get(4..6) == Some(&REMOTE_VERSION.to_le_bytes());
+        let version = if has_remote { REMOTE_VERSION } else { CHECKPOINT_VERSION };
+        let (flags, mut fields) = preamble(bytes, CHECKPOINT_MAGIC, version, identity)?;
         let generation = fields.u32()?;
         let flushed_index = Index(fields.u64()?);
         let flushed_term = Term(fields.u64()?);
@@ -180,6 +188,10 @@ impl LogCheckpoint {
         let entries_start = Index(fields.u64()?);
         if entries_start > flushed_index {
             return Err(FormatError::Inconsistent("start of the entries"));
+        }
+        let remote_start = if has_remote { Some(Offset(fields.i64()?)) } else { None };
+        if remote_start >= Some(log_start) {
+            return Err(FormatError::Inconsistent("start of the remote part"));
         }
         let active = if flags & FLAG_ACTIVE != 0 { Some(active(&mut fields)?) } else { None };
         let state_file =
@@ -195,6 +207,7 @@ impl LogCheckpoint {
             flushed_term,
             next_offset,
             log_start,
+            remote_start,
             entries_start,
             active,
             state_file,
@@ -274,6 +287,7 @@ mod tests {
         epochs.assign(6, Offset(3));
         epochs.assign(9, Offset(40));
         LogCheckpoint {
+            remote_start: None,
             generation: 7,
             flushed_index: Index(77),
             flushed_term: Term(9),

@@ -23,6 +23,7 @@ mod read_throttle;
 pub mod repair;
 mod retention;
 mod segment;
+mod starts;
 mod state;
 mod state_file;
 mod successor;

@@ -239,15 +239,6 @@ impl PartitionLog {
         context.shrink();
     }
 
-    /// A committed and durable control entry has moved the log start. It never moves back, and
-    /// never after the log end. Files below it are removed after the next checkpoint.
-    pub fn set_log_start(&self, offset: Offset) {
-        let moved = self.inner.state.borrow_mut().move_log_start(offset);
-        if moved {
-            self.inner.note_dirty();
-        }
-    }
-
     /// The caller has replaced its producer state, so the next checkpoint stores all of it instead of
     /// its changes.
     pub fn replace_producers(&self) {
@@ -265,7 +256,7 @@ impl PartitionLog {
         &self.inner.identity
     }
 
-    /// The first offset that may be read.
+    /// The first offset that may be read from this log. See also [`PartitionLog::remote_start`].
     pub fn log_start(&self) -> Offset {
         self.inner.state.borrow().log_start
     }

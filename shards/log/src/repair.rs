@@ -521,6 +521,7 @@ fn without_segments(
         flushed_term: Term(0),
         next_offset: Offset(0),
         log_start,
+        remote_start: None,
         active: None,
         state_file: None,
         epochs: EpochList::new(),

@@ -1,6 +1,6 @@
 //! The state of one partition's log: batches in memory, segments on disk, and their ends.
 //!
-//! Synchronous and without I/O. Events: `commit`, `move_log_start`, `retire`, `apply` (a round's
+//! Synchronous and without I/O. Events: `commit`, those of `starts.rs`, `retire`, `apply` (a round's
 //! writes are durable), `evict`; all other methods are getters. Only flush rounds change the state
 //! of files (`retire`, `apply`), and a shard runs one round at a time.
 
@@ -130,12 +130,16 @@ pub(super) struct ReadBound {
 
 /// ```text
 /// entries_start <= flushed.index <= last_index
+/// remote_start < log_start
 /// end of closed <= active.base_offset <= flushed.next_offset <= next_offset
 /// active.sealed <= active.written
 /// ```
 /// `log_start <= next_offset` holds too, except while a start commits entries again.
 pub(super) struct LogState {
+    /// The first offset in this log: the partition's local start.
     pub log_start: Offset,
+    /// The partition's log start, if only the bucket has its first records.
+    pub remote_start: Option<Offset>,
     /// The log end: the offset of the next record.
     pub next_offset: Offset,
     pub last_index: Index,
@@ -185,6 +189,7 @@ impl LogState {
         let flushed = Flushed { index: before, term, next_offset: Offset(0) };
         LogState {
             log_start: Offset(0),
+            remote_start: None,
             next_offset: Offset(0),
             last_index: before,
             last_term: term,
@@ -220,7 +225,7 @@ impl LogState {
             next_offset: checkpoint.next_offset,
         };
         let mut state = LogState::new(flushed.index, flushed.term, now_ms);
-        state.log_start = checkpoint.log_start;
+        (state.log_start, state.remote_start) = (checkpoint.log_start, checkpoint.remote_start);
         state.next_offset = checkpoint.next_offset;
         state.epochs = epochs;
         state.state_file = checkpoint.state_file;
@@ -286,8 +291,8 @@ impl LogState {
         self.unwritten_bytes / BLOCK * BLOCK
     }
 
-    /// Moves the log start forward; `false` if it is already there or further.
-    pub fn move_log_start(&mut self, to: Offset) -> bool {
+    /// Gives up the records below an offset; `false` if there are none.
+    pub fn drop_below(&mut self, to: Offset) -> bool {
         let to = to.min(self.next_offset);
         if to <= self.log_start {
             return false;
@@ -553,6 +558,7 @@ impl LogState {
         assert!(flushed.index <= self.last_index, "only what is committed is flushed");
         assert!(flushed.next_offset <= self.next_offset, "the log ends after its segments");
         assert!(self.entries_start <= flushed.index, "only flushed entries are given up");
+        assert!(self.remote_start < Some(self.log_start), "the remote part is not empty");
         let closed = self.closed_end();
         assert!(closed <= flushed.next_offset, "a closed segment holds flushed batches");
         let Some(active) = &self.active else { return };
@@ -720,6 +726,7 @@ impl LogState {
             flushed_term: self.flushed.term,
             next_offset: self.flushed.next_offset,
             log_start: self.log_start,
+            remote_start: self.remote_start,
             entries_start: self.entries_start,
             active: self.active.as_ref().map(active_checkpoint),
             state_file: kept.file,

@@ -54,6 +54,8 @@ pub struct Beginning {
     pub epochs: Vec<EpochStart>,
     /// At most `offset`. The batches in between are not entries any more, and must be copied.
     pub log_start: Offset,
+    /// Below `log_start`: see [`PartitionLog::remote_start`].
+    pub remote_start: Option<Offset>,
     /// The length of the segments that hold these batches.
     pub old_bytes: u64,
     pub compacted: Compacted,
@@ -74,7 +76,8 @@ impl PartitionLog {
         let (log_start, compacted) = (state.log_start.min(offset), state.compacted);
         let old = state.closed.iter().filter(|it| log_start < it.next_offset);
         let old_bytes = old.filter(|it| it.next_offset <= offset).map(|it| it.length).sum();
-        Some(Beginning { index, offset, epochs, log_start, old_bytes, compacted })
+        let remote_start = state.remote_start.filter(|start| *start < log_start);
+        Some(Beginning { index, offset, epochs, log_start, remote_start, old_bytes, compacted })
     }
 
     /// Bytes of the batches before the entries: from the batch with offset `from`, without its first
@@ -168,6 +171,7 @@ impl PartitionLog {
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "its epochs do not rise"))?;
         let mut state = LogState::new(*index, term, context.shard.wall_ms());
         (state.log_start, state.next_offset) = (*log_start, *offset);
+        state.remote_start = beginning.remote_start.filter(|start| start < log_start);
         state.entries_offset = Some(*offset);
 
         state.epochs = epochs;

@@ -28,6 +28,7 @@
 //! 21 StandBy          node i32, node_uuid [16], step u8: 1 admit | 2 end | 3 forget
 //! 22 LimitMoves       bytes_per_second u64
 //! 23 OnShards         shards u16, list<list<shard u16>>, kind u8: 4 | 6, its body       from format level 3 on
+//! 24 Restore          step, see `restore.rs`                                            from format level 4 on
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -42,6 +43,7 @@ use super::error::MetaError;
 use super::healing::{self, Revival, StandByStep};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
+use super::restore::RestoreStep;
 use super::shard_choice::ShardChoice;
 
 /// The version this build writes and the newest it reads.
@@ -107,17 +109,19 @@ pub enum Command {
     LimitMoves { bytes_per_second: u64 },
     /// A [`Command::CreateTopics`] or [`Command::CreatePartitions`] whose partitions begin on chosen shards.
     OnShards { choice: ShardChoice, command: Box<Command> },
+    /// Begins a restore from the bucket, or takes it a step further.
+    Restore { step: RestoreStep },
 }
 
 /// See [`Command::Drain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrainStep {
     /// From now on the node is leaving.
-    Begin,
+    Begin = 1,
     /// It stays. Moves that would take a replica from it are taken back.
-    Cancel,
+    Cancel = 2,
     /// It is no member any more, and its id is free. Changes nothing if it has a replica, or stays by now.
-    Finish,
+    Finish = 3,
 }
 
 /// Where a broker can be reached under one listener name.
@@ -238,6 +242,7 @@ impl Command {
             Command::StandBy { .. } => 21,
             Command::LimitMoves { .. } => 22,
             Command::OnShards { .. } => 23,
+            Command::Restore { .. } => 24,
         }
     }
 
@@ -278,11 +283,7 @@ impl Command {
             }
             Command::Drain { node, step } => {
                 w.i32(node.0);
-                w.u8(match step {
-                    DrainStep::Begin => 1,
-                    DrainStep::Cancel => 2,
-                    DrainStep::Finish => 3,
-                });
+                w.u8(*step as u8);
             }
             Command::ChangeAccess { changes } => w.list(changes, access::codec::write_change),
             Command::KeepOnly { node, term, empty } => {
@@ -304,6 +305,7 @@ impl Command {
             }
             Command::LimitMoves { bytes_per_second } => w.u64(*bytes_per_second),
             Command::OnShards { choice, command } => write_on_shards(w, choice, command),
+            Command::Restore { step } => step.write(w),
         }
     }
 
@@ -362,6 +364,7 @@ impl Command {
             },
             22 => Command::LimitMoves { bytes_per_second: r.u64()? },
             23 => read_on_shards(r)?,
+            24 => Command::Restore { step: RestoreStep::read(r)? },
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }

@@ -87,6 +87,11 @@ pub enum MetaError {
          (`chronik-server cluster remove {0}`, with --replace if no other node can take its replicas)"
     )]
     Unanswered(NodeId),
+    #[error("another restore is under way: wait until it has ended")]
+    RestoreIsRunning,
+    /// Only an empty cluster can be restored as a whole.
+    #[error("this cluster has topics: restore one of them with --topic, or everything onto nodes with empty data folders")]
+    HasTopics,
     /// All producer ids (2^63) are used up.
     #[error("producer ids are exhausted")]
     ProducerIdsExhausted,

@@ -19,6 +19,7 @@ use super::access::Access;
 use super::command::{Assignment, ConfigResource, Endpoint};
 use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
+use super::restore::Restore;
 use super::tally::Tally;
 
 /// The Raft group of `__meta` itself. It is in no image.
@@ -45,11 +46,12 @@ pub struct Image {
     /// Those of them that are being removed.
     pub(super) leaving: Arc<BTreeSet<NodeId>>,
     pub(super) healing: Arc<Healing>,
+    pub(super) restore: Option<Arc<Restore>>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
     pub(super) configs: Arc<BTreeMap<ConfigResource, Arc<Configs>>>,
-    /// Version of the image that last changed a broker's or all brokers' configuration.
+    /// Version of the image that last changed a broker's or all brokers' configuration, or the restore.
     pub(super) broker_configs_version: u64,
     /// The group that the next new partition gets.
     pub(super) next_group: GroupId,
@@ -179,6 +181,7 @@ impl Image {
             members: Arc::default(),
             leaving: Arc::default(),
             healing: Arc::default(),
+            restore: None,
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),

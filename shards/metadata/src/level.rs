@@ -10,12 +10,13 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 3] = [
+const ENABLED: [&str; 4] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
     "At most five nodes vote on the metadata, and only three if racks demand it. The partitions of a new topic share \
      few shards, and a node can use several data folders.",
+    "Topics can be restored from a bucket, and can keep their old records only there.",
 ];
 
 /// The level from which on the cluster heals.
@@ -23,6 +24,9 @@ pub const HEALING_LEVEL: u16 = 2;
 
 /// The level from which on a cluster uses large machines and many nodes well.
 pub const SCALING_LEVEL: u16 = 3;
+
+/// The level from which on a cluster restores from a bucket, and tiers topics. A backup needs no level.
+pub const BUCKET_LEVEL: u16 = 4;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;
@@ -57,6 +61,7 @@ impl Command {
             | Command::StandBy { .. }
             | Command::LimitMoves { .. } => HEALING_LEVEL,
             Command::OnShards { .. } => SCALING_LEVEL,
+            Command::Restore { .. } => BUCKET_LEVEL,
             Command::Found { .. }
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }

@@ -18,6 +18,7 @@ mod ids;
 mod image;
 mod leaving;
 mod level;
+mod restore;
 mod shard_choice;
 pub mod sizes;
 mod snapshot;
@@ -37,7 +38,8 @@ pub use image::{
     is_internal, AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica,
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
-pub use level::{enabled_between, FORMAT_LEVEL, HEALING_LEVEL, SCALING_LEVEL};
+pub use level::{enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, SCALING_LEVEL};
+pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;
 pub use snapshot::SNAPSHOT_VERSION;
 pub use state::{State, FIRST_TERM, PRODUCER_ID_BLOCK};

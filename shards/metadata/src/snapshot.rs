@@ -18,6 +18,7 @@
 //!   format level u16                                                        from version 4 on
 //!   list<node i32 that stands by>, list<ruler{group u64, replica u64, term u64}>,
 //!   bytes per second of moves u64                                           from version 5 on
+//!   restore (restore.rs)                                                    in version 6
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -38,10 +39,11 @@ use super::command::{
 use super::healing::Healing;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic, Topics};
+use super::restore::Restore;
 use super::state::State;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 5;
+pub const SNAPSHOT_VERSION: u32 = 6;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -51,6 +53,8 @@ const HAS_ACCESS: u32 = 3;
 const HAS_LEVEL: u32 = 4;
 /// The version of format level 2.
 const HAS_HEALING: u32 = 5;
+/// It is written only while a restore is under way.
+const HAS_RESTORE: u32 = 6;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -61,6 +65,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if self.image.restore.is_some() => HAS_RESTORE,
             0 if access.is_empty() => HAS_LEAVING,
             0 => HAS_ACCESS,
             1 => HAS_LEVEL,
@@ -75,6 +80,7 @@ impl State {
         if version >= HAS_HEALING {
             self.image.healing.write(&mut body);
         }
+        self.image.restore.iter().for_each(|restore| restore.write(&mut body));
         let body = body.finish();
         let mut w = Writer::default();
         w.raw(MAGIC);
@@ -218,6 +224,9 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     }
     if version >= HAS_HEALING {
         image.healing = Arc::new(Healing::read(r)?);
+    }
+    if version >= HAS_RESTORE {
+        image.restore = Some(Arc::new(Restore::read(r)?));
     }
     let image = Arc::new(image);
     Ok(State { image, next_group, next_replica, next_producer_id, first_term })

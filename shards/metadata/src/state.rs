@@ -147,6 +147,7 @@ impl State {
             }
             Command::StandBy { node, node_uuid, step } => self.stand_by(node, node_uuid, step),
             Command::LimitMoves { bytes_per_second } => Ok(self.limit_moves(bytes_per_second)),
+            Command::Restore { step } => self.take_restore_step(step),
         }
     }
 
@@ -326,7 +327,7 @@ impl State {
         Ok(())
     }
 
-    fn check_new_name(&self, name: &str) -> Result<(), MetaError> {
+    pub(super) fn check_new_name(&self, name: &str) -> Result<(), MetaError> {
         if self.image.topic(name).is_some() {
             return Err(MetaError::TopicExists { name: name.to_owned() });
         }
@@ -413,10 +414,11 @@ impl State {
         assignments.iter().enumerate().map(place_one).collect()
     }
 
-    fn delete_topic(&mut self, id: TopicId) -> Result<(), MetaError> {
+    pub(super) fn delete_topic(&mut self, id: TopicId) -> Result<(), MetaError> {
         let topic = self.image.topic_by_id(id).ok_or(MetaError::UnknownTopic(id))?.clone();
         Arc::make_mut(&mut self.change().topics).remove(&topic);
         topic.partitions.iter().for_each(|partition| self.forget_ruler(partition.group));
+        self.end_restore_of(id);
         self.pass_epochs();
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::config::ConfigError;
 
 /// An error code, and a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(crate) struct Refusal {
     pub code: ErrorCode,
     pub message: Option<String>,
 }
@@ -42,6 +42,7 @@ impl From<ConfigError> for Refusal {
             | E::TooLong(_)
             | E::CompactionLags { .. }
             | E::TieredStorage
+            | E::Tiering(_)
             | E::GroupLimit { .. }
             | E::MetricsMatch(_) => ErrorCode::InvalidConfig,
             E::UnknownClientMetricsConfig(_)
@@ -74,6 +75,8 @@ impl From<MetaError> for Refusal {
             E::Leaving(_) => ErrorCode::InvalidReplicaAssignment,
             E::BrokerInUse { .. }
             | E::ReplicasChanged
+            | E::RestoreIsRunning
+            | E::HasTopics
             | E::AlreadyFounded
             | E::NotFounded
             | E::NoMember(_)

@@ -140,7 +140,7 @@ fn validated(
         };
     }
     let checked = match target {
-        Target::Topic { .. } => topic::validate(&whole)?,
+        Target::Topic { set, brokers } => topic::validate_on(&whole, set, brokers)?,
         Target::Broker { .. } => broker::validate(&whole, true)?,
         Target::AllBrokers { .. } => broker::validate(&whole, false)?,
         Target::Group { brokers, .. } => group::validate(&whole, brokers)?,

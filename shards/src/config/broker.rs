@@ -26,6 +26,7 @@ use super::topic::Described;
 pub struct Settings {
     node: NodeId,
     set: Configs,
+    pub(super) has_bucket: bool,
 }
 
 impl Settings {
@@ -33,7 +34,7 @@ impl Settings {
     pub fn new(node: NodeId) -> Settings {
         let id = || node.to_string();
         let set = [("node.id".to_owned(), id()), ("broker.id".to_owned(), id())];
-        Settings { node, set: Configs::from(set) }
+        Settings { node, set: Configs::from(set), has_bucket: false }
     }
 
     /// Sets one key (`num.partitions`, `log.dirs`, `advertised.listeners`, ...).

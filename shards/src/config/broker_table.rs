@@ -43,7 +43,8 @@ const DURABLE: Effect = Effect::None(
 const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
 const THROTTLE: Effect = Effect::None("replication is not throttled");
-const TIERED: Effect = Effect::None("there is no tiered storage");
+const TIERED: Effect =
+    Effect::None("the options of the section object_store govern tiered storage");
 const GROUPS: Effect = Effect::None("share groups and streams groups are not supported");
 const KERBEROS: Effect = Effect::None("Kerberos is not supported");
 const MAX: Option<&str> = Some("9223372036854775807");
@@ -106,8 +107,8 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("log.flush.interval.ms", Long, None, Any, ClusterWide, "Default of flush.ms.").without(DURABLE),
     row("log.index.interval.bytes", Int, Some("4096"), AtLeast(0), ClusterWide, "Default of index.interval.bytes."),
     row("log.index.size.max.bytes", Int, Some("10485760"), AtLeast(4), ClusterWide, "Default of segment.index.bytes.").without(TOPIC_ONLY),
-    row("log.local.retention.bytes", Long, Some("-2"), AtLeast(-2), ClusterWide, "Default of local.retention.bytes.").without(TOPIC_ONLY),
-    row("log.local.retention.ms", Long, Some("-2"), AtLeast(-2), ClusterWide, "Default of local.retention.ms.").without(TOPIC_ONLY),
+    row("log.local.retention.bytes", Long, Some("-2"), AtLeast(-2), ClusterWide, "Default of local.retention.bytes."),
+    row("log.local.retention.ms", Long, Some("-2"), AtLeast(-2), ClusterWide, "Default of local.retention.ms."),
     row("log.message.timestamp.after.max.ms", Long, Some("3600000"), AtLeast(0), ClusterWide, "Default of message.timestamp.after.max.ms."),
     row("log.message.timestamp.before.max.ms", Long, MAX, AtLeast(0), ClusterWide, "Default of message.timestamp.before.max.ms."),
     row("log.message.timestamp.type", String, Some("CreateTime"), OneOf(&["CreateTime", "LogAppendTime"]), ClusterWide, "The timestamp of records, unless the topic has its own message.timestamp.type: the producer's time, or the time of arrival."),

@@ -44,7 +44,10 @@ pub enum ConfigError {
     /// The two compaction lags contradict each other.
     #[error("conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})")]
     CompactionLags { min: i64, max: i64 },
-    /// There is no tiered storage.
+    /// The settings of tiered storage contradict each other, or the cluster's level.
+    #[error("{0}")]
+    Tiering(&'static str),
+    /// The node has no object store.
     #[error("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.")]
     TieredStorage,
     /// Broker keys that are read at start only; comma-separated.

@@ -35,6 +35,7 @@ pub struct BrokerView<'a> {
     settings: &'a Settings,
     own: Option<&'a Arc<Configs>>,
     all: Option<&'a Arc<Configs>>,
+    format_level: u16,
 }
 
 impl<'a> BrokerView<'a> {
@@ -45,7 +46,16 @@ impl<'a> BrokerView<'a> {
             settings,
             own: image.configs(&ConfigResource::Broker(node)),
             all: image.configs(&ConfigResource::AllBrokers),
+            format_level: image.format_level(),
         }
+    }
+
+    pub(super) fn has_bucket(&self) -> bool {
+        self.settings.has_bucket
+    }
+
+    pub(super) fn format_level(&self) -> u16 {
+        self.format_level
     }
 
     /// The value of one broker key, defaults included; `None` is Kafka's null.

@@ -12,6 +12,7 @@ pub mod alter;
 pub mod batches;
 pub mod broker;
 mod broker_table;
+mod bucket;
 pub mod client_metrics;
 mod definition;
 mod derived;
@@ -27,6 +28,7 @@ mod topic_table;
 
 pub use self::security::{ListenerOptions, SecurityOptions};
 pub use broker::{BrokerConfig, Settings};
+pub use bucket::{BucketOptions, ObjectSizes, Tiering};
 pub use definition::{Definition, Effect, Rule, Type};
 pub use derived::{
     groups_config, retention_config, segment_config, ConnectionLimits, ConnectionRefusal,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use metadata::NodeId;
 use wal::{Flush, WalOptions};
 
-use crate::config::{KeptLimits, SecurityOptions, Settings};
+use crate::config::{BucketOptions, KeptLimits, SecurityOptions, Settings};
 
 /// How the write-ahead log makes a frame durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -246,6 +246,8 @@ pub struct Options {
     pub partition_series_max: Option<u64>,
     /// Why the shards run on their I/O backend, as a word for the metrics.
     pub io_backend_reason: &'static str,
+    /// None: nothing is backed up. Set by [`Options::with_bucket`].
+    pub bucket: Option<BucketOptions>,
     /// For [`Method::Provider`] with AWS.
     pub aws_signer: Option<Arc<dyn rt::AwsSigner>>,
 }
@@ -316,6 +318,7 @@ impl Options {
             consumer_lag_series_max: 10_000,
             partition_series_max: None,
             io_backend_reason: "configured",
+            bucket: None,
             aws_signer: None,
         }
     }

@@ -193,6 +193,15 @@ fn a_topic_resolves_to_typed_values() {
     let view = BrokerView::new(&settings, &nothing);
     let config = TopicConfig::resolve(&Configs::new(), &view);
     let expected = TopicConfig {
+        is_backed_up: true,
+        is_restoring: false,
+        tiering: super::Tiering {
+            is_enabled: false,
+            is_paused: false,
+            deletes_remote: false,
+            local_retention_ms: 604_800_000,
+            local_retention_bytes: -1,
+        },
         compaction: log::CompactionConfig {
             dirty_ratio: 0.5,
             min_lag_ms: 0,

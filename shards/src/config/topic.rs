@@ -4,12 +4,14 @@
 //! brokers' configuration changes (`Topic::configs_version`, `Image::broker_configs_version`).
 
 use log::CompactionConfig;
-use metadata::Configs;
+use metadata::{Configs, Image, NodeId};
 
+use super::bucket::{self, Tiering};
 use super::definition::Definition;
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
+use super::Settings;
 
 /// The effective configuration of a topic, as partitions use it. Times in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +36,10 @@ pub struct TopicConfig {
     pub segment_ms: i64,
     pub segment_jitter_ms: i64,
     pub segment_index_bytes: u32,
+    pub is_backed_up: bool,
+    pub tiering: Tiering,
+    /// No setting: see [`metadata::Image::is_restoring`].
+    pub is_restoring: bool,
 }
 
 /// Which records may be deleted. If neither is set, all records are kept.
@@ -95,9 +101,25 @@ fn key(name: &str) -> Option<&'static TopicKey> {
     TOPIC_KEYS.binary_search_by(|key| key.definition.name.cmp(name)).ok().map(|i| &TOPIC_KEYS[i])
 }
 
-/// Checks all configurations of a topic together and returns their canonical texts. Unknown names
-/// are reported before bad values, as Kafka does.
+/// Checks all configurations of a topic together and returns their canonical texts. `before` are those that it has had
+/// so far.
+pub fn validate_on(
+    configs: &Configs,
+    before: &Configs,
+    brokers: &BrokerView<'_>,
+) -> Result<Configs, ConfigError> {
+    let checked = check_all(configs)?;
+    bucket::check(&checked, before, brokers).map(|()| checked)
+}
+
+/// The same for a new topic on a broker without a bucket.
 pub fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
+    let (settings, image) = (Settings::new(NodeId(0)), Image::empty());
+    validate_on(configs, &Configs::new(), &BrokerView::new(&settings, &image))
+}
+
+/// Unknown names are reported before bad values, as Kafka does.
+fn check_all(configs: &Configs) -> Result<Configs, ConfigError> {
     if let Some(name) = configs.keys().find(|name| key(name).is_none()) {
         return Err(ConfigError::UnknownTopicConfig(name.clone()));
     }
@@ -112,9 +134,6 @@ pub fn validate(configs: &Configs) -> Result<Configs, ConfigError> {
 
 /// Rules between keys. The values are canonical, so they parse.
 fn check_together(configs: &Configs) -> Result<(), ConfigError> {
-    if configs.get("remote.storage.enable").is_some_and(|v| v == "true") {
-        return Err(ConfigError::TieredStorage);
-    }
     let number = |name| {
         let set = configs.get(name).map(String::as_str);
         let text = set.or_else(|| definition(name)?.default);
@@ -127,9 +146,13 @@ fn check_together(configs: &Configs) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Describes every key of a topic, by name.
+/// Describes every key of a topic, by name. The one that Kafka lacks is shown only if it is set, because tools copy
+/// the configurations of topics to other clusters.
 pub fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
-    TOPIC_KEYS.iter().map(|key| describe_key(key, configs, brokers)).collect()
+    let is_shown = |key: &&TopicKey| {
+        key.definition.name != "backup.enable" || configs.contains_key("backup.enable")
+    };
+    TOPIC_KEYS.iter().filter(is_shown).map(|key| describe_key(key, configs, brokers)).collect()
 }
 
 fn describe_key(key: &'static TopicKey, configs: &Configs, brokers: &BrokerView<'_>) -> Described {
@@ -173,7 +196,21 @@ impl TopicConfig {
         let size = |name: &str| u32::try_from(long(name)).unwrap_or_default();
         let policy = value("cleanup.policy");
         let has = |word| super::definition::elements(&policy).contains(&word);
+        let is_on = |name: &str| value(name) == "true";
+        let local = |name: &str| {
+            Some(long(&format!("local.{name}"))).filter(|it| *it != -2).unwrap_or(long(name))
+        };
         TopicConfig {
+            is_backed_up: is_on("backup.enable"),
+            tiering: Tiering {
+                is_enabled: is_on("remote.storage.enable") && !has("compact"),
+                is_paused: is_on("remote.log.copy.disable"),
+                deletes_remote: !is_on("remote.storage.enable")
+                    && is_on("remote.log.delete.on.disable"),
+                local_retention_ms: local("retention.ms"),
+                local_retention_bytes: local("retention.bytes"),
+            },
+            is_restoring: false,
             cleanup: CleanupPolicy { delete: has("delete"), compact: has("compact") },
             compaction: CompactionConfig {
                 dirty_ratio: value("min.cleanable.dirty.ratio").parse().unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! The 33 topic configurations of Kafka 4.1. Constant data.
+//! The topic configurations of Kafka, and `backup.enable`. Constant data.
 
 use super::definition::{Definition, Effect, Rule, Type};
 
@@ -31,14 +31,17 @@ const fn hours(name: &'static str) -> Synonymous {
 const DURABLE: Effect = Effect::None(
     "every acknowledged record is durable already, which is stronger than any interval",
 );
-const TIERED: Effect = Effect::None("there is no tiered storage");
+const TIERED: Effect =
+    Effect::None("records are copied to the bucket within seconds, for the backup");
 const THROTTLE: Effect = Effect::None("replication is not throttled");
 const FILES: Effect = Effect::None("segment files and indexes are laid out by the broker itself");
 
 const MAX: Option<&str> = Some("9223372036854775807");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 37] = [
+pub static TOPIC_KEYS: [TopicKey; 38] = [
+    row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],
+        "Whether the records are copied to the bucket. With false, a restore gives an empty topic that goes on at the same offsets. Kafka has no such key."),
     row("cleanup.policy", Type::List, Some("delete"), Rule::OneOf(&["compact", "delete"]), &[same("log.cleanup.policy")],
         "What happens to old records: 'delete' removes segments by age and size, 'compact' keeps the last record of each key. Both may be given, separated by a comma; nothing at all keeps everything."),
     row("compression.gzip.level", Type::Int, Some("-1"), Rule::GzipLevel, &[same("compression.gzip.level")],
@@ -66,9 +69,9 @@ pub static TOPIC_KEYS: [TopicKey; 37] = [
     row("leader.replication.throttled.replicas", Type::List, Some(""), Rule::ThrottledReplicas, &[],
         "Replicas whose reading from the leader is limited: 'partition:broker' elements, or '*' for all.").without(THROTTLE),
     row("local.retention.bytes", Type::Long, Some("-2"), Rule::AtLeast(-2), &[same("log.local.retention.bytes")],
-        "Bytes kept locally when a topic also lies in remote storage; -2 follows retention.bytes.").without(TIERED),
+        "Bytes kept locally when a topic also lies in remote storage; -2 follows retention.bytes."),
     row("local.retention.ms", Type::Long, Some("-2"), Rule::AtLeast(-2), &[same("log.local.retention.ms")],
-        "Time records are kept locally when a topic also lies in remote storage; -2 follows retention.ms.").without(TIERED),
+        "Time records are kept locally when a topic also lies in remote storage; -2 follows retention.ms."),
     row("max.compaction.lag.ms", Type::Long, MAX, Rule::AtLeast(1), &[same("log.cleaner.max.compaction.lag.ms")],
         "Longest time that a record may stay uncompacted."),
     row("max.decompressed.message.bytes", Type::Int, Some("2147483639"), Rule::Between(1, 2_147_483_639), &[same("max.decompressed.message.bytes")],
@@ -95,11 +98,11 @@ pub static TOPIC_KEYS: [TopicKey; 37] = [
     row("remote.copy.lag.ms", Type::Long, Some("0"), Rule::AtLeast(-1), &[same("log.remote.copy.lag.ms")],
         "Age at which a segment is copied to tiered storage.").without(TIERED),
     row("remote.log.copy.disable", Type::Boolean, Some("false"), Rule::Any, &[],
-        "Whether a topic stops copying new segments to remote storage.").without(TIERED),
+        "Whether a tiered topic keeps its further records on the disks too. The backup goes on."),
     row("remote.log.delete.on.disable", Type::Boolean, Some("false"), Rule::Any, &[],
-        "Whether remote data is deleted when remote storage is switched off.").without(TIERED),
+        "Whether remote data is deleted when remote storage is switched off."),
     row("remote.storage.enable", Type::Boolean, Some("false"), Rule::Any, &[],
-        "Whether the topic also uses remote storage. Only false is supported.").without(TIERED),
+        "Whether records beyond the local retention are kept only in the bucket. It needs an object store."),
     row("retention.bytes", Type::Long, Some("-1"), Rule::Any, &[same("log.retention.bytes")],
         "Bytes that a partition may hold before old segments are deleted; a negative value is no limit."),
     row("retention.ms", Type::Long, Some("604800000"), Rule::AtLeast(-1), &[same("log.retention.ms"), minutes("log.retention.minutes"), hours("log.retention.hours")],

@@ -3,6 +3,7 @@
 //! A Fetch is split by owning shard (`api/records/fetch.rs`); each shard checks epochs and offsets, reads
 //! whole batches, and can wait until one of the partitions has more data.
 
+mod remote;
 pub mod sessions;
 pub(crate) mod waves;
 
@@ -64,6 +65,8 @@ pub struct FetchedPartition {
     pub records: Vec<Bytes>,
     /// For read_committed consumers, which drop the records of these transactions.
     pub aborted: Vec<AbortedTransaction>,
+    /// The records at the offset are on their way from the bucket.
+    pub is_loading: bool,
 }
 
 impl FetchedPartition {
@@ -78,6 +81,7 @@ impl FetchedPartition {
             nearer: None,
             records: Vec::new(),
             aborted: Vec::new(),
+            is_loading: false,
         }
     }
 
@@ -171,9 +175,13 @@ async fn read_partition(
         at_least_one,
     };
     match read_records(&log, request).await {
-        // Retention has removed the records meanwhile, and with them the list of the aborted ones.
+        // Only the bucket has the records, or retention has removed them meanwhile.
+        Err(_) if request.from < log.log_start() => {
+            return remote::read(&partition.borrow(), item, request, found)
+        }
+        // The list of the aborted ones has gone with them.
         Ok(_) if item.read_committed && request.from < log.log_start() => {
-            return FetchedPartition::failed(item.slot, ErrorCode::OffsetOutOfRange)
+            return remote::read(&partition.borrow(), item, request, found)
         }
         Ok(answer) => {
             found.records = answer.batches;
@@ -190,7 +198,6 @@ async fn read_partition(
             }
             partition.borrow().traffic().read(found.bytes() as u64);
         }
-        // Retention deleted the data during the read: the answer is the same as a moment later.
         Err(ReadError::OutOfRange { .. }) => {
             return FetchedPartition::failed(item.slot, ErrorCode::OffsetOutOfRange)
         }
@@ -241,6 +248,7 @@ fn check(partition: &Partition, item: &Item) -> Checked {
         return failed(ErrorCode::UnknownTopicOrPartition);
     }
     match epoch_error(partition, item.ask.current_leader_epoch) {
+        _ if partition.config().is_restoring => return failed(ErrorCode::ReplicaNotAvailable),
         Some(ErrorCode::NotLeaderOrFollower) if item.from_follower => {}
         Some(error) => return failed(error),
         None => {}
@@ -295,23 +303,32 @@ pub fn epoch_error(partition: &Partition, current_leader_epoch: i32) -> Option<E
             return Some(ErrorCode::UnknownLeaderEpoch);
         }
     }
-    (!partition.leads()).then_some(ErrorCode::NotLeaderOrFollower)
+    let is_restoring = partition.config().is_restoring.then_some(ErrorCode::ReplicaNotAvailable);
+    (!partition.leads()).then_some(ErrorCode::NotLeaderOrFollower).or(is_restoring)
 }
 
 /// Waits until one of `items` has more data, or must be answered for another reason.
 pub async fn wait(find: FindPartition<'_>, items: Vec<Item>) {
-    let mut waits = Vec::with_capacity(items.len());
+    let (mut waits, mut loads) = (Vec::with_capacity(items.len()), Vec::new());
     for item in &items {
         let Ok(partition) = find(item.group) else { continue };
+        let offset = item.ask.fetch_offset;
+        if let Some(remote) = partition.borrow().remote().filter(|it| it.offsets.contains(&offset))
+        {
+            loads.push(Box::pin(remote::wait(remote, offset)));
+            continue;
+        }
         let wait =
             if item.read_committed { Partition::wait_for_stable } else { Partition::wait_for_data };
         waits.push(wait(&mut partition.borrow_mut(), item.ask.fetch_offset));
     }
-    if waits.is_empty() {
+    match (waits.is_empty(), loads.is_empty()) {
         // None of the partitions can get more data, so only the request's time limit ends the wait.
-        return std::future::pending().await;
+        (true, true) => std::future::pending().await,
+        (false, true) => drop(rt::first(waits).await),
+        (true, false) => rt::first(loads).await,
+        (false, false) => drop(rt::either(rt::first(waits), rt::first(loads)).await),
     }
-    rt::first(waits).await;
 }
 
 /// Cuts `records` to the whole batches that fit into `max_bytes`; with `at_least_one` the first

@@ -67,5 +67,5 @@ fn covering(items: &[Item], bytes: usize) -> usize {
 
 fn is_unread(item: &Item, found: &FetchedPartition) -> bool {
     let has_more = found.error.is_none() && item.ask.fetch_offset < found.end_for(item);
-    has_more && found.records.is_empty() && !found.ends_wait()
+    has_more && found.records.is_empty() && !found.ends_wait() && !found.is_loading
 }

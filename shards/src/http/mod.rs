@@ -16,6 +16,7 @@
 //! `/health` does so as JSON, and fails on a full disk and without OAuth keys too, because people watch it.
 //! `/health/synced`: the node is ready, and has caught up since its start.
 
+mod backup;
 mod cluster_status;
 mod leader_requests;
 mod leaving;
@@ -45,7 +46,8 @@ const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that change something.
-const CHANGES: [&str; 5] = [
+const CHANGES: [&str; 6] = [
+    "/backup/restore",
     "/admin/transfer-leader",
     "/admin/rebalance",
     "/admin/recover-partition",
@@ -123,6 +125,9 @@ async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
         ("/admin/recover-partition", "POST") => recovery::recover(&broker, &request).await,
         ("/cluster/remove", "POST") => member_requests::remove(&broker, &request).await,
         ("/cluster/upgrade", "POST") => upgrade::upgrade(&broker, &request).await,
+        ("/backup/restore", "POST") | ("/backup/restore" | "/backup/status" | "/backup/points", "GET" | "HEAD") => {
+            backup::handle(&broker, request).await
+        }
         _ if is_change => HttpAnswer::text(405, "this is a change: use POST\n"),
         (_, method) if !["GET", "HEAD"].contains(&method) => {
             HttpAnswer::text(405, "only GET is supported here\n")
@@ -209,7 +214,11 @@ async fn metrics(broker: &Broker) -> HttpAnswer {
 
 async fn ready(broker: &Broker) -> HttpAnswer {
     let health = Health::of(broker).await;
-    let first = if health.is_stopping { "the broker is stopping" } else { "ready" };
+    let first = match health.code() {
+        200 => "ready",
+        _ if health.is_stopping => "the broker is stopping",
+        _ => "the cluster serves no clients before it is restored, or knows that it need not be",
+    };
     let problems = health.problems();
     let lines = problems.iter().map(|problem| format!("degraded: {problem}\n"));
     HttpAnswer::text(health.code(), format!("{first}\n{}", lines.collect::<String>()))
@@ -235,6 +244,7 @@ async fn health(broker: &Broker) -> HttpAnswer {
     let problems = health.problems();
     let status = match problems.is_empty() {
         _ if health.is_stopping => "stopping",
+        _ if health.awaits_restore => "waiting",
         true => "ready",
         false => "degraded",
     };
@@ -265,6 +275,8 @@ pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {
 struct Health {
     is_stopping: bool,
     is_disk_full: bool,
+    awaits_restore: bool,
+    backup: Option<String>,
     /// OAUTHBEARER is enabled, and no key of the issuer could be fetched yet.
     lacks_keys: bool,
     /// Members of the cluster that cannot be reached, and whether the others are a majority.
@@ -296,6 +308,8 @@ impl Health {
         Health {
             is_stopping: broker.is_stopping(),
             is_disk_full,
+            awaits_restore: broker.bucket().is_some_and(|bucket| bucket.keeps_clients_out(broker)),
+            backup: broker.bucket().and_then(|bucket| bucket.problem(broker)),
             lacks_keys: broker.options().security.issuer_keys() == Some(0),
             unreachable,
             has_learners,
@@ -305,7 +319,7 @@ impl Health {
     }
 
     fn code(&self) -> u16 {
-        if self.is_stopping {
+        if self.is_stopping || self.awaits_restore {
             503
         } else {
             200
@@ -346,7 +360,8 @@ impl Health {
         let shown = self.faults.iter().take(FAULTS_SHOWN_MAX).map(describe);
         let more = self.faults.len().saturating_sub(FAULTS_SHOWN_MAX);
         let more = (more > 0).then(|| format!("{more} more partitions are damaged"));
-        full.into_iter().chain(keyless).chain(lost).chain(below).chain(shown).chain(more).collect()
+        let general = [full, keyless, lost, below, self.backup.clone()];
+        general.into_iter().flatten().chain(shown).chain(more).collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Metrics in Prometheus' text format: collects the counters of every shard and prints them.
 
+mod backup;
 pub(crate) mod io;
 pub(crate) mod node;
 pub(crate) mod partitions;

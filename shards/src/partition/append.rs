@@ -65,6 +65,8 @@ pub enum AppendError {
     TooManyAborted,
     #[error("the disks of most replicas have reached disk_reserve_bytes")]
     NoSpace,
+    #[error("the topic is being restored from the bucket")]
+    Restoring,
     /// There is no room at the moment.
     #[error("the write-ahead log cannot accept more data now: {0}")]
     Full(Full),
@@ -91,6 +93,7 @@ impl AppendError {
             // their metadata first.
             AppendError::Full(_)
             | AppendError::NoMajority
+            | AppendError::Restoring
             | AppendError::TooManyProducers
             | AppendError::NodeHasTooManyProducers
             | AppendError::TooManyAborted
@@ -127,6 +130,7 @@ impl Partition {
     pub fn append_of_client(&mut self, batch: &Batch) -> Result<Appended, AppendError> {
         self.check_open()?;
         match self.lacks_space() {
+            _ if self.config.is_restoring => Err(AppendError::Restoring),
             true => Err(AppendError::NoSpace),
             false => self.append(batch),
         }
@@ -169,6 +173,16 @@ impl Partition {
                 Verdict::Reject(Reject::FencedEpoch) => return Err(AppendError::FencedProducer),
             }
         }
+        self.propose_batch(batch, term, info)
+    }
+
+    /// Without `info`, the producer states learn of the batch when it is committed.
+    pub(super) fn propose_batch(
+        &mut self,
+        batch: &Batch,
+        term: Term,
+        info: Option<BatchInfo>,
+    ) -> Result<Appended, AppendError> {
         let base_offset = self.next_offset;
         let mut header = batch.header;
         header.place(base_offset, epoch_of(term));
@@ -184,7 +198,7 @@ impl Partition {
             self.producers.appended(info, base_offset, index, batch.header.max_timestamp);
             self.count_producers();
         }
-        self.next_offset = base_offset + i64::from(batch.header.record_count);
+        self.next_offset = header.next_offset();
         Ok(Appended { index, term, base_offset, duplicate_of_ms: None })
     }
 

@@ -5,8 +5,8 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 1 | kind: 1 = log start, 2 = expiry of producers |
-//! | 8 | log start: the new log start offset |
+//! | 1 | kind: 1 = log start, 2 = expiry of producers, 3 = local start (from format level 4 on) |
+//! | 8 | log start or local start: the new offset |
 //!
 //! or, for an expiry:
 //!
@@ -22,6 +22,7 @@ use super::producers::Expiry;
 
 const LOG_START: u8 = 1;
 const EXPIRY: u8 = 2;
+const LOCAL_START: u8 = 3;
 /// The longest payload of a control entry.
 const CONTROL_MAX_BYTES: usize = 17;
 
@@ -35,6 +36,8 @@ pub enum Control {
     LogStart(i64),
     /// Idempotent producers that have sent nothing for a long time are forgotten.
     Expiry(Expiry),
+    /// Records below this offset are only in the bucket.
+    LocalStart(i64),
 }
 
 /// The payload of a control entry is not one that this version knows.
@@ -51,13 +54,16 @@ impl Control {
         match self {
             Control::LogStart(_) => LOG_START,
             Control::Expiry(_) => EXPIRY,
+            Control::LocalStart(_) => LOCAL_START,
         }
     }
 
     pub fn encode(self) -> Vec<u8> {
         let mut bytes = vec![self.kind()];
         match self {
-            Control::LogStart(offset) => bytes.extend_from_slice(&offset.to_be_bytes()),
+            Control::LogStart(offset) | Control::LocalStart(offset) => {
+                bytes.extend_from_slice(&offset.to_be_bytes())
+            }
             Control::Expiry(Expiry { leader_ms, up_to }) => {
                 bytes.extend_from_slice(&leader_ms.to_be_bytes());
                 bytes.extend_from_slice(&up_to.0.to_be_bytes());
@@ -74,6 +80,7 @@ impl Control {
         let first = i64::from_be_bytes(*first);
         match (kind, rest) {
             (LOG_START, []) => Ok(Control::LogStart(first)),
+            (LOCAL_START, []) => Ok(Control::LocalStart(first)),
             (EXPIRY, _) => {
                 let up_to = rest.try_into().map_err(|_| unknown())?;
                 let up_to = Index(u64::from_be_bytes(up_to));

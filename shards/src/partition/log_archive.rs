@@ -197,7 +197,7 @@ pub fn changes(producers: &ProducerStates, after: Index, bytes_max: usize) -> Pr
 
 /// The manifest of an offer, little-endian: offset i64, then a list of { epoch i32, its start i64 },
 /// log start i64, and of compaction: swaps u64, clean offset i64, delete horizon i64, first batch
-/// without one i64, bytes before the entries u64.
+/// without one i64, bytes before the entries u64. The remote start i64 follows only if there is one.
 fn encode(beginning: &Beginning) -> Bytes {
     let Beginning { offset, epochs, log_start, old_bytes, compacted, .. } = beginning;
     let mut bytes = offset.0.to_le_bytes().to_vec();
@@ -210,6 +210,7 @@ fn encode(beginning: &Beginning) -> Bytes {
     let numbers = [log_start.0, swaps as i64, clean.0, horizon_ms, without_horizon.0];
     bytes.extend(numbers.into_iter().flat_map(i64::to_le_bytes));
     bytes.extend_from_slice(&old_bytes.to_le_bytes());
+    bytes.extend(beginning.remote_start.iter().flat_map(|start| start.0.to_le_bytes()));
     bytes.into()
 }
 
@@ -229,8 +230,9 @@ fn decode(index: Index, manifest: &[u8]) -> Result<Beginning, FieldError> {
         entries_start: (index, offset),
     };
     let old_bytes = fields.u64()?;
+    let remote_start = if fields.remaining() > 0 { Some(Offset(fields.i64()?)) } else { None };
     fields.end()?;
-    Ok(Beginning { index, offset, epochs, log_start, old_bytes, compacted })
+    Ok(Beginning { index, offset, epochs, log_start, remote_start, old_bytes, compacted })
 }
 
 /// The entry as it was proposed.
@@ -257,6 +259,7 @@ mod tests {
         let epochs = vec![EpochStart { epoch: 7, start: Offset(40) }];
         let beginning = Beginning {
             log_start: Offset(5),
+            remote_start: Some(Offset(2)),
             old_bytes: 700,
             compacted: Compacted {
                 swaps: 2,

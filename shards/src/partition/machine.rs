@@ -15,6 +15,12 @@ use super::log_staging::staged_at;
 
 use super::{Leadership, Partition};
 
+/// An offset at which a control entry lets the partition or its log begin.
+enum Start {
+    Log(i64),
+    Local(i64),
+}
+
 impl Machine for Partition {
     fn leadership(&mut self, change: raft::Leadership) {
         if self.failure.is_some() {
@@ -75,18 +81,21 @@ impl Machine for Partition {
             return;
         }
         assert!(last > self.committed_index, "the commit index never goes back");
-        let mut log_start = None;
+        let mut starts = Vec::new();
         for entry in &entries {
             match self.account_for(entry) {
-                Ok(offset) => log_start = log_start.max(offset),
+                Ok(start) => starts.extend(start),
                 // Skipping the entry would make this replica differ from the others.
                 Err(what) => return self.fail(format!("entry {} of its log: {what}", entry.index)),
             }
         }
         self.log.commit(entries.into_iter().map(log_entry));
-        // After a restart, the records to which it refers may be among these entries.
-        if let Some(offset) = log_start {
-            self.log.set_log_start(Offset(offset));
+        // After a restart, the records to which they refer may be among these entries.
+        for start in starts {
+            match start {
+                Start::Log(offset) => self.log.set_log_start(Offset(offset)),
+                Start::Local(offset) => self.log.set_local_start(Offset(offset)),
+            }
             self.forget_aborted();
         }
         self.next_offset = self.next_offset.max(self.log.log_end().0);
@@ -122,13 +131,14 @@ impl Machine for Partition {
 
 impl Partition {
     /// Updates the producer states from the entry. Batches that this replica did not append itself
-    /// are included: those after a restart, and those of a follower. Returns the new log start, if
+    /// are included: those after a restart, and those of a follower. Returns the new start, if
     /// the entry sets one.
-    fn account_for(&mut self, entry: &Committed) -> Result<Option<i64>, String> {
+    fn account_for(&mut self, entry: &Committed) -> Result<Option<Start>, String> {
         match entry.kind {
             EntryKind::Data => self.account_for_batch(entry).map(|()| None),
             EntryKind::Control(_) => match Control::decode(prefix(&entry.payload)) {
-                Ok(Control::LogStart(offset)) => Ok(Some(offset)),
+                Ok(Control::LogStart(offset)) => Ok(Some(Start::Log(offset))),
+                Ok(Control::LocalStart(offset)) => Ok(Some(Start::Local(offset))),
                 // The expiry is applied in order, between the batches before and after it.
                 Ok(Control::Expiry(expiry)) => {
                     self.producers.expired(entry.index, expiry);

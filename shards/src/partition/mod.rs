@@ -9,8 +9,8 @@
 //! an argument, waiting is a [`rt::local::oneshot`] that the handler awaits.
 //!
 //! ```text
-//! log_start <= high_watermark <= next_offset        (offsets)
-//! committed_index <= last proposed index            (Raft indexes)
+//! log_start <= local_start <= high_watermark <= next_offset        (offsets)
+//! committed_index <= last proposed index                           (Raft indexes)
 //! ```
 
 mod append;
@@ -23,6 +23,7 @@ pub mod log_archive;
 pub mod log_staging;
 mod machine;
 pub mod producers;
+mod remote;
 mod traffic;
 mod transaction_ages;
 mod transactions;
@@ -45,6 +46,7 @@ use wal::{Index, Owner, Term};
 
 pub(crate) use self::unreadable::Verification;
 pub use append::{AppendError, Appended, Full};
+pub(crate) use remote::Remote;
 pub use traffic::Traffic;
 pub use transactions::Ticket;
 pub use waiters::{Outcome, Wait};
@@ -123,6 +125,8 @@ pub struct Partition {
     /// How many replicas are in sync and how many there are, this one included. Not known at the
     /// beginning of a term; a majority has the records in any case.
     in_sync: Option<(usize, usize)>,
+    /// None on a node without a bucket.
+    reader: Option<backup::Reader>,
 }
 
 /// Whether this replica is the leader.
@@ -176,6 +180,7 @@ impl Partition {
             alarm,
             elections,
             in_sync: None,
+            reader: None,
             identity,
             log,
         }
@@ -294,7 +299,7 @@ impl Partition {
     }
 
     pub fn log_start(&self) -> i64 {
-        self.log.log_start().0
+        self.log.remote_start().unwrap_or(self.log.log_start()).0
     }
 
     /// The end of the log, including uncommitted records.

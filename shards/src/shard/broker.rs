@@ -31,6 +31,7 @@ use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
 use crate::partition::PartitionRef;
+use crate::shard::bucket::Bucket;
 use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
 use crate::shard::coordination::admission::Queues;
@@ -82,6 +83,7 @@ pub(super) struct Inner {
     transactions: Transactions,
     pub(super) admissions: Queues,
     backlog: Backlog,
+    bucket: Option<Bucket>,
     key_refreshes: Refreshes,
     early_failures: RefCell<FailedBatches<u64>>,
     /// The Kafka port, once it is bound.
@@ -127,6 +129,7 @@ impl Broker {
             admissions: Queues::default(),
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
+            bucket: parts.options.bucket.clone().map(|options| Bucket::new(&parts.shard, options)),
             early_failures: RefCell::default(),
             key_refreshes: Refreshes::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
@@ -189,7 +192,17 @@ impl Broker {
         self.inner.image.borrow().clone()
     }
 
-    /// The same if it has any quota. Otherwise the reference count, which all shards share, is not touched.
+    /// Looks at it without touching the reference count, which all shards share.
+    pub(crate) fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
+        look(&self.inner.image.borrow())
+    }
+
+    /// None if the node has no object store.
+    pub(crate) fn bucket(&self) -> Option<&Bucket> {
+        self.inner.bucket.as_ref()
+    }
+
+    /// The current metadata if they have any quota. Otherwise the reference count, which all shards share, is not touched.
     pub fn image_with_quotas(&self) -> Option<Arc<Image>> {
         let image = self.inner.image.borrow();
         (!image.access().quotas.is_empty()).then(|| image.clone())

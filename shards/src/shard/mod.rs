@@ -5,6 +5,7 @@
 //! shard 0, and `placement` opens and closes partitions accordingly.
 
 pub mod broker;
+pub(crate) mod bucket;
 pub mod controller;
 pub(crate) mod coordination;
 pub mod disk_failure;

@@ -19,6 +19,7 @@
 //! call 10       what the replicas of a node have (`survey.rs`)
 //! call 11       whether a replica can read all its records (`source.rs`)
 //! call 12       how far the replicas of `__meta` are (`quorum.rs`)
+//! call 13, 14 and 0x8003 to 0x8005  for the backup (`bucket/calls.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -34,6 +35,7 @@ use metadata::{NodeId, META_GROUP};
 use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 
+use super::bucket;
 use super::controller;
 use super::controller::decided::DECIDED;
 use super::controller::levels::{Release, RELEASE};
@@ -141,6 +143,9 @@ impl Handlers for NodeRequests {
                 }
                 leader_calls::ADMIT | leader_calls::MARK => {
                     leader_calls::answer(&broker, kind, &body).await
+                }
+                _ if bucket::calls::KINDS.contains(&kind) => {
+                    bucket::calls::answer(&broker, kind, &body).await
                 }
                 survey::SURVEY => survey::answer(&broker, &body).await,
                 source::VERIFY => source::answer(&broker, &body),

@@ -7,6 +7,7 @@
 //! `coordinator` holds the rules, [`records`] the bytes of the topic, and [`runtime`] the I/O.
 
 mod coordinator;
+mod pause;
 pub mod records;
 pub mod runtime;
 

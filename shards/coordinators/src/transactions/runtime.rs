@@ -12,9 +12,10 @@ use std::time::Duration;
 use net::allowances::Allowances;
 use net::builder::Marker;
 use net::LocalFuture;
-use rt::{Mutation, Notify, Shard};
+use rt::{Instant, Mutation, Notify, Shard};
 
 use super::coordinator::Coordinator;
+use super::pause::Pause;
 use super::{
     records, Producer, State, TopicPartition, Transaction, TransactionError, TRANSACTIONS_TOPIC,
 };
@@ -99,6 +100,7 @@ pub struct Transactions {
     led: Rc<Led<PartitionTransactions>>,
     /// Of the last decision. It outlives a coordinator that is loaded again in the same epoch.
     serial: Rc<Cell<u64>>,
+    pause: Rc<Pause>,
 }
 
 impl From<Absent> for TransactionError {
@@ -112,7 +114,14 @@ impl From<Absent> for TransactionError {
 
 impl Transactions {
     pub fn new(shard: &Shard, config: TransactionsConfig) -> Transactions {
-        Transactions { shard: shard.clone(), config, led: Led::new(shard), serial: Rc::default() }
+        let pause = Rc::new(Pause::new(shard));
+        Transactions {
+            shard: shard.clone(),
+            config,
+            led: Led::new(shard),
+            serial: Rc::default(),
+            pause,
+        }
     }
 
     /// This shard leads the partition in this leader epoch, and knows its high watermark.
@@ -124,6 +133,7 @@ impl Transactions {
         cluster: Rc<dyn Cluster>,
     ) {
         let (shard, config, serial) = (self.shard.clone(), self.config, self.serial.clone());
+        let pause = self.pause.clone();
         self.led.lead(partition, log, async move |journal| {
             let coordinator = RefCell::new(load(&shard, journal.log()).await?);
             let running = Rc::new(PartitionTransactions {
@@ -134,6 +144,8 @@ impl Transactions {
                 cluster: cluster.clone(),
                 serial: serial.clone(),
                 completed: Notify::new(),
+                pause: pause.clone(),
+                committing: RefCell::default(),
             });
             running.settle();
             shard.spawn(running.clone().keep_time(config)).detach();
@@ -144,6 +156,32 @@ impl Transactions {
     /// This shard does not lead the partition any more.
     pub fn cease(&self, partition: i32) {
         self.led.cease(partition);
+    }
+
+    /// No transaction of this shard commits until [`Transactions::resume`], or until this time. Waits for the markers of
+    /// earlier commits, unless they have taken longer than `patience`. Returns the partitions whose coordinators have
+    /// all markers, each with its leader epoch.
+    pub async fn pause(&self, until: Instant, patience: Duration) -> Vec<(i32, i32)> {
+        self.pause.begin(until);
+        let mut settled = Vec::new();
+        for partition in self.led.partitions() {
+            let Ok(running) = self.led.find(partition) else { continue };
+            let limit = || {
+                running.committing.borrow().values().min().map(|since| until.min(*since + patience))
+            };
+            while let Some(limit) = limit().filter(|limit| self.shard.now() < *limit) {
+                rt::either(running.completed.notified(), self.shard.sleep_until(limit)).await;
+            }
+            if limit().is_none() && !running.journal.has_ended() {
+                settled.push((partition, running.epoch));
+            }
+        }
+        settled
+    }
+
+    /// Returns whether the pause has lasted until now.
+    pub fn resume(&self) -> bool {
+        self.pause.end()
     }
 
     /// InitProducerId. `expected` is the producer that the client has, if any.
@@ -184,9 +222,10 @@ impl Transactions {
     ) -> Result<Producer, TransactionError> {
         let running = self.led.wait_for(partition).await?;
         let producer = running.as_seen(id, producer);
-        running
-            .request(id, |coordinator, now| coordinator.end(now, (id, producer), marker, bumps))
-            .await
+        let event = |coordinator: &mut Coordinator, now| {
+            coordinator.end(now, (id, producer), marker, bumps)
+        };
+        running.request_that(marker == Marker::Commit, id, event).await
     }
 
     /// `None` if the id is unknown.
@@ -244,6 +283,9 @@ struct PartitionTransactions {
     serial: Rc<Cell<u64>>,
     /// A transaction has got all its markers.
     completed: Notify,
+    pause: Rc<Pause>,
+    /// The ids whose commits lack markers, and since when.
+    committing: RefCell<BTreeMap<String, Instant>>,
 }
 
 impl Running for PartitionTransactions {
@@ -264,6 +306,15 @@ impl PartitionTransactions {
         id: &str,
         event: impl Fn(&mut Coordinator, Now) -> Result<T, TransactionError>,
     ) -> Result<T, TransactionError> {
+        self.request_that(false, id, event).await
+    }
+
+    async fn request_that<T>(
+        self: &Rc<Self>,
+        commits: bool,
+        id: &str,
+        event: impl Fn(&mut Coordinator, Now) -> Result<T, TransactionError>,
+    ) -> Result<T, TransactionError> {
         if self.journal.is_behind() {
             return Err(TransactionError::Unavailable);
         }
@@ -274,7 +325,7 @@ impl PartitionTransactions {
         while is_ending() && self.shard.now() < until {
             rt::either(self.completed.notified(), self.shard.sleep_until(until)).await;
         }
-        let (outcome, has_written) = self.event(event).await;
+        let (outcome, has_written) = self.event(commits, event).await;
         match self.journal.committed().await
             && (has_written || self.journal.log().is_leader().await)
         {
@@ -286,9 +337,13 @@ impl PartitionTransactions {
     /// Returns the outcome, and whether the event has written a record.
     async fn event<T>(
         self: &Rc<Self>,
+        commits: bool,
         event: impl Fn(&mut Coordinator, Now) -> Result<T, TransactionError>,
     ) -> (Result<T, TransactionError>, bool) {
         loop {
+            if commits && !self.shard.broken(Mutation::CommitDuringCut) {
+                self.pause.wait().await;
+            }
             let outcome = event(&mut self.coordinator.borrow_mut(), Now::on(&self.shard));
             let has_written = self.settle();
             if !matches!(outcome, Err(TransactionError::Unavailable)) {
@@ -306,7 +361,10 @@ impl PartitionTransactions {
         self.journal.push(std::mem::take(&mut coordinator.records));
         // Clients wait for each record in turn, so none waits for a batch. The journal's task handles errors.
         let _ = self.journal.flush();
-        for id in coordinator.decided.drain(..) {
+        for id in std::mem::take(&mut coordinator.decided) {
+            if coordinator.transactions()[&id].state == State::PrepareCommit {
+                self.committing.borrow_mut().insert(id.clone(), self.shard.now());
+            }
             self.shard.spawn(self.clone().write_markers(id, has_records)).detach();
         }
         has_records
@@ -325,6 +383,7 @@ impl PartitionTransactions {
         )
         .await;
         if !self.journal.has_ended() {
+            self.committing.borrow_mut().remove(&id);
             self.coordinator.borrow_mut().complete(Now::on(&self.shard), &id);
             self.settle();
             self.completed.notify_all();
@@ -371,7 +430,7 @@ impl PartitionTransactions {
         let mut expiry_due = self.shard.now() + config.expiry_check;
         while !self.journal.has_ended() {
             // After an error the next check tries again.
-            let _ = self.event(Coordinator::time_out).await;
+            let _ = self.event(false, Coordinator::time_out).await;
             let (now, log) = (Now::on(&self.shard), self.journal.log());
             if now.mono >= expiry_due && log.has_room() && log.trusts_clock() {
                 expiry_due = now.mono + config.expiry_check;

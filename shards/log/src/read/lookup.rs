@@ -104,6 +104,13 @@ impl PartitionLog {
         if !config.delete || (config.retention_ms < 0 && config.retention_bytes < 0) {
             return Ok(None);
         }
+        let (views, now_ms) = (self.segment_views().await?, self.inner.context.shard.wall_ms());
+        let start = new_log_start(config, &views, self.log_start(), now_ms);
+        Ok(start.map(|start| start.min(self.log_end())))
+    }
+
+    /// The segments that end above the log start, as retention sees them.
+    pub async fn segment_views(&self) -> Result<Vec<SegmentView>, ReadError> {
         let _reading = self.inner.readers.acquire(1).await;
         let mut views = Vec::new();
         let (_, parts) = self.inner.readable_parts();
@@ -118,9 +125,7 @@ impl PartitionLog {
             });
         }
         views.extend(self.inner.active_view());
-        let now_ms = self.inner.context.shard.wall_ms();
-        let start = new_log_start(config, &views, self.log_start(), now_ms);
-        Ok(start.map(|start| start.min(self.log_end())))
+        Ok(views)
     }
 }
 

@@ -113,6 +113,7 @@ fn what_was_read_ahead_before_a_pass_is_not_served_after_it() {
 async fn copy(log: &PartitionLog, limits: CopyLimits) -> Result<PartitionLog, ReadError> {
     let (index, offset) = (Index(50), Offset(BATCHES));
     let beginning = Beginning {
+        remote_start: None,
         index,
         offset,
         epochs: Vec::new(),

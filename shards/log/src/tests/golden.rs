@@ -16,6 +16,7 @@ fn checkpoint() {
     let mut epochs = EpochList::new();
     epochs.assign(6, Offset(1));
     let checkpoint = LogCheckpoint {
+        remote_start: None,
         generation: 0x09,
         flushed_index: Index(0x11),
         flushed_term: Term(0x12),

@@ -164,7 +164,7 @@ impl Access {
     }
 
     /// The changes that make this state from an empty one.
-    pub(crate) fn as_changes(&self) -> Vec<Change> {
+    pub fn as_changes(&self) -> Vec<Change> {
         let mut changes: Vec<_> = self.acls.iter().map(Change::AddAcl).collect();
         for (user, credentials) in &self.users {
             changes.extend(

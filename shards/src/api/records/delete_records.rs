@@ -86,6 +86,9 @@ async fn delete_one(
         if !partition.is_leader() {
             return (ErrorCode::NotLeaderOrFollower, -1);
         }
+        if partition.config().is_restoring {
+            return (ErrorCode::ReplicaNotAvailable, -1);
+        }
         if !partition.config().cleanup.delete {
             return (ErrorCode::PolicyViolation, -1);
         }

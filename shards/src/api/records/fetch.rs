@@ -473,7 +473,7 @@ impl Slots {
     fn after_found(&self, item: &Item) -> Item {
         let mut item = *item;
         if let Some(found) = &self.found[item.slot] {
-            if found.error.is_none() {
+            if found.error.is_none() && !found.is_loading {
                 item.ask.fetch_offset = item.ask.fetch_offset.max(found.end_for(&item));
             }
         }

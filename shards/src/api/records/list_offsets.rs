@@ -3,8 +3,8 @@
 //! KIP-79 (times), KIP-98 (isolation), KIP-320 (epochs), KIP-405 (-4), KIP-734 (-3), KIP-1005 (-5).
 //! A search by time finds the exact record, inside compressed batches too.
 //!
-//! Departures: there is no tiered storage, so -5 and -6 (KIP-1023) are answered with -1, as Kafka
-//! does without it.
+//! -5 and -6 (KIP-1023) are -1 unless the topic is tiered and has a remote segment. Offsets that are only in the bucket
+//! come without a leader epoch, unless they were found by time.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::fetch::epoch_error;
-use crate::partition::{confirm_leader, CONFIRMED_AT_ONCE};
+use crate::partition::{confirm_leader, PartitionRef, Remote, CONFIRMED_AT_ONCE};
 use crate::shard::replicas::storage::Search;
 use crate::shard::Broker;
 
@@ -193,13 +193,24 @@ async fn look_up_one(broker: &Broker, group: GroupId, ask: &OffsetQuery) -> Offs
     };
     let hit = match ask.timestamp {
         LATEST => return OffsetAnswer::at(end, -1, epoch),
+        EARLIEST if log.remote_start().is_some() => {
+            return OffsetAnswer::at(partition.borrow().log_start(), -1, -1)
+        }
         EARLIEST | EARLIEST_LOCAL => {
             let start = log.log_start();
             return OffsetAnswer::at(start.0, -1, log.epoch_at(start).unwrap_or(epoch));
         }
-        LATEST_TIERED | EARLIEST_NOT_TIERED => return OffsetAnswer::NONE,
-        MAX_TIMESTAMP => log.max_timestamp(&Search).await,
-        time => log.first_at_or_after(time, Offset(end), &Search).await,
+        LATEST_TIERED | EARLIEST_NOT_TIERED => {
+            let partition = partition.borrow();
+            let state = partition
+                .in_bucket()
+                .filter(|it| partition.config().tiering.is_enabled && it.start < it.sealed);
+            let offset = state.map(|it| it.sealed - i64::from(ask.timestamp == LATEST_TIERED));
+            let at =
+                |offset| OffsetAnswer::at(offset, -1, log.epoch_at(Offset(offset)).unwrap_or(-1));
+            return offset.map_or(OffsetAnswer::NONE, at);
+        }
+        time => search(&partition, time, end).await,
     };
     match hit {
         Ok(Some(hit)) if ask.read_committed && hit.offset.0 >= end => OffsetAnswer::NONE,
@@ -207,21 +218,47 @@ async fn look_up_one(broker: &Broker, group: GroupId, ask: &OffsetQuery) -> Offs
             OffsetAnswer::at(offset.0, timestamp, epoch)
         }
         Ok(None) => OffsetAnswer::NONE,
-        Err(error) => {
-            partition.borrow_mut().note_unreadable(&error);
-            OffsetAnswer::failed(ErrorCode::KafkaStorageError)
-        }
+        Err(error) => OffsetAnswer::failed(error),
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Searches the log, and the bucket for the records before it.
+async fn search(
+    partition: &PartitionRef,
+    time: i64,
+    end: i64,
+) -> Result<Option<TimeHit>, ErrorCode> {
+    let log = partition.borrow().log().clone();
+    let local = match time {
+        MAX_TIMESTAMP => log.max_timestamp(&Search).await,
+        time => log.first_at_or_after(time, Offset(end), &Search).await,
+    };
+    let local = local.map_err(|error| {
+        partition.borrow_mut().note_unreadable(&error);
+        ErrorCode::KafkaStorageError
+    })?;
+    // Afterwards, so that it has the records that have left the disk meanwhile.
+    let Some(remote) = partition.borrow().remote() else { return Ok(local) };
+    let earlier = search_bucket(&remote, time, local).await.map_err(|error| {
+        partition.borrow().note_remote_failure(remote.offsets.start, &error);
+        ErrorCode::KafkaStorageError
+    })?;
+    Ok(earlier.or(local))
+}
 
-    #[test]
-    fn special_timestamps_have_their_first_version() {
-        assert_eq!([-1, -2, 0, 5].map(since), [Some(0); 4]);
-        assert_eq!([-3, -4, -5].map(since), [Some(7), Some(8), Some(9)]);
-        assert_eq!([-6, -7].map(since), [Some(11), None]);
-    }
+async fn search_bucket(
+    remote: &Remote,
+    time: i64,
+    local: Option<TimeHit>,
+) -> Result<Option<TimeHit>, backup::Error> {
+    let (reader, key, offsets) = (remote.reader()?, remote.key, remote.offsets.clone());
+    let time = match time {
+        MAX_TIMESTAMP => {
+            let newest = reader.max_timestamp(key, offsets.clone()).await?;
+            newest.filter(|newest| local.is_none_or(|hit| hit.timestamp <= *newest))
+        }
+        time => Some(time),
+    };
+    let Some(time) = time else { return Ok(None) };
+    reader.first_at_or_after(key, offsets, time, &Search).await
 }

@@ -49,7 +49,8 @@ pub(super) type Plan<T> = Vec<(TopicName, Result<T, Refusal>)>;
 
 fn plan<A: Admin>(admin: &A, image: &Image, request: &CreateTopicsRequest) -> Plan<NewTopic> {
     let config = BrokerConfig::resolve(admin.settings(), image);
-    let partitions = asked_partitions(&request.topics, &config);
+    let (view, partitions) =
+        (BrokerView::new(admin.settings(), image), asked_partitions(&request.topics, &config));
     let whole = Whole { timeout_ms: request.timeout_ms, partitions };
     let (mut names, mut placer) =
         (BTreeMap::new(), Placer::new(image, admin.shards(), |node| admin.is_alive(node)));
@@ -57,7 +58,7 @@ fn plan<A: Admin>(admin: &A, image: &Image, request: &CreateTopicsRequest) -> Pl
         &request.topics,
         |topic| &topic.name,
         |topic| {
-            let (partitions, configs) = check(image, &config, &mut placer, topic)?;
+            let (partitions, configs) = check(image, &config, &view, &mut placer, topic)?;
             let name = topic.name.as_str();
             if let Some(existing) = names.insert(name.replace('.', "_"), name) {
                 return Err(collision(name, existing));
@@ -128,11 +129,12 @@ type Checked = (Vec<Assignment>, Vec<(String, String)>);
 fn check(
     image: &Image,
     config: &BrokerConfig,
+    view: &BrokerView<'_>,
     placer: &mut Placer<'_>,
     topic: &CreatableTopic,
 ) -> Result<Checked, Refusal> {
     check_new_name(image, &topic.name)?;
-    let configs = check_configs(topic)?;
+    let configs = check_configs(view, topic)?;
     let assignments = if topic.assignments.is_empty() {
         place(placer, config, topic.num_partitions, topic.replication_factor)?
     } else {
@@ -141,7 +143,7 @@ fn check(
     Ok((assignments, configs.into_iter().collect()))
 }
 
-fn check_new_name(image: &Image, name: &str) -> Result<(), Refusal> {
+pub(crate) fn check_new_name(image: &Image, name: &str) -> Result<(), Refusal> {
     if name == METADATA_LOG {
         let message = format!("Creation of internal topic {METADATA_LOG} is prohibited.");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
@@ -161,7 +163,7 @@ fn collision(name: &str, existing: &str) -> Refusal {
     MetaError::TopicCollides { name, existing }.into()
 }
 
-fn check_configs(topic: &CreatableTopic) -> Result<Configs, Refusal> {
+fn check_configs(view: &BrokerView<'_>, topic: &CreatableTopic) -> Result<Configs, Refusal> {
     let without_value: Vec<&str> =
         topic.configs.iter().filter(|c| c.value.is_none()).map(|c| c.name.as_str()).collect();
     if !without_value.is_empty() {
@@ -169,7 +171,7 @@ fn check_configs(topic: &CreatableTopic) -> Result<Configs, Refusal> {
     }
     let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let set = topic.configs.iter().filter_map(|c| Some((c.name.as_str(), c.value.as_deref()?)));
-    Ok(topic::validate(&set.map(pair).collect())?)
+    Ok(topic::validate_on(&set.map(pair).collect(), &Configs::new(), view)?)
 }
 
 /// Counts of -1 are the broker's defaults.
@@ -225,7 +227,7 @@ fn manual(image: &Image, topic: &CreatableTopic) -> Result<Vec<Assignment>, Refu
 }
 
 /// A new random topic id.
-fn new_topic_id<A: Admin>(admin: &A, image: &Image) -> TopicId {
+pub(crate) fn new_topic_id<A: Admin>(admin: &A, image: &Image) -> TopicId {
     loop {
         if let Some(id) = TopicId::from_random(admin.entropy()) {
             if image.topic_by_id(id).is_none() {

@@ -8,4 +8,4 @@ pub mod describe_topic_partitions;
 pub mod elect_leaders;
 pub mod metadata;
 pub(crate) mod packing;
-mod replica_assignment;
+pub(crate) mod replica_assignment;

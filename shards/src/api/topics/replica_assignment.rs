@@ -18,7 +18,7 @@ use crate::shard::membership::spread::Spread;
 pub(super) const RECENT_PARTITIONS: usize = 4096;
 
 /// Assigns the new partitions of one request.
-pub(super) struct Placer<'a> {
+pub(crate) struct Placer<'a> {
     brokers: Vec<NodeId>,
     are_alive: Vec<bool>,
     /// How many partitions each broker is to lead, with those that this has assigned.

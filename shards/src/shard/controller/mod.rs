@@ -229,6 +229,11 @@ impl Controller {
         self.inner.borrow().state.image()
     }
 
+    /// The current metadata with the numbers that no image shows.
+    pub(crate) fn state(&self) -> State {
+        self.inner.borrow().state.clone()
+    }
+
     /// Whether the metadata reflect all entries up to this one.
     pub fn has_applied(&self, index: Index) -> bool {
         self.inner.borrow().applied.0 >= index

@@ -117,6 +117,7 @@ fn refused(error: partition::AppendError, leads: bool) -> AppendError {
     match error {
         E::Full(_)
         | E::NoSpace
+        | E::Restoring
         | E::TooManyProducers
         | E::NodeHasTooManyProducers
         | E::TooManyAborted

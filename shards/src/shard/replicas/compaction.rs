@@ -2,7 +2,8 @@
 //! does the work; this decides how far it may go.
 //!
 //! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
-//! one lacks, and sets delete horizons only where all of them are compacted, dead ones included.
+//! one lacks, and sets delete horizons only where all of them are compacted, dead ones included. The bucket counts
+//! as one more (`bucket/sealing.rs`).
 //!
 //! ```text
 //! question: group u64, replica that is asked u64
@@ -21,6 +22,7 @@ use replication::Place;
 use wal::{Fields, GroupId, Index, Owner, ReplicaId};
 
 use crate::partition::PartitionRef;
+use crate::shard::bucket::sealing::Compaction;
 use crate::shard::Broker;
 
 pub(crate) const PROGRESS: u16 = 8;
@@ -104,10 +106,13 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
     }
     let others = ask_all(broker, &log).await.ok_or(ReadError::Removed)?;
     let shards = u64::from(broker.shard().count());
+    let Some(pass) = Compaction::begin(broker, &partition.borrow()) else {
+        return Ok(Outcome::default());
+    };
     let limits = CompactionLimits {
-        stable,
+        stable: stable.min(pass.stable),
         replicated: others.replicated,
-        clean_elsewhere: others.clean,
+        clean_elsewhere: others.clean.min(pass.sealed),
         elsewhere_ms: others.wall_ms.unwrap_or(i64::MIN),
         key_map_bytes: broker.config().cleaner_key_map_bytes / shards,
         bytes_per_s: broker.config().cleaner_bytes_per_s / shards,

@@ -196,7 +196,10 @@ impl Broker {
             let same =
                 before.as_ref().is_some_and(|it| it.configs_version == topic.configs_version);
             if !same || defaults_changed {
-                let config = TopicConfig::resolve(&topic.configs, &view);
+                let config = TopicConfig {
+                    is_restoring: new.is_restoring(topic),
+                    ..TopicConfig::resolve(&topic.configs, &view)
+                };
                 configs.insert(topic.id, Arc::new(config));
             }
         }
@@ -525,8 +528,9 @@ impl PartitionTable {
         let alarm = inner.alarm.clone();
         // In a cluster any partition can get more replicas, and another leader.
         let elections = is_clustered.then(|| inner.elections.clone());
-        let partition =
+        let mut partition =
             Partition::new(&inner.groups, identity, config, log, producers, alarm, elections);
+        partition.use_bucket(broker.bucket().map(|bucket| bucket.reader.clone()));
         let partition = Rc::new(RefCell::new(partition));
         let opened = partition.clone();
         let leads = partition.borrow_mut().wait_for_leadership();

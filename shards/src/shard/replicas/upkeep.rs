@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use log::RetentionConfig;
+use log::{Offset, ReadError, RetentionConfig};
 
 use crate::config::retention_config;
 use crate::partition::control::Control;
 use crate::partition::PartitionRef;
+use crate::shard::bucket::tiering;
 use crate::shard::{Broker, META_SHARD};
 
 /// How often the free disk space is checked.
@@ -57,33 +58,61 @@ async fn retention(broker: Broker) {
                 ahead_ms / 1000
             );
         }
+        let mut reaches_bucket = true;
         for partition in broker.partition_table().partitions() {
-            expire_records(&partition, trusted).await;
+            expire_records(&broker, &partition, trusted, &mut reaches_bucket).await;
         }
     }
 }
 
-/// Applies the retention of its topic to one partition, by moving the log start. All replicas delete what this node's
+/// Applies the retention of its topic to one partition, by moving its starts. All replicas delete what this node's
 /// clock makes old.
-async fn expire_records(partition: &PartitionRef, trusts_clock: bool) {
-    let (log, config) = {
+async fn expire_records(
+    broker: &Broker,
+    partition: &PartitionRef,
+    trusts_clock: bool,
+    reaches_bucket: &mut bool,
+) {
+    let (log, remote, topic) = {
         let partition = partition.borrow();
-        if !partition.is_leader() {
+        if !partition.is_leader() || partition.config().is_restoring {
             return;
         }
-        let config = retention_config(partition.config());
-        let retention_ms = if trusts_clock { config.retention_ms } else { -1 };
-        (partition.log().clone(), RetentionConfig { retention_ms, ..config })
+        (partition.log().clone(), partition.remote(), partition.config().clone())
     };
-    let wanted = log.retention(&config).await;
+    let config = retention_config(&topic);
+    let config = RetentionConfig {
+        retention_ms: if trusts_clock { config.retention_ms } else { -1 },
+        ..config
+    };
+    let wanted = match remote {
+        None => log.retention(&config).await,
+        Some(remote) if topic.tiering.deletes_remote => Ok(Some(Offset(remote.offsets.end))),
+        Some(remote) => tiering::log_start(broker, (&log, remote), &config, reaches_bucket).await,
+    };
+    move_start(partition, "log", Control::LogStart, wanted);
+    move_start(
+        partition,
+        "local",
+        Control::LocalStart,
+        tiering::local_start(broker, partition, trusts_clock).await,
+    );
+}
+
+fn move_start(
+    partition: &PartitionRef,
+    which: &str,
+    control: fn(i64) -> Control,
+    wanted: Result<Option<Offset>, ReadError>,
+) {
+    let Some(wanted) = wanted.transpose() else { return };
     let mut partition = partition.borrow_mut();
     let identity = partition.identity().clone();
     let (topic, number) = (&identity.topic, identity.partition);
     match wanted {
-        Ok(None) => {}
-        Ok(Some(start)) => match partition.propose_control(Control::LogStart(start.0)) {
+        Ok(start) => match partition.propose_control(control(start.0)) {
             Ok(_) => {
-                tracing::info!("retention: the log start of {topic}-{number} moves to {start}")
+                tracing::info!("retention: the {which} start of {topic}-{number} moves to {start}")
             }
             Err(error) => tracing::warn!("retention of {topic}-{number} is postponed: {error}"),
         },

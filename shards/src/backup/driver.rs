@@ -1,0 +1,283 @@
+//! Writes the points while this node leads `__meta`, and has the garbage collected.
+//!
+//! It writes nothing to a prefix that another cluster owns, unless an operator has ordered a restore of it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::format::{Changes, Kind, PartitionState, Quality, Reference, Summary, TopicChanges};
+use backup::{collection, history, Catalog, Error, Object};
+use metadata::{Image, Restore, State, META_GROUP};
+use rt::{Instant, Task};
+
+use super::cycle;
+use crate::shard::bucket::{calls, view, Bucket};
+use crate::shard::membership::decides;
+use crate::shard::Broker;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// A point that is not consistent is followed by the next one after this time, a few times in a row.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const QUICK_RETRIES: u32 = 10;
+/// Garbage is collected six times within the history, but at least this often, and soon after a start.
+const COLLECTION_INTERVAL: Duration = Duration::from_secs(4 * 3600);
+const FIRST_COLLECTION: Duration = Duration::from_secs(600);
+
+struct Driver<'a> {
+    broker: &'a Broker,
+    bucket: &'a Bucket,
+    /// The store was found to honour conditions.
+    is_checked: bool,
+    /// The last attempt has not ended with a point, so somebody else may have written one.
+    is_in_doubt: bool,
+    /// The metadata that were uploaded last, by the version of their image.
+    metadata: Option<(u64, Reference)>,
+    /// The point that the next one is to name as the oldest.
+    oldest: Option<u64>,
+    collect_at: Instant,
+    collection: Option<Task<()>>,
+}
+
+/// Runs for as long as shard 0 lives.
+pub(super) async fn run(broker: Broker) {
+    let (Some(bucket), shard) = (broker.bucket(), broker.shard()) else { return };
+    let collect_at = shard.now() + FIRST_COLLECTION.min(bucket.options.history / 6);
+    let (broker, metadata, oldest, collection) = (&broker, None, None, None);
+    let mut driver = Driver {
+        broker,
+        bucket,
+        is_checked: false,
+        is_in_doubt: true,
+        metadata,
+        oldest,
+        collect_at,
+        collection,
+    };
+    let (mut due, mut failures, mut known) = (shard.now(), 0, None);
+    while !broker.is_stopping() {
+        // Each step of a restore may need a point.
+        let restore = broker.controller().image().restore().cloned();
+        if !decides(broker) || (shard.now() < due && restore == known) {
+            driver.is_in_doubt |= !decides(broker);
+            shard.sleep(LOOK_INTERVAL).await;
+            continue;
+        }
+        let began = shard.now();
+        let outcome = driver.turn().await;
+        failures = if outcome == Ok(true) { 0 } else { failures + 1 };
+        let interval = bucket.options.interval;
+        (due, known) = (
+            began
+                + if (1..=QUICK_RETRIES).contains(&failures) {
+                    RETRY_PAUSE.min(interval)
+                } else {
+                    interval
+                },
+            restore,
+        );
+        // The next turn reads what the other writer has written.
+        let failure = outcome
+            .err()
+            .filter(|it| !matches!(it, Error::Taken(_)))
+            .map(|error| error.to_string());
+        view::note_cycle(broker, failure.clone()).await;
+        for node in calls::live_nodes(broker).into_iter().filter(|node| *node != broker.node_id()) {
+            let (broker, failure) = (broker.clone(), failure.clone());
+            shard
+                .spawn(async move { calls::follow(&broker, node, failure.as_deref()).await })
+                .detach();
+        }
+    }
+}
+
+impl Driver<'_> {
+    /// Returns whether the next turn can wait for a whole interval.
+    async fn turn(&mut self) -> Result<bool, Error> {
+        let (broker, store) = (self.broker, self.bucket.store());
+        let catalog = match self.bucket.view().catalog.filter(|_| !self.is_in_doubt) {
+            Some(catalog) => catalog,
+            None => view::refresh(broker, self.bucket, false).await?,
+        };
+        self.is_in_doubt = true;
+        let Some(state) = cycle::decided(broker).await else { return Ok(false) };
+        let whole = state.image().restore().filter(|it| it.topic.is_none()).cloned();
+        let is_own = view::is_own(broker, &catalog);
+        if is_own == whole.is_some() && (catalog.number() > 0 || !is_own) {
+            // The prefix belongs to another cluster, or is claimed and waits for the end of the restore.
+            return Ok(true);
+        }
+        if is_own && catalog.summary.term > self.term() {
+            return Err(Error::Refused(
+                "a later state of this cluster has written there, so its data folders seem to be old copies: restore \
+                 the backup onto empty ones, or set another object_store.prefix"
+                    .to_owned(),
+            ));
+        }
+        if !self.is_checked {
+            store.check_conditions().await?;
+            self.is_checked = true;
+        }
+        let next = match whole {
+            Some(restore) => self.claim(&catalog, &restore).await?,
+            // All nodes must see the same catalog before they upload.
+            None if catalog.is_broken() => {
+                let summary =
+                    Summary { reason: "the backup begins".to_owned(), ..self.summary(&catalog) };
+                history::append(store, &catalog, summary, Changes::default(), true).await?
+            }
+            None => match self.cycle(&catalog).await? {
+                Some(next) => next,
+                None => return Ok(false),
+            },
+        };
+        let next = Arc::new(next);
+        view::publish(broker, self.bucket, next.clone()).await;
+        self.is_in_doubt = false;
+        self.collect(&catalog, &next).await;
+        Ok(next.summary.quality != Quality::Inconsistent)
+    }
+
+    fn term(&self) -> u64 {
+        self.broker.groups().status(META_GROUP).map_or(0, |status| status.term.0)
+    }
+
+    /// Of a point that is not consistent.
+    fn summary(&self, before: &Catalog) -> Summary {
+        Summary {
+            cluster: self.broker.image().cluster_id(),
+            term: self.term(),
+            time_ms: self.broker.shard().wall_ms(),
+            interval_ms: self.bucket.options.interval.as_millis() as u32,
+            oldest: before.summary.oldest,
+            ..Summary::default()
+        }
+    }
+
+    async fn cycle(&mut self, catalog: &Catalog) -> Result<Option<Catalog>, Error> {
+        let mut summary = self.summary(catalog);
+        let Some(mut cycle) = cycle::run(self.broker, catalog).await else { return Ok(None) };
+        let (image, now) = (cycle.state.image(), self.broker.controller().image());
+        self.adopt(catalog, (&image, &now), &mut cycle.changes).await;
+        let metadata = self.upload_metadata(catalog, cycle.state).await?;
+        cycle.changes.metadata = Some(metadata);
+        match cycle.behind.first() {
+            Some(first) => summary.reason.clone_from(&first.reason),
+            None => summary.quality = Quality::Consistent,
+        }
+        summary.behind_partitions = cycle.behind.len() as u32;
+        summary.behind_bytes = cycle.behind.iter().map(|it| it.bytes).sum();
+        // A restore reads its point until it ends.
+        let oldest =
+            self.oldest.take().filter(|it| now.restore().is_none() && *it <= catalog.number());
+        summary.oldest = summary.oldest.max(oldest.unwrap_or(0));
+        history::append(self.bucket.store(), catalog, summary, cycle.changes, cycle.wants_full)
+            .await
+            .map(Some)
+    }
+
+    async fn upload_metadata(
+        &mut self,
+        catalog: &Catalog,
+        state: State,
+    ) -> Result<Reference, Error> {
+        let (shard, version) = (self.broker.shard(), state.image().version());
+        if let Some((_, known)) =
+            self.metadata.filter(|(of, it)| *of == version && catalog.metadata == Some(*it))
+        {
+            return Ok(known);
+        }
+        let snapshot = shard.blocking(move || state.snapshot()).await;
+        let snapshot = snapshot.map_err(|error| Error::Unavailable(error.to_string()))?;
+        let object = Object::new(shard, Kind::Metadata, catalog.number(), &snapshot, Vec::new());
+        Ok(self.metadata.insert((version, self.bucket.store().upload(object).await?)).1)
+    }
+
+    /// Lets the topic of a restore share the remote segments of its source. Its other records are uploaded again.
+    async fn adopt(
+        &self,
+        catalog: &Catalog,
+        (image, now): (&Image, &Image),
+        changes: &mut Changes,
+    ) {
+        let Some((restore, topic)) = image.restore().and_then(|it| Some((it, it.topic.as_ref()?)))
+        else {
+            return;
+        };
+        let is_due = now.topic_by_id(topic.id).is_some() && !catalog.topics.contains_key(&topic.id);
+        if !is_due || restore.point < catalog.summary.oldest {
+            return;
+        }
+        // The backup goes on without it, and those who fill the topic report the same error.
+        let Ok(source) = history::load(self.bucket.store(), restore.point).await else { return };
+        let states = source.topics.get(&topic.source).into_iter().flat_map(|it| &it.partitions);
+        let sealed = |it: &PartitionState| PartitionState {
+            end: it.sealed,
+            epoch: -1,
+            packed_bytes: 0,
+            ..*it
+        };
+        let partitions = (0..).zip(states.map(sealed)).collect();
+        changes.topics.push(TopicChanges { id: topic.id, name: topic.name.clone(), partitions });
+        changes.adoptions.push(catalog.number() + 1);
+    }
+
+    /// Takes the prefix with the catalog that is to be restored. That fences the old cluster.
+    async fn claim(&self, catalog: &Catalog, restore: &Restore) -> Result<Catalog, Error> {
+        let why_not = match () {
+            () if catalog.summary.claim > restore.newest => {
+                Some("another cluster restores it by now")
+            }
+            () if !(catalog.summary.oldest..=catalog.number()).contains(&restore.point) => {
+                Some("its point is gone")
+            }
+            () => None,
+        };
+        if let Some(why) = why_not {
+            return Err(Error::Refused(format!(
+                "this restore cannot go on, because {why}: begin again with empty data folders"
+            )));
+        }
+        let mut changes = history::load(self.bucket.store(), restore.point).await?.as_changes();
+        // The restored replicas have other epochs.
+        changes
+            .topics
+            .iter_mut()
+            .flat_map(|it| &mut it.partitions)
+            .for_each(|(_, state)| state.epoch = -1);
+        changes.deleted.clone_from(&catalog.deleted);
+        changes.adoptions =
+            catalog.adoptions.iter().copied().chain([catalog.number() + 1]).collect();
+        let reason = format!("point {} is being restored", restore.point);
+        let summary = Summary { quality: Quality::Claim, reason, ..self.summary(catalog) };
+        history::append(self.bucket.store(), catalog, summary, changes, true).await
+    }
+
+    /// Begins a collection if `next` names a new oldest point, or else finds one if that is due.
+    async fn collect(&mut self, before: &Catalog, next: &Arc<Catalog>) {
+        let (shard, store, history) =
+            (self.broker.shard(), self.bucket.store().clone(), self.bucket.options.history);
+        if next.summary.oldest > before.summary.oldest {
+            let next = next.clone();
+            self.collection = Some(shard.spawn(async move {
+                match collection::collect(&store, &next).await {
+                    Ok(count) => {
+                        tracing::info!("{count} objects that the history does not need are deleted")
+                    }
+                    Err(error) => tracing::warn!(
+                        "old objects stay in the bucket until the next collection: {error}"
+                    ),
+                }
+            }));
+        } else if self.collect_at <= shard.now()
+            && self.broker.nodes().clock_ahead_ms(shard).is_none()
+        {
+            self.collect_at = shard.now() + COLLECTION_INTERVAL.min(history / 6);
+            if self.collection.as_ref().is_none_or(Task::is_finished) {
+                let oldest = collection::horizon(&store, &next.summary, history).await;
+                self.oldest = oldest
+                    .inspect_err(|error| tracing::warn!("the history cannot be shortened: {error}"))
+                    .unwrap_or(None);
+            }
+        }
+    }
+}

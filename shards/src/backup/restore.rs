@@ -1,0 +1,236 @@
+//! Leads a restore to its end while this node leads `__meta`: creates its topics, and waits until they are filled.
+//!
+//! Each step follows from the metadata and the catalog, so another leader goes on where this one has stopped. Commands
+//! are proposed only here and never passed on, or a deposed leader could repeat one after the end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::format::MetadataHead;
+use backup::{history, Catalog, Error, Store};
+use coordinators::consumer_groups::OFFSETS_TOPIC;
+use metadata::{
+    AlteredResource, Command, ConfigChange, ConfigResource, Image, MorePartitions, NewTopic,
+    Outcome, Restore, RestoreStep, State, Topic,
+};
+use wal::GroupId;
+
+use crate::api::topics::create_topics::new_topic_id;
+use crate::api::topics::packing::pack;
+use crate::api::topics::replica_assignment::Placer;
+use crate::shard::bucket::{calls, view, Bucket};
+use crate::shard::membership::decides;
+use crate::shard::Broker;
+
+const PAUSE: Duration = Duration::from_millis(200);
+const FAILED_PAUSE: Duration = Duration::from_secs(2);
+/// The limits of one command.
+const PARTITIONS_AT_ONCE: usize = 2000;
+const ITEMS_AT_ONCE: usize = 100;
+
+/// A point with its metadata.
+pub(crate) struct Source {
+    pub catalog: Catalog,
+    pub state: State,
+    pub image: Arc<Image>,
+}
+
+impl Source {
+    pub async fn load(store: &Store, point: u64) -> Result<Source, Error> {
+        let catalog = history::load(store, point).await?;
+        let empty = || {
+            Error::Refused(format!("point {point} has nothing: the backup has only begun with it"))
+        };
+        let MetadataHead(state) =
+            store.head(&catalog.metadata.ok_or_else(empty)?, MetadataHead::decode).await?;
+        Ok(Source { catalog, image: state.image(), state })
+    }
+
+    /// The clients' topics that it has whole.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        let is_whole = |it: &&Arc<Topic>| {
+            self.catalog.topics.contains_key(&it.id) && !self.image.is_restoring(it)
+        };
+        self.image.topics().filter(|topic| !topic.is_internal()).filter(is_whole)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Setback {
+    #[error(transparent)]
+    Bucket(#[from] Error),
+    #[error("{0}")]
+    Metadata(String),
+}
+
+/// Runs for as long as shard 0 lives.
+pub(super) async fn run(broker: Broker) {
+    let Some(bucket) = broker.bucket() else { return };
+    loop {
+        broker.shard().sleep(PAUSE).await;
+        let Some(restore) =
+            broker.controller().image().restore().filter(|_| decides(&broker)).cloned()
+        else {
+            continue;
+        };
+        let outcome = advance(&broker, bucket, &restore).await;
+        let problem = outcome.err().map(|setback| setback.to_string());
+        bucket.note_restore(restore.id, problem.clone());
+        if problem.is_some() {
+            broker.shard().sleep(FAILED_PAUSE).await;
+        }
+    }
+}
+
+/// The partitions whose leaders have something to fill.
+pub(crate) fn groups(image: &Image, restore: &Restore) -> Vec<GroupId> {
+    let has_part = |it: &&Arc<Topic>| {
+        image.is_restoring(it) || (restore.with_offsets && &*it.name == OFFSETS_TOPIC)
+    };
+    image
+        .topics()
+        .filter(has_part)
+        .flat_map(|topic| &topic.partitions)
+        .map(|partition| partition.group)
+        .collect()
+}
+
+async fn advance(broker: &Broker, bucket: &Bucket, restore: &Restore) -> Result<(), Setback> {
+    // Before the claim, the old cluster could still delete what is needed.
+    let Some(catalog) =
+        bucket.view().catalog.filter(|it| it.number() > 0 && view::is_own(broker, it))
+    else {
+        return Ok(());
+    };
+    let is_adopted =
+        restore.topic.as_ref().is_none_or(|topic| catalog.topics.contains_key(&topic.id));
+    if !is_adopted && restore.point < catalog.summary.oldest {
+        return Err(Setback::Metadata(
+            "its point has left the history: run `chronik-server backup restore --cancel`"
+                .to_owned(),
+        ));
+    }
+    let proposer = Proposer { broker, restore };
+    if !restore.is_prepared {
+        let source = Source::load(bucket.store(), restore.point).await?;
+        if restore.topic.is_none() {
+            proposer.settings(&source.image).await?;
+        }
+        while let Some(command) = proposer.next_partitions(&source)? {
+            let image = broker.controller().image();
+            proposer
+                .propose(pack(
+                    command,
+                    &image,
+                    broker.shard().count(),
+                    broker.options().partitions_per_shard,
+                ))
+                .await?;
+        }
+        return proposer.propose(Command::Restore { step: RestoreStep::Prepare(restore.id) }).await;
+    }
+    let filled = calls::progress(broker, restore.id).await.filled;
+    if is_adopted
+        && groups(&broker.controller().image(), restore).iter().all(|group| filled.contains(group))
+    {
+        proposer.propose(Command::Restore { step: RestoreStep::Finish(restore.id) }).await?;
+        tracing::info!("point {} is restored", restore.point);
+    }
+    Ok(())
+}
+
+struct Proposer<'a> {
+    broker: &'a Broker,
+    restore: &'a Restore,
+}
+
+impl Proposer<'_> {
+    async fn propose(&self, command: Command) -> Result<(), Setback> {
+        let (controller, refused) = (self.broker.controller(), |why: &dyn std::fmt::Display| {
+            Setback::Metadata(why.to_string())
+        });
+        if controller.image().restore().is_none_or(|it| it.id != self.restore.id) {
+            return Err(refused(&"it has ended"));
+        }
+        let placed = controller
+            .propose(&command.encode(self.broker.shard().wall_ms()))
+            .map_err(|it| refused(&it))?;
+        match controller.outcome(placed).await.map_err(|it| refused(&it))? {
+            Outcome::Each(results) => {
+                results.into_iter().try_for_each(|result| result.map_err(|it| refused(&it)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Users, ACLs, quotas, tokens, and all configurations but those of topics.
+    async fn settings(&self, old: &Image) -> Result<(), Setback> {
+        let image = self.broker.controller().image();
+        let exists = |it: &ConfigResource| !matches!(it, ConfigResource::Broker(node) if image.member(*node).is_none());
+        let altered =
+            old.configured().filter(|(resource, _)| exists(resource)).map(|(resource, configs)| {
+                let changes = configs.iter().map(|(name, value)| ConfigChange {
+                    name: name.clone(),
+                    value: Some(value.clone()),
+                });
+                AlteredResource {
+                    resource: resource.clone(),
+                    replace: true,
+                    changes: changes.collect(),
+                }
+            });
+        for some in altered.collect::<Vec<_>>().chunks(ITEMS_AT_ONCE) {
+            self.propose(Command::AlterConfigs { resources: some.to_vec() }).await?;
+        }
+        for some in old.access().as_changes().chunks(ITEMS_AT_ONCE) {
+            self.propose(Command::ChangeAccess { changes: some.to_vec() }).await?;
+        }
+        Ok(())
+    }
+
+    /// The next command that creates partitions which are missing.
+    fn next_partitions(&self, source: &Source) -> Result<Option<Command>, Setback> {
+        let (broker, image) = (self.broker, self.broker.controller().image());
+        let mut placer =
+            Placer::new(&image, broker.shard().count(), |node| broker.nodes().is_alive(node));
+        let mut place = |old: &Topic, count: usize| {
+            let replicas = old.replication_factor().min(image.staying().count() as i16);
+            let placed = placer.place(count.min(PARTITIONS_AT_ONCE), replicas);
+            placed.map_err(|refusal| Setback::Metadata(refusal.message.unwrap_or_default()))
+        };
+        let wanted = source.topics().filter_map(|old| match &self.restore.topic {
+            None => Some((old.id, &*old.name, old)),
+            Some(one) => (one.source == old.id).then_some((one.id, &*one.name, old)),
+        });
+        let offsets = source
+            .image
+            .topic(OFFSETS_TOPIC)
+            .filter(|_| self.restore.with_offsets && image.topic(OFFSETS_TOPIC).is_none());
+        let (mut topics, mut count) = (Vec::new(), 0);
+        for (id, name, old) in
+            wanted.chain(offsets.map(|old| (new_topic_id(broker, &image), OFFSETS_TOPIC, old)))
+        {
+            match image.topic_by_id(id).map(|topic| topic.partitions.len()) {
+                _ if count >= PARTITIONS_AT_ONCE || topics.len() >= ITEMS_AT_ONCE => break,
+                None => {
+                    let (partitions, configs) =
+                        (place(old, old.partitions.len())?, old.configs.iter());
+                    let configs =
+                        configs.map(|(name, value)| (name.clone(), value.clone())).collect();
+                    count += partitions.len();
+                    topics.push(NewTopic { id, name: name.to_owned(), partitions, configs });
+                }
+                Some(has) if has < old.partitions.len() && topics.is_empty() => {
+                    let more = MorePartitions {
+                        topic: id,
+                        expected: has as u32,
+                        added: place(old, old.partitions.len() - has)?,
+                    };
+                    return Ok(Some(Command::CreatePartitions { topics: vec![more] }));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok((!topics.is_empty()).then_some(Command::CreateTopics { topics }))
+    }
+}

@@ -1,0 +1,117 @@
+//! The bucket of a node, and what topics may ask of it. Pure; any shard.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::{Configs, BUCKET_LEVEL};
+
+use super::{BrokerView, ConfigError, Options, TopicConfig};
+
+#[derive(Clone, Debug)]
+pub struct BucketOptions {
+    pub objects: Arc<dyn rt::Objects>,
+    /// Between two points.
+    pub interval: Duration,
+    /// For how long points and deleted data are kept.
+    pub history: Duration,
+    /// For the remote reads of all shards together. None: 64 MiB for each.
+    pub cache_bytes: Option<u64>,
+    /// For the remote segments of all shards together.
+    pub upload_bytes_per_s: Option<u64>,
+    pub sizes: ObjectSizes,
+}
+
+/// Only tests change these.
+#[derive(Clone, Copy, Debug)]
+pub struct ObjectSizes {
+    pub block_bytes: u64,
+    /// A remote segment or a pack is closed at this size.
+    pub object_bytes: u64,
+    /// A partition with so many bytes outside remote segments writes one, and so does any other after about this time.
+    pub seal_bytes: u64,
+    pub seal_after: Duration,
+    pub page_entries: usize,
+}
+
+impl BucketOptions {
+    /// With the defaults.
+    pub fn new(objects: Arc<dyn rt::Objects>) -> BucketOptions {
+        let sizes = ObjectSizes {
+            block_bytes: 1 << 20,
+            object_bytes: 15 << 20,
+            seal_bytes: 4 << 20,
+            seal_after: Duration::from_secs(3600),
+            page_entries: 256,
+        };
+        let (interval, history) = (Duration::from_secs(5), Duration::from_secs(24 * 3600));
+        BucketOptions {
+            objects,
+            interval,
+            history,
+            cache_bytes: None,
+            upload_bytes_per_s: None,
+            sizes,
+        }
+    }
+}
+
+impl Options {
+    pub fn with_bucket(mut self, bucket: Option<BucketOptions>) -> Options {
+        self.settings.has_bucket = bucket.is_some();
+        Options { bucket, ..self }
+    }
+}
+
+/// Kafka's settings of tiered storage, as they apply to a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tiering {
+    /// Never for a compacted topic.
+    pub is_enabled: bool,
+    /// `remote.log.copy.disable`: nothing more leaves the disks.
+    pub is_paused: bool,
+    /// Tiering is off, and records that only the bucket has are to be deleted.
+    pub deletes_remote: bool,
+    /// Negative for no limit.
+    pub local_retention_ms: i64,
+    pub local_retention_bytes: i64,
+}
+
+/// Checks what the configurations of a topic ask of the bucket. `before` are those that it has had so far.
+pub(super) fn check(
+    configs: &Configs,
+    before: &Configs,
+    brokers: &BrokerView<'_>,
+) -> Result<(), ConfigError> {
+    let is_on =
+        |configs: &Configs| configs.get("remote.storage.enable").is_some_and(|it| it == "true");
+    let (is_on, was_on, config) =
+        (is_on(configs), is_on(before), TopicConfig::resolve(configs, brokers));
+    if is_on && !was_on && !brokers.has_bucket() {
+        return Err(ConfigError::TieredStorage);
+    }
+    let exceeds = |local: i64, all: i64| all >= 0 && (local < 0 || local > all);
+    let (Tiering { local_retention_ms, local_retention_bytes, .. }, all) =
+        (config.tiering, super::retention_config(&config));
+    let mistake = if (is_on || configs.contains_key("backup.enable"))
+        && brokers.format_level() < BUCKET_LEVEL
+    {
+        "remote.storage.enable and backup.enable need format level 4: upgrade all nodes, and run `chronik-server cluster \
+         upgrade`."
+    } else if was_on && !is_on && !config.tiering.deletes_remote {
+        "Switching remote.storage.enable off deletes the records that only the bucket has. Set \
+         remote.log.delete.on.disable=true with it, or keep them and set remote.log.copy.disable=true."
+    } else if !is_on {
+        return Ok(());
+    } else if config.cleanup.compact {
+        "A compacted topic cannot have remote.storage.enable=true. It stays whole on the disks, and is backed up anyway."
+    } else if !config.is_backed_up {
+        "A topic with remote.storage.enable=true cannot have backup.enable=false."
+    } else if exceeds(local_retention_ms, all.retention_ms) {
+        "local.retention.ms must not be longer than retention.ms."
+    } else if exceeds(local_retention_bytes, all.retention_bytes) {
+        "local.retention.bytes must not be larger than retention.bytes."
+    } else {
+        return Ok(());
+    };
+    Err(ConfigError::Tiering(mistake))
+}

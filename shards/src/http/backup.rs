@@ -1,0 +1,220 @@
+//! The backup over HTTP. Any node answers.
+//!
+//! ```text
+//! GET  /backup/status
+//! GET  /backup/points    at_ms=TIME, limit=N: the last points up to a time
+//! GET  /backup/restore   id=ID, topic=NAME: how far a restore is, and whether that topic exists
+//! POST /backup/restore   at_ms=TIME or point=N; topic=NAME, as=NAME; and with true or false: with_offsets, download,
+//!                        accept_loss, take_over, cancel, dry_run
+//! ```
+//! Times are milliseconds since 1970. Status 503 says that the same request may succeed in a moment.
+
+use std::str::FromStr;
+
+use backup::format::{Quality, Summary};
+use backup::history;
+use net::{HttpAnswer, HttpRequest};
+use serde_json::{json, Value};
+
+use super::{json, parameters};
+use crate::backup::order::{self, Plan, PlannedTopic, Refusal, Wish};
+use crate::backup::restore;
+use crate::shard::bucket::{calls, Bucket};
+use crate::shard::{Broker, META_SHARD};
+
+const NO_BUCKET: &str =
+    "this node has no object store: set object_store.backend and a bucket, or object_store.path\n";
+const POINTS_SHOWN: u64 = 20;
+const POINTS_SHOWN_MAX: u64 = 200;
+
+/// A status and its text.
+type Mistake = (u16, String);
+
+pub async fn handle(broker: &Broker, request: HttpRequest) -> HttpAnswer {
+    let answering = broker.call(META_SHARD, async move |broker| {
+        let Some(bucket) = broker.bucket() else { return Ok(None) };
+        let parameters = parameters::of(&request).map_err(|mistake| (400, mistake))?;
+        let answer = match (request.path.as_str(), request.method.as_str()) {
+            ("/backup/status", _) => status(&broker, bucket),
+            ("/backup/points", _) => points(bucket, parameters).await?,
+            (_, "POST") => begin(&broker, bucket, parameters).await?,
+            _ => progress(&broker, bucket, parameters).await?,
+        };
+        Ok::<_, Mistake>(Some(answer))
+    });
+    match answering.await {
+        Ok(Some(answer)) => json(200, &answer),
+        Ok(None) => HttpAnswer::text(409, NO_BUCKET),
+        Err((status, text)) => HttpAnswer::text(status, format!("{}\n", net::text::line(&text))),
+    }
+}
+
+fn status(broker: &Broker, bucket: &Bucket) -> Value {
+    let (catalog, image) = (bucket.view().catalog.unwrap_or_default(), broker.image());
+    let (summary, has_points) = (&catalog.summary, catalog.number() > 0);
+    let deleted = catalog
+        .deleted
+        .iter()
+        .rev()
+        .map(|it| json!({ "name": it.name, "point": it.point, "time_ms": it.time_ms }));
+    let consistent = json!({ "number": summary.consistent, "time_ms": summary.consistent_ms });
+    json!({
+        "url": bucket.store().url(),
+        "cluster_id": image.cluster_id(),
+        "owner": has_points.then_some(&summary.cluster),
+        "problem": bucket.problem(broker),
+        "serves_clients": !bucket.keeps_clients_out(broker),
+        "now_ms": broker.shard().wall_ms(),
+        "interval_ms": bucket.options.interval.as_millis() as u64,
+        "history_ms": bucket.options.history.as_millis() as u64,
+        "newest": has_points.then(|| point(summary)),
+        "consistent": (summary.consistent > 0).then_some(consistent),
+        "oldest": has_points.then_some(summary.oldest.max(1)),
+        "topics": catalog.topics.values().filter(|it| !metadata::is_internal(&it.name)).count(),
+        "bytes": catalog.topics.values().map(|topic| topic.bytes()).sum::<u64>(),
+        "deleted_topics": deleted.collect::<Vec<_>>(),
+        "restore": image.restore().map(|it| {
+            json!({ "id": it.id.to_string(), "point": it.point, "topic": it.topic.as_ref().map(|topic| &topic.name) })
+        }),
+    })
+}
+
+fn point(summary: &Summary) -> Value {
+    json!({
+        "number": summary.number,
+        "time_ms": summary.time_ms,
+        "cluster_id": summary.cluster,
+        "consistent": summary.quality == Quality::Consistent,
+        "reason": summary.reason,
+        "behind_partitions": summary.behind_partitions,
+        "behind_bytes": summary.behind_bytes,
+    })
+}
+
+async fn points(bucket: &Bucket, parameters: Vec<(String, String)>) -> Result<Value, Mistake> {
+    let (mut at_ms, mut limit) = (None, POINTS_SHOWN);
+    for (name, value) in parameters {
+        match name.as_str() {
+            "at_ms" => at_ms = Some(parse(&name, &value)?),
+            "limit" => limit = parse::<u64>(&name, &value)?.clamp(1, POINTS_SHOWN_MAX),
+            _ => return Err(unknown(&name, "at_ms and limit")),
+        }
+    }
+    let (store, failed) = (bucket.store(), |error: backup::Error| (503, error.to_string()));
+    let newest = history::newest(store, bucket.view().catalog.as_ref()).await.map_err(failed)?;
+    let last = match at_ms {
+        Some(at_ms) => history::at(store, &newest.summary, at_ms)
+            .await
+            .map_err(failed)?
+            .map_or(0, |it| it.number),
+        None => newest.number(),
+    };
+    let oldest = newest.summary.oldest.max(1);
+    let shown = history::summaries(store, (last + 1).saturating_sub(limit).max(oldest)..=last)
+        .await
+        .map_err(failed)?;
+    let first =
+        history::summaries(store, oldest..=oldest.min(newest.number())).await.map_err(failed)?;
+    Ok(
+        json!({ "oldest": first.first().map(point), "points": shown.iter().map(point).collect::<Vec<_>>() }),
+    )
+}
+
+async fn begin(
+    broker: &Broker,
+    bucket: &Bucket,
+    parameters: Vec<(String, String)>,
+) -> Result<Value, Mistake> {
+    let plan =
+        order::carry_out(broker, bucket, &wish(parameters)?).await.map_err(
+            |refusal| match refusal {
+                Refusal::Later(text) => (503, text),
+                Refusal::Never(text) => (409, text),
+            },
+        )?;
+    let Plan { restore, point: chosen, topics, users, acls, was_running } = plan;
+    let topic =
+        |PlannedTopic { name, partitions, replicas, offsets, local_bytes, remote_bytes }| {
+            json!({
+                "name": name, "partitions": partitions, "replicas": replicas, "offsets": offsets,
+                "local_bytes": local_bytes, "remote_bytes": remote_bytes,
+            })
+        };
+    Ok(json!({
+        "id": restore.id.to_string(),
+        "topic": restore.topic.map(|topic| topic.name),
+        "point": point(&chosen),
+        "topics": topics.into_iter().map(topic).collect::<Vec<_>>(),
+        "users": users,
+        "acls": acls,
+        "with_offsets": restore.with_offsets,
+        "was_running": was_running,
+    }))
+}
+
+fn wish(parameters: Vec<(String, String)>) -> Result<Wish, Mistake> {
+    let mut wish = Wish::default();
+    for (name, value) in parameters {
+        let flag = || parameters::flag(&name, &value).map_err(|mistake| (400, mistake));
+        match name.as_str() {
+            "at_ms" => wish.at_ms = Some(parse(&name, &value)?),
+            "point" => wish.point = Some(parse(&name, &value)?),
+            "topic" => wish.topic = Some(value),
+            "as" => wish.new_name = Some(value),
+            "with_offsets" => wish.with_offsets = flag()?,
+            "download" => wish.download = flag()?,
+            "accept_loss" => wish.accepts_loss = flag()?,
+            "take_over" => wish.takes_over = flag()?,
+            "cancel" => wish.cancels = flag()?,
+            "dry_run" => wish.is_dry_run = flag()?,
+            _ => {
+                let known = "at_ms, point, topic, as, with_offsets, download, accept_loss, take_over, cancel and dry_run";
+                return Err(unknown(&name, known));
+            }
+        }
+    }
+    match wish {
+        Wish { at_ms: Some(_), point: Some(_), .. } => {
+            Err((400, "name either `at_ms` or `point`".to_owned()))
+        }
+        Wish { topic: None, new_name: Some(_), .. } => Err((400, "`as` needs `topic`".to_owned())),
+        wish => Ok(wish),
+    }
+}
+
+async fn progress(
+    broker: &Broker,
+    bucket: &Bucket,
+    parameters: Vec<(String, String)>,
+) -> Result<Value, Mistake> {
+    let image = broker.image();
+    let (mut id, mut has_topic) = (image.restore().map(|restore| restore.id), None);
+    for (name, value) in parameters {
+        match name.as_str() {
+            "id" => id = Some(parse(&name, &value)?),
+            "topic" => has_topic = Some(image.topic(&value).is_some()),
+            _ => return Err(unknown(&name, "id and topic")),
+        }
+    }
+    let running = image.restore().filter(|restore| Some(restore.id) == id);
+    let progress = calls::progress(broker, id.unwrap_or_default()).await;
+    let groups = running.map(|restore| restore::groups(&image, restore)).unwrap_or_default();
+    Ok(json!({
+        "running": running.is_some(),
+        "has_topic": has_topic,
+        "partitions": groups.len(),
+        "filled_partitions": groups.iter().filter(|group| progress.filled.contains(group)).count(),
+        "bytes": progress.all_bytes.max(progress.bytes),
+        "filled_bytes": progress.bytes,
+        "problem": progress.problem.or_else(|| bucket.problem(broker)).filter(|_| running.is_some()),
+        "notes": progress.notes,
+    }))
+}
+
+fn parse<T: FromStr>(name: &str, value: &str) -> Result<T, Mistake> {
+    value.parse().map_err(|_| (400, format!("`{name}` is a number, not `{value}`")))
+}
+
+fn unknown(name: &str, known: &str) -> Mistake {
+    (400, format!("`{name}` is unknown: the parameters are {known}"))
+}

@@ -1,0 +1,85 @@
+//! Metrics of the backup and of reads from the bucket. A node without a bucket has the same ones, at 0.
+
+use backup::Operation;
+
+use crate::metrics::io::shard_labels;
+use crate::metrics::{Labels, Samples};
+use crate::shard::{Broker, META_SHARD};
+
+pub(super) fn add(broker: &Broker, samples: &mut Samples) {
+    let (bucket, labels, shard) =
+        (broker.bucket(), &shard_labels(broker), broker.shard().id().to_string());
+    let (store, reader) =
+        bucket.map(|it| (it.store().stats(), it.reader.stats())).unwrap_or_default();
+    for (at, operation) in Operation::NAMES.into_iter().enumerate() {
+        let labels = &Labels::of(&[("shard", &shard), ("operation", operation)]);
+        samples.counter(
+            "chronik_bucket_requests_total",
+            "Requests to the object store.",
+            labels,
+            store.requests[at],
+        );
+        let help = "Requests to the object store that have failed, or have returned wrong bytes.";
+        samples.counter("chronik_bucket_errors_total", help, labels, store.errors[at]);
+    }
+    let mut counter = |name, help, value| samples.counter(name, help, labels, value);
+    counter(
+        "chronik_bucket_uploaded_bytes_total",
+        "Bytes of objects that were created.",
+        store.uploaded_bytes,
+    );
+    counter(
+        "chronik_bucket_downloaded_bytes_total",
+        "Bytes that were read from the bucket.",
+        store.downloaded_bytes,
+    );
+    let help = "Blocks of remote segments from which consumers were served.";
+    counter("chronik_bucket_cache_hits_total", help, reader.served_blocks);
+    let help = "Blocks of remote segments that were loaded into the cache.";
+    counter("chronik_bucket_cache_loads_total", help, reader.loaded_blocks);
+    samples.gauge(
+        "chronik_bucket_cache_bytes",
+        "Memory of the cache for remote reads.",
+        labels,
+        reader.cache_bytes as f64,
+    );
+    let help = "For how long the backup has held commits of transactions back.";
+    let paused = bucket.map_or(0.0, |it| it.paused.get().as_secs_f64());
+    samples.add(
+        "chronik_backup_pause_seconds_total",
+        help,
+        crate::metrics::Kind::Counter,
+        labels,
+        paused,
+    );
+    if broker.shard().id() != META_SHARD {
+        return;
+    }
+    let summary =
+        bucket.and_then(|it| it.reader.catalog()).map(|it| it.summary.clone()).unwrap_or_default();
+    let mut gauge = |name, help, value: f64| samples.gauge(name, help, &Labels::none(), value);
+    gauge(
+        "chronik_backup_enabled",
+        "1 if the node has an object store.",
+        f64::from(u8::from(bucket.is_some())),
+    );
+    let help =
+        "The age of the last consistent point: a restore now would lack the records of this time.";
+    gauge(
+        "chronik_backup_age_seconds",
+        help,
+        bucket.map_or(0.0, |it| it.age(broker).as_secs_f64()),
+    );
+    gauge(
+        "chronik_backup_point",
+        "The number of this cluster's newest point.",
+        summary.number as f64,
+    );
+    let help = "Partitions that the newest point does not have up to its time.";
+    gauge("chronik_backup_behind_partitions", help, summary.behind_partitions.into());
+    gauge(
+        "chronik_backup_behind_bytes",
+        "About the size of what they lack in it.",
+        summary.behind_bytes as f64,
+    );
+}

@@ -1,0 +1,85 @@
+//! A partition's side of the bucket: its records that are only there, and batches that come back from it.
+
+use std::ops::Range;
+
+use backup::format::PartitionState;
+use backup::{Error, PartitionKey, Reader};
+use log::Offset;
+use net::batch::Batch;
+
+use super::{AppendError, Appended, Partition};
+
+/// The records of a partition below its local start.
+#[derive(Clone)]
+pub(crate) struct Remote {
+    pub key: PartitionKey,
+    pub offsets: Range<i64>,
+    reader: Option<Reader>,
+}
+
+impl Remote {
+    pub fn reader(&self) -> Result<&Reader, Error> {
+        self.reader
+            .as_ref()
+            .ok_or_else(|| Error::Refused("this node has no object store".to_owned()))
+    }
+}
+
+impl Partition {
+    pub(crate) fn use_bucket(&mut self, reader: Option<Reader>) {
+        self.reader = reader;
+    }
+
+    pub(crate) fn key(&self) -> PartitionKey {
+        (self.identity.topic_id, self.identity.partition)
+    }
+
+    /// The first offset that this replica has on its disk.
+    pub fn local_start(&self) -> i64 {
+        self.log.log_start().0
+    }
+
+    pub(crate) fn remote(&self) -> Option<Remote> {
+        let offsets = self.log.remote_start()?.0..self.local_start();
+        Some(Remote { key: self.key(), offsets, reader: self.reader.clone() })
+    }
+
+    /// What the bucket has of this partition, as far as this node knows.
+    pub(crate) fn in_bucket(&self) -> Option<PartitionState> {
+        self.reader.as_ref()?.catalog()?.partition(self.key()).copied()
+    }
+
+    /// Whether the bucket has records that this log has not. That happens when a partition goes on after a loss.
+    /// Only a leader knows it.
+    pub(crate) fn diverges_from(&self, state: &PartitionState) -> bool {
+        let is_compared = state.epoch >= 0 && state.end > self.local_start();
+        let epoch = self.log.epoch_at(Offset(state.end - 1)).filter(|_| is_compared);
+        state.end > self.high_watermark() || epoch.is_some_and(|epoch| epoch != state.epoch)
+    }
+
+    /// A request for records below the local start has failed. Another replica could do no better.
+    pub(crate) fn note_remote_failure(&self, offset: i64, error: &Error) {
+        if let Some(reader) = self.reader.as_ref().filter(|reader| reader.may_report()) {
+            let (topic, partition, url) =
+                (&*self.identity.topic, self.identity.partition, reader.store().url());
+            tracing::error!(
+                topic,
+                partition,
+                "the records from offset {offset} on cannot be read from {url}: {error}"
+            );
+        }
+    }
+
+    /// Appends a batch that a restore has read, without the checks of its producer.
+    ///
+    /// # Panics
+    /// If it does not have the next offset.
+    pub(crate) fn append_restored(&mut self, batch: &Batch) -> Result<Appended, AppendError> {
+        let term = self.check_open()?;
+        assert_eq!(
+            batch.header.base_offset, self.next_offset,
+            "a restored record keeps its offset"
+        );
+        self.propose_batch(batch, term, None)
+    }
+}

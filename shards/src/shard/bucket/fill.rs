@@ -1,0 +1,446 @@
+//! Fills the partitions of a restore that this shard leads, through their Raft groups.
+//!
+//! Fillers take the offsets that stay in the bucket. The other batches are appended as they were, but for their leader
+//! epoch. Then open transactions are aborted, and the starts are set. Each step follows from the end of the log, so
+//! another leader goes on where this one has stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::format::PartitionState;
+use backup::replay::{replay, Depth, Found};
+use backup::{history, Catalog, Error, PartitionKey};
+use coordinators::consumer_groups::OFFSETS_TOPIC;
+use coordinators::partition_of;
+use metadata::{Restore, TopicId};
+use net::batch::Batch;
+use net::builder::{BatchBuilder, Marker};
+use net::rewrite::filler;
+use wal::{GroupId, Index, Term};
+
+use super::offsets::{self, Offsets};
+use super::Bucket;
+use crate::config::TopicConfig;
+use crate::partition::control::Control;
+use crate::partition::producers::Expiry;
+use crate::partition::{AppendError, Outcome, Partition, PartitionRef};
+use crate::shard::controller::decided::serve_decided;
+use crate::shard::Broker;
+
+/// Between two looks for partitions to fill, and after a failure.
+const PAUSE: Duration = Duration::from_millis(250);
+const FAILED_PAUSE: Duration = Duration::from_secs(2);
+/// While the log has no room.
+const FULL_PAUSE: Duration = Duration::from_millis(5);
+/// Of its notes a shard keeps this many; its log has all.
+const NOTES_MAX: usize = 20;
+
+/// How far a shard or a node is with the last restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub restore: u64,
+    pub filled: BTreeSet<GroupId>,
+    /// What was appended here, and about what will be in the whole cluster.
+    pub bytes: u64,
+    pub all_bytes: u64,
+    pub problem: Option<String>,
+    /// What is not as it was.
+    pub notes: Vec<String>,
+}
+
+impl Progress {
+    pub fn merge(&mut self, other: Progress) {
+        self.filled.extend(other.filled);
+        (self.bytes, self.all_bytes) =
+            (self.bytes + other.bytes, self.all_bytes.max(other.all_bytes));
+        self.problem = self.problem.take().or(other.problem);
+        self.notes.extend(other.notes);
+        self.notes.truncate(5 * NOTES_MAX);
+    }
+}
+
+/// Whether the remote segments of a topic cannot stay in the bucket.
+pub(crate) fn must_download(config: &TopicConfig) -> bool {
+    config.cleanup.compact || config.tiering.deletes_remote
+}
+
+/// The settings of one topic may change during its restore, so its order has decided.
+fn downloads(restore: &Restore, config: &TopicConfig) -> bool {
+    restore.download || (restore.topic.is_none() && must_download(config))
+}
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    let (Some(bucket), mut source) = (broker.bucket(), None) else { return };
+    loop {
+        broker.shard().sleep(PAUSE).await;
+        let Some(restore) =
+            broker.with_image(|image| image.restore().filter(|it| it.is_prepared).cloned())
+        else {
+            source = None;
+            continue;
+        };
+        if bucket.progress.borrow().restore != restore.id {
+            (source, *bucket.progress.borrow_mut()) =
+                (None, Progress { restore: restore.id, ..Progress::default() });
+        }
+        let problem = round(&broker, bucket, &restore, &mut source)
+            .await
+            .unwrap_or_else(|it| Some(it.to_string()));
+        let before = std::mem::replace(&mut bucket.progress.borrow_mut().problem, problem.clone());
+        if let Some(problem) = problem {
+            if before.is_none() {
+                tracing::error!("the restore waits: {problem}");
+            }
+            broker.shard().sleep(FAILED_PAUSE).await;
+        }
+    }
+}
+
+/// Returns what keeps a partition from being filled, unless that is an election.
+async fn round(
+    broker: &Broker,
+    bucket: &Bucket,
+    restore: &Restore,
+    source: &mut Option<Arc<Catalog>>,
+) -> Result<Option<String>, Error> {
+    let is_open = |it: &Partition| {
+        let has_offsets = restore.with_offsets && &*it.identity().topic == OFFSETS_TOPIC;
+        (it.config().is_restoring || has_offsets)
+            && !bucket.progress.borrow().filled.contains(&it.identity().owner.group)
+    };
+    let open = broker.partition_table().partitions().into_iter().filter(|it| is_open(&it.borrow()));
+    let led: Vec<_> =
+        open.filter_map(|it| Some((it.clone(), it.borrow().check_open().ok()?))).collect();
+    if led.is_empty() {
+        return Ok(None);
+    }
+    let source = match source {
+        Some(source) => source.clone(),
+        None => {
+            source.insert(Arc::new(history::load(bucket.store(), restore.point).await?)).clone()
+        }
+    };
+    // An earlier leader may have finished, and clients may have written since.
+    serve_decided(broker).await;
+    let mut fill = Fill { broker, bucket, restore, source: &source, problem: None };
+    if fill.goes_on() {
+        bucket.progress.borrow_mut().all_bytes = fill.all_bytes();
+        fill.run(led).await?;
+    }
+    Ok(fill.problem)
+}
+
+struct Fill<'a> {
+    broker: &'a Broker,
+    bucket: &'a Bucket,
+    restore: &'a Restore,
+    source: &'a Catalog,
+    problem: Option<String>,
+}
+
+/// A partition that this shard leads, and what it is to get.
+struct Target {
+    partition: PartitionRef,
+    term: Term,
+    state: PartitionState,
+    /// The first offset that comes to the disk.
+    first: i64,
+}
+
+impl Fill<'_> {
+    fn goes_on(&self) -> bool {
+        self.broker.with_image(|image| image.restore().is_some_and(|it| it.id == self.restore.id))
+    }
+
+    fn source_of(&self, topic: TopicId) -> TopicId {
+        self.restore.topic.as_ref().map_or(topic, |it| it.source)
+    }
+
+    fn all_bytes(&self) -> u64 {
+        let image = self.broker.image();
+        let of_topic = |id: TopicId| {
+            let downloads = downloads(self.restore, &*self.broker.topic_config(id)?);
+            let states = self.source.topics.get(&self.source_of(id))?.partitions.iter();
+            Some(
+                states
+                    .map(|it| it.packed_bytes + if downloads { it.sealed_bytes } else { 0 })
+                    .sum::<u64>(),
+            )
+        };
+        image
+            .topics()
+            .filter(|topic| image.is_restoring(topic))
+            .filter_map(|topic| of_topic(topic.id))
+            .sum()
+    }
+
+    async fn run(&mut self, led: Vec<(PartitionRef, Term)>) -> Result<(), Error> {
+        let (coordinators, others): (Vec<_>, Vec<_>) =
+            led.into_iter().partition(|(it, _)| it.borrow().identity().is_internal());
+        let mut targets: BTreeMap<PartitionKey, Target> =
+            others.into_iter().map(|it| self.target(it)).collect();
+        let mut groups = self.offset_sources(&coordinators);
+        let from =
+            targets.iter().map(|(key, it)| (*key, it.first.max(it.partition.borrow().log_end())));
+        let from = from.chain(groups.keys().map(|key| (*key, 0))).collect();
+        let (store, source, mut lacks_offsets) = (self.bucket.store(), self.source, false);
+        let take = async |key, found| {
+            if let Some(offsets) = groups.get_mut(&key) {
+                lacks_offsets |= !self.take_offsets(key, offsets, found);
+                return !lacks_offsets;
+            }
+            let is_taken = self.take(&targets[&key], found).await.is_some();
+            if !is_taken {
+                targets.remove(&key);
+            }
+            is_taken
+        };
+        replay(store, source, &from, Depth::Batches, take).await?;
+        let mut commits = Vec::new();
+        for target in targets.values() {
+            commits.extend(self.finish(target).await.map(|it| (target.partition.clone(), it)));
+        }
+        for (partition, commit) in commits {
+            if commit.await == Outcome::Done {
+                self.bucket
+                    .progress
+                    .borrow_mut()
+                    .filled
+                    .insert(partition.borrow().identity().owner.group);
+            }
+        }
+        for (partition, _) in coordinators.iter().filter(|_| !lacks_offsets) {
+            self.commit_offsets(partition, &groups).await;
+        }
+        Ok(())
+    }
+
+    fn target(&self, (partition, term): (PartitionRef, Term)) -> (PartitionKey, Target) {
+        let ((topic, number), config) =
+            (partition.borrow().key(), partition.borrow().config().clone());
+        let key = (self.source_of(topic), number);
+        let state = self.source.partition(key).copied().unwrap_or_default();
+        let first = if downloads(self.restore, &config) { state.start } else { state.sealed };
+        (key, Target { partition, term, state, first })
+    }
+
+    /// `None` if this round leaves the partition out from now on.
+    async fn take(&mut self, target: &Target, found: Found) -> Option<()> {
+        let batches = match found {
+            Found::Batches(batches) => batches,
+            Found::Hole(offsets, error) => {
+                let identity = target.partition.borrow().identity().clone();
+                self.accepts(
+                    &format!("{}-{}", identity.topic, identity.partition),
+                    &offsets,
+                    &error,
+                )
+                .then_some(())?;
+                self.skip_to(target, offsets.start).await?;
+                // Their markers may be lost, and the next marker of the same producer would decide for them.
+                self.abort_open(target, offsets.end).await?;
+                return self.skip_to(target, offsets.end).await;
+            }
+        };
+        for batch in batches {
+            let (base, end) = (batch.header.base_offset, batch.header.next_offset());
+            self.skip_to(target, base).await?;
+            // Only fillers can reach beyond what was expected.
+            if base < target.partition.borrow().log_end() || end > target.state.end {
+                self.skip_to(target, end.min(target.state.end)).await?;
+            } else {
+                self.append(target, |it| it.append_restored(&batch)).await?;
+                self.bucket.progress.borrow_mut().bytes += batch.bytes.len() as u64;
+            }
+        }
+        Some(())
+    }
+
+    /// Whether the restore goes on without these records.
+    fn accepts(&mut self, name: &str, offsets: &Range<i64>, error: &Error) -> bool {
+        let loss =
+            format!("offsets {} to {} of {name} are lost: {error}", offsets.start, offsets.end - 1);
+        match self.restore.accepts_loss {
+            true => self.note(loss),
+            false => self.problem = Some(format!("{loss}. Put that right, or go on without them: `chronik-server backup restore --accept-loss`")),
+        }
+        self.restore.accepts_loss
+    }
+
+    fn note(&self, note: String) {
+        tracing::warn!("restore: {note}");
+        let notes = &mut self.bucket.progress.borrow_mut().notes;
+        if notes.len() < NOTES_MAX && !notes.contains(&note) {
+            notes.push(note);
+        }
+    }
+
+    /// Returns the wait for the commit of all that the partition has got.
+    async fn finish(&mut self, target: &Target) -> Option<crate::partition::Wait> {
+        let PartitionState { start, end, .. } = target.state;
+        self.skip_to(target, end).await?;
+        self.abort_open(target, i64::MAX).await?;
+        // A producer that still runs may have other sequences and epochs by now.
+        let expiry = Control::Expiry(Expiry {
+            leader_ms: self.broker.shard().wall_ms(),
+            up_to: Index(u64::MAX),
+        });
+        let has_producers = !target.partition.borrow().producers().is_empty();
+        let controls = [
+            (has_producers, expiry),
+            (start > 0, Control::LogStart(start)),
+            (start < target.first, Control::LocalStart(target.first)),
+        ];
+        for (_, control) in controls.into_iter().filter(|(is_needed, _)| *is_needed) {
+            self.append(target, |it| it.propose_control(control)).await?;
+        }
+        Some(target.partition.borrow_mut().wait_for_appended())
+    }
+
+    /// Appends markers for the transactions that are open, as far as there are offsets below `limit`.
+    async fn abort_open(&mut self, target: &Target, limit: i64) -> Option<()> {
+        let appended = target.partition.borrow_mut().wait_for_appended();
+        (appended.await == Outcome::Done).then_some(())?;
+        let open: Vec<_> = target
+            .partition
+            .borrow()
+            .producers()
+            .active()
+            .filter(|it| it.txn_start_offset >= 0)
+            .collect();
+        for producer in open {
+            let (offset, now_ms) =
+                (target.partition.borrow().log_end(), self.broker.shard().wall_ms());
+            let marker = BatchBuilder::marker(
+                Marker::Abort,
+                producer.producer_id,
+                producer.epoch,
+                0,
+                now_ms,
+            );
+            let mut marker: Batch = marker.expect("a marker has one short record");
+            marker.header.place(offset, 0);
+            if offset < limit {
+                self.append(target, |it| it.append_restored(&marker)).await?;
+            }
+        }
+        Some(())
+    }
+
+    async fn skip_to(&mut self, target: &Target, offset: i64) -> Option<()> {
+        loop {
+            let next = target.partition.borrow().log_end();
+            if next >= offset {
+                return Some(());
+            }
+            let batch = filler(next..offset.min(next + i64::from(i32::MAX)), 0);
+            self.append(target, |it| it.append_restored(&batch)).await?;
+        }
+    }
+
+    /// Proposes an entry as soon as there is room, unless the restore or the term has ended.
+    async fn append<T>(
+        &mut self,
+        target: &Target,
+        propose: impl Fn(&mut Partition) -> Result<T, AppendError>,
+    ) -> Option<()> {
+        loop {
+            let outcome = {
+                let mut partition = target.partition.borrow_mut();
+                (partition.config().is_restoring && partition.check_open() == Ok(target.term))
+                    .then_some(())?;
+                if self.broker.is_disk_full() {
+                    Err(AppendError::NoSpace)
+                } else {
+                    propose(&mut partition)
+                }
+            };
+            match outcome {
+                Ok(_) => return Some(()),
+                Err(AppendError::Full(_)) => self.broker.shard().sleep(FULL_PAUSE).await,
+                Err(AppendError::NotLeader) => return None,
+                Err(error) => {
+                    let identity = target.partition.borrow().identity().clone();
+                    self.problem = Some(format!(
+                        "{}-{} takes no records: {error}",
+                        identity.topic, identity.partition
+                    ));
+                    return None;
+                }
+            }
+        }
+    }
+
+    /// The partitions of the old `__consumer_offsets` that have the groups of these coordinators.
+    fn offset_sources(
+        &self,
+        coordinators: &[(PartitionRef, Term)],
+    ) -> BTreeMap<PartitionKey, Offsets> {
+        let old = self.source.topics.iter().find(|(_, topic)| topic.name == OFFSETS_TOPIC);
+        let Some((id, old)) = old.filter(|_| !coordinators.is_empty()) else {
+            return BTreeMap::new();
+        };
+        let numbers: Vec<i32> = match old.partitions.len() == self.offsets_partitions() as usize {
+            true => coordinators.iter().map(|(it, _)| it.borrow().identity().partition).collect(),
+            false => (0..old.partitions.len() as i32).collect(),
+        };
+        numbers.into_iter().map(|number| ((*id, number), Offsets::default())).collect()
+    }
+
+    fn offsets_partitions(&self) -> i32 {
+        self.broker.image().topic(OFFSETS_TOPIC).map_or(1, |topic| topic.partitions.len() as i32)
+    }
+
+    fn take_offsets(
+        &mut self,
+        (_, number): PartitionKey,
+        offsets: &mut Offsets,
+        found: Found,
+    ) -> bool {
+        match found {
+            Found::Batches(batches) => batches.iter().for_each(|batch| offsets.replay(batch)),
+            Found::Hole(range, error) => {
+                offsets.forget_pending();
+                return self.accepts(&format!("{OFFSETS_TOPIC}-{number}"), &range, &error);
+            }
+        }
+        true
+    }
+
+    async fn commit_offsets(
+        &self,
+        partition: &PartitionRef,
+        sources: &BTreeMap<PartitionKey, Offsets>,
+    ) {
+        let (identity, count, mut notes) =
+            (partition.borrow().identity().clone(), self.offsets_partitions(), Vec::new());
+        let is_same = |(topic, _): &PartitionKey| {
+            self.source.topics[topic].partitions.len() == count as usize
+        };
+        for (_, old) in
+            sources.iter().filter(|(key, _)| key.1 == identity.partition || !is_same(key))
+        {
+            let groups = old.restored(self.restore, self.source, &mut notes);
+            for (group, offsets) in
+                groups.iter().filter(|(group, _)| partition_of(group, count) == identity.partition)
+            {
+                if !offsets::commit(
+                    self.broker,
+                    identity.partition,
+                    (group, offsets),
+                    || self.goes_on(),
+                    &mut notes,
+                )
+                .await
+                {
+                    return;
+                }
+            }
+        }
+        notes.into_iter().for_each(|note| self.note(note));
+        self.bucket.progress.borrow_mut().filled.insert(identity.owner.group);
+    }
+}

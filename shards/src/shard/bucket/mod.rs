@@ -1,0 +1,82 @@
+//! What a shard does with the bucket: it notes and uploads its partitions, tiers them, and fills them in a restore.
+//!
+//! The leader of `__meta` tells all nodes when (`crate::backup`), by the calls in `calls.rs`. Each node reads the points
+//! itself, and gives the catalog to its shards (`view.rs`).
+
+pub(crate) mod calls;
+pub(crate) mod cut;
+pub(crate) mod fill;
+mod offsets;
+pub(crate) mod sealing;
+pub(crate) mod tiering;
+pub(crate) mod upload;
+pub(crate) mod view;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use backup::{Reader, Store};
+use rt::{Instant, Semaphore, Shard};
+use wal::GroupId;
+
+use crate::config::BucketOptions;
+
+const CACHE_BYTES_PER_SHARD: u64 = 64 << 20;
+
+/// One for each shard of a node that has an object store.
+pub(crate) struct Bucket {
+    pub options: BucketOptions,
+    pub reader: Reader,
+    /// The node has opened its partitions, so it can answer for them.
+    pub is_started: Cell<bool>,
+    /// For how long commits of transactions were held back in all.
+    pub paused: Cell<Duration>,
+    view: RefCell<view::View>,
+    /// On shard 0: held while the view gets another catalog.
+    following: Semaphore,
+    cut: RefCell<Option<cut::Cut>>,
+    /// Partitions whose local retention waits for a remote segment.
+    unsealed: RefCell<BTreeSet<GroupId>>,
+    sweeps: RefCell<BTreeMap<GroupId, sealing::Sweep>>,
+    /// The partition on which a pass of compaction runs.
+    compacting: Cell<Option<GroupId>>,
+    /// When the limit of the rate allows the next remote segment.
+    upload_at: Cell<Instant>,
+    progress: RefCell<fill::Progress>,
+    /// On the leader of `__meta`: a restore, and why it cannot be led on.
+    setback: RefCell<Option<(u64, String)>>,
+}
+
+impl Bucket {
+    pub fn new(shard: &Shard, options: BucketOptions) -> Bucket {
+        let cache_bytes =
+            options.cache_bytes.map_or(CACHE_BYTES_PER_SHARD, |all| all / u64::from(shard.count()));
+        Bucket {
+            reader: Reader::new(Store::new(shard, options.objects.clone()), cache_bytes),
+            options,
+            is_started: Cell::new(false),
+            paused: Cell::default(),
+            view: RefCell::new(view::View::new(shard.now())),
+            following: Semaphore::new(1),
+            cut: RefCell::default(),
+            unsealed: RefCell::default(),
+            sweeps: RefCell::default(),
+            compacting: Cell::new(None),
+            upload_at: Cell::new(shard.now()),
+            progress: RefCell::default(),
+            setback: RefCell::default(),
+        }
+    }
+
+    pub fn store(&self) -> &Store {
+        self.reader.store()
+    }
+
+    pub fn note_restore(&self, restore: u64, problem: Option<String>) {
+        let before = self.setback.replace(problem.clone().map(|it| (restore, it)));
+        if let Some(problem) = problem.filter(|_| before.is_none()) {
+            tracing::warn!("the restore waits: {problem}");
+        }
+    }
+}

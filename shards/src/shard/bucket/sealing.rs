@@ -1,0 +1,310 @@
+//! Writes the remote segments of a partition, and keeps compaction in step with them.
+//!
+//! A restore must not bring deleted keys back. So a tombstone gets its delete horizon only when a remote segment has
+//! it. A *sweep* later replaces the remote segments by the compacted log, oldest first, while compaction waits: no
+//! tombstone leaves the bucket before the records that it deletes.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use backup::format::{Entry, Manifest, PartitionState};
+use backup::{Error, SegmentBuilder};
+use log::Offset;
+use rt::{Instant, Mutation};
+use wal::{GroupId, Term};
+
+use super::upload::{Failure, Job, Upload};
+use super::Bucket;
+use crate::partition::Partition;
+use crate::shard::Broker;
+
+/// A compacted partition is swept when the bucket has twice its size, and after this many times `seal_after` if the
+/// bucket has more at all.
+const SWEEP_AFTER_SEALS: u32 = 24;
+/// One step of a sweep replaces about this many remote segments.
+const SWEPT_AT_ONCE: u64 = 4;
+/// A sweep is given up after this time, and ten intervals, without progress.
+const SWEEP_PATIENCE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy)]
+pub(super) struct Sweep {
+    term: Term,
+    /// Remote segments that were born before this point are still to be replaced.
+    began: u64,
+    until: Instant,
+}
+
+/// Remote segments that were written, and what has stopped them early.
+struct Written {
+    entries: Vec<Entry>,
+    /// Of the last batch.
+    epoch: i32,
+    outcome: Result<(), Failure>,
+}
+
+impl Upload<'_> {
+    /// Moves the end of the remote segments towards the last stable offset.
+    pub async fn seal(&self, job: &mut Job) -> Result<(), Failure> {
+        let mut manifest = self.manifest(job, false).await?;
+        let Written { entries, epoch, outcome } =
+            self.write(job, job.state.sealed..job.note.stable, true).await?;
+        let Some(sealed) = entries.last().map(|entry| entry.end) else { return outcome };
+        let bytes: u64 = entries.iter().map(|entry| entry.bytes).sum();
+        manifest.segments.extend(entries);
+        self.save(job, manifest).await?;
+        let state = &mut job.state;
+        (state.sealed, state.packed_bytes) = (sealed, state.packed_bytes.saturating_sub(bytes));
+        if sealed >= state.end {
+            (state.end, state.epoch, state.packed_bytes) = (sealed, epoch, 0);
+        }
+        outcome
+    }
+
+    /// What can wait: seals what has been in packs for long or is waited for, and sweeps.
+    pub async fn tidy(&self, job: &mut Job) -> Result<(), Failure> {
+        if !self.has_time() || job.state.end < job.note.end {
+            return Ok(());
+        }
+        // Partitions that were created together are not sealed together.
+        let share = 0.5 + (job.group.0.wrapping_mul(618) % 1000) as f64 / 1000.0;
+        let is_old =
+            self.age(job.state.packed_since) >= self.bucket.options.sizes.seal_after.mul_f64(share);
+        let is_awaited = self.bucket.unsealed.borrow_mut().remove(&job.group)
+            || job.log.compacted().clean.0 > job.state.sealed;
+        if (is_old || is_awaited) && job.state.sealed < job.note.stable {
+            let sealed = self.seal(job).await;
+            if sealed.is_ok() && is_old && job.state.sealed == job.note.stable {
+                self.pack_again(job).await?;
+            }
+            sealed?;
+        }
+        self.sweep(job).await
+    }
+
+    /// A partition that always has an open transaction would otherwise keep all packs.
+    async fn pack_again(&self, job: &mut Job) -> Result<(), Failure> {
+        let before = job.state;
+        job.state.end = before.sealed;
+        let outcome = self.pack_rest(job).await;
+        if job.state.end < before.end {
+            job.state = before;
+        }
+        outcome
+    }
+
+    async fn sweep(&self, job: &mut Job) -> Result<(), Failure> {
+        let Some(began) = self.keep_sweeping(job) else { return Ok(()) };
+        let mut manifest = self.manifest(job, true).await?;
+        let clean = job.log.compacted().clean.0;
+        let is_due = |entry: &Entry| entry.object.born < began && entry.base < clean;
+        while let Some(first) =
+            manifest.segments.iter().position(is_due).filter(|_| self.has_time())
+        {
+            let (mut bytes, bytes_max) =
+                (0, SWEPT_AT_ONCE * self.bucket.options.sizes.object_bytes);
+            let belongs = |entry: &&Entry| {
+                let has_room = bytes < bytes_max;
+                bytes += entry.bytes;
+                has_room && is_due(entry)
+            };
+            let count = manifest.segments[first..].iter().take_while(belongs).count();
+            let offsets = manifest.segments[first].base.max(job.state.start)
+                ..manifest.segments[first + count - 1].end;
+            let Written { entries, outcome, .. } = self.write(job, offsets, false).await?;
+            outcome?;
+            if !self.bucket.sweeps.borrow().contains_key(&job.group) {
+                // It has taken so long that compaction has gone on.
+                return Ok(());
+            }
+            manifest.segments.splice(first..first + count, entries);
+        }
+        if !manifest.segments.iter().any(is_due) {
+            self.bucket.sweeps.borrow_mut().remove(&job.group);
+            job.state.swept = self.born;
+        }
+        Ok(self.save(job, manifest).await?)
+    }
+
+    /// Begins a sweep if one is due. Returns the point at which the one that is under way has begun.
+    fn keep_sweeping(&self, job: &Job) -> Option<u64> {
+        let (state, mut sweeps) = (&job.state, self.bucket.sweeps.borrow_mut());
+        let running = sweeps.remove(&job.group).filter(|sweep| sweep.term == job.note.term);
+        let is_compacted =
+            job.partition.borrow().config().cleanup.compact && job.log.remote_start().is_none();
+        let has_all = (state.start + 1..=state.sealed).contains(&job.log.compacted().clean.0);
+        if !is_compacted || !has_all || self.bucket.compacting.get() == Some(job.group) {
+            return None;
+        }
+        let (local, is_late) = (
+            job.log.size_bytes(),
+            self.age(state.swept) >= self.bucket.options.sizes.seal_after * SWEEP_AFTER_SEALS,
+        );
+        let is_due = state.sealed_bytes > 2 * local
+            || (is_late && state.sealed_bytes + state.packed_bytes > local);
+        let began = running.map(|sweep| sweep.began).or(is_due.then_some(self.born))?;
+        let until = self.broker.shard().now() + SWEEP_PATIENCE + 10 * self.bucket.options.interval;
+        sweeps.insert(job.group, Sweep { term: job.note.term, began, until });
+        Some(began)
+    }
+
+    /// Makes the local start the end of all that the bucket has of a partition.
+    pub async fn keep_below(&self, job: &mut Job, local: i64) -> Result<(), Failure> {
+        let mut manifest = self.manifest(job, true).await?;
+        manifest.segments.retain(|entry| entry.base < local);
+        manifest.segments.iter_mut().for_each(|entry| entry.end = entry.end.min(local));
+        let start = if manifest.segments.is_empty() { local } else { job.state.start };
+        job.state = PartitionState { start, ..PartitionState::empty(local) };
+        Ok(self.save(job, manifest).await?)
+    }
+
+    /// If the manifest is lost, the partition is uploaded again.
+    async fn manifest(&self, job: &mut Job, is_flat: bool) -> Result<Manifest, Failure> {
+        let (store, state) = (self.bucket.store(), job.state);
+        let load = async {
+            let mut manifest = Manifest::load(store, &state).await?;
+            if is_flat {
+                manifest.flatten(store, state.start).await?;
+            }
+            Ok::<_, Error>(manifest)
+        };
+        match load.await {
+            Err(error) if error.is_loss() => {
+                tracing::error!(
+                    "{}: {error}; what the disks have of the partition is uploaded again",
+                    job.name()
+                );
+                job.state = PartitionState::empty(job.log.log_start().0);
+                Err(Failure::Local(error.to_string()))
+            }
+            loaded => Ok(loaded?),
+        }
+    }
+
+    async fn save(&self, job: &mut Job, manifest: Manifest) -> Result<(), Error> {
+        manifest
+            .save(
+                self.bucket.store(),
+                self.born,
+                self.bucket.options.sizes.page_entries,
+                &mut job.state,
+            )
+            .await
+    }
+
+    /// Uploads remote segments with these offsets. If it `may_stop`, it does when the time is over.
+    async fn write(
+        &self,
+        job: &Job,
+        mut offsets: Range<i64>,
+        may_stop: bool,
+    ) -> Result<Written, Error> {
+        let (shard, mut uploads) = (self.broker.shard(), Vec::new());
+        let mut written = Written { entries: Vec::new(), epoch: -1, outcome: Ok(()) };
+        while !offsets.is_empty() && written.outcome.is_ok() {
+            let room = self.segments.acquire(1).await;
+            if may_stop && !(self.has_time() && self.bucket.upload_at.get() < self.until.get()) {
+                break;
+            }
+            shard.sleep_until(self.bucket.upload_at.get()).await;
+            let mut builder = SegmentBuilder::default();
+            while !offsets.is_empty() && builder.bytes() < self.bucket.options.sizes.object_bytes {
+                match self.read(job, offsets.start, offsets.end).await {
+                    Ok((chunk, aborted)) => {
+                        (offsets.start, written.epoch) = (chunk.block.end, chunk.epoch);
+                        builder.push(chunk, aborted);
+                    }
+                    Err(failure) => {
+                        written.outcome = Err(failure);
+                        break;
+                    }
+                }
+            }
+            let Some((object, entry)) = builder.finish(shard, self.born) else { break };
+            self.pay(entry.bytes);
+            written.entries.push(entry);
+            let store = self.bucket.store().clone();
+            uploads
+                .push(shard.spawn(async move { store.upload(object).await.map(|_| drop(room)) }));
+        }
+        for upload in uploads {
+            upload.await?;
+        }
+        Ok(written)
+    }
+
+    /// The rate allows a burst of one interval.
+    fn pay(&self, bytes: u64) {
+        let (shard, options) = (self.broker.shard(), &self.bucket.options);
+        let Some(rate) = options.upload_bytes_per_s else { return };
+        let cost = Duration::from_secs_f64(bytes as f64 * f64::from(shard.count()) / rate as f64);
+        let unused = shard
+            .now()
+            .saturating_since(self.bucket.upload_at.get())
+            .saturating_sub(options.interval);
+        self.bucket.upload_at.set(self.bucket.upload_at.get() + unused + cost);
+    }
+
+    /// About the time since a point.
+    fn age(&self, point: u64) -> Duration {
+        self.bucket.options.interval
+            * u32::try_from(self.born.saturating_sub(point)).unwrap_or(u32::MAX)
+    }
+}
+
+/// A pass of compaction on one partition, and how far the backup lets it go.
+pub(crate) struct Compaction<'a> {
+    bucket: Option<&'a Bucket>,
+    /// Later records must not replace earlier ones, because the point that is under way does not have them.
+    pub stable: Offset,
+    /// Delete horizons are set only below this offset.
+    pub sealed: Offset,
+}
+
+impl Compaction<'_> {
+    /// None while the partition is swept or restored.
+    pub fn begin<'a>(broker: &'a Broker, partition: &Partition) -> Option<Compaction<'a>> {
+        let (group, all) = (partition.identity().owner.group, Offset(i64::MAX));
+        if partition.config().is_restoring {
+            return None;
+        }
+        let is_copied = partition.config().is_backed_up
+            && &*partition.identity().topic != coordinators::transactions::TRANSACTIONS_TOPIC;
+        // The remote part is never compacted.
+        let has_remote = partition.remote().is_some();
+        let Some(bucket) = broker.bucket().filter(|_| is_copied || has_remote) else {
+            return Some(Compaction {
+                bucket: None,
+                stable: all,
+                sealed: if has_remote { Offset(0) } else { all },
+            });
+        };
+        bucket.sweeps.borrow_mut().retain(|_, sweep| broker.shard().now() < sweep.until);
+        if bucket.sweeps.borrow().contains_key(&group) {
+            return None;
+        }
+        bucket.compacting.set(Some(group));
+        let noted = bucket
+            .cut
+            .borrow()
+            .as_ref()
+            .and_then(|cut| cut.notes.get(&group).map(|note| Offset(note.stable)));
+        let sealed = match partition.in_bucket().filter(|_| !has_remote) {
+            _ if broker.shard().broken(Mutation::TombstoneBeforeBackup) => all,
+            state => Offset(state.map_or(0, |state| state.sealed)),
+        };
+        Some(Compaction { bucket: Some(bucket), stable: noted.unwrap_or(all), sealed })
+    }
+}
+
+impl Drop for Compaction<'_> {
+    fn drop(&mut self) {
+        self.bucket.iter().for_each(|bucket| bucket.compacting.set(None));
+    }
+}
+
+impl Bucket {
+    /// Has the next upload write a remote segment of this partition, however short.
+    pub(super) fn ask_for_seal(&self, group: GroupId) {
+        self.unsealed.borrow_mut().insert(group);
+    }
+}
