@@ -80,6 +80,8 @@ fn indented(text: &str) -> String {
     net::text::lines(text).replace('\n', "\n  ")
 }
 
+impl std::error::Error for Failure {}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.message.is_empty() {

@@ -53,6 +53,7 @@ timeout -s KILL $limit_seconds "${isolated[@]}" bash blocks.sh </dev/null >outpu
     fail "a block failed, or all of them took more than $limit_seconds s"
 grep -qx 'cargo test is left to CI' output || fail "the README does not say 'cargo test'"
 grep -qx hello output || fail "the first record was not read back"
+grep -qx precious output || fail "the record in the bucket was not restored"
 for port in 9192 9292 9392; do
     grep -Eq "^ *[123] +localhost:$port " output || fail "the cluster's status lacks the node at port $port"
 done

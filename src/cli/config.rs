@@ -46,6 +46,7 @@ fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let mut resolved = options::resolve(&options::sources(matches))?;
     logging::check(&resolved.config.log_filter)?;
     crate::secrets::load(&mut resolved.config)?;
+    resolved.config.open_bucket()?;
     for warning in resolved.warnings.iter().chain(resolved.sizing.warnings()) {
         eprintln!("warning: {warning}");
     }

@@ -3,6 +3,7 @@
 //! The flags of `standalone` come from the option registry. Each subcommand has its own file, with
 //! a `command()` that describes it and a function that runs it.
 
+mod backup;
 mod certs;
 mod client;
 mod cluster;
@@ -25,7 +26,7 @@ mod transaction;
 
 use std::ffi::OsString;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::ErrorKind;
 use clap::Command;
 use shards::metadata::FORMAT_LEVEL;
 
@@ -48,6 +49,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure>
         Some(("produce", matches)) => produce::run(matches),
         Some(("consume", matches)) => consume::run(matches),
         Some(("cluster", matches)) => cluster::run(matches),
+        Some(("backup", matches)) => backup::run(matches),
         Some(("certs", matches)) => certs::run(matches),
         Some(("config", matches)) => config::run(matches),
         Some(("inspect", matches)) => inspect::run(matches),
@@ -72,25 +74,11 @@ fn usage(error: clap::Error) -> Result<(), Failure> {
             Err(Failure::silent(Exit::Usage))
         }
         _ => {
-            if let Some((name, what)) = not_yet(&error) {
-                let message =
-                    format!("`{name}` belongs to {what}, which this version does not support");
-                return Err(Failure::new(Exit::Usage, message));
-            }
             let text = error.render().to_string();
             let text = text.trim_end();
             Err(Failure::new(Exit::Usage, text.strip_prefix("error: ").unwrap_or(text)))
         }
     }
-}
-
-/// The unknown flag or subcommand, if other versions support it: its name, and the feature to which
-/// it belongs.
-fn not_yet(error: &clap::Error) -> Option<(&str, &'static str)> {
-    let context = [ContextKind::InvalidArg, ContextKind::InvalidSubcommand];
-    let named = context.into_iter().find_map(|kind| error.get(kind));
-    let Some(ContextValue::String(name)) = named else { return None };
-    Some((name, crate::config::not_yet(name.trim_start_matches('-'))?))
 }
 
 fn command() -> Command {
@@ -113,6 +101,7 @@ fn command() -> Command {
         .subcommand(produce::command())
         .subcommand(consume::command())
         .subcommand(cluster::command())
+        .subcommand(backup::command())
         .subcommand(config::command())
         .subcommand(certs::command())
         .subcommand(inspect::command())

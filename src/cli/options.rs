@@ -28,6 +28,11 @@ const COMMON: &[&str] = &[
 
 /// Adds `--config` and one flag for each option. Secret options get no flag.
 pub fn with_options(command: Command) -> Command {
+    with_options_where(command, |_| true)
+}
+
+/// The same for some of the options, by name.
+pub fn with_options_where(command: Command, is_wanted: fn(&str) -> bool) -> Command {
     let file = Arg::new("config")
         .long("config")
         .visible_alias("cluster-config")
@@ -39,7 +44,7 @@ pub fn with_options(command: Command) -> Command {
              every option.\n[env: {}]",
             FILE_VARIABLES.join(", ")
         ));
-    command.arg(file).args(keys_with_flag().map(flag))
+    command.arg(file).args(keys_with_flag().filter(|key| is_wanted(key.name)).map(flag))
 }
 
 /// Every user of the machine can read the flags of a process.
@@ -106,7 +111,7 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
 }
 
 /// The mistakes of all sources become one failure.
-fn check(sources: &Sources) -> Result<Resolved, Failure> {
+pub fn check(sources: &Sources) -> Result<Resolved, Failure> {
     config::resolve(sources).map_err(|mistakes| {
         let message = match mistakes.len() {
             1 => "the configuration has a mistake".to_string(),
@@ -176,7 +181,7 @@ fn environment() -> BTreeMap<String, String> {
 /// The flags, the environment and the file name, as they were when the process started.
 pub fn sources(matches: &ArgMatches) -> Sources {
     let flags = keys_with_flag().flat_map(|key| {
-        let texts = matches.get_many::<String>(key.name).into_iter().flatten();
+        let texts = matches.try_get_many::<String>(key.name).ok().flatten().into_iter().flatten();
         texts.map(|text| (key.name.to_string(), text.clone()))
     });
     Sources {

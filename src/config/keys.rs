@@ -1,6 +1,7 @@
 //! The table of all options, in the order of the reference.
 
 mod kept;
+mod object_store;
 mod security;
 
 use rt::IoBackend;
@@ -30,9 +31,12 @@ pub const GOSSIP_PORT: u16 = 7946;
 /// Every option.
 pub static KEYS: &[Key] = &ALL;
 
-const PARTS: [&[Key]; 4] = [BROKER, kept::KEYS, security::KEYS, OPERATIONS];
-static ALL: [Key; PARTS[0].len() + PARTS[1].len() + PARTS[2].len() + PARTS[3].len()] =
-    joined(&PARTS);
+const PARTS: [&[Key]; 5] = [BROKER, kept::KEYS, security::KEYS, object_store::KEYS, OPERATIONS];
+static ALL: [Key; PARTS[0].len()
+    + PARTS[1].len()
+    + PARTS[2].len()
+    + PARTS[3].len()
+    + PARTS[4].len()] = joined(&PARTS);
 
 const fn joined<const N: usize>(parts: &[&[Key]]) -> [Key; N] {
     let (mut all, mut place, mut part, mut within) = ([parts[0][0]; N], 0, 0, 0);

@@ -11,6 +11,7 @@ mod file;
 mod keys;
 mod listeners;
 mod node_id;
+mod object_store;
 mod overruled;
 mod peers;
 mod reference;
@@ -36,7 +37,7 @@ pub use keys::KEYS;
 pub use listeners::Listener;
 pub use node_id::another_node_id;
 pub use reference::{listing, reference};
-pub use registry::{nearest_of, not_yet, Default, Key, Target};
+pub use registry::{nearest_of, Default, Key, Target};
 pub use security::Security;
 pub use sizing::Sizing;
 pub use value::{Kind, Value};
@@ -91,7 +92,7 @@ pub struct Config {
     pub retry_join: Option<String>,
     /// The URL of a folder in which nodes register.
     pub discovery: Option<String>,
-    /// Variables that providers of addresses understand.
+    /// Variables that clouds and Kubernetes understand.
     pub surroundings: BTreeMap<String, String>,
     pub bootstrap_expect: Option<u16>,
     pub bootstrap_timeout_ms: Option<u64>,
@@ -119,6 +120,7 @@ pub struct Config {
     pub partition_series_max: Option<u64>,
     pub log_filter: String,
     pub security: security::Security,
+    pub object_store: object_store::ObjectStore,
     /// What the operator set of Kafka's own settings, under Kafka's names. The rest have the
     /// defaults of [`shards::config::broker`].
     pub kafka: BTreeMap<&'static str, String>,
@@ -217,8 +219,6 @@ pub enum Mistake {
     Syntax { place: String, message: String },
     #[error("{origin}: unknown option `{name}`{}", hint(.name, .nearest))]
     Unknown { origin: String, name: String, nearest: Option<&'static str> },
-    #[error("{origin}: `{name}` belongs to {what}, which this version does not support")]
-    NotYet { origin: String, name: String, what: &'static str },
     #[error("{origin}: `{name}` is set twice; first at {first}")]
     Twice { origin: String, name: String, first: String },
     #[error("{origin}: `{name}`: {message}")]
@@ -244,10 +244,7 @@ fn hint(name: &str, nearest: &Option<&'static str>) -> String {
 
 /// The mistake of an option that does not exist.
 fn unknown(origin: String, name: String) -> Mistake {
-    match registry::not_yet(&name) {
-        Some(what) => Mistake::NotYet { origin, name, what },
-        None => Mistake::Unknown { origin, nearest: registry::nearest(&name), name },
-    }
+    Mistake::Unknown { origin, nearest: registry::nearest(&name), name }
 }
 
 /// Checks everything the sources say and resolves it. All mistakes are reported together.
@@ -259,7 +256,6 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     }
     let in_file = resolver.chosen.clone();
     resolver.read_environment(&sources.environment);
-    resolver.check_object_store(&sources.environment);
     resolver.read_flags(&sources.flags);
     resolver.warnings.extend(overruled::warnings(&in_file, &resolver.chosen));
     resolver.derive_from_peers(&sources.host);
@@ -350,8 +346,8 @@ impl Resolver {
 
     fn read_environment(&mut self, environment: &BTreeMap<String, String>) {
         self.in_kubernetes = environment.contains_key("KUBERNETES_SERVICE_HOST");
-        let is_of_provider =
-            |name: &String| ["AWS_", "KUBERNETES_SERVICE_"].iter().any(|it| name.starts_with(it));
+        let providers = ["AWS_", "AZURE_", "IDENTITY_ENDPOINT", "GOOGLE_", "KUBERNETES_SERVICE_"];
+        let is_of_provider = |name: &String| providers.iter().any(|it| name.starts_with(it));
         let surroundings = environment.iter().filter(|(name, _)| is_of_provider(name));
         self.surroundings = surroundings.map(|(name, text)| (name.clone(), text.clone())).collect();
         for key in KEYS {
@@ -370,25 +366,13 @@ impl Resolver {
                 || HOST_VARIABLES.contains(&name.as_str())
                 || KEYS.iter().any(|key| key.variables().contains(name));
             let name_of_option = name["CHRONIK_".len()..].to_ascii_lowercase();
-            if !known && registry::not_yet(&name_of_option).is_some() {
-                // Whoever set it does not want a node on its own.
-                self.mistakes.push(unknown(format!("environment {name}"), name_of_option));
-            } else if !known {
+            if !known {
                 let meant = registry::nearest(&name_of_option);
                 let meant = meant.and_then(registry::find).map(|key| key.variables().remove(0));
                 let meant = meant.map(|name| format!("; did you mean {name}?"));
                 let meant = meant.unwrap_or_default();
                 self.warnings.push(format!("environment variable {name} is not an option{meant}"));
             }
-        }
-    }
-
-    /// Where data is kept is nothing to be silent about.
-    fn check_object_store(&mut self, environment: &BTreeMap<String, String>) {
-        let name = "OBJECT_STORE_BACKEND";
-        let local = |kind: &String| kind.is_empty() || kind.eq_ignore_ascii_case("local");
-        if environment.get(name).is_some_and(|kind| !local(kind)) {
-            self.mistakes.push(unknown("environment".into(), name.to_ascii_lowercase()));
         }
     }
 
@@ -517,6 +501,7 @@ impl Resolver {
         }
         self.warnings.extend(cluster::warnings(&config));
         self.warnings.extend(security::warnings(&config));
+        self.warnings.extend(object_store::warnings(&config));
         Ok(Resolved { config, file, values, warnings: self.warnings, sizing: Sizing::default() })
     }
 }
@@ -646,6 +631,7 @@ impl Config {
             partition_series_max: None,
             log_filter: String::new(),
             security: security::Security::default(),
+            object_store: object_store::ObjectStore::default(),
             kafka: BTreeMap::new(),
         }
     }

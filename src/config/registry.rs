@@ -20,6 +20,7 @@ pub enum Section {
     Transactions,
     Limits,
     Security,
+    ObjectStore,
     Operations,
 }
 
@@ -34,6 +35,7 @@ impl Section {
             Section::Transactions => "Transactions",
             Section::Limits => "Limits",
             Section::Security => "Security",
+            Section::ObjectStore => "Backup and tiered storage",
             Section::Operations => "Operations",
         }
     }
@@ -100,16 +102,6 @@ fn twin(name: &str) -> String {
 /// The option with this name or alias.
 pub fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name || key.aliases.contains(&name))
-}
-
-/// What an option belongs to that guides for brokers like this one name, and that this version does
-/// not have.
-pub fn not_yet(name: &str) -> Option<&'static str> {
-    let name = name.to_ascii_lowercase().replace('-', "_");
-    match name.as_str() {
-        "object_store_backend" | "s3_bucket" => Some("tiered storage"),
-        _ => None,
-    }
 }
 
 /// The option nearest to `name`, if any is near enough to be what was meant.
@@ -215,13 +207,5 @@ mod tests {
         assert_eq!(nearest("log.retention.minutes"), Some("log_retention_ms"));
         assert_eq!(nearest("offsets_retention_ms"), Some("offsets_retention_minutes"));
         assert_eq!(nearest("log_segment_mb"), Some("log_segment_bytes"));
-    }
-
-    #[test]
-    fn what_this_version_has_is_not_called_absent() {
-        for name in KEYS.iter().flat_map(|key| std::iter::once(&key.name).chain(key.aliases)) {
-            assert_eq!(not_yet(name), None, "{name}");
-        }
-        assert_eq!(not_yet("s3-bucket"), Some("tiered storage"));
     }
 }

@@ -84,14 +84,16 @@ fn strangers_in_the_environment_are_warned_about_and_service_links_explained() {
 }
 
 #[test]
-fn settings_that_have_no_effect_yet_are_refused_and_never_ignored() {
-    let file = "\ns3_bucket = \"logs\"\n";
-    let environment = [("OBJECT_STORE_BACKEND", "s3")];
-    let (_folder, sources) = with_file(file, sources(&[], &environment));
-    let found = mistakes(&sources);
-    assert_eq!(found.len(), 2, "{found:#?}");
-    assert!(found[0].contains(":2: `s3_bucket` belongs to tiered storage"), "{}", found[0]);
-    assert!(found[1].contains("`object_store_backend` belongs to tiered storage"), "{}", found[1]);
+fn the_variables_of_guides_name_the_bucket_and_half_of_them_are_not_ignored() {
+    let resolved =
+        resolve(&sources(&[], &[("OBJECT_STORE_BACKEND", "S3"), ("S3_BUCKET", "logs")])).unwrap();
+    let location = &resolved.config.object_store.location;
+    assert_eq!((location.backend, location.bucket.as_deref()), (cloud::Backend::S3, Some("logs")));
+    assert_eq!(resolved.warnings, Vec::<String>::new());
+    let resolved = resolve(&sources(&[], &[("S3_BUCKET", "logs")])).unwrap();
+    assert!(resolved.warnings[0].contains("nothing is backed up"), "{:?}", resolved.warnings);
+    assert!(resolved.config.open_bucket().unwrap().is_none());
+    assert!(mistakes(&sources(&[], &[("OBJECT_STORE_BACKEND", "minio")]))[0].contains("s3"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::failure::{Exit, Failure};
 const ANSWER_LIMIT: Duration = Duration::from_secs(70);
 const ANSWER_MAX_BYTES: usize = 16 << 20;
 /// How a node begins its answer that can do nothing before its cluster has a majority.
-const WAITS: &str = "this node does not serve yet";
+pub const WAITS: &str = "this node does not serve yet";
 
 pub struct Answer {
     pub status: u16,

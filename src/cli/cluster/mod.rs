@@ -5,7 +5,7 @@
 
 mod leaders;
 mod members;
-mod progress;
+pub(super) mod progress;
 mod rebalance;
 mod upgrade;
 

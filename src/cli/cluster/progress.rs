@@ -70,8 +70,13 @@ impl Bar {
             let _ = write!(std::io::stderr(), "{waiting}");
             self.waiting = waiting;
         }
-        let done = format!("{}, {} partitions to go", bar(all - left, all), moves["partitions"]);
-        let line = format!("{done}{}", time_left(all - left, left, now.saturating_since(since)));
+        self.draw((all - left, all), &plain(&moves["partitions"]), now.saturating_since(since));
+    }
+
+    /// Shows that so many bytes of all have taken this long.
+    pub fn draw(&mut self, (bytes, all): (u64, u64), partitions: &str, took: Duration) {
+        let done = format!("{}, {partitions} partitions to go", bar(bytes, all));
+        let line = format!("{done}{}", time_left(bytes, all - bytes, took));
         self.is_open = std::io::stderr().is_terminal();
         let _ = match self.is_open {
             true => write!(std::io::stderr(), "\r\x1b[K{line}"),

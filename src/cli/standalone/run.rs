@@ -74,6 +74,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         OPEN_FILES_USUAL
     });
     let (mut security, reloader) = secrets::load(&mut config)?;
+    let bucket = config.open_bucket()?;
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
     for warning in crate::further_folders::check(&config)? {
@@ -112,7 +113,8 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     loop {
         let launch = uring::Options { shards: attempt.config.shards, ..uring::Options::default() };
         let descriptors = Descriptors::share(open_files, launch.shard_count());
-        let options = Arc::new(broker_options(&attempt, security.clone(), bound, descriptors)?);
+        let options = broker_options(&attempt, security.clone(), bound, descriptors)?;
+        let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
         let start = Start { options, stop: stop.clone(), screen, ports: ports.clone() };
         match serve(attempt.backend.kind(), launch, start) {
@@ -148,6 +150,10 @@ fn screen(
         admin_ip: config.admin_ip(),
         has_admin_tls: options.security.admin_tls.is_some(),
         is_restricted: options.security.is_restricted(),
+        backup: options
+            .bucket
+            .as_ref()
+            .map(|it| format!("{}, every {:?}", it.objects.url(), it.interval)),
         relaxed: options.acknowledge == Acknowledge::Relaxed,
     }
 }

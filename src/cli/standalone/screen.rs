@@ -30,6 +30,8 @@ pub struct Screen {
     /// The maximum number of connections that the limit of open files allows.
     pub connections_max: u32,
     pub relaxed: bool,
+    /// `None`: there is no object store.
+    pub backup: Option<String>,
     /// `None`: the node stands alone.
     pub raft_port: Option<u16>,
     /// The service records give the number of founding members.
@@ -75,6 +77,7 @@ impl Screen {
         }
         line("data", self.data_dir.display().to_string());
         line("durability", self.durability(ready));
+        self.backup.iter().for_each(|backup| line("backup", backup.clone()));
         let both = if self.dual_stack { " (IPv4 and IPv6)" } else { "" };
         line("kafka", format!("{}{both}", self.bind));
         if !self.listeners.is_empty() {

@@ -200,7 +200,8 @@ fn groups(nodes: &Nodes) -> BTreeSet<String> {
     // A group that moves between two nodes while they are asked is listed by neither.
     for _ in 0..LISTINGS {
         for port in &nodes.0 {
-            let listed = Nodes(vec![*port]).ask(5, &ListGroupsRequest::default(), |it| it.error_code);
+            let listed =
+                Nodes(vec![*port]).ask(5, &ListGroupsRequest::default(), |it| it.error_code);
             let line = |it: &list_groups_response::ListedGroup| {
                 format!("group {} {} {:?}", it.group_id.0, it.group_type, it.protocol_type)
             };

@@ -1,0 +1,189 @@
+//! `chronik-server backup`: the state of the backup and its points, restores (`restore.rs`) and checks (`verify.rs`).
+//!
+//! All but `verify` ask a node over HTTP, so they need no credentials for the bucket. Column names are an interface.
+
+mod restore;
+mod verify;
+
+use backup::time;
+use clap::{value_parser, Arg, ArgMatches, Command};
+use serde_json::Value;
+
+use super::client::connect::{bootstrap, on_shard, with_bootstrap};
+use super::client::http::{self, Answer};
+use super::cluster::progress::bytes;
+use super::output::{plain, print, Table};
+use crate::config::Kind;
+use crate::failure::{Exit, Failure};
+
+pub fn command() -> Command {
+    let status = Command::new("status")
+        .about("Show who owns the backup, how old it is, and the deleted topics that can be restored")
+        .long_about(
+            "Show who owns the backup, how old it is, and the deleted topics that can be restored. Exits with 1 if the \
+             backup has a problem.",
+        );
+    let limit = Arg::new("limit")
+        .long("limit")
+        .value_name("N")
+        .value_parser(value_parser!(u64).range(1..=200));
+    let points = Command::new("points")
+        .about("List the last restore points")
+        .arg(at_flag("List the points up to this time"))
+        .arg(limit.default_value("20").help("How many"));
+    Command::new("backup")
+        .about("Show and check the backup in the object store, and restore the cluster or a topic from it")
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommands([status, points, restore::command()].map(with_bootstrap))
+        .subcommand(verify::command())
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    match matches.subcommand() {
+        Some(("status", matches)) => status(matches),
+        Some(("points", matches)) => points(matches),
+        Some(("restore", matches)) => restore::run(matches),
+        Some(("verify", matches)) => verify::run(matches),
+        other => unreachable!("clap knows no such subcommand: {other:?}"),
+    }
+}
+
+/// Its value is in milliseconds since 1970.
+fn at_flag(help: &str) -> Arg {
+    let help =
+        format!("{help}: 2026-03-01T14:30:00Z, with its time zone, or how long ago, such as 15m");
+    Arg::new("at").long("at").value_name("TIME").value_parser(parse_time).help(help)
+}
+
+fn point_flag(help: &'static str) -> Arg {
+    Arg::new("point")
+        .long("point")
+        .value_name("N")
+        .value_parser(value_parser!(u64))
+        .conflicts_with("at")
+        .help(help)
+}
+
+fn parse_time(text: &str) -> Result<i64, Failure> {
+    let text = text.trim();
+    let span = text.strip_suffix("ago").unwrap_or(text).trim();
+    // A number alone could be either.
+    let has_unit = span.ends_with(|it: char| it.is_ascii_lowercase());
+    let ago = Kind::Millis { min: 0, max: i64::MAX }.parse(span).ok().filter(|_| has_unit);
+    let ago_ms = ago.and_then(|it| it.to_string().parse::<i64>().ok());
+    let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as i64);
+    time::parse(text).or(ago_ms.map(|ago_ms| now_ms - ago_ms)).ok_or_else(|| {
+        let forms = "write 2026-03-01T14:30:00Z or 2026-03-01T15:30:00+01:00, or how long ago it was: 90s, 15m, 2h";
+        Failure::new(Exit::Usage, forms)
+    })
+}
+
+fn get(matches: &ArgMatches, path: String) -> Result<Value, Failure> {
+    let bootstrap = bootstrap(matches);
+    json(on_shard(async move |shard| http::of_any(&shard, &bootstrap, "GET", &path).await)?)
+}
+
+fn json(Answer { status, body }: Answer) -> Result<Value, Failure> {
+    match (status, serde_json::from_str(&body)) {
+        (200, Ok(value)) => Ok(value),
+        (404 | 405, _) => {
+            Err(Failure::new(Exit::Failed, "the broker runs a release without backups")
+                .hint("upgrade it first"))
+        }
+        _ => Err(Failure::new(if status == 400 { Exit::Usage } else { Exit::Failed }, body.trim())),
+    }
+}
+
+fn time_of(point: &Value) -> String {
+    point["time_ms"].as_i64().map_or("-".to_owned(), time::format)
+}
+
+fn size(value: &Value) -> String {
+    bytes(value.as_u64().unwrap_or_default())
+}
+
+fn status(matches: &ArgMatches) -> Result<(), Failure> {
+    let status = get(matches, "/backup/status".to_owned())?;
+    let (newest, consistent, restore) =
+        (&status["newest"], &status["consistent"], &status["restore"]);
+    let line = |name: &str, text: String| print(&format!("{name:<12}{text}\n"));
+    line("bucket", plain(&status["url"]));
+    if !newest.is_null() {
+        let whose = if status["owner"] == status["cluster_id"] {
+            "this cluster"
+        } else {
+            "another cluster"
+        };
+        line("owner", format!("{whose}, {}", plain(&status["owner"])));
+        line("contents", format!("{} topics, about {}", status["topics"], size(&status["bytes"])));
+        line("history", format!("points {} to {}", status["oldest"], newest["number"]));
+    }
+    let age_ms =
+        status["now_ms"].as_i64().zip(consistent["time_ms"].as_i64()).map(|(now, then)| now - then);
+    let last = |age_ms| {
+        format!(
+            "point {} of {}, {:.1} s ago",
+            consistent["number"],
+            time_of(consistent),
+            age_ms as f64 / 1000.0
+        )
+    };
+    line("consistent", age_ms.map_or("no point yet".to_owned(), last));
+    if newest["behind_partitions"].as_u64() > Some(0) {
+        let (count, reason) = (&newest["behind_partitions"], plain(&newest["reason"]));
+        line(
+            "behind",
+            format!("{count} partitions, about {}; {reason}", size(&newest["behind_bytes"])),
+        );
+    }
+    if !restore.is_null() {
+        let what = restore["topic"]
+            .as_str()
+            .map_or("the cluster".to_owned(), |name| format!("topic {name}"));
+        line(
+            "restore",
+            format!(
+                "{what} from point {}; `chronik-server backup restore` shows how far",
+                restore["point"]
+            ),
+        );
+    }
+    if let Some(deleted) = status["deleted_topics"].as_array().filter(|it| !it.is_empty()) {
+        let mut table = Table::new(&["DELETED-TOPIC", "LAST-POINT", "TIME"]);
+        deleted
+            .iter()
+            .for_each(|it| table.row([plain(&it["name"]), plain(&it["point"]), time_of(it)]));
+        print(&format!("\n{table}"));
+    }
+    match &status["problem"] {
+        Value::Null => Ok(()),
+        problem => Err(Failure::new(Exit::Failed, plain(problem))),
+    }
+}
+
+fn points(matches: &ArgMatches) -> Result<(), Failure> {
+    let at =
+        matches.get_one::<i64>("at").map(|at_ms| format!("&at_ms={at_ms}")).unwrap_or_default();
+    let limit = matches.get_one::<u64>("limit").expect("it has a default");
+    let answer = get(matches, format!("/backup/points?limit={limit}{at}"))?;
+    let mut table = Table::new(&["POINT", "TIME", "CONSISTENT", "WHY-NOT"]);
+    for point in answer["points"].as_array().into_iter().flatten() {
+        let consistent = if point["consistent"] == true { "yes" } else { "no" };
+        table.row([
+            plain(&point["number"]),
+            time_of(point),
+            consistent.to_owned(),
+            plain(&point["reason"]),
+        ]);
+    }
+    print(&table.to_string());
+    if !answer["oldest"].is_null() {
+        print(&format!(
+            "\nthe history begins with point {} of {}\n",
+            answer["oldest"]["number"],
+            time_of(&answer["oldest"])
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,220 @@
+//! `chronik-server backup restore`: orders a restore, and shows how far it is.
+//!
+//! The cluster does the work, so the command can be interrupted, and run again to go on watching.
+
+use std::time::Duration;
+
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use rt::Shard;
+use serde_json::Value;
+
+use super::{at_flag, json, point_flag, size, time_of};
+use crate::cli::client::connect::{bootstrap, on_shard};
+use crate::cli::client::http;
+use crate::cli::cluster::progress::Bar;
+use crate::cli::output::{plain, print, Table};
+use crate::failure::{Exit, Failure};
+
+const PAUSE: Duration = Duration::from_millis(500);
+/// For how long nodes may start, be silent, or watch the old cluster.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// A restore that reports a problem for this long is left to the operator.
+const PROBLEM_PATIENCE: Duration = Duration::from_secs(15);
+const TOPICS_SHOWN_MAX: usize = 50;
+
+/// The flags that are switches, and their help.
+const SWITCHES: [(&str, &str); 6] = [
+    ("with-offsets", "With --topic: bring back the offsets that groups had committed in it"),
+    ("download", "Copy all records to the disks. Otherwise old ones stay in the bucket, and are read from there"),
+    ("accept-loss", "Go on without records that the bucket has lost"),
+    ("take-over", "Restore although the old cluster still runs. That ends its backup"),
+    ("cancel", "End the restore of a topic that is under way, and delete that topic"),
+    ("dry-run", "Say what would be restored, and change nothing"),
+];
+
+pub fn command() -> Command {
+    let name = |id: &'static str, help: &'static str| {
+        Arg::new(id).long(id).value_name("NAME").value_parser(topic_name).help(help)
+    };
+    Command::new("restore")
+        .about("Restore everything into an empty cluster, or one topic into this one")
+        .long_about(
+            "Restore everything into an empty cluster, or one topic into this one. It takes the last consistent point; for \
+             a deleted topic, the last one that has it. The cluster goes on if this command is interrupted: run it \
+             again to see how far it is.",
+        )
+        .arg(at_flag("Take the last consistent point up to this time"))
+        .arg(point_flag("Take this point, even if it is not consistent"))
+        .arg(name("topic", "Restore only this topic"))
+        .arg(name("as", "The name that it gets").requires("topic"))
+        .args(SWITCHES.map(|(id, help)| Arg::new(id).long(id).action(ArgAction::SetTrue).help(help)))
+}
+
+/// Nothing in a legal name must be escaped in a URL.
+fn topic_name(text: &str) -> Result<String, Failure> {
+    match !text.is_empty()
+        && text.chars().all(|it| it.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&it))
+    {
+        true => Ok(text.to_owned()),
+        false => Err(Failure::new(
+            Exit::Usage,
+            "the name of a topic has only ASCII letters, digits, '.', '_' and '-'",
+        )),
+    }
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let switches = SWITCHES
+        .iter()
+        .filter(|(id, _)| matches.get_flag(id))
+        .map(|(id, _)| format!("{}=true", id.replace('-', "_")));
+    let names = ["topic", "as"]
+        .into_iter()
+        .filter_map(|id| Some(format!("{id}={}", matches.get_one::<String>(id)?)));
+    let at = matches.get_one::<i64>("at").map(|at_ms| format!("at_ms={at_ms}"));
+    let point = matches.get_one::<u64>("point").map(|point| format!("point={point}"));
+    let query = switches.chain(names).chain(at).chain(point).collect::<Vec<_>>().join("&");
+    let (bootstrap, is_dry_run, cancels) =
+        (bootstrap(matches), matches.get_flag("dry-run"), matches.get_flag("cancel"));
+    on_shard(async move |shard| {
+        let plan = order(&shard, &bootstrap, &query).await?;
+        if cancels && !is_dry_run {
+            print(&format!(
+                "the restore is cancelled, and topic {} is deleted\n",
+                plain(&plan["topic"])
+            ));
+            return Ok(());
+        }
+        show(&plan);
+        if is_dry_run {
+            print("nothing has been changed\n");
+            return Ok(());
+        }
+        watch(&shard, &bootstrap, &plan).await
+    })
+}
+
+async fn order(shard: &Shard, bootstrap: &str, query: &str) -> Result<Value, Failure> {
+    let (until, mut told) = (shard.now() + PATIENCE, String::new());
+    loop {
+        let reason =
+            match http::of_any(shard, bootstrap, "POST", &format!("/backup/restore?{query}")).await
+            {
+                Ok(answer) if answer.status == 503 && shard.now() < until => {
+                    plain(&answer.body.trim().into())
+                }
+                Err(failure)
+                    if failure.details.iter().any(|it| it.contains(http::WAITS))
+                        && shard.now() < until =>
+                {
+                    "the nodes are still founding their cluster".to_owned()
+                }
+                outcome => return json(outcome?),
+            };
+        if reason != told {
+            eprintln!("waiting: {reason}");
+            told = reason;
+        }
+        shard.sleep(PAUSE).await;
+    }
+}
+
+fn show(plan: &Value) {
+    let (point, topics) =
+        (&plan["point"], plan["topics"].as_array().map_or(&[][..], Vec::as_slice));
+    let state = if plan["was_running"] == true { "a restore is under way from " } else { "" };
+    print(&format!(
+        "{state}point {} of {}, cluster {}\n",
+        point["number"],
+        time_of(point),
+        plain(&point["cluster_id"])
+    ));
+    if point["consistent"] != true {
+        eprintln!(
+            "warning: this point is not consistent, so transactions may be half applied: {}",
+            plain(&point["reason"])
+        );
+    }
+    let mut table =
+        Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "TO-DISK", "STAYS-IN-BUCKET"]);
+    for topic in topics.iter().take(TOPICS_SHOWN_MAX) {
+        let [name, partitions, replicas, offsets] =
+            ["name", "partitions", "replicas", "offsets"].map(|it| plain(&topic[it]));
+        table.row([
+            name,
+            partitions,
+            replicas,
+            offsets,
+            size(&topic["local_bytes"]),
+            size(&topic["remote_bytes"]),
+        ]);
+    }
+    print(&format!("\n{table}"));
+    if topics.len() > TOPICS_SHOWN_MAX {
+        print(&format!("and {} more topics\n", topics.len() - TOPICS_SHOWN_MAX));
+    }
+    match (plan["topic"].is_null(), plan["with_offsets"] == true) {
+        (true, _) => print(&format!(
+            "\nwith settings, committed offsets, {} users and {} ACLs\n",
+            plan["users"], plan["acls"]
+        )),
+        (false, true) => print("\nwith its settings and committed offsets\n"),
+        (false, false) => print("\nwith its settings, and without committed offsets\n"),
+    }
+}
+
+async fn watch(shard: &Shard, bootstrap: &str, plan: &Value) -> Result<(), Failure> {
+    let topic = plan["topic"].as_str().map(|name| format!("&topic={name}")).unwrap_or_default();
+    let (path, began) = (format!("/backup/restore?id={}{topic}", plain(&plan["id"])), shard.now());
+    let (mut bar, mut answered, mut sound) = (Bar::default(), began, began);
+    let again =
+        "the restore goes on by itself: run `chronik-server backup restore` to see how far it is";
+    let end = loop {
+        match http::of_any(shard, bootstrap, "GET", &path).await.and_then(json) {
+            // Another node may not know of the restore yet.
+            Ok(progress) if progress["running"] == false && shard.now() > began + PAUSE => {
+                break Ok(progress)
+            }
+            Ok(progress) => {
+                answered = shard.now();
+                if progress["problem"].is_null() {
+                    sound = answered;
+                } else if answered > sound + PROBLEM_PATIENCE {
+                    break Err(Failure::new(
+                        Exit::Failed,
+                        format!("the restore waits: {}", plain(&progress["problem"])),
+                    )
+                    .hint(again));
+                }
+                let [bytes, all, filled, partitions] =
+                    ["filled_bytes", "bytes", "filled_partitions", "partitions"]
+                        .map(|it| progress[it].as_u64().unwrap_or(0));
+                if all > 0 {
+                    bar.draw(
+                        (bytes.min(all), all),
+                        &partitions.saturating_sub(filled).to_string(),
+                        answered - began,
+                    );
+                }
+            }
+            Err(failure) if shard.now() > answered + PATIENCE => break Err(failure.hint(again)),
+            Err(_) => {}
+        }
+        shard.sleep(PAUSE / 2).await;
+    };
+    bar.end();
+    let end = end?;
+    end["notes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .for_each(|note| eprintln!("warning: {}", plain(note)));
+    if end["has_topic"] == false {
+        return Err(Failure::new(
+            Exit::Failed,
+            "the restore was cancelled, or its topic was deleted",
+        ));
+    }
+    print(&format!("restored in {:.1} s\n", (shard.now() - began).as_secs_f64()));
+    Ok(())
+}
