@@ -209,6 +209,35 @@ groups:
           summary: "One in a hundred log writes of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer."
           action: Run "chronik-server doctor" on that machine, and look for other programs that use the disk.
 
+  - name: chronik-backup
+    rules:
+      - alert: ChronikBackupIsOld
+        # A node that is cut off knows an older point. One that knows none shows the time since its start, or 0 if it has
+        # no bucket, so it counts only if no node knows one.
+        expr: |
+          (
+            min by (job) (chronik_backup_age_seconds and chronik_backup_point > 0)
+            or max by (job) (chronik_backup_age_seconds)
+          ) > 60
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of {{ $labels.job }} has had no consistent point for {{ $value | humanizeDuration }}."
+          action: Run "chronik-server backup status", which says why. A restore would lack the records of this time.
+
+      - alert: ChronikBucketRequestsFail
+        # Stores fail a request now and then, and the node repeats it.
+        expr: |
+          sum without (shard) (rate(chronik_bucket_errors_total[5m]))
+          / sum without (shard) (rate(chronik_bucket_requests_total[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.operation }} requests of {{ $labels.instance }} to the bucket fail."
+          action: Check the object store, the network to it, and the credentials of {{ $labels.instance }}. If only reads fail, run "chronik-server backup verify --deep".
+
   - name: chronik-clients
     rules:
       - alert: ChronikProduceSlow

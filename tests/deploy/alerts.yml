@@ -45,6 +45,10 @@ tests:
       - {series: 'chronik_kept{job="chronik",instance="node1:9092",limit="producers_max"}', values: '700x130'}
       - {series: 'chronik_kept_max{job="chronik",instance="node1:9092",limit="producers_max"}', values: '1000x130'}
       - {series: 'chronik_consumer_lag_omitted_series{job="chronik",instance="node1:9092"}', values: '0x130'}
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node1:9092"}', values: '3x130'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node1:9092"}', values: '1+12x130'}
+      - {series: 'chronik_bucket_requests_total{job="chronik",instance="node1:9092",shard="0",operation="create"}', values: '0+600x130'}
+      - {series: 'chronik_bucket_errors_total{job="chronik",instance="node1:9092",shard="0",operation="create"}', values: '0+1x130'}
       - {series: 'up{job="chronik",instance="node2:9092"}', values: '1x130'}
       - {series: 'cluster_quorum_size{job="chronik",instance="node2:9092"}', values: '3x130'}
       - {series: 'cluster_size{job="chronik",instance="node2:9092"}', values: '3x130'}
@@ -130,6 +134,8 @@ tests:
       - {eval_time: 2h, alertname: ChronikLimitNear, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikBackupIsOld, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikBucketRequestsFail, exp_alerts: []}
 
   - name: nothing is scraped
     interval: 1m
@@ -611,3 +617,93 @@ tests:
             exp_annotations:
               summary: 'What clients keep on node1:9092 is above 80% of producers_max.'
               action: 'Look for a client that keeps inventing names or ids, or raise producers_max.'
+
+  - name: the backup has stopped, and a restart of one node does not hide that
+    interval: 1m
+    input_series:
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node1:9092"}', values: '3x10 63+60x20'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node1:9092"}', values: '7x31'}
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node2:9092"}', values: '3x10 63+60x8 10+60x11'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node2:9092"}', values: '7x19 0x11'}
+    alert_rule_test:
+      - {eval_time: 11m, alertname: ChronikBackupIsOld, exp_alerts: []}
+      - eval_time: 12m
+        alertname: ChronikBackupIsOld
+        exp_alerts:
+          - exp_labels: {job: chronik, severity: warning}
+            exp_annotations:
+              summary: 'The backup of chronik has had no consistent point for 2m 3s.'
+              action: 'Run "chronik-server backup status", which says why. A restore would lack the records of this time.'
+      - eval_time: 20m
+        alertname: ChronikBackupIsOld
+        exp_alerts:
+          - exp_labels: {job: chronik, severity: warning}
+            exp_annotations:
+              summary: 'The backup of chronik has had no consistent point for 10m 3s.'
+              action: 'Run "chronik-server backup status", which says why. A restore would lack the records of this time.'
+
+  - name: the backup has never begun, and one node has no bucket yet
+    interval: 1m
+    input_series:
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node1:9092"}', values: '0+60x20'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node1:9092"}', values: '0x20'}
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node2:9092"}', values: '0x20'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node2:9092"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: ChronikBackupIsOld, exp_alerts: []}
+      - eval_time: 3m
+        alertname: ChronikBackupIsOld
+        exp_alerts:
+          - exp_labels: {job: chronik, severity: warning}
+            exp_annotations:
+              summary: 'The backup of chronik has had no consistent point for 3m 0s.'
+              action: 'Run "chronik-server backup status", which says why. A restore would lack the records of this time.'
+
+  - name: the point is old for a moment after a restore
+    interval: 1m
+    input_series:
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node1:9092"}', values: '20 7200 3x10'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node1:9092"}', values: '0 8 9+12x10'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: ChronikBackupIsOld, exp_alerts: []}
+      - {eval_time: 2m, alertname: ChronikBackupIsOld, exp_alerts: []}
+
+  - name: a node that is cut off knows an old point
+    interval: 1m
+    input_series:
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node1:9092"}', values: '3x20'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node1:9092"}', values: '1+12x20'}
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node2:9092"}', values: '3+60x20'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node2:9092"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: ChronikBackupIsOld, exp_alerts: []}
+
+  - name: a cluster has no bucket
+    interval: 1m
+    input_series:
+      - {series: 'chronik_backup_age_seconds{job="chronik",instance="node1:9092"}', values: '0x30'}
+      - {series: 'chronik_backup_point{job="chronik",instance="node1:9092"}', values: '0x30'}
+      - {series: 'chronik_bucket_requests_total{job="chronik",instance="node1:9092",shard="0",operation="create"}', values: '0x30'}
+      - {series: 'chronik_bucket_errors_total{job="chronik",instance="node1:9092",shard="0",operation="create"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: ChronikBackupIsOld, exp_alerts: []}
+      - {eval_time: 30m, alertname: ChronikBucketRequestsFail, exp_alerts: []}
+
+  - name: reads from the bucket keep failing, and other requests fail for a minute
+    interval: 1m
+    input_series:
+      - {series: 'chronik_bucket_requests_total{job="chronik",instance="node1:9092",shard="0",operation="read"}', values: '0+60x40'}
+      - {series: 'chronik_bucket_errors_total{job="chronik",instance="node1:9092",shard="0",operation="read"}', values: '0x10 60+60x29'}
+      - {series: 'chronik_bucket_requests_total{job="chronik",instance="node1:9092",shard="1",operation="read"}', values: '0+60x40'}
+      - {series: 'chronik_bucket_errors_total{job="chronik",instance="node1:9092",shard="1",operation="read"}', values: '0x40'}
+      - {series: 'chronik_bucket_requests_total{job="chronik",instance="node1:9092",shard="0",operation="create"}', values: '0+60x40'}
+      - {series: 'chronik_bucket_errors_total{job="chronik",instance="node1:9092",shard="0",operation="create"}', values: '0x10 60x29'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ChronikBucketRequestsFail, exp_alerts: []}
+      - eval_time: 25m
+        alertname: ChronikBucketRequestsFail
+        exp_alerts:
+          - exp_labels: {job: chronik, instance: node1:9092, operation: read, severity: warning}
+            exp_annotations:
+              summary: '50% of the read requests of node1:9092 to the bucket fail.'
+              action: 'Check the object store, the network to it, and the credentials of node1:9092. If only reads fail, run "chronik-server backup verify --deep".'
