@@ -67,7 +67,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("src/lines", &["net"]),
     ("perf", &["net", "rt", "security"]),
     ("tests/differential", &[]),
-    ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "bootstrap"]),
+    ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "backup", "bootstrap"]),
     (
         "tests/simulated",
         &[
@@ -80,6 +80,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "shards",
             "founding",
             "gossip",
+            "backup",
             "bootstrap",
         ],
     ),

@@ -131,9 +131,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_refused_by_its_name() {
+    fn an_unknown_flag_is_refused_by_its_name() {
         let failure = run_with(&["standalone", "--s3-bucket=a"]).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
-        assert!(failure.message.contains("tiered storage"), "{failure}");
+        assert!(failure.message.contains("--s3-bucket"), "{failure}");
     }
 }

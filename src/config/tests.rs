@@ -84,6 +84,45 @@ fn strangers_in_the_environment_are_warned_about_and_service_links_explained() {
 }
 
 #[test]
+fn options_of_the_object_store_without_effect_are_warned_about() {
+    let (bucket, path) = (("object_store.bucket", "logs"), ("object_store.path", "/backup"));
+    let warnings =
+        |flags: &[(&str, &str)]| resolve(&sources(flags, &[])).unwrap().warnings.concat();
+    assert_eq!(warnings(&[path]), "");
+    assert_eq!(warnings(&[path, ("data_dir", "/back")]), "");
+    assert!(warnings(&[path, bucket]).contains("object_store.bucket has no effect"));
+    let both = warnings(&[("object_store.backend", "s3"), bucket, path]);
+    assert!(both.contains("object_store.path has no effect"), "{both}");
+    assert!(warnings(&[("object_store.path", "data/backup")]).contains("lies in a data folder"));
+}
+
+#[test]
+fn a_bucket_gets_the_options_and_by_default_the_name_of_the_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = |more: &[(&str, &str)]| {
+        let flags =
+            [("object_store.path", folder.path().to_str().unwrap()), ("cluster_name", "mine")];
+        let config = resolve(&sources(&[&flags, more].concat(), &[])).unwrap().config;
+        config.open_bucket().unwrap().unwrap()
+    };
+    let plain = open(&[]);
+    assert!(plain.objects.url().trim_end_matches('/').ends_with("/mine"), "{plain:?}");
+    assert_eq!((plain.interval.as_secs(), plain.history.as_secs()), (5, 86_400));
+    assert_eq!((plain.cache_bytes, plain.upload_bytes_per_s), (None, None));
+    let set = open(&[
+        ("object_store.prefix", "old"),
+        ("object_store.interval_ms", "1000"),
+        ("object_store.history_ms", "60000"),
+        ("object_store.cache_bytes", "2MiB"),
+        ("object_store.upload_bytes_per_s", "3MiB"),
+    ]);
+    assert!(set.objects.url().trim_end_matches('/').ends_with("/old"), "{set:?}");
+    assert_eq!((set.interval.as_secs(), set.history.as_secs()), (1, 60));
+    assert_eq!((set.cache_bytes, set.upload_bytes_per_s), (Some(2 << 20), Some(3 << 20)));
+    assert!(resolve(&sources(&[], &[])).unwrap().config.open_bucket().unwrap().is_none());
+}
+
+#[test]
 fn the_variables_of_guides_name_the_bucket_and_half_of_them_are_not_ignored() {
     let resolved =
         resolve(&sources(&[], &[("OBJECT_STORE_BACKEND", "S3"), ("S3_BUCKET", "logs")])).unwrap();

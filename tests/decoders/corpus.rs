@@ -3,6 +3,10 @@
 //! The same on every machine: no clock, nothing random. The seeds of `wal` were taken from a running
 //! broker once.
 
+use backup::format::{
+    Block, Changes, Deleted, Entry, Kind, Manifest, PackHead, PartitionState, Quality, Reference,
+    Run, SegmentHead, Summary, TopicChanges,
+};
 use bytes::Bytes;
 use net::builder::BatchBuilder;
 use net::compress::Codec;
@@ -60,6 +64,9 @@ pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     seeds.extend(connections());
     seeds.extend(logins());
     seeds.extend(access());
+    seeds.extend(tiering_and_restore());
+    seeds.extend(objects());
+    seeds.extend(points());
     seeds
 }
 
@@ -476,5 +483,94 @@ fn access() -> [(&'static str, &'static str, Vec<u8>); 2] {
     [
         ("command", "access", command.encode(1).to_vec()),
         ("snapshot", "access", state.snapshot().to_vec()),
+    ]
+}
+
+/// What format level 4 adds to the disks.
+fn tiering_and_restore() -> [(&'static str, &'static str, Vec<u8>); 5] {
+    use shards::metadata::{Restore, RestoreStep, RestoredTopic, BUCKET_LEVEL};
+    let tiered = LogCheckpoint { remote_start: Some(Offset(1)), ..checkpoint() };
+    let (source, id) = (TopicId(Uuid::from_u128(0x77)), TopicId(Uuid::from_u128(0x78)));
+    let topic = Some(RestoredTopic { source, id, name: "topic".into() });
+    let restore = Restore { id: 7, point: 8, newest: 9, topic, ..Restore::default() };
+    let step = RestoreStep::Begin { restore, epochs_max: Term(20), next_producer_id: 1000 };
+    let (begin, mut state) = (Command::Restore { step }, State::new());
+    state.apply(Command::SetFormatLevel { level: BUCKET_LEVEL }, 1).unwrap();
+    state.apply(begin.clone(), 1).unwrap();
+    let finish = Command::Restore { step: RestoreStep::Finish(7) };
+    [
+        ("checkpoint", "tiered", tiered.encode(&IDENTITY)),
+        ("control", "local-start", Control::LocalStart(42).encode()),
+        ("command", "restore", begin.encode(1).to_vec()),
+        ("command", "restored", finish.encode(1).to_vec()),
+        ("snapshot", "restore", state.snapshot().to_vec()),
+    ]
+}
+
+fn reference(kind: Kind) -> Reference {
+    Reference { born: 7, id: [9; 16], kind, head_bytes: 40, body_bytes: 100, crc: 0x0102_0304 }
+}
+
+fn objects() -> [(&'static str, &'static str, Vec<u8>); 6] {
+    let body = plain_batch();
+    let (bytes, crc) = (body.len() as u32, crc32c::crc32c(&body));
+    let block = Block { base: 0, end: 2, max_timestamp: 99, position: 0, bytes, crc };
+    let aborted =
+        shards::log::AbortedTransaction { producer_id: 9, first_offset: 0, marker_offset: 2 };
+    let segment = SegmentHead { blocks: vec![block], aborted: vec![aborted] }.encode();
+    let run = Run { partition: (TopicId(Uuid::from_u128(0x77)), 3), block };
+    let pack = PackHead { runs: vec![run] }.encode();
+    let entry = |base, kind| Entry {
+        base,
+        end: base + 10,
+        bytes: 100,
+        max_timestamp: 99,
+        newest_ms: 99,
+        object: reference(kind),
+    };
+    let (pages, segments) = (vec![entry(0, Kind::Manifest)], vec![entry(10, Kind::Segment)]);
+    let object = |name, kind: Kind, head: &[u8], body: &[u8]| {
+        ("object", name, [&kind.seal(head).0[..], body].concat())
+    };
+    [
+        object("segment", Kind::Segment, &segment, &body),
+        object("segment-head", Kind::Segment, &segment, &[]),
+        object("pack", Kind::Pack, &pack, &body),
+        object("pack-head", Kind::Pack, &pack, &[]),
+        object("manifest", Kind::Manifest, &Manifest { pages, segments }.encode(), &[]),
+        object("metadata", Kind::Metadata, &State::new().snapshot(), &[]),
+    ]
+}
+
+fn points() -> [(&'static str, &'static str, Vec<u8>); 2] {
+    let (id, manifest) = (TopicId(Uuid::from_u128(0x77)), Some(reference(Kind::Manifest)));
+    let state = PartitionState { sealed: 20, end: 25, manifest, ..PartitionState::empty(3) };
+    let partitions = vec![(0, state), (1, PartitionState::empty(0))];
+    let changes = Changes {
+        metadata: Some(reference(Kind::Metadata)),
+        packs: vec![reference(Kind::Pack)],
+        topics: vec![TopicChanges { id, name: "topic".into(), partitions }],
+        removed: vec![TopicId(Uuid::from_u128(0x78))],
+        deleted: vec![Deleted { name: "gone".into(), point: 5, time_ms: 99 }],
+        adoptions: vec![2],
+    };
+    let behind = Summary {
+        number: 8,
+        cluster: "cluster".into(),
+        reason: "a partition has no leader".into(),
+        full: 7,
+        oldest: 1,
+        ..Summary::default()
+    };
+    let full = Summary {
+        quality: Quality::Consistent,
+        reason: String::new(),
+        full: 8,
+        consistent: 8,
+        ..behind.clone()
+    };
+    [
+        ("point", "full", full.encode(&changes).0.concat()),
+        ("point", "behind", behind.encode(&Changes::default()).0.concat()),
     ]
 }

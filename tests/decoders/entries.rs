@@ -5,6 +5,9 @@
 //! libFuzzer. A decoder may refuse; it must not panic, hang, or allocate by a number that it read.
 //! What is read is written again where there is an encoder, and must be the same.
 
+use backup::format::{
+    self as objects, Changes, Kind, Manifest, MetadataHead, PackHead, SegmentHead, HEADER_BYTES,
+};
 use bytes::Bytes;
 use net::batch::Batches;
 use net::compress::Codec;
@@ -47,6 +50,8 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("producers", producers),
     ("control", control),
     ("subscription", subscription),
+    ("object", object),
+    ("point", point),
     ("folder", worlds::folder),
     ("segment", worlds::segment),
     ("replay", worlds::replay),
@@ -261,4 +266,69 @@ pub fn subscription(bytes: &[u8]) {
     if let Ok(topics) = subscription::topics(bytes) {
         assert!(topics.iter().map(String::len).sum::<usize>() <= bytes.len());
     }
+}
+
+/// An object in a bucket other than a point. All behind its header is also taken as a head with a right checksum.
+pub fn object(bytes: &[u8]) {
+    let rest = bytes.get(HEADER_BYTES..).unwrap_or_default();
+    for kind in [Kind::Segment, Kind::Pack, Kind::Manifest, Kind::Metadata] {
+        if let Ok((head, _)) = kind.open(bytes) {
+            assert!(rest.starts_with(head));
+        }
+    }
+    if let Ok(head) = SegmentHead::decode(rest) {
+        assert_eq!(head.encode(), rest);
+    }
+    if let Ok(head) = PackHead::decode(rest) {
+        assert_eq!(head.encode(), rest);
+    }
+    if let Ok(head) = Manifest::decode(rest) {
+        assert_eq!(head.encode(), rest);
+    }
+    sealed(rest, |head| drop(MetadataHead::decode(head)));
+
+    // With a body: the batches of each block, as if its checksum were right.
+    let Some((head, body)) = head_and_body(bytes) else { return };
+    let blocks = SegmentHead::decode(head).map(|it| it.blocks).unwrap_or_default();
+    let runs = PackHead::decode(head).map(|it| it.runs).unwrap_or_default();
+    for block in blocks.into_iter().chain(runs.into_iter().map(|run| run.block)) {
+        let from = body.get(block.position as usize..).unwrap_or_default();
+        let bytes = from.get(..block.bytes as usize).unwrap_or(from);
+        let _ = (block.matches(bytes), block.batches(Bytes::copy_from_slice(bytes)));
+    }
+}
+
+/// The parts of an object, by the length in its header.
+fn head_and_body(object: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (header, rest) = object.split_at_checked(HEADER_BYTES)?;
+    rest.split_at_checked(u32::from_le_bytes(*header[8..].first_chunk()?) as usize)
+}
+
+/// A point in a bucket, as it is and with the length of its body and both checksums made right.
+pub fn point(bytes: &[u8]) {
+    /// In the head, behind nine long numbers and three short ones.
+    const BODY_FACTS: std::ops::Range<usize> = 84..92;
+    let read = |bytes: &[u8]| {
+        let start = objects::Summary::decode(bytes);
+        let Ok((summary, changes, _)) = objects::Summary::decode_whole(bytes) else { return };
+        assert!(start.is_ok_and(|(same, length)| same == summary && length <= bytes.len() as u64));
+        // A writer has its own id, which is short, and cuts the reason.
+        let summary = objects::Summary { cluster: String::new(), ..summary };
+        let (again, same, _) =
+            objects::Summary::decode_whole(&summary.encode(&changes).0.concat()).unwrap();
+        assert!(summary.reason.starts_with(&again.reason));
+        assert_eq!(
+            (objects::Summary { reason: summary.reason.clone(), ..again }, same),
+            (summary, changes)
+        );
+    };
+    read(bytes);
+    let Some((head, body)) = head_and_body(bytes) else { return };
+    let _ = Changes::decode(body);
+    let mut head = head.to_vec();
+    if let Some(facts) = head.get_mut(BODY_FACTS) {
+        let numbers = [body.len() as u32, crc32c::crc32c(body)];
+        facts.copy_from_slice(&numbers.map(u32::to_le_bytes).concat());
+    }
+    read(&[&Kind::Point.seal(&head).0[..], body].concat());
 }

@@ -35,16 +35,25 @@ impl Cluster {
         tools: [&Tools; NODES],
         extra: &[&str],
     ) -> Result<Cluster, PerfError> {
-        let begin = |(seat, tools)| Running::begin(subject, tools, seat, extra);
-        let nodes =
-            Seat::all(NODES)?.into_iter().zip(tools).map(begin).collect::<Result<_, _>>()?;
-        let mut cluster = Cluster { nodes };
+        let mut cluster = Cluster::begun(subject, tools, extra)?;
         for node in &mut cluster.nodes {
             node.wait_until_ready()?;
         }
         cluster.wait_for("three brokers", &[], 0, |shown| shown.brokers.len() == NODES)?;
         cluster.rest(REST_AFTER_START)?;
         Ok(cluster)
+    }
+
+    /// Starts three brokers with empty data folders, and returns at once.
+    pub fn begun(
+        subject: Subject,
+        tools: [&Tools; NODES],
+        extra: &[&str],
+    ) -> Result<Cluster, PerfError> {
+        let begin = |(seat, tools)| Running::begin(subject, tools, seat, extra);
+        let nodes =
+            Seat::all(NODES)?.into_iter().zip(tools).map(begin).collect::<Result<_, _>>()?;
+        Ok(Cluster { nodes })
     }
 
     /// Where clients reach each node.

@@ -19,5 +19,6 @@ pub mod record;
 pub mod rows;
 pub mod seat;
 pub mod stage;
+pub mod store;
 pub mod subject;
 pub mod table;

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use futures_util::{stream, Stream, StreamExt};
 
-use crate::format::{Changes, FormatError, Kind, Quality, Summary, SUMMARY_MAX_BYTES};
+use crate::format::{
+    Changes, FormatError, Kind, PartitionState, Quality, Summary, SUMMARY_MAX_BYTES,
+};
 use crate::{Catalog, Error, Store};
 
 /// At least every so many points one is full.
@@ -76,6 +78,7 @@ async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Erro
         if catalog.number() > 0 {
             if catalog.number() < newest {
                 tracing::error!("{loss}; the backup goes on from point {}", catalog.number());
+                salvage(store, &mut catalog, newest).await?;
                 (catalog.summary.number, catalog.crc) = (newest, 0);
                 catalog.summary.quality = Quality::Inconsistent;
             }
@@ -85,6 +88,30 @@ async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Erro
     Err(Error::Refused(format!(
         "none of the last points can be read ({loss}): set another object_store.prefix"
     )))
+}
+
+/// Takes the remote segments from the readable points after a damaged one, because the disks may not have their records
+/// any more. The list of packs has a gap, so what was in packs is uploaded again.
+async fn salvage(store: &Store, catalog: &mut Catalog, newest: u64) -> Result<(), Error> {
+    let mut points = std::pin::pin!(points(store, catalog.number() + 1..=newest));
+    while let Some((_, point)) = points.next().await {
+        let changes = match point {
+            Ok((summary, changes, _)) if summary.cluster == catalog.summary.cluster => changes,
+            Err(error) if !error.is_loss() => return Err(error),
+            _ => continue,
+        };
+        for topic in changes.topics {
+            let known = Arc::make_mut(catalog.topics.entry(topic.id).or_default());
+            known.name = topic.name;
+            for (number, state) in topic.partitions {
+                let count = known.partitions.len().max(number as usize + 1);
+                known.partitions.resize(count, PartitionState::empty(0));
+                known.partitions[number as usize] = state.without_packs();
+            }
+        }
+        catalog.adoptions.extend(changes.adoptions);
+    }
+    Ok(())
 }
 
 /// The catalog of exactly this point.

@@ -342,6 +342,7 @@ mod tests {
         let longest = LogCheckpoint {
             epochs: EpochList::from_entries(epochs.collect()).expect("they rise"),
             producers: Bytes::from(vec![0; PRODUCERS_INLINE_BYTES]),
+            remote_start: Some(Offset(1)),
             ..checkpoint()
         };
         assert_eq!(longest.encode(&identity()).len(), CHECKPOINT_MAX_BYTES);
@@ -359,7 +360,7 @@ mod tests {
             let cut = Bytes::copy_from_slice(&bytes[..cut]);
             assert!(LogCheckpoint::decode(&cut, None).is_err());
         }
-        for version in [CHECKPOINT_VERSION - 1, CHECKPOINT_VERSION + 1] {
+        for version in [CHECKPOINT_VERSION - 1, REMOTE_VERSION + 1] {
             let mut bytes = bytes.clone();
             bytes[4] = version as u8;
             let refused = LogCheckpoint::decode(&bytes.into(), None);
@@ -367,5 +368,28 @@ mod tests {
         }
         let other = PartitionIdentity { topic: [8; 16], ..identity() };
         assert!(LogCheckpoint::decode(&bytes.into(), Some(&other)).is_err());
+    }
+
+    #[test]
+    fn only_a_remote_start_needs_the_newer_version() {
+        let encode = |start: Option<i64>| {
+            let checkpoint = LogCheckpoint { remote_start: start.map(Offset), ..checkpoint() };
+            Bytes::from(checkpoint.encode(&identity()))
+        };
+        let bytes = encode(Some(2));
+        assert_eq!((encode(None)[4], bytes[4]), (5, 6));
+        let tiered = LogCheckpoint { remote_start: Some(Offset(2)), ..checkpoint() };
+        assert_eq!(LogCheckpoint::decode(&bytes, Some(&identity())), Ok(tiered));
+        for at in 0..bytes.len() {
+            let mut bad = bytes.to_vec();
+            // This also turns version 6 into 5.
+            bad[at] ^= 3;
+            assert!(LogCheckpoint::decode(&bad.into(), None).is_err(), "byte {at}");
+            assert!(LogCheckpoint::decode(&bytes.slice(..at), None).is_err(), "cut at {at}");
+        }
+        for start in [3, 4] {
+            let refused = LogCheckpoint::decode(&encode(Some(start)), None);
+            assert_eq!(refused, Err(FormatError::Inconsistent("start of the remote part")));
+        }
     }
 }

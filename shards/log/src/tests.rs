@@ -21,6 +21,7 @@ mod inspect;
 mod power;
 mod round_pace;
 mod segment_identity;
+mod starts;
 mod state_file;
 
 /// What survives every crash: the entries of each partition, and the checkpoints.

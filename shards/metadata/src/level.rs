@@ -94,7 +94,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DecodeError, SNAPSHOT_VERSION};
+    use crate::DecodeError;
 
     fn version_of(snapshot: &[u8]) -> u32 {
         u32::from_le_bytes(snapshot[8..12].try_into().unwrap())
@@ -114,7 +114,7 @@ mod tests {
         state.apply(Command::SetFormatLevel { level: 0 }, 0).unwrap();
         assert_eq!(state.image().format_level(), 1);
         state.apply(Command::SetFormatLevel { level: FORMAT_LEVEL }, 0).unwrap();
-        assert_eq!(version_of(&state.snapshot()), SNAPSHOT_VERSION);
+        assert_eq!(version_of(&state.snapshot()), 5, "only a restore needs version 6");
     }
 
     #[test]

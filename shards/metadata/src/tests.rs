@@ -517,13 +517,13 @@ fn damaged_and_newer_bytes_are_refused_by_name() {
         assert!(State::restore(&damaged).is_err(), "a flipped bit at {position} went unnoticed");
     }
     let mut newer = bytes[..bytes.len() - 4].to_vec();
-    newer[8] = 6;
+    newer[8] = 7;
     let checksum = crc32c::crc32c(&newer);
     newer.extend(checksum.to_le_bytes());
     let error = State::restore(&newer).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "this metadata snapshot has version 6, but this release supports versions up to 5; run the \
+        "this metadata snapshot has version 7, but this release supports versions up to 6; run the \
          newer release that wrote it"
     );
     let mut command = register(1).encode(0).to_vec();
@@ -670,4 +670,111 @@ fn changes_name_exactly_the_topics_that_differ() {
     assert_eq!(tally.replicas, [(NodeId(1), 8), (NodeId(2), 1)].into());
     assert_eq!(tally.follows, [((NodeId(2), NodeId(1)), 1)].into());
     assert_eq!(tally.moving, [group].into());
+}
+
+/// A restore of the topic with this name, or of the cluster.
+fn begin_restore(id: u64, name: Option<&str>) -> RestoreStep {
+    let topic =
+        name.map(|name| RestoredTopic { source: topic_id(4), id: topic_id(5), name: name.into() });
+    let restore =
+        Restore { id, point: 2, newest: 3, topic, with_offsets: true, ..Restore::default() };
+    RestoreStep::Begin { restore, epochs_max: Term(0x7000), next_producer_id: 0x9000 }
+}
+
+fn take(state: &mut State, step: RestoreStep) -> Result<(), MetaError> {
+    one(state, Command::Restore { step })
+}
+
+#[test]
+fn the_steps_of_a_restore_are_pinned_byte_by_byte() {
+    let number = u64::to_le_bytes;
+    let (source, id) = (4_u128.to_be_bytes(), 5_u128.to_be_bytes());
+    let begin = |topic: &[u8]| {
+        let (first, last) = ([1, 2, 3].map(number).concat(), [0x7000, 0x9000].map(number).concat());
+        [&[1][..], &first, topic, &[1, 0, 0, 0], &last].concat()
+    };
+    let short = |kind: u8| [&[kind][..], &number(9)].concat();
+    let head = [1, 24, 2, 0, 0, 0, 0, 0, 0, 0];
+    for (step, body) in [
+        (begin_restore(1, None), begin(&[0])),
+        (begin_restore(1, Some("t")), begin(&[&[1][..], &source, &id, b"\x01\0\0\0t"].concat())),
+        (RestoreStep::Prepare(9), short(2)),
+        (RestoreStep::AcceptLoss(9), short(3)),
+        (RestoreStep::Finish(9), short(4)),
+        (RestoreStep::Cancel(9), short(5)),
+    ] {
+        let (command, bytes) = (Command::Restore { step }, [&head[..], &body].concat());
+        assert_eq!(command.format_level(), BUCKET_LEVEL);
+        assert_eq!(command.encode(2)[..], bytes);
+        assert_eq!(Command::decode(&bytes), Ok((2, command)));
+        assert!((0..bytes.len()).all(|cut| Command::decode(&bytes[..cut]).is_err()));
+    }
+    let unknown = Command::decode(&[&head[..], &short(6)].concat());
+    assert!(matches!(unknown, Err(DecodeError::Kind { found: 6, .. })));
+}
+
+#[test]
+fn one_restore_runs_at_a_time_and_only_its_own_steps_count() {
+    use RestoreStep::*;
+    let mut state = with_broker();
+    take(&mut state, begin_restore(1, None)).unwrap();
+    assert_eq!(state.next_producer_id(), 0x9000);
+    let begun = state.clone();
+    assert_eq!(take(&mut state, begin_restore(2, None)), Err(MetaError::RestoreIsRunning));
+    // That of a whole cluster cannot be cancelled.
+    for step in [begin_restore(1, None), Prepare(2), AcceptLoss(2), Finish(2), Cancel(2), Cancel(1)]
+    {
+        take(&mut state, step).unwrap();
+        assert_eq!(state, begun);
+    }
+    one(&mut state, create(8, "a", 1)).unwrap();
+    take(&mut state, Prepare(1)).unwrap();
+    take(&mut state, AcceptLoss(1)).unwrap();
+    let image = state.image();
+    assert!(image.restore().is_some_and(|it| it.is_prepared && it.accepts_loss));
+    assert!(image.is_restoring(image.topic("a").unwrap()));
+    take(&mut state, Finish(1)).unwrap();
+    assert!(!state.image().is_restoring(image.topic("a").unwrap()));
+    assert_eq!(take(&mut state, begin_restore(3, None)), Err(MetaError::HasTopics));
+    let taken = take(&mut state, begin_restore(3, Some("a")));
+    assert_eq!(taken, Err(MetaError::TopicExists { name: "a".into() }));
+}
+
+#[test]
+fn the_restore_of_a_topic_and_its_topic_end_together() {
+    let cancel = Command::Restore { step: RestoreStep::Cancel(1) };
+    for end in [cancel, Command::DeleteTopics { topics: vec![topic_id(5)] }] {
+        let mut state = with_broker();
+        one(&mut state, create(8, "other", 1)).unwrap();
+        take(&mut state, begin_restore(1, Some("t"))).unwrap();
+        one(&mut state, create(5, "t", 1)).unwrap();
+        let image = state.image();
+        let is_restoring = |name| image.is_restoring(image.topic(name).unwrap());
+        assert!(is_restoring("t") && !is_restoring("other"));
+        one(&mut state, Command::DeleteTopics { topics: vec![topic_id(8)] }).unwrap();
+        assert!(state.image().restore().is_some());
+        one(&mut state, end).unwrap();
+        assert!(state.image().restore().is_none() && state.image().topic("t").is_none());
+    }
+}
+
+#[test]
+fn a_snapshot_has_version_6_only_during_a_restore() {
+    let mut state = with_broker();
+    one(&mut state, Command::SetFormatLevel { level: BUCKET_LEVEL }).unwrap();
+    let steps = [
+        (begin_restore(1, Some("t")), 6),
+        (RestoreStep::Prepare(1), 6),
+        (RestoreStep::Finish(1), 5),
+    ];
+    for (step, version) in steps {
+        take(&mut state, step).unwrap();
+        let snapshot = state.snapshot();
+        assert_eq!(snapshot[8..12], [version, 0, 0, 0]);
+        assert_eq!(State::restore(&snapshot), Ok(state.clone()));
+        // The restore is the last part before the checksum, and ends with its name and its flags.
+        let (body, is_prepared) =
+            (&snapshot[..snapshot.len() - 4], state.image().restore().map(|it| it.is_prepared));
+        assert!(is_prepared.is_none_or(|it| body.ends_with(&[b't', 1, 0, 0, it.into()])));
+    }
 }

@@ -210,13 +210,7 @@ impl Driver<'_> {
         // The backup goes on without it, and those who fill the topic report the same error.
         let Ok(source) = history::load(self.bucket.store(), restore.point).await else { return };
         let states = source.topics.get(&topic.source).into_iter().flat_map(|it| &it.partitions);
-        let sealed = |it: &PartitionState| PartitionState {
-            end: it.sealed,
-            epoch: -1,
-            packed_bytes: 0,
-            ..*it
-        };
-        let partitions = (0..).zip(states.map(sealed)).collect();
+        let partitions = (0..).zip(states.map(PartitionState::without_packs)).collect();
         changes.topics.push(TopicChanges { id: topic.id, name: topic.name.clone(), partitions });
         changes.adoptions.push(catalog.number() + 1);
     }

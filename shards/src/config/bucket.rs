@@ -115,3 +115,103 @@ pub(super) fn check(
     };
     Err(ConfigError::Tiering(mistake))
 }
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Command, NodeId, State};
+
+    use super::super::{topic, Settings};
+    use super::*;
+
+    const ON: &str = "remote.storage.enable=true";
+
+    /// From `name=value` pairs between spaces.
+    fn configs(text: &str) -> Configs {
+        let pairs = text.split_whitespace().map(|pair| pair.split_once('=').unwrap());
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    fn on_broker<T>(has_bucket: bool, level: u16, run: impl FnOnce(&BrokerView<'_>) -> T) -> T {
+        let (mut settings, mut state) = (Settings::new(NodeId(1)), State::new());
+        settings.has_bucket = has_bucket;
+        state.apply(Command::SetFormatLevel { level }, 0).unwrap();
+        run(&BrokerView::new(&settings, &state.image()))
+    }
+
+    /// Empty if the change is accepted.
+    fn refusal(has_bucket: bool, level: u16, before: &str, after: &str) -> String {
+        let (before, after) = (configs(before), configs(after));
+        let checked =
+            on_broker(has_bucket, level, |view| topic::validate_on(&after, &before, view));
+        checked.err().map(|error| error.to_string()).unwrap_or_default()
+    }
+
+    #[test]
+    fn tiering_needs_a_bucket_and_the_format_level() {
+        assert_eq!(refusal(true, BUCKET_LEVEL, "", ON), "");
+        assert!(refusal(false, BUCKET_LEVEL, "", ON).starts_with("Tiered Storage functionality"));
+        assert_eq!(refusal(false, BUCKET_LEVEL, ON, ON), "", "a tiered topic can still be changed");
+        for after in [ON, "backup.enable=true", "backup.enable=false"] {
+            assert!(refusal(true, BUCKET_LEVEL - 1, "", after).contains("need format level 4"));
+        }
+        assert_eq!(refusal(false, 0, "", "remote.storage.enable=false local.retention.ms=-1"), "");
+    }
+
+    #[test]
+    fn contradictions_are_refused() {
+        let with = |more: &str| refusal(true, BUCKET_LEVEL, "", &format!("{ON} {more}"));
+        for (more, reason) in [
+            ("cleanup.policy=compact", "A compacted topic"),
+            ("cleanup.policy=delete,compact", "A compacted topic"),
+            ("backup.enable=false", "cannot have backup.enable=false"),
+            ("retention.ms=5 local.retention.ms=6", "must not be longer"),
+            ("local.retention.ms=-1", "must not be longer"),
+            ("retention.bytes=5 local.retention.bytes=6", "must not be larger"),
+            ("retention.bytes=5 local.retention.bytes=-1", "must not be larger"),
+        ] {
+            assert!(with(more).contains(reason), "{more}: {}", with(more));
+        }
+        for more in [
+            "retention.ms=5 local.retention.ms=5",
+            "retention.ms=-1 local.retention.ms=-1",
+            "retention.bytes=5",
+            "local.retention.bytes=6",
+        ] {
+            assert_eq!(with(more), "", "{more}");
+        }
+    }
+
+    #[test]
+    fn tiering_is_switched_off_only_with_consent_to_the_deletion() {
+        let change = |after: &str| refusal(true, BUCKET_LEVEL, ON, after);
+        for after in ["", "remote.storage.enable=false", "remote.log.copy.disable=true"] {
+            assert!(change(after).starts_with("Switching remote.storage.enable off"), "{after}");
+        }
+        assert_eq!(change("remote.log.delete.on.disable=true"), "");
+        assert_eq!(change(&format!("{ON} remote.log.copy.disable=true")), "");
+    }
+
+    #[test]
+    fn the_local_retention_follows_the_whole_one_unless_it_is_set() {
+        let more = "retention.ms=9 retention.bytes=8 local.retention.bytes=7 remote.log.delete.on.disable=true";
+        let configs = configs(&format!("{ON} {more}"));
+        let expected = Tiering {
+            is_enabled: true,
+            is_paused: false,
+            deletes_remote: false,
+            local_retention_ms: 9,
+            local_retention_bytes: 7,
+        };
+        let config = on_broker(true, BUCKET_LEVEL, |view| TopicConfig::resolve(&configs, view));
+        assert_eq!(config.tiering, expected);
+    }
+
+    #[test]
+    fn the_key_that_kafka_lacks_is_described_only_if_it_is_set() {
+        let is_shown = |text: &str| {
+            let all = on_broker(true, BUCKET_LEVEL, |view| topic::describe(&configs(text), view));
+            all.iter().any(|it| it.definition.name == "backup.enable")
+        };
+        assert!(is_shown("backup.enable=false") && !is_shown(""));
+    }
+}

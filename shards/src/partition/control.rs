@@ -103,6 +103,14 @@ mod tests {
     }
 
     #[test]
+    fn local_start_is_pinned_byte_by_byte() {
+        let bytes = Control::LocalStart(0x0102_0304).encode();
+        assert_eq!(bytes, [3, 0, 0, 0, 0, 1, 2, 3, 4]);
+        assert_eq!(Control::decode(&bytes), Ok(Control::LocalStart(0x0102_0304)));
+        assert!(Control::decode(&[3; 8]).is_err() && Control::decode(&[3; 10]).is_err());
+    }
+
+    #[test]
     fn an_expiry_is_pinned_byte_by_byte() {
         let expiry = Control::Expiry(Expiry { leader_ms: 0x0102, up_to: Index(0x0304) });
         let bytes = expiry.encode();

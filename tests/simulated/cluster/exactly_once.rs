@@ -37,6 +37,24 @@ const STREAMS: [&str; 3] = [INPUT, OUTPUTS[0], OUTPUTS[1]];
 /// By then the last late request has arrived, and a transaction that it has opened has timed out.
 const STABLE_WITHIN: Duration = Duration::from_secs(20);
 
+/// With two partitions of coordinators, and a cleaner that is always at work.
+pub fn busy_options(node: usize, nodes: usize, coordinator_replicas: &str) -> Options {
+    let mut options = options(node, nodes);
+    for (name, value) in [
+        ("transaction.state.log.num.partitions", "2"),
+        ("transaction.state.log.replication.factor", coordinator_replicas),
+        ("log.roll.ms", "700"),
+        ("log.cleaner.backoff.ms", "300"),
+        ("log.cleaner.min.cleanable.ratio", "0.1"),
+        ("log.cleaner.delete.retention.ms", "3000"),
+        // Fewer keys than the table has.
+        ("log.cleaner.dedupe.buffer.size", "1000"),
+    ] {
+        options.settings = options.settings.with(name, value).unwrap();
+    }
+    options
+}
+
 fn stage(
     seed: u64,
     nodes: usize,
@@ -44,36 +62,27 @@ fn stage(
     mutation: Option<Mutation>,
 ) -> Stage {
     let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], move |node, nodes| {
-        let mut options = options(node, nodes);
-        for (name, value) in [
-            ("transaction.state.log.num.partitions", "2"),
-            ("transaction.state.log.replication.factor", coordinator_replicas),
-            ("log.roll.ms", "700"),
-            ("log.cleaner.backoff.ms", "300"),
-            ("log.cleaner.min.cleanable.ratio", "0.1"),
-            ("log.cleaner.delete.retention.ms", "3000"),
-            // Fewer keys than the table has.
-            ("log.cleaner.dedupe.buffer.size", "1000"),
-        ] {
-            options.settings = options.settings.with(name, value).unwrap();
-        }
-        options
+        busy_options(node, nodes, coordinator_replicas)
     });
     mutation.into_iter().for_each(|mutation| cluster.world.set_mutation(mutation, true));
     cluster.await_starts(1);
-    cluster.client(move |client| async move {
-        client.acquainted(nodes).await;
-        for topic in [INPUT, OUTPUTS[0], OUTPUTS[1], TABLE] {
-            assert_eq!(client.create(1, topic, 1, nodes as i16).await, 0);
-        }
-        client.set(1, TABLE, "cleanup.policy", "compact").await;
-        client.transaction_coordinator("a").await;
-    });
+    cluster.client(create_topics);
     Stage { cluster, nodes, history: History::new(0, 0) }
 }
 
+/// Those of the workers, with a replica on each node.
+pub async fn create_topics(client: ClusterClient) {
+    let nodes = client.addresses.len();
+    client.acquainted(nodes).await;
+    for topic in [INPUT, OUTPUTS[0], OUTPUTS[1], TABLE] {
+        assert_eq!(client.create(1, topic, 1, nodes as i16).await, 0);
+    }
+    client.set(1, TABLE, "cleanup.policy", "compact").await;
+    client.transaction_coordinator("a").await;
+}
+
 impl Stage {
-    fn add_workers(&self) -> SharedLedger {
+    pub fn add_workers(&self) -> SharedLedger {
         let ledger = SharedLedger::default();
         self.history.borrow_mut().clients = WORKERS.len() + 1;
         for name in WORKERS.into_iter().chain([FEEDER]) {
@@ -177,11 +186,24 @@ async fn read_all(client: &ClusterClient, node: usize, topic: &str) -> Committed
     loop {
         let leader = client.leaders(node, topic).await[0];
         let end = client.end(leader, topic, 0).await;
-        match client.read_committed(node, topic, 0).await {
+        match read_stable(client, node, topic).await {
             Some(read) if read.next == read.high_watermark && (0, read.next) == end => return read,
             _ => client.shard.sleep(Duration::from_millis(500)).await,
         }
     }
+}
+
+/// Records that are in a bucket take several requests.
+async fn read_stable(client: &ClusterClient, node: usize, topic: &str) -> Option<Committed> {
+    let mut all = client.read_committed(node, topic, 0).await?;
+    while all.next < all.last_stable_offset {
+        let more = client.read_committed(node, topic, all.next).await;
+        let more = more.filter(|more| more.next > all.next)?;
+        let (records, offsets) = (more.records, more.offsets);
+        let (records, offsets) = ([all.records, records].concat(), [all.offsets, offsets].concat());
+        all = Committed { records, offsets, ..more };
+    }
+    Some(all)
 }
 
 /// Waits until no transaction is open in any partition to which the workers have written.
@@ -206,7 +228,7 @@ async fn await_stable(client: &ClusterClient) -> Result<(), String> {
     Ok(())
 }
 
-async fn audit(client: &ClusterClient, ledger: &SharedLedger) -> Result<(), String> {
+pub async fn audit(client: &ClusterClient, ledger: &SharedLedger) -> Result<(), String> {
     await_stable(client).await?;
     let (mut offsets, mut first) = (Vec::new(), None);
     for name in WORKERS {

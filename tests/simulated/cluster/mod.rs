@@ -1,6 +1,7 @@
 //! Whole clusters in the simulator: the code of every layer, on several nodes.
 
 mod behind;
+mod bucket;
 mod client;
 mod clients;
 mod clocks;

@@ -1,5 +1,6 @@
 //! The rows: what is measured, on which brokers, and with which target.
 
+mod backup;
 mod cluster;
 mod cost;
 mod endurance;
@@ -10,6 +11,7 @@ mod latency;
 mod peak;
 mod reading;
 mod recovery;
+mod remote;
 mod secured;
 mod steady;
 
@@ -497,6 +499,61 @@ pub static ROWS: &[Row] = &[
         subjects: OURS,
         figures: exactly_once::COMPACTION_FIGURES,
         run: exactly_once::compaction,
+    },
+    Row {
+        name: "backup-age",
+        alias: None,
+        title: "age of the last consistent point",
+        how: "three nodes, 10,000 partitions at one record a second for a minute; then SIGKILL of each node",
+        target: "p99 <= 10 s, and <= 20 s across a kill; <= 10 PUT/s; transactions pause <= 10 ms",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: backup::AGE_FIGURES,
+        run: backup::age,
+    },
+    Row {
+        name: "backup-produce",
+        alias: None,
+        title: "producing with a backup",
+        how: "loadgen at 20,000 records/s and at full speed: without a bucket, with a folder, with S3, in an outage",
+        target: "throughput and p99 within 10% of those without a bucket",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: backup::PRODUCE_FIGURES,
+        run: backup::produce,
+    },
+    Row {
+        name: "backup-uploads",
+        alias: None,
+        title: "bytes uploaded for each byte produced",
+        how: "loadgen, 6 partitions at 1.2 MB/s each, and then at 0.2 MB/s",
+        target: "<= 1.25 above 1 MB/s, and about 2 below",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: backup::UPLOAD_FIGURES,
+        run: backup::uploads,
+    },
+    Row {
+        name: "restore",
+        alias: None,
+        title: "restore of a cluster",
+        how: "three empty nodes restore 1,000 partitions with 1 GB in packs, from a folder and from S3 with 50 ms",
+        target: "serves within 60 s",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: backup::RESTORE_FIGURES,
+        run: backup::restore,
+    },
+    Row {
+        name: "remote-reads",
+        alias: None,
+        title: "reads from the bucket",
+        how: "2 GB in a tiered partition, S3 with 50 ms: ten first records, one reader, 1,000 readers",
+        target: "first record <= 300 ms; >= 100 MB/s for one reader; memory within the budget",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: remote::FIGURES,
+        run: remote::read,
     },
 ];
 

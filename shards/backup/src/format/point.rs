@@ -170,6 +170,11 @@ impl PartitionState {
         }
     }
 
+    /// Only its remote segments.
+    pub fn without_packs(&self) -> PartitionState {
+        PartitionState { end: self.sealed, epoch: -1, packed_bytes: 0, ..*self }
+    }
+
     pub fn write(&self, out: &mut Vec<u8>) {
         [self.start, self.sealed, self.end].into_iter().for_each(|it| out.put_i64_le(it));
         out.put_i32_le(self.epoch);

@@ -46,6 +46,12 @@ fn checkpoint() {
         producers: Bytes::from_static(b"P"),
     };
     assert_eq!(hex(&checkpoint.encode(&golden_identity())), CHECKPOINT.concat());
+
+    // Version 6 has the remote start behind the start of the entries.
+    let tiered = LogCheckpoint { remote_start: Some(Offset(0)), ..checkpoint };
+    let (fixed, rest) = (CHECKPOINT[1..6].concat(), CHECKPOINT[6..15].concat());
+    let expected = ["434b4c4306000300", &fixed, "0000000000000000", &rest, "8ad6970a"];
+    assert_eq!(hex(&tiered.encode(&golden_identity())), expected.concat());
 }
 
 #[rustfmt::skip]

@@ -33,7 +33,7 @@ pub(crate) enum Step {
 
 pub(super) struct Cut {
     pub id: u64,
-    began: Instant,
+    pub began: Instant,
     /// The partitions of `__transaction_state` that have had no commit under way, with their epochs.
     coordinators: Vec<(i32, i32)>,
     pub notes: BTreeMap<GroupId, Note>,

@@ -39,6 +39,8 @@ pub(crate) struct Bucket {
     /// Partitions whose local retention waits for a remote segment.
     unsealed: RefCell<BTreeSet<GroupId>>,
     sweeps: RefCell<BTreeMap<GroupId, sealing::Sweep>>,
+    /// The point at which the last sweep of a partition has ended here, unless it was compacted since.
+    swept: RefCell<BTreeMap<GroupId, u64>>,
     /// The partition on which a pass of compaction runs.
     compacting: Cell<Option<GroupId>>,
     /// When the limit of the rate allows the next remote segment.
@@ -62,6 +64,7 @@ impl Bucket {
             cut: RefCell::default(),
             unsealed: RefCell::default(),
             sweeps: RefCell::default(),
+            swept: RefCell::default(),
             compacting: Cell::new(None),
             upload_at: Cell::new(shard.now()),
             progress: RefCell::default(),

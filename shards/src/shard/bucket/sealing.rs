@@ -2,7 +2,9 @@
 //!
 //! A restore must not bring deleted keys back. So a tombstone gets its delete horizon only when a remote segment has
 //! it. A *sweep* later replaces the remote segments by the compacted log, oldest first, while compaction waits: no
-//! tombstone leaves the bucket before the records that it deletes.
+//! tombstone leaves the bucket before the records that it deletes. A topic that was compacted is swept once more before
+//! its records leave the disks. Compaction does not wait for a backup that is switched off, so a partition is uploaded
+//! again after a pause in which it can have lost tombstones.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -23,8 +25,10 @@ use crate::shard::Broker;
 const SWEEP_AFTER_SEALS: u32 = 24;
 /// One step of a sweep replaces about this many remote segments.
 const SWEPT_AT_ONCE: u64 = 4;
-/// A sweep is given up after this time, and ten intervals, without progress.
+/// A sweep or a cut is given up after this time, and ten intervals, without progress.
 const SWEEP_PATIENCE: Duration = Duration::from_secs(60);
+/// Fewer intervals without a consistent point are no pause of the backup.
+const PAUSE_INTERVALS: u32 = 3;
 
 #[derive(Clone, Copy)]
 pub(super) struct Sweep {
@@ -121,6 +125,7 @@ impl Upload<'_> {
         if !manifest.segments.iter().any(is_due) {
             self.bucket.sweeps.borrow_mut().remove(&job.group);
             job.state.swept = self.born;
+            self.bucket.swept.borrow_mut().insert(job.group, self.born);
         }
         Ok(self.save(job, manifest).await?)
     }
@@ -129,8 +134,10 @@ impl Upload<'_> {
     fn keep_sweeping(&self, job: &Job) -> Option<u64> {
         let (state, mut sweeps) = (&job.state, self.bucket.sweeps.borrow_mut());
         let running = sweeps.remove(&job.group).filter(|sweep| sweep.term == job.note.term);
+        let config = job.partition.borrow().config().clone();
+        let is_awaited = config.tiering.is_enabled && !self.bucket.is_swept(job.group, state);
         let is_compacted =
-            job.partition.borrow().config().cleanup.compact && job.log.remote_start().is_none();
+            (config.cleanup.compact || is_awaited) && job.log.remote_start().is_none();
         let has_all = (state.start + 1..=state.sealed).contains(&job.log.compacted().clean.0);
         if !is_compacted || !has_all || self.bucket.compacting.get() == Some(job.group) {
             return None;
@@ -139,25 +146,45 @@ impl Upload<'_> {
             job.log.size_bytes(),
             self.age(state.swept) >= self.bucket.options.sizes.seal_after * SWEEP_AFTER_SEALS,
         );
-        let is_due = state.sealed_bytes > 2 * local
+        let is_due = is_awaited
+            || state.sealed_bytes > 2 * local
             || (is_late && state.sealed_bytes + state.packed_bytes > local);
         let began = running.map(|sweep| sweep.began).or(is_due.then_some(self.born))?;
-        let until = self.broker.shard().now() + SWEEP_PATIENCE + 10 * self.bucket.options.interval;
+        let until = self.broker.shard().now() + self.bucket.patience();
         sweeps.insert(job.group, Sweep { term: job.note.term, began, until });
         Some(began)
+    }
+
+    /// Whether compaction can have removed tombstones that no remote segment has. It is true once for each pause.
+    pub fn may_lack_tombstones(&self, job: &Job) -> bool {
+        let (shard, (point, time_ms)) = (self.broker.shard(), self.consistent);
+        let kept_ms = job.partition.borrow().config().compaction.delete_retention_ms;
+        let usual_ms = (PAUSE_INTERVALS * self.bucket.options.interval).as_millis() as i64;
+        job.log.compacted().clean.0 > job.state.sealed
+            && job.state.swept < point
+            && shard.wall_ms().saturating_sub(time_ms) > kept_ms.max(usual_ms)
+            && !shard.broken(Mutation::TombstoneBeforeBackup)
     }
 
     /// Makes the local start the end of all that the bucket has of a partition.
     pub async fn keep_below(&self, job: &mut Job, local: i64) -> Result<(), Failure> {
         let mut manifest = self.manifest(job, true).await?;
         manifest.segments.retain(|entry| entry.base < local);
+        if let Some(last) = manifest.segments.last().filter(|last| last.end < local) {
+            // While no point is consistent, the remote segments of the missing records are not collected.
+            return Err(Failure::Local(format!(
+                "this backup lacks its records from offset {} to {local}: restore them from another point with --topic \
+                 and --as, and then give up those below {local} with DeleteRecords",
+                last.end
+            )));
+        }
         manifest.segments.iter_mut().for_each(|entry| entry.end = entry.end.min(local));
         let start = if manifest.segments.is_empty() { local } else { job.state.start };
         job.state = PartitionState { start, ..PartitionState::empty(local) };
         Ok(self.save(job, manifest).await?)
     }
 
-    /// If the manifest is lost, the partition is uploaded again.
+    /// If the manifest is lost, the partition is uploaded again, unless the bucket has the only copy of some records.
     async fn manifest(&self, job: &mut Job, is_flat: bool) -> Result<Manifest, Failure> {
         let (store, state) = (self.bucket.store(), job.state);
         let load = async {
@@ -168,6 +195,12 @@ impl Upload<'_> {
             Ok::<_, Error>(manifest)
         };
         match load.await {
+            Err(error) if error.is_loss() && job.log.remote_start().is_some() => {
+                Err(Failure::Local(format!(
+                    "{error}: put that object back, or give up the records below offset {} with DeleteRecords",
+                    job.log.log_start().0
+                )))
+            }
             Err(error) if error.is_loss() => {
                 tracing::error!(
                     "{}: {error}; what the disks have of the partition is uploaded again",
@@ -283,6 +316,9 @@ impl Compaction<'_> {
             return None;
         }
         bucket.compacting.set(Some(group));
+        bucket.swept.borrow_mut().remove(&group);
+        // No upload follows a cut whose driver has gone.
+        bucket.cut.borrow_mut().take_if(|cut| cut.began + bucket.patience() < broker.shard().now());
         let noted = bucket
             .cut
             .borrow()
@@ -303,6 +339,16 @@ impl Drop for Compaction<'_> {
 }
 
 impl Bucket {
+    /// For how long compaction waits for a sweep or an upload that makes no progress.
+    fn patience(&self) -> Duration {
+        SWEEP_PATIENCE + 10 * self.options.interval
+    }
+
+    /// Whether these remote segments are known to have nothing that compaction has removed.
+    pub(super) fn is_swept(&self, group: GroupId, state: &PartitionState) -> bool {
+        self.swept.borrow().get(&group) == Some(&state.swept)
+    }
+
     /// Has the next upload write a remote segment of this partition, however short.
     pub(super) fn ask_for_seal(&self, group: GroupId) {
         self.unsealed.borrow_mut().insert(group);

@@ -37,7 +37,13 @@ pub(crate) async fn log_start(
         // The age of the remote part is unknown. But if the disk alone has too much, all of that part goes.
         return log.retention(&RetentionConfig { retention_ms: -1, ..*config }).await;
     };
-    views.extend(log.segment_views().await?);
+    let mut local = log.segment_views().await?;
+    // The first local segment may begin in the remote part, and no byte must count twice.
+    if let Some(first) = local.first_mut().filter(|it| it.base_offset < log.log_start()) {
+        let shared = views.iter().filter(|view| view.next_offset > first.base_offset);
+        first.bytes = first.bytes.saturating_sub(shared.map(|view| view.bytes).sum()).max(1);
+    }
+    views.extend(local);
     let start =
         new_log_start(config, &views, Offset(remote.offsets.start), broker.shard().wall_ms());
     Ok(start.map(|start| start.min(log.log_end())))
@@ -65,8 +71,13 @@ pub(crate) async fn local_start(
         .in_bucket()
         .filter(|it| it.start <= partition.log_start() && !partition.diverges_from(it));
     let Some(state) = state.filter(|_| bucket.stranger(broker).is_none()) else { return Ok(None) };
+    let group = partition.identity().owner.group;
     if state.sealed < wanted.0 {
-        bucket.ask_for_seal(partition.identity().owner.group);
+        bucket.ask_for_seal(group);
+    }
+    let was_compacted = log.remote_start().is_none() && log.compacted().clean > log.log_start();
+    if was_compacted && !bucket.is_swept(group, &state) {
+        return Ok(None);
     }
     let limit = if broker.shard().broken(Mutation::LocalStartAhead) {
         wanted

@@ -54,6 +54,8 @@ pub(super) struct Upload<'a> {
     pub bucket: &'a Bucket,
     /// The number of the newest point.
     pub born: u64,
+    /// The number and the time of the last consistent point.
+    pub consistent: (u64, i64),
     cut: u64,
     pub until: Cell<Instant>,
     pub segments: Semaphore,
@@ -110,13 +112,13 @@ pub(super) async fn run(
     let (until, segments) =
         (Cell::new(shard.now() + time_limit(bucket)), Semaphore::new(AT_ONCE as u64));
     let (pack, packs) = Default::default();
-    let upload =
-        Upload { broker, bucket, born: catalog.number(), cut, until, segments, pack, packs };
-    upload.each(&mut jobs, async |job| upload.copy(job).await).await?;
-    upload.until.set(shard.now() + bucket.options.interval / 4);
-    upload.each(&mut jobs, async |job| upload.tidy(job).await).await?;
-    upload.flush().await?;
-    if bucket.cut.borrow_mut().take_if(|it| it.id == cut).is_none() {
+    let (born, summary) = (catalog.number(), &catalog.summary);
+    let consistent = (summary.consistent, summary.consistent_ms);
+    let upload = Upload { broker, bucket, born, consistent, cut, until, segments, pack, packs };
+    let outcome = upload.all(&mut jobs).await;
+    let has_lasted = bucket.cut.borrow_mut().take_if(|it| it.id == cut).is_some();
+    outcome?;
+    if !has_lasted {
         // Compaction was not held back any more.
         return Err(Error::Unavailable("another cycle has begun meanwhile".to_owned()));
     }
@@ -130,6 +132,13 @@ pub(super) async fn run(
 }
 
 impl Upload<'_> {
+    async fn all(&self, jobs: &mut [Job]) -> Result<(), Error> {
+        self.each(jobs, async |job| self.copy(job).await).await?;
+        self.until.set(self.broker.shard().now() + self.bucket.options.interval / 4);
+        self.each(jobs, async |job| self.tidy(job).await).await?;
+        self.flush().await
+    }
+
     async fn each(
         &self,
         jobs: &mut [Job],
@@ -194,13 +203,14 @@ impl Upload<'_> {
                 job.name()
             );
         }
+        let is_stale = start == local && self.may_lack_tombstones(job);
         if start < local {
             if diverges || job.state.sealed < local {
                 self.keep_below(job, local).await?;
             }
         } else if !is_backed_up {
             job.state = PartitionState::empty(job.note.end);
-        } else if diverges || start < job.state.start {
+        } else if diverges || is_stale || start < job.state.start {
             job.state = PartitionState::empty(start);
         }
         let state = &mut job.state;
@@ -210,6 +220,9 @@ impl Upload<'_> {
             (state.sealed, state.manifest, state.sealed_bytes) = (start, None, 0);
         }
         state.start = state.start.max(start);
+        if is_stale {
+            state.swept = self.born;
+        }
         Ok(())
     }
 
@@ -315,11 +328,14 @@ impl Job {
     fn behind(self) -> Option<Behind> {
         let (missing, start) =
             (self.note.end - self.state.end, self.partition.borrow().log_start());
-        let reason = if missing > 0 {
+        let has_gap =
+            self.log.remote_start().is_some() && self.state.sealed < self.log.log_start().0;
+        let reason = if missing > 0 || has_gap {
             self.fault.unwrap_or_else(|| "its upload is behind".to_owned())
         } else if self.log.remote_start().is_some() && start < self.state.start {
             format!(
-                "its records below offset {} are in another bucket or prefix: set that one again, or delete them",
+                "this backup lacks its records below offset {}: set the bucket and the prefix that have them, or give \
+                 them up with DeleteRecords",
                 self.state.start
             )
         } else {

@@ -1,0 +1,283 @@
+//! Clusters with a bucket. A restore goes to a new world, which has nothing of the old one but the bucket.
+
+mod disasters;
+mod strangers;
+mod tiering;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::format::{Quality, Summary};
+use backup::replay::Depth;
+use backup::verify::{self, Damage};
+use backup::{history, Store};
+use kafka_protocol::messages::{DeleteTopicsRequest, ListOffsetsRequest};
+use rt::sim::{Bucket, BucketFaults, World, WorldOptions};
+use rt::Mutation;
+use shards::config::{BucketOptions, ObjectSizes};
+
+use crate::cluster::client::{end_request, name, ClusterClient};
+use crate::cluster::exactly_once::busy_options;
+use crate::cluster::faults::Stage;
+use crate::cluster::ground::{Cluster, LIMIT};
+use crate::cluster::history::History;
+use crate::cluster::transactional::Record;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+const LONG_HISTORY: Duration = Duration::from_secs(3600);
+const SIZES: ObjectSizes = ObjectSizes {
+    block_bytes: 1_000,
+    object_bytes: 6_000,
+    seal_bytes: 3_000,
+    seal_after: Duration::from_secs(6),
+    page_entries: 4,
+};
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// A cluster, and the client of the bucket that each of its nodes has.
+struct Site {
+    stage: Stage,
+    bucket: Bucket,
+    clients: Vec<Bucket>,
+    plan: Plan,
+}
+
+#[derive(Clone, Copy)]
+struct Plan {
+    seed: u64,
+    nodes: usize,
+    history: Duration,
+    mutation: Option<Mutation>,
+}
+
+impl Plan {
+    fn new(seed: u64, nodes: usize, mutation: Option<Mutation>) -> Plan {
+        Plan { seed, nodes, history: LONG_HISTORY, mutation }
+    }
+
+    /// Starts empty nodes, whose clocks show a time after the newest point.
+    fn start(self, bucket: &Bucket) -> Site {
+        let Plan { seed, nodes, history, mutation } = self;
+        let clients: Vec<Bucket> = (0..nodes).map(|_| bucket.client()).collect();
+        let objects = clients.clone();
+        let options = move |node: usize, nodes: usize| {
+            let defaults = BucketOptions::new(Arc::new(objects[node - 1].clone()));
+            let bucket = BucketOptions { interval: INTERVAL, history, sizes: SIZES, ..defaults };
+            let mut options = busy_options(node, nodes, "3").with_bucket(Some(bucket));
+            options.settings =
+                options.settings.with("log.retention.check.interval.ms", "300").unwrap();
+            options
+        };
+        let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], options);
+        mutation.into_iter().for_each(|mutation| cluster.world.set_mutation(mutation, true));
+        let points = points(bucket);
+        if let Some((first, last)) = points.first().zip(points.last()) {
+            let later_ms = (last.time_ms - first.time_ms).abs() + 60_000;
+            (1..=nodes).for_each(|node| cluster.world.set_wall_clock(cluster.node(node), later_ms));
+        }
+        cluster.await_starts(1);
+        let stage = Stage { cluster, nodes, history: History::new(0, 0) };
+        Site { stage, bucket: bucket.clone(), clients, plan: self }
+    }
+
+    /// Returns when the nodes serve clients, and have the format level for a bucket.
+    fn found(self) -> Site {
+        let site = self.start(&Bucket::default());
+        site.ask(move |client| async move { client.acquainted(self.nodes).await });
+        site.wait(3);
+        site
+    }
+}
+
+impl Site {
+    /// Runs a client to its end, and gives its result.
+    #[track_caller]
+    fn ask<T: 'static, F>(&self, body: impl Fn(ClusterClient) -> F + 'static) -> T
+    where
+        F: std::future::Future<Output = T> + 'static,
+    {
+        let found = Rc::new(RefCell::new(None));
+        let told = found.clone();
+        self.stage.cluster.begin_client(move |client| {
+            let (told, asking) = (told.clone(), body(client));
+            async move { drop(told.replace(Some(asking.await))) }
+        });
+        self.stage.cluster.world.run_until(|_| found.borrow().is_some(), 2 * LIMIT);
+        found.take().expect("STUCK: a client waits for ever")
+    }
+
+    fn wait(&self, seconds: u64) {
+        self.stage.cluster.world.run_for(Duration::from_secs(seconds));
+    }
+
+    fn cut_off(&self, is_cut_off: bool) {
+        self.clients.iter().for_each(|client| client.cut_off(is_cut_off));
+    }
+
+    /// One of the troubles that a store has, or none.
+    fn trouble_bucket(&self) {
+        let (stage, mut faults) = (&self.stage, BucketFaults::default());
+        self.heal_bucket();
+        match stage.below(0, 6) {
+            0 => self.cut_off(true),
+            1 => self.clients[stage.any_node() - 1].cut_off(true),
+            2 => faults.has_expired_credentials = true,
+            3 => faults.latency = Duration::from_millis(stage.below(20, 400)),
+            4..=5 => {
+                let chance = || stage.below(0, 150);
+                (faults.refusals, faults.lost_answers) = (chance(), chance());
+                (faults.late_writes, faults.bad_reads) = (chance(), chance());
+            }
+            _ => {}
+        }
+        self.bucket.set_faults(faults);
+    }
+
+    fn heal_bucket(&self) {
+        self.cut_off(false);
+        self.bucket.set_faults(BucketFaults::default());
+    }
+
+    /// Waits for a consistent point that has all which was acknowledged so far.
+    fn await_backup(&self) -> Result<(), String> {
+        let first = newest(&self.bucket) + 2;
+        for _ in 0..240 {
+            self.stage.cluster.world.run_for(INTERVAL);
+            if points(&self.bucket).last().is_some_and(|it| it.consistent >= first) {
+                return Ok(());
+            }
+        }
+        Err(format!("STUCK: the backup ends with {:?}", points(&self.bucket).last()))
+    }
+
+    /// Empty nodes with a copy of the bucket.
+    fn successor(&self) -> Site {
+        let copy = Bucket::default();
+        self.bucket.objects().into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
+        Plan { seed: self.stage.cluster.world.random(), ..self.plan }.start(&copy)
+    }
+
+    /// Orders a restore through node 1. The error is the whole answer.
+    fn order(&self, parameters: &str) -> Result<(), String> {
+        let path = format!("/backup/restore?{parameters}");
+        self.ask(move |client| {
+            let path = path.clone();
+            async move {
+                loop {
+                    match client.post(1, &path).await {
+                        answer if answer.starts_with("HTTP/1.1 200") => return Ok(()),
+                        answer if answer.starts_with("HTTP/1.1 503") => {}
+                        answer => return Err(answer),
+                    }
+                    client.shard.sleep(PAUSE).await;
+                }
+            }
+        })
+    }
+
+    fn await_restore(&self) {
+        self.ask(|client| async move {
+            for node in 1..=client.addresses.len() {
+                client.shows(node, "/backup/status", r#""serves_clients":true"#).await;
+                client.shows(node, "/backup/status", r#""restore":null"#).await;
+            }
+        });
+    }
+
+    /// The cluster on other machines, as of a point.
+    fn restored(&self, point: u64) -> Result<Site, String> {
+        let site = self.successor();
+        site.order(&format!("point={point}&take_over=true"))?;
+        site.await_restore();
+        Ok(site)
+    }
+
+    /// The same as of now.
+    fn restored_whole(&self) -> Result<Site, String> {
+        self.await_backup()?;
+        self.restored(points(&self.bucket).last().expect("there are points").consistent)
+    }
+}
+
+/// All points that the bucket has, oldest first.
+fn points(bucket: &Bucket) -> Vec<Summary> {
+    let objects = bucket.objects().into_iter().filter(|(key, _)| key.starts_with("points/"));
+    objects.map(|(_, bytes)| Summary::decode(&bytes).expect("a point").0).collect()
+}
+
+fn newest(bucket: &Bucket) -> u64 {
+    points(bucket).last().map_or(0, |point| point.number)
+}
+
+/// The points that can be restored.
+fn consistent_points(bucket: &Bucket) -> Vec<u64> {
+    let points = points(bucket);
+    let oldest = points.last().map_or(0, |point| point.oldest);
+    let usable =
+        points.iter().filter(|it| it.quality == Quality::Consistent && it.number >= oldest);
+    usable.map(|point| point.number).collect()
+}
+
+/// What `backup verify` finds in the history, and in its oldest and its newest point.
+fn damage(bucket: &Bucket) -> Vec<Damage> {
+    let (world, found) = (World::new(0, WorldOptions::default()), Rc::new(RefCell::new(None)));
+    let (told, bucket) = (found.clone(), bucket.client());
+    world.add_node("operator", 1, move |shard| {
+        let (told, store) = (told.clone(), Store::new(&shard, Arc::new(bucket.clone())));
+        async move {
+            let newest = history::newest(&store, None).await.unwrap();
+            let oldest = history::load(&store, newest.summary.oldest.max(1)).await.unwrap();
+            let mut damage = verify::chain(&store, &newest.summary).await.unwrap();
+            for catalog in [&oldest, &*newest] {
+                damage
+                    .extend(verify::contents(&store, catalog, Depth::Batches, drop).await.unwrap());
+            }
+            told.replace(Some(damage));
+        }
+    });
+    world.run_until(|_| found.borrow().is_some(), LIMIT);
+    found.take().expect("the check ends")
+}
+
+fn require_whole(bucket: &Bucket) -> Result<(), String> {
+    damage(bucket).first().map_or(Ok(()), |damage| Err(format!("DAMAGED: {damage:?}")))
+}
+
+impl ClusterClient {
+    /// The committed records of partition 0 with their offsets, as one replica serves them.
+    async fn whole_topic(&self, node: usize, topic: &str) -> Vec<(i64, Record)> {
+        let (mut next, mut all) = (self.listed_offset(topic, -2).await, Vec::new());
+        while next < self.listed_offset(topic, -1).await {
+            match self.read_committed(node, topic, next).await.filter(|read| read.next > next) {
+                Some(read) => {
+                    next = read.next;
+                    all.extend(read.offsets.into_iter().zip(read.records));
+                }
+                None => self.shard.sleep(PAUSE).await,
+            }
+        }
+        all
+    }
+
+    /// ListOffsets for partition 0: -1 is the end, -2 the start, and -4 the start of the local part.
+    async fn listed_offset(&self, topic: &str, timestamp: i64) -> i64 {
+        let mut request: ListOffsetsRequest = end_request(topic, 0);
+        request.topics[0].partitions[0].timestamp = timestamp;
+        loop {
+            let leader = self.leaders(1, topic).await[0];
+            let found = self.call(leader, &request, 8).await.topics.remove(0).partitions.remove(0);
+            if found.error_code == 0 {
+                return found.offset;
+            }
+            self.shard.sleep(PAUSE).await;
+        }
+    }
+
+    async fn delete_topic(&self, topic: &str) {
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]);
+        let answer = self.call(1, &request.with_timeout_ms(10_000), 4).await;
+        assert_eq!(answer.responses[0].error_code, 0);
+    }
+}

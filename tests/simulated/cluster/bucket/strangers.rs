@@ -1,0 +1,79 @@
+//! Two clusters on one prefix, and stores that cannot be trusted: nothing is overwritten.
+
+use std::time::Duration;
+
+use rt::sim::{Bucket, BucketFaults};
+
+use super::{newest, points, require_whole, Plan, Site};
+
+impl Site {
+    fn write_one(&self) -> i64 {
+        self.ask(|client| async move {
+            client.create(1, "spread", 1, 1).await;
+            client.leaders(1, "spread").await;
+            let (code, offset) = client.produce(1, "spread", 0, "record").await;
+            assert_eq!(code, 0);
+            offset
+        })
+    }
+
+    #[track_caller]
+    pub(super) fn await_status(&self, text: &'static str) {
+        self.ask(move |client| async move { client.shows(1, "/backup/status", text).await });
+    }
+}
+
+#[test]
+fn an_old_cluster_that_goes_on_changes_nothing_after_a_take_over() {
+    let plan = Plan { history: Duration::from_secs(6), ..Plan::new(1, 1, None) };
+    let old = plan.found();
+    old.write_one();
+    old.await_backup().unwrap();
+    let before = old.bucket.objects();
+    let new = Plan { seed: 2, ..plan }.start(&old.bucket);
+    new.await_status("has the backup of cluster");
+    new.wait(30);
+    assert_eq!(old.bucket.objects(), before, "the second cluster writes");
+    old.wait(2);
+    new.wait(2);
+    assert!(new.order("").unwrap_err().contains("--take-over"));
+    new.order("take_over=true").unwrap();
+    new.await_restore();
+    assert_eq!(new.write_one(), 1);
+    new.wait(200);
+    // For the old one, no time has passed, and the point that it would write next is collected by now.
+    let before = new.bucket.objects();
+    assert!(points(&new.bucket)[0].number > 30);
+    old.write_one();
+    old.await_status("belongs to cluster");
+    old.wait(200);
+    let after = new.bucket.objects();
+    assert!(before.iter().all(|(key, bytes)| after.get(key) == Some(bytes)));
+    new.await_backup().unwrap();
+    require_whole(&new.bucket).unwrap();
+    assert_eq!(new.restored_whole().unwrap().write_one(), 2);
+}
+
+#[test]
+fn a_store_that_ignores_conditions_gets_no_point() {
+    let bucket = Bucket::default();
+    bucket.set_faults(BucketFaults { ignores_conditions: true, ..BucketFaults::default() });
+    let site = Plan::new(1, 1, None).start(&bucket);
+    site.await_status("condition");
+    site.write_one();
+    site.wait(10);
+    assert_eq!(newest(&bucket), 0);
+    site.heal_bucket();
+    assert_eq!(site.restored_whole().unwrap().write_one(), 1);
+}
+
+#[test]
+fn the_backup_goes_on_when_the_credentials_are_renewed() {
+    let site = Plan::new(1, 1, None).found();
+    site.bucket.set_faults(BucketFaults { has_expired_credentials: true, ..Default::default() });
+    site.await_status("ExpiredToken");
+    site.write_one();
+    site.heal_bucket();
+    site.await_status(r#""problem":null"#);
+    assert_eq!(site.restored_whole().unwrap().write_one(), 1);
+}
