@@ -107,15 +107,12 @@ async fn find(
     let places = places(&own, cluster, finder.as_ref());
     let wish = wish(options, known.is_none() && aside::rejoins(data).await?);
     let founders = founders_of(cluster, finder.as_ref());
+    let stands_by = wish.stands_by && founders != Founders::Listed;
     let config = founding::Config {
         cluster_name: cluster.name.clone(),
         node,
         uuid: identity.node_uuid,
-        founders: if wish.stands_by && founders != Founders::Listed {
-            Founders::Others
-        } else {
-            founders
-        },
+        founders: if stands_by { Founders::Others } else { founders },
         manual: cluster.bootstrap == Bootstrap::Manual,
         peers: cluster.peers.iter().map(listed).collect(),
         gaps: places.gaps(shard.now()),

@@ -44,8 +44,6 @@ pub enum Mutation {
     SwapBeforeSync,
     /// Transactions commit while the ends of partitions are noted for a point.
     CommitDuringCut,
-    /// The ends of clients' partitions are noted before those of `__consumer_offsets`.
-    RecordsBeforeOffsets,
     /// A tombstone gets its delete horizon before a remote segment has it.
     TombstoneBeforeBackup,
     /// Local retention deletes records that no remote segment has.
@@ -58,7 +56,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 24] = [
+    pub const ALL: [Mutation; 23] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::EmptyReadyReportedEarly,
         Mutation::SkipVoteSync,
@@ -78,7 +76,6 @@ impl Mutation {
         Mutation::StableOffsetAhead,
         Mutation::SwapBeforeSync,
         Mutation::CommitDuringCut,
-        Mutation::RecordsBeforeOffsets,
         Mutation::TombstoneBeforeBackup,
         Mutation::LocalStartAhead,
         Mutation::CollectAdopted,

@@ -181,7 +181,8 @@ mod tests {
                 Kind::Minutes { .. } => Some("_minutes"),
                 _ => None,
             };
-            let has = ["_bytes", "_ms", "_minutes"].into_iter().find(|u| key.name.ends_with(u));
+            let name = key.name.strip_suffix("_per_s").unwrap_or(key.name);
+            let has = ["_bytes", "_ms", "_minutes"].into_iter().find(|u| name.ends_with(u));
             assert_eq!(has, expected, "{}", key.name);
         }
     }

@@ -13,10 +13,10 @@ impl PartitionLog {
         let moved = {
             let mut state = self.inner.state.borrow_mut();
             let moved = state.drop_below(offset);
-            let local = state.log_start;
+            let (local, before) = (state.log_start, state.remote_start);
             state.remote_start =
                 state.remote_start.map(|it| it.max(offset)).filter(|it| *it < local);
-            moved
+            moved || state.remote_start != before
         };
         if moved {
             self.inner.note_dirty();

@@ -10,7 +10,6 @@ use backup::format::{Changes, Deleted, PartitionState, TopicChanges};
 use backup::Catalog;
 use coordinators::transactions::TRANSACTIONS_TOPIC;
 use metadata::{Image, NodeId, Partition, State, Topic};
-use rt::Mutation;
 use wal::GroupId;
 
 use crate::shard::bucket::calls::{self, NoUpload, Standings};
@@ -85,10 +84,7 @@ async fn cut(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
         nodes.retain(|_| taken.next() == Some(true));
     };
     take(Step::Pause).await;
-    let mut notes = [Step::NoteOffsets, Step::NoteRecords];
-    if broker.shard().broken(Mutation::RecordsBeforeOffsets) {
-        notes.reverse();
-    }
+    let notes = [Step::NoteOffsets, Step::NoteRecords];
     // Every topic of a committed transaction is in these metadata.
     let state = decided(broker).await;
     for step in notes.into_iter().filter(|_| state.is_some()) {

@@ -49,6 +49,8 @@ pub(crate) struct Plan {
     pub acls: usize,
     /// It was under way before this wish.
     pub was_running: bool,
+    /// The last point of a deleted topic that has had the name of the restored one before it.
+    pub earlier_point: Option<u64>,
 }
 
 pub(crate) struct PlannedTopic {
@@ -184,7 +186,15 @@ async fn steer(
         // A cancellation needs no bucket.
         Err(_) if wish.cancels => {
             let (restore, point) = (Restore::clone(running), Summary::default());
-            Ok(Plan { restore, point, topics: Vec::new(), users: 0, acls: 0, was_running: true })
+            Ok(Plan {
+                restore,
+                point,
+                topics: Vec::new(),
+                users: 0,
+                acls: 0,
+                was_running: true,
+                earlier_point: None,
+            })
         }
         Err(error) => Err(error.into()),
     }
@@ -348,5 +358,9 @@ fn plan(broker: &Broker, source: &Source, restore: Restore, was_running: bool) -
     let access = source.image.access();
     let (users, acls) =
         if one.is_none() { (access.users.len(), access.acls.iter().count()) } else { (0, 0) };
-    Plan { point: source.catalog.summary.clone(), topics, users, acls, was_running, restore }
+    let (catalog, name) = (&source.catalog, one.and_then(|it| source.image.topic_by_id(it.source)));
+    let earlier =
+        catalog.deleted.iter().rfind(|it| name.is_some_and(|topic| *topic.name == *it.name));
+    let (point, earlier_point) = (catalog.summary.clone(), earlier.map(|it| it.point));
+    Plan { point, topics, users, acls, was_running, earlier_point, restore }
 }

@@ -174,15 +174,12 @@ async fn read_partition(
         max_bytes: max_bytes as u64,
         at_least_one,
     };
-    match read_records(&log, request).await {
-        // Only the bucket has the records, or retention has removed them meanwhile.
-        Err(_) if request.from < log.log_start() => {
-            return remote::read(&partition.borrow(), item, request, found)
-        }
-        // The list of the aborted ones has gone with them.
-        Ok(_) if item.read_committed && request.from < log.log_start() => {
-            return remote::read(&partition.borrow(), item, request, found)
-        }
+    let read = read_records(&log, request).await;
+    // Only the bucket has the records, or retention has removed them meanwhile, and the list of the aborted ones too.
+    if request.from < log.log_start() && (read.is_err() || item.read_committed) {
+        return remote::read(&partition.borrow(), item, request, found);
+    }
+    match read {
         Ok(answer) => {
             found.records = answer.batches;
             if answer.from_disk {

@@ -49,6 +49,18 @@ pub async fn handle(broker: &Broker, request: HttpRequest) -> HttpAnswer {
     }
 }
 
+/// What `/health` says of the bucket.
+pub(super) async fn problem(broker: &Broker) -> Option<String> {
+    if let Some(bucket) = broker.bucket() {
+        return bucket.problem(broker);
+    }
+    let has_remote = |broker: Broker| async move {
+        broker.partition_table().partitions().iter().any(|it| it.borrow().remote().is_some())
+    };
+    let text = "partitions have records that only a bucket has, but this node has no object store: set it again";
+    broker.call_all(has_remote).await.contains(&true).then(|| text.to_owned())
+}
+
 fn status(broker: &Broker, bucket: &Bucket) -> Value {
     let (catalog, image) = (bucket.view().catalog.unwrap_or_default(), broker.image());
     let (summary, has_points) = (&catalog.summary, catalog.number() > 0);
@@ -132,7 +144,7 @@ async fn begin(
                 Refusal::Never(text) => (409, text),
             },
         )?;
-    let Plan { restore, point: chosen, topics, users, acls, was_running } = plan;
+    let Plan { restore, point: chosen, topics, users, acls, was_running, earlier_point } = plan;
     let topic =
         |PlannedTopic { name, partitions, replicas, offsets, local_bytes, remote_bytes }| {
             json!({
@@ -149,6 +161,7 @@ async fn begin(
         "acls": acls,
         "with_offsets": restore.with_offsets,
         "was_running": was_running,
+        "earlier_point": earlier_point,
     }))
 }
 
@@ -178,6 +191,9 @@ fn wish(parameters: Vec<(String, String)>) -> Result<Wish, Mistake> {
             Err((400, "name either `at_ms` or `point`".to_owned()))
         }
         Wish { topic: None, new_name: Some(_), .. } => Err((400, "`as` needs `topic`".to_owned())),
+        Wish { topic: Some(_), takes_over: true, .. } => {
+            Err((400, "only the restore of a whole cluster can take a backup over".to_owned()))
+        }
         wish => Ok(wish),
     }
 }

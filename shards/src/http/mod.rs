@@ -309,7 +309,7 @@ impl Health {
             is_stopping: broker.is_stopping(),
             is_disk_full,
             awaits_restore: broker.bucket().is_some_and(|bucket| bucket.keeps_clients_out(broker)),
-            backup: broker.bucket().and_then(|bucket| bucket.problem(broker)),
+            backup: backup::problem(broker).await,
             lacks_keys: broker.options().security.issuer_keys() == Some(0),
             unreachable,
             has_learners,

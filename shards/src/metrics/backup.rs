@@ -52,9 +52,13 @@ pub(super) fn add(broker: &Broker, samples: &mut Samples) {
         labels,
         paused,
     );
-    if broker.shard().id() != META_SHARD {
-        return;
+    if broker.shard().id() == META_SHARD {
+        add_points(broker, samples);
     }
+}
+
+fn add_points(broker: &Broker, samples: &mut Samples) {
+    let bucket = broker.bucket();
     let summary =
         bucket.and_then(|it| it.reader.catalog()).map(|it| it.summary.clone()).unwrap_or_default();
     let mut gauge = |name, help, value: f64| samples.gauge(name, help, &Labels::none(), value);

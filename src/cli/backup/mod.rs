@@ -16,6 +16,9 @@ use super::output::{plain, print, Table};
 use crate::config::Kind;
 use crate::failure::{Exit, Failure};
 
+/// By how much this machine's clock may be behind the cluster's.
+const CLOCK_ERROR_MS: i64 = 600_000;
+
 pub fn command() -> Command {
     let status = Command::new("status")
         .about("Show who owns the backup, how old it is, and the deleted topics that can be restored")
@@ -65,7 +68,7 @@ fn point_flag(help: &'static str) -> Arg {
         .help(help)
 }
 
-fn parse_time(text: &str) -> Result<i64, Failure> {
+fn parse_time(text: &str) -> Result<i64, &'static str> {
     let text = text.trim();
     let span = text.strip_suffix("ago").unwrap_or(text).trim();
     // A number alone could be either.
@@ -73,10 +76,16 @@ fn parse_time(text: &str) -> Result<i64, Failure> {
     let ago = Kind::Millis { min: 0, max: i64::MAX }.parse(span).ok().filter(|_| has_unit);
     let ago_ms = ago.and_then(|it| it.to_string().parse::<i64>().ok());
     let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as i64);
-    time::parse(text).or(ago_ms.map(|ago_ms| now_ms - ago_ms)).ok_or_else(|| {
-        let forms = "write 2026-03-01T14:30:00Z or 2026-03-01T15:30:00+01:00, or how long ago it was: 90s, 15m, 2h";
-        Failure::new(Exit::Usage, forms)
-    })
+    match time::parse(text).or(ago_ms.map(|ago_ms| now_ms - ago_ms)) {
+        Some(at_ms) if at_ms > now_ms + CLOCK_ERROR_MS => Err("that is in the future: check the date and the time zone"),
+        Some(at_ms) => Ok(at_ms),
+        None => Err("write 2026-03-01T14:30:00Z or 2026-03-01T15:30:00+01:00, or how long ago it was: 90s, 15m, 2h"),
+    }
+}
+
+/// A number with its noun.
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn get(matches: &ArgMatches, path: String) -> Result<Value, Failure> {
@@ -116,7 +125,14 @@ fn status(matches: &ArgMatches) -> Result<(), Failure> {
             "another cluster"
         };
         line("owner", format!("{whose}, {}", plain(&status["owner"])));
-        line("contents", format!("{} topics, about {}", status["topics"], size(&status["bytes"])));
+        line(
+            "contents",
+            format!(
+                "{}, about {}",
+                counted(status["topics"].as_u64().unwrap_or(0), "topic"),
+                size(&status["bytes"])
+            ),
+        );
         line("history", format!("points {} to {}", status["oldest"], newest["number"]));
     }
     let age_ms =

@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use rt::Shard;
 use serde_json::Value;
 
-use super::{at_flag, json, point_flag, size, time_of};
+use super::{at_flag, counted, json, point_flag, size, time_of};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
 use crate::cli::cluster::progress::Bar;
@@ -51,15 +51,11 @@ pub fn command() -> Command {
 }
 
 /// Nothing in a legal name must be escaped in a URL.
-fn topic_name(text: &str) -> Result<String, Failure> {
-    match !text.is_empty()
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&it))
-    {
+fn topic_name(text: &str) -> Result<String, &'static str> {
+    let is_legal = |it: char| it.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&it);
+    match !text.is_empty() && text.chars().all(is_legal) {
         true => Ok(text.to_owned()),
-        false => Err(Failure::new(
-            Exit::Usage,
-            "the name of a topic has only ASCII letters, digits, '.', '_' and '-'",
-        )),
+        false => Err("the name of a topic has only ASCII letters, digits, '.', '_' and '-'"),
     }
 }
 
@@ -135,6 +131,9 @@ fn show(plan: &Value) {
             plain(&point["reason"])
         );
     }
+    if let Some(earlier) = plan["earlier_point"].as_u64() {
+        eprintln!("warning: an earlier topic of this name was deleted: to restore that one, add --point {earlier}");
+    }
     let mut table =
         Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "TO-DISK", "STAYS-IN-BUCKET"]);
     for topic in topics.iter().take(TOPICS_SHOWN_MAX) {
@@ -155,8 +154,9 @@ fn show(plan: &Value) {
     }
     match (plan["topic"].is_null(), plan["with_offsets"] == true) {
         (true, _) => print(&format!(
-            "\nwith settings, committed offsets, {} users and {} ACLs\n",
-            plan["users"], plan["acls"]
+            "\nwith settings, committed offsets, {} and {}\n",
+            counted(plan["users"].as_u64().unwrap_or(0), "user"),
+            counted(plan["acls"].as_u64().unwrap_or(0), "ACL")
         )),
         (false, true) => print("\nwith its settings and committed offsets\n"),
         (false, false) => print("\nwith its settings, and without committed offsets\n"),

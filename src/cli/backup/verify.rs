@@ -7,7 +7,7 @@ use backup::verify::{self, Damage};
 use backup::{history, time, Catalog, Error, Store};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::{at_flag, point_flag};
+use super::{at_flag, counted, point_flag};
 use crate::cli::client::connect::on_shard;
 use crate::cli::cluster::progress::{bytes, Bar};
 use crate::cli::options;
@@ -47,8 +47,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     })?;
     match checked {
         Ok(0) => Ok(()),
-        Ok(count) => Err(Failure::new(Exit::Failed, format!("{url} is damaged in {count} places"))
-            .hint("a running cluster uploads its topics again to another prefix; a restore can take another point, or --accept-loss")),
+        Ok(count) => Err(Failure::new(Exit::Failed, format!("{url} is damaged in {}", counted(count as u64, "place")))
+            .hint("with another prefix, a running cluster uploads again what its disks have, but not what only this one has; a restore can take another point, or --accept-loss")),
         Err(error) => Err(Failure::new(Exit::Failed, format!("{url}: {error}"))),
     }
 }
@@ -63,7 +63,9 @@ async fn check(
     let newest = history::newest(store, None).await?;
     let (oldest, last) = (newest.summary.oldest.max(1), newest.number());
     if last == 0 {
-        return Err(Error::Refused("there is no backup: check object_store.prefix".to_owned()));
+        return Err(Error::Refused(
+            "there is no backup: check the bucket or the path, and object_store.prefix".to_owned(),
+        ));
     }
     let mut damage = verify::chain(store, &newest.summary).await?;
     print(&format!(
@@ -80,9 +82,14 @@ async fn check(
         _ => newest.summary.consistent,
     };
     if !(oldest..=last).contains(&number) {
-        return Err(Error::Refused(
-            "the history has no such point, or no consistent one".to_owned(),
-        ));
+        return Err(Error::Refused(match point {
+            Some(_) => {
+                format!("there is no point {number}: the history has points {oldest} to {last}")
+            }
+            None => {
+                "there is no consistent point up to that time: name one with --point".to_owned()
+            }
+        }));
     }
     let catalog = history::load(store, number).await?;
     let (all, began) =

@@ -412,8 +412,8 @@ ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | Erro
              --key-separator"
         }
         ErrorCode::KafkaStorageError => {
-            "the broker cannot read this from its disk, and its log says why; `chronik-server \
-             repair` on the stopped broker brings damaged partitions back"
+            "the broker cannot read this from its disk or its bucket, and its log says why; if the disk is \
+             damaged, `chronik-server repair` on the stopped broker brings partitions back"
         }
         code if code.is_retriable() => {
             "try again in a moment; if this lasts, the broker's log says why"
@@ -446,7 +446,7 @@ pub fn broken(address: &str, error: &ClientError) -> Failure {
     let failure = Failure::new(Exit::Failed, format!("broker {address}: {error}"));
     match error {
         ClientError::Closed => failure.disconnect().hint(
-            "the broker may still wait for its cluster: see `cluster status` and its log. This \
+            "the broker may still wait for its cluster, or for a restore: see `cluster status` and its log. This \
              command needs Kafka 3.0 or newer, and --command-config for TLS or SASL",
         ),
         ClientError::Io(_) => failure.disconnect(),

@@ -73,8 +73,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         tracing::warn!("the limit of open files cannot be raised: {error}");
         OPEN_FILES_USUAL
     });
-    let (mut security, reloader) = secrets::load(&mut config)?;
-    let bucket = config.open_bucket()?;
+    let ((mut security, reloader), bucket) = (secrets::load(&mut config)?, config.open_bucket()?);
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
     for warning in crate::further_folders::check(&config)? {

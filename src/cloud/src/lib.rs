@@ -66,6 +66,8 @@ pub struct Client {
     store: Arc<dyn ObjectStore>,
     prefix: Path,
     url: String,
+    /// Of the prefix, with the backend `local`.
+    folder: Option<PathBuf>,
     threads: Threads,
 }
 
@@ -80,7 +82,8 @@ impl Client {
         let threads = Threads::start(threads).map_err(|error| {
             SettingsError(format!("the threads for the object store cannot be started: {error}"))
         })?;
-        Ok(Client { store, prefix, url, threads })
+        let folder = (location.backend == Backend::Local).then(|| url.clone().into());
+        Ok(Client { store, prefix, url, folder, threads })
     }
 
     fn path(&self, key: &str) -> Path {
@@ -101,8 +104,10 @@ impl Objects for Client {
     }
 
     fn create(&self, _: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()> {
-        let (store, path) = (self.store.clone(), self.path(key));
+        let (store, path, folder) = (self.store.clone(), self.path(key), self.folder.clone());
         self.threads.run(async move {
+            // The store meets the same error, and explains it.
+            let _ = folder.as_deref().map(providers::make_private);
             let payload = pieces.into_iter().collect();
             match store.put_opts(&path, payload, PutMode::Create.into()).await {
                 Ok(_) => Ok(()),

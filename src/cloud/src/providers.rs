@@ -34,12 +34,29 @@ pub fn open(location: &Location, environment: &Environment) -> Result<Opened, Se
     Ok((store, prefix, url))
 }
 
+/// Creates the folder of a prefix so that only its owner can enter it. One that exists stays as it is.
+pub fn make_private(folder: &std::path::Path) -> std::io::Result<()> {
+    use std::os::unix::fs::DirBuilderExt;
+    if folder.is_dir() {
+        return Ok(());
+    }
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    // The store syncs only the folders that it creates itself. Those further up may be closed to this user.
+    for parent in folder.ancestors().skip(1) {
+        let _ = std::fs::File::open(parent).and_then(|it| it.sync_all());
+    }
+    Ok(())
+}
+
 fn folder(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
     let unset = || SettingsError("object_store.path is not set: name a folder".to_owned());
     let path = location.path.as_ref().ok_or_else(unset)?;
     let unusable = |error: &dyn std::fmt::Display| {
         SettingsError(format!("object_store.path {} cannot be used: {error}", path.display()))
     };
+    if path.to_string_lossy().contains("://") {
+        return Err(unusable(&"it is a folder of this machine; for a bucket, set object_store.backend and object_store.bucket"));
+    }
     // The folder need not exist yet, and paths of the store have no `..`.
     let absolute = std::path::absolute(path).map_err(|error| unusable(&error))?;
     let real = absolute.ancestors().find_map(|existing| {

@@ -70,7 +70,7 @@ pub(crate) async fn local_start(
     let state = partition
         .in_bucket()
         .filter(|it| it.start <= partition.log_start() && !partition.diverges_from(it));
-    let Some(state) = state.filter(|_| bucket.stranger(broker).is_none()) else { return Ok(None) };
+    let Some(state) = state.filter(|_| bucket.is_sound(broker)) else { return Ok(None) };
     let group = partition.identity().owner.group;
     if state.sealed < wanted.0 {
         bucket.ask_for_seal(group);

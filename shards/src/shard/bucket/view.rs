@@ -56,6 +56,11 @@ impl Bucket {
         (!is_own(broker, &catalog)).then(|| catalog.summary.cluster.clone())
     }
 
+    /// Whether the points were there when the node last looked, and are its own.
+    pub fn is_sound(&self, broker: &Broker) -> bool {
+        self.view.borrow().unreadable.is_none() && self.stranger(broker).is_none()
+    }
+
     /// Whether the node serves no Kafka clients. An empty cluster may be about to be restored, and records that clients
     /// wrote now would stand in the way.
     pub fn keeps_clients_out(&self, broker: &Broker) -> bool {
@@ -128,7 +133,19 @@ pub(crate) async fn refresh(
 ) -> Result<Arc<Catalog>, Error> {
     let _turn = bucket.following.acquire(1).await;
     let known = bucket.view().catalog.filter(|_| !anew);
-    let newest = history::newest(bucket.store(), known.as_ref()).await;
+    let newest = match history::newest(bucket.store(), known.as_ref()).await {
+        // A folder may be unmounted for a while. What was tiered into its place would be hidden afterwards.
+        Ok(newest)
+            if newest.number() == 0
+                && bucket.reader.catalog().is_some_and(|it| it.number() > 0) =>
+        {
+            Err(Error::Refused(
+                "all points have gone: put them back, or restart all nodes to begin a new backup"
+                    .to_owned(),
+            ))
+        }
+        newest => newest,
+    };
     show(broker, bucket, newest.clone()).await;
     newest
 }

@@ -77,3 +77,18 @@ fn the_backup_goes_on_when_the_credentials_are_renewed() {
     site.await_status(r#""problem":null"#);
     assert_eq!(site.restored_whole().unwrap().write_one(), 1);
 }
+
+#[test]
+fn no_backup_begins_in_the_place_of_one_that_has_gone() {
+    let site = Plan::new(1, 1, None).found();
+    site.write_one();
+    site.await_backup().unwrap();
+    let objects = site.bucket.objects();
+    objects.keys().for_each(|key| site.bucket.tamper(key, None));
+    site.wait(20);
+    assert_eq!(newest(&site.bucket), 0);
+    site.await_status("all points have gone");
+    objects.into_iter().for_each(|(key, bytes)| site.bucket.tamper(&key, Some(bytes)));
+    site.write_one();
+    assert_eq!(site.restored_whole().unwrap().write_one(), 2);
+}
