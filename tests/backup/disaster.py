@@ -195,7 +195,7 @@ def disaster(world):
         node.await_problem(f"has the backup of cluster {last['cluster_id']}", "backup restore")
         require(not clients.is_served(node), f"{node.name} serves clients before the restore")
     before = store.objects()
-    contains(new.first.command("backup restore --dry-run"), *TOPICS, "1 users and 1 ACLs", "nothing has been changed")
+    contains(new.first.command("backup restore --dry-run"), *TOPICS, "1 user and 1 ACL", "nothing has been changed")
     equal(store.objects(), before, "the bucket after a dry run")
     ok("three empty nodes keep clients out, and say what to do")
 

@@ -201,13 +201,17 @@ impl Store {
         self.retry(attempt).await
     }
 
+    /// Only the last attempt has the whole `patience`, so that a lost request does not cost that long.
     pub(crate) async fn list(
         &self,
         folder: &str,
         after: &str,
         patience: Duration,
     ) -> Result<Vec<String>, Error> {
+        let left = Cell::new(ATTEMPTS);
         let attempt = async || {
+            left.set(left.get().saturating_sub(1));
+            let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
             let names = self.request(Operation::List, patience, || {
                 self.0.objects.list(self.shard(), folder, after)
             });

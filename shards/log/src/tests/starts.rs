@@ -67,8 +67,8 @@ fn both_starts_survive_a_restart_and_the_files_below_the_local_one_go() {
         let partition = again.open(0, small_segments()).await;
         assert_eq!(starts(&partition), (Some(4), 80));
         partition.check_from(Offset(80), 50_000).await.expect("readable");
-        // A move is an entry, and reaches the checkpoint with it.
-        partition.election();
+        // A move reaches the checkpoint of the next round that writes something.
+        partition.batch(2, 3_000, 50);
         partition.log.set_log_start(Offset(90));
         again.flusher.round().await.expect("a round");
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{Bucket, BucketFaults};
+use rt::sim::{Bucket, BucketFaults, CrashKind};
 
 use super::{newest, points, require_whole, Plan, Site};
 
@@ -91,4 +91,18 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
     objects.into_iter().for_each(|(key, bytes)| site.bucket.tamper(&key, Some(bytes)));
     site.write_one();
     assert_eq!(site.restored_whole().unwrap().write_one(), 2);
+}
+
+#[test]
+fn a_request_that_is_lost_at_a_start_delays_the_backup_only_briefly() {
+    let site = Plan::new(1, 1, None).found();
+    let (world, node) = (&site.stage.cluster.world, site.stage.cluster.node(1));
+    site.cut_off(true);
+    world.crash(node, CrashKind::Kill);
+    site.stage.restart_stopped();
+    site.wait(5);
+    site.cut_off(false);
+    let before = newest(&site.bucket);
+    site.wait(20);
+    assert!(newest(&site.bucket) > before);
 }
