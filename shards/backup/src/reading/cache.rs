@@ -2,11 +2,13 @@
 //!
 //! Room is reserved before a load. A load is a task of its own, so all readers of a part share it, and one that
 //! gives up loses nothing. A part that nobody has used yet keeps its room for a while, so that many readers cannot
-//! drive out each other's parts for ever.
+//! drive out each other's parts for ever. Parts without room wait in a queue, or else the readers that have room
+//! would keep it.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,6 +22,10 @@ const PROTECTION: Duration = Duration::from_secs(3);
 const FAILURE_KEPT: Duration = Duration::from_secs(1);
 /// How often a reader without room looks whether a protection has ended.
 const ROOM_CHECK: Duration = Duration::from_millis(250);
+/// For how long a part keeps its place in the queue while nobody asks for it, as between two fetches.
+const WISH_KEPT: Duration = Duration::from_secs(2);
+/// Readers of further parts try again later.
+const WISHES_MAX: usize = 4096;
 /// What a part costs at least.
 const PART_MIN_BYTES: u64 = 4096;
 
@@ -35,8 +41,20 @@ struct Inner<T> {
     /// The sum over `parts`; at most `budget_bytes`.
     used_bytes: Cell<u64>,
     loads: Cell<u64>,
-    freed: Notify,
+    /// The keys of `wishes`, the oldest first. None of them is in `parts`.
+    queue: RefCell<VecDeque<Key>>,
+    wishes: RefCell<BTreeMap<Key, Wish<T>>>,
 }
+
+/// A part that waits for room.
+struct Wish<T> {
+    bytes: u64,
+    loading: Loading<T>,
+    loaded: Notify,
+    asked: Instant,
+}
+
+type Loading<T> = Pin<Box<dyn Future<Output = Result<T, Error>>>>;
 
 struct Part<T> {
     bytes: u64,
@@ -49,15 +67,9 @@ struct Part<T> {
 
 impl<T: Clone + 'static> Cache<T> {
     pub fn new(shard: &Shard, budget_bytes: u64) -> Cache<T> {
-        let (parts, used_bytes, loads) = Default::default();
-        Cache(Rc::new(Inner {
-            shard: shard.clone(),
-            budget_bytes,
-            parts,
-            used_bytes,
-            loads,
-            freed: Notify::new(),
-        }))
+        let (parts, used_bytes, loads, queue, wishes) = Default::default();
+        let shard = shard.clone();
+        Cache(Rc::new(Inner { shard, budget_bytes, parts, used_bytes, loads, queue, wishes }))
     }
 
     pub fn budget_bytes(&self) -> u64 {
@@ -78,8 +90,10 @@ impl<T: Clone + 'static> Cache<T> {
         F: Future<Output = Result<T, Error>> + 'static,
     {
         loop {
+            self.advance();
             if !self.start(key, bytes, &load) {
-                rt::either(self.0.freed.notified(), self.0.shard.sleep(ROOM_CHECK)).await;
+                let loaded = self.wish(key, bytes, &load);
+                rt::either(loaded.notified(), self.0.shard.sleep(ROOM_CHECK)).await;
                 continue;
             }
             let loaded = {
@@ -93,7 +107,7 @@ impl<T: Clone + 'static> Cache<T> {
         }
     }
 
-    /// Begins a load unless the part is there. False if there is no room.
+    /// Begins a load unless the part is there. False if there is no room, or if others wait for some.
     pub fn start<F>(&self, key: Key, bytes: u64, load: impl Fn() -> F) -> bool
     where
         F: Future<Output = Result<T, Error>> + 'static,
@@ -106,16 +120,56 @@ impl<T: Clone + 'static> Cache<T> {
             return true;
         }
         inner.remove(key);
-        // A longer part takes the whole cache.
-        let bytes = bytes.max(PART_MIN_BYTES).min(inner.budget_bytes);
-        if !inner.make_room(bytes, now) {
-            return false;
+        let has_room = inner.queue.borrow().is_empty() && inner.make_room(inner.cost(bytes), now);
+        if has_room {
+            self.begin(key, inner.cost(bytes), Box::pin(load()), Notify::new());
         }
-        let part = Part { bytes, value: None, loaded: Notify::new(), touched: now, is_used: false };
+        has_room
+    }
+
+    /// Puts a part into the queue, or keeps it there. Returns what tells of the end of its load.
+    fn wish<F>(&self, key: Key, bytes: u64, load: impl Fn() -> F) -> Notify
+    where
+        F: Future<Output = Result<T, Error>> + 'static,
+    {
+        let (mut wishes, asked) = (self.0.wishes.borrow_mut(), self.0.shard.now());
+        if let Some(wish) = wishes.get_mut(&key) {
+            wish.asked = asked;
+            return wish.loaded.clone();
+        }
+        let loaded = Notify::new();
+        if wishes.len() < WISHES_MAX {
+            let (bytes, loading) = (self.0.cost(bytes), Box::pin(load()));
+            wishes.insert(key, Wish { bytes, loading, loaded: loaded.clone(), asked });
+            self.0.queue.borrow_mut().push_back(key);
+        }
+        loaded
+    }
+
+    /// Begins the loads at the head of the queue for which there is room.
+    fn advance(&self) {
+        let (inner, now) = (&self.0, self.0.shard.now());
+        let (mut queue, mut wishes) = (inner.queue.borrow_mut(), inner.wishes.borrow_mut());
+        while let Some(key) = queue.front().copied() {
+            let is_wanted = wishes[&key].asked + WISH_KEPT > now;
+            if is_wanted && !inner.make_room(wishes[&key].bytes, now) {
+                return;
+            }
+            queue.pop_front();
+            if let Some(wish) = wishes.remove(&key).filter(|_| is_wanted) {
+                self.begin(key, wish.bytes, wish.loading, wish.loaded);
+            }
+        }
+    }
+
+    /// The room must be there.
+    fn begin(&self, key: Key, bytes: u64, loading: Loading<T>, loaded: Notify) {
+        let inner = &self.0;
+        let part = Part { bytes, value: None, loaded, touched: inner.shard.now(), is_used: false };
         inner.parts.borrow_mut().insert(key, part);
         inner.used_bytes.set(inner.used_bytes.get() + bytes);
         inner.loads.set(inner.loads.get() + 1);
-        let (own, loading) = (inner.clone(), load());
+        let own = inner.clone();
         let fill = async move {
             let value = loading.await;
             let mut parts = own.parts.borrow_mut();
@@ -125,7 +179,6 @@ impl<T: Clone + 'static> Cache<T> {
             part.loaded.notify_all();
         };
         inner.shard.spawn(fill).detach();
-        true
     }
 
     /// A reader has got something of a part. If that was its end, the part may go.
@@ -134,12 +187,17 @@ impl<T: Clone + 'static> Cache<T> {
             (part.is_used, part.touched) = (is_used, self.0.shard.now());
         }
         if is_used {
-            self.0.freed.notify_one();
+            self.advance();
         }
     }
 }
 
 impl<T> Inner<T> {
+    /// A part that is longer than the budget takes the whole cache.
+    fn cost(&self, bytes: u64) -> u64 {
+        bytes.max(PART_MIN_BYTES).min(self.budget_bytes)
+    }
+
     fn make_room(&self, bytes: u64, now: Instant) -> bool {
         let fits = |bytes| self.used_bytes.get() + bytes <= self.budget_bytes;
         if fits(bytes) {
@@ -166,5 +224,46 @@ impl<T> Inner<T> {
         if let Some(part) = self.parts.borrow_mut().remove(&key) {
             self.used_bytes.set(self.used_bytes.get() - part.bytes);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rt::sim::{World, WorldOptions};
+
+    use super::*;
+
+    #[test]
+    fn readers_without_room_get_their_turn() {
+        const READERS: usize = 10;
+        let (world, served) =
+            (World::new(1, WorldOptions::default()), Rc::new(RefCell::new([0; READERS])));
+        let counts = served.clone();
+        world.add_node("node", 1, move |shard| {
+            let cache = Rc::new(Cache::new(&shard, 2 * PART_MIN_BYTES));
+            let read = |reader: usize| {
+                let (cache, shard, counts) = (cache.clone(), shard.clone(), counts.clone());
+                async move {
+                    for position in 0.. {
+                        let key = ([reader as u8; 16], position);
+                        let load = || {
+                            let shard = shard.clone();
+                            async move {
+                                shard.sleep(Duration::from_millis(47)).await;
+                                Ok(())
+                            }
+                        };
+                        cache.get(key, PART_MIN_BYTES, load).await.unwrap();
+                        cache.touch(key, true);
+                        counts.borrow_mut()[reader] += 1;
+                    }
+                }
+            };
+            let readers = futures_util::future::join_all((0..READERS).map(read));
+            async move { drop(readers.await) }
+        });
+        world.run_for(Duration::from_secs(5));
+        // The room suffices for 21 parts each.
+        assert!(served.borrow().iter().all(|parts| *parts >= 10), "{served:?}");
     }
 }
