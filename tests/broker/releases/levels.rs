@@ -156,7 +156,8 @@ impl Mock {
         let mut mock = Mock(stream.map_err(|_| None)?);
         mock.0.set_read_timeout(Some(PATIENCE)).unwrap();
         let head = [&b"CHRONODE"[..], &(hello.len() as u32).to_le_bytes()].concat();
-        match mock.exchange(&head, &hello, 8)[2..4] {
+        // A node that has just started may reset the connection.
+        match mock.exchange(&head, &hello, 8).map_err(|_| None)?[2..4] {
             [0, 0] => Ok(mock),
             [low, high] => Err(Some(u16::from_le_bytes([low, high]))),
             _ => unreachable!(),
@@ -173,18 +174,18 @@ impl Mock {
         ]
         .concat();
         let head = [(request.len() as u32).to_le_bytes(), [5, 0, 0, 0]].concat();
-        String::from_utf8_lossy(&self.exchange(&head, &request, 0)).into_owned()
+        String::from_utf8_lossy(&self.exchange(&head, &request, 0).unwrap()).into_owned()
     }
 
     /// Sends a message, and returns the body of the answer, whose head has its length at `length_at`.
-    fn exchange(&mut self, head: &[u8], body: &[u8], length_at: usize) -> Vec<u8> {
+    fn exchange(&mut self, head: &[u8], body: &[u8], length_at: usize) -> std::io::Result<Vec<u8>> {
         let crc = crc32c::crc32c(&[head, body].concat()).to_le_bytes();
-        self.0.write_all(&[head, &crc, body].concat()).unwrap();
+        self.0.write_all(&[head, &crc, body].concat())?;
         let mut head = vec![0; head.len() + 4];
-        self.0.read_exact(&mut head).unwrap();
+        self.0.read_exact(&mut head)?;
         let mut body =
             vec![0; u32::from_le_bytes(*head[length_at..].first_chunk().unwrap()) as usize];
-        self.0.read_exact(&mut body).unwrap();
-        body
+        self.0.read_exact(&mut body)?;
+        Ok(body)
     }
 }
