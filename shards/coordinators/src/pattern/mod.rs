@@ -36,6 +36,10 @@ impl Pattern {
         let config = Regex::config()
             .nfa_size_limit(Some(SIZE_MAX_BYTES + SIZE_PER_BYTE * expression.len()))
             .which_captures(WhichCaptures::Implicit)
+            // These engines keep memory that `memory_usage` does not count.
+            .hybrid(false)
+            .onepass(false)
+            .backtrack(false)
             .auto_prefilter(false);
         Regex::builder().configure(config).build(&translated).ok().map(Pattern)
     }
