@@ -10,6 +10,7 @@ mod failure;
 mod folder;
 mod further_folders;
 mod host;
+mod input;
 mod logging;
 mod secrets;
 

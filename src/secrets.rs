@@ -19,6 +19,7 @@ use crate::config::{Config, Listener, Security};
 use crate::failure::{Exit, Failure};
 use crate::host::is_systemd_service;
 use crate::host::mounts::Mount;
+use crate::input::{text, word};
 
 const RELOAD_EVERY: Duration = Duration::from_secs(60);
 /// Nothing slows down the guessing of a token.
@@ -33,7 +34,7 @@ pub struct Reloader(Vec<Box<dyn FnMut() + Send>>);
 pub fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure> {
     let (mut reloader, usage) = (Reloader::default(), |why: String| Failure::new(Exit::Usage, why));
     if let Some(path) = &config.gossip_key_file {
-        config.gossip_key = Some(token(path).map_err(usage)?.reveal().to_owned());
+        config.gossip_key = Some(shared_key(path).map_err(usage)?.reveal().to_owned());
     }
     Ok((options(config, &mut reloader).map_err(usage)?, reloader))
 }
@@ -41,7 +42,7 @@ pub fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure>
 fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, String> {
     let set = &config.security;
     let listeners = set.listeners.iter().map(|it| listener(config, it, reloader));
-    let password = set.initial_password_file.as_deref().map(|path| secret(path, 1)).transpose()?;
+    let password = set.initial_password_file.as_deref().map(secret).transpose()?;
     Ok(SecurityOptions {
         listeners: listeners.collect::<Result<_, _>>()?,
         principal_rules: set.principal_rules()?,
@@ -51,7 +52,7 @@ fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, 
         issuer: issuer(config, reloader)?,
         key_set_url: Some(set.key_set_url.clone()).filter(|url| !url.is_empty()),
         proxy: proxy(),
-        delegation_key: set.delegation_key_file.as_deref().map(token).transpose()?,
+        delegation_key: set.delegation_key_file.as_deref().map(shared_key).transpose()?,
         has_acls: set.has_acls(),
         super_users: set.super_users.clone(),
         allows_without_acl: set.allows_without_acl,
@@ -108,7 +109,7 @@ fn listener(
 fn issuer(config: &Config, reloader: &mut Reloader) -> Result<Option<Issuer>, String> {
     let set = &config.security;
     let keys = match set.key_set_url.strip_prefix("file:").map(PathBuf::from) {
-        Some(path) => reloader.watch(vec![path.clone()], move || parsed(&path, KeySet::parse))?,
+        Some(path) => reloader.watch(vec![path.clone()], move || key_set(&path))?,
         None if set.key_set_url.is_empty() => return Ok(None),
         // The broker fetches them.
         None => Reloadable::new(KeySet::default()),
@@ -117,11 +118,15 @@ fn issuer(config: &Config, reloader: &mut Reloader) -> Result<Option<Issuer>, St
     Ok(Some(Issuer { name, audiences: set.audiences.clone(), keys, user_claim }))
 }
 
+fn key_set(path: &Path) -> Result<KeySet, String> {
+    text::read(path)
+        .and_then(|text| KeySet::parse(text.as_bytes()))
+        .map_err(|error| at(path, error))
+}
+
 fn proxy() -> Option<Proxy> {
-    let variable = |name: &str| {
-        let mut values = [name.to_owned(), name.to_uppercase()].into_iter().flat_map(std::env::var);
-        values.find(|value| !value.is_empty())
-    };
+    let variable =
+        |name: &str| word::variable(name).or_else(|| word::variable(&name.to_uppercase()));
     let url = Secret::new(variable("https_proxy")?);
     Some(Proxy { url, exceptions: variable("no_proxy").unwrap_or_default() })
 }
@@ -179,8 +184,12 @@ impl Stores {
     }
 
     fn passwords(&self) -> Result<Vec<Secret>, String> {
-        let in_files = self.password_files.iter().map(|path| secret(path, 1));
-        self.passwords.iter().map(|text| Ok(Secret::new(text))).chain(in_files).collect()
+        let in_files = self.password_files.iter().map(|path| secret(path));
+        // Quotes round a password may belong to it or not, and each is tried.
+        let unquoted =
+            self.passwords.iter().filter(|it| word::bare(it) != *it).map(|it| word::bare(it));
+        let written = self.passwords.iter().map(String::as_str).chain(unquoted);
+        written.map(|text| Ok(Secret::new(text))).chain(in_files).collect()
     }
 
     fn keystore(&self) -> Result<Keystore, String> {
@@ -200,7 +209,8 @@ impl Stores {
 
     fn authorities(&self, path: &Path) -> Result<Authorities, String> {
         let passwords = self.passwords()?;
-        let opened = std::fs::read(path).and_then(|file| Authorities::open(&file, &passwords));
+        let opened =
+            text::pem_or_binary(path).and_then(|file| Authorities::open(&file, &passwords));
         opened.map_err(|error| {
             with_advice(at(path, &error), is_locked(&error), "ssl_truststore_password_file")
         })
@@ -214,7 +224,7 @@ pub fn open_keystore(
     passwords: &[Secret],
 ) -> Result<Keystore, (String, bool)> {
     let paths = Vec::from_iter(key.into_iter().chain([certificates]));
-    let read = |path: &&Path| std::fs::read(path).map_err(|error| (at(path, error), false));
+    let read = |path: &&Path| text::pem_or_binary(path).map_err(|error| (at(path, error), false));
     let files: Vec<Vec<u8>> = paths.iter().map(read).collect::<Result<_, _>>()?;
     Keystore::open(&Vec::from_iter(files.iter().map(Vec::as_slice)), passwords).map_err(|error| {
         let names = Vec::from_iter(paths.iter().map(|path| path.display().to_string()));
@@ -276,15 +286,29 @@ impl Reloader {
 }
 
 pub fn token(path: &Path) -> Result<Secret, String> {
-    secret(path, TOKEN_MIN_BYTES)
+    first_line(path, "", TOKEN_MIN_BYTES)
 }
 
-/// The first line of a file.
-fn secret(path: &Path, min_bytes: usize) -> Result<Secret, String> {
+/// A password in a file.
+pub fn secret(path: &Path) -> Result<Secret, String> {
+    first_line(path, "", 1)
+}
+
+/// A key that all nodes must read alike, also those of releases to which a byte order mark is part of it.
+fn shared_key(path: &Path) -> Result<Secret, String> {
+    first_line(path, if has_mark(path) { "\u{feff}" } else { "" }, TOKEN_MIN_BYTES)
+}
+
+/// Whether a regular file begins with the byte order mark of UTF-8. A pipe is not touched.
+pub fn has_mark(path: &Path) -> bool {
+    path.is_file() && text::bytes(path).is_ok_and(|bytes| bytes.starts_with(text::UTF_8_MARK))
+}
+
+fn first_line(path: &Path, prefix: &str, min_bytes: usize) -> Result<Secret, String> {
     check_private(path)?;
-    let text = std::fs::read_to_string(path).map_err(|error| at(path, error))?;
-    let line = text.lines().next().filter(|line| line.len() >= min_bytes);
-    line.map(Secret::new).ok_or_else(|| {
+    let text = text::read(path).map_err(|error| at(path, error))?;
+    let line = text.lines().find(|line| !line.is_empty()).map(|line| format!("{prefix}{line}"));
+    line.filter(|line| line.len() >= min_bytes).map(Secret::new).ok_or_else(|| {
         at(path, format!("write a secret of {min_bytes} or more characters into it"))
     })
 }
@@ -294,7 +318,7 @@ pub fn since_1970() -> Duration {
 }
 
 pub fn parsed<T>(path: &Path, parse: impl FnOnce(&[u8]) -> io::Result<T>) -> Result<T, String> {
-    std::fs::read(path).and_then(|bytes| parse(&bytes)).map_err(|error| at(path, error))
+    text::pem_or_binary(path).and_then(|bytes| parse(&bytes)).map_err(|error| at(path, error))
 }
 
 fn check_private(path: &Path) -> Result<(), String> {
