@@ -3,7 +3,9 @@
 //! The flags of `standalone` come from the option registry. Each subcommand has its own file, with
 //! a `command()` that describes it and a function that runs it.
 
+mod access;
 mod backup;
+mod bench;
 mod certs;
 mod client;
 mod cluster;
@@ -19,7 +21,9 @@ mod order;
 mod output;
 mod partition;
 mod produce;
+mod progress;
 mod repair;
+mod shell;
 mod standalone;
 mod topic;
 mod transaction;
@@ -27,36 +31,54 @@ mod transaction;
 use std::ffi::OsString;
 
 use clap::error::ErrorKind;
-use clap::Command;
+use clap::{ArgMatches, Command};
 use shards::metadata::FORMAT_LEVEL;
 
 use crate::failure::{Exit, Failure, EXIT_CODES};
+
+/// The description of a command, and the function that runs it.
+type Entry = (fn() -> Command, fn(&ArgMatches) -> Result<(), Failure>);
+
+/// All commands, in the order of the help.
+const COMMANDS: &[&[Entry]] = &[
+    &[
+        (standalone::command, standalone::run),
+        (topic::command, topic::run),
+        (partition::command, partition::run),
+        (group::command, group::run),
+        (transaction::command, transaction::run),
+        (produce::command, produce::run),
+        (consume::command, consume::run),
+    ],
+    access::COMMANDS,
+    bench::COMMANDS,
+    &[
+        (cluster::command, cluster::run),
+        (backup::command, backup::run),
+        (config::command, config::run),
+        (certs::command, certs::run),
+        (inspect::command, inspect::run),
+        (doctor::command, doctor::run),
+        (repair::command, repair::run),
+    ],
+    shell::COMMANDS,
+];
 
 /// Parses `arguments` (the program's name first) and runs the command.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
     let program = command();
     let arguments = order::command_first(&program, arguments.into_iter().collect())?;
+    let names: Vec<String> = program.get_subcommands().map(|it| it.get_name().into()).collect();
     let matches = match program.try_get_matches_from(arguments) {
         Ok(matches) => matches,
         Err(error) => return usage(error),
     };
-    match matches.subcommand() {
-        Some(("standalone", matches)) => standalone::run(matches),
-        Some(("topic", matches)) => topic::run(matches),
-        Some(("partition", matches)) => partition::run(matches),
-        Some(("group", matches)) => group::run(matches),
-        Some(("transaction", matches)) => transaction::run(matches),
-        Some(("produce", matches)) => produce::run(matches),
-        Some(("consume", matches)) => consume::run(matches),
-        Some(("cluster", matches)) => cluster::run(matches),
-        Some(("backup", matches)) => backup::run(matches),
-        Some(("certs", matches)) => certs::run(matches),
-        Some(("config", matches)) => config::run(matches),
-        Some(("inspect", matches)) => inspect::run(matches),
-        Some(("doctor", matches)) => doctor::run(matches),
-        Some(("repair", matches)) => repair::run(matches),
-        other => unreachable!("clap knows no such subcommand: {other:?}"),
-    }
+    let (name, matches) = matches.subcommand().expect("a command is required");
+    let place = names.iter().position(|it| it == name).expect("clap knows only these commands");
+    let (_, run) = COMMANDS.concat()[place];
+    let result = run(matches);
+    progress::end();
+    result.and(output::finish())
 }
 
 /// Prints help and version. Every other message of clap is an error in the command line.
@@ -93,20 +115,7 @@ fn command() -> Command {
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
         .max_term_width(100)
-        .subcommand(standalone::command())
-        .subcommand(topic::command())
-        .subcommand(partition::command())
-        .subcommand(group::command())
-        .subcommand(transaction::command())
-        .subcommand(produce::command())
-        .subcommand(consume::command())
-        .subcommand(cluster::command())
-        .subcommand(backup::command())
-        .subcommand(config::command())
-        .subcommand(certs::command())
-        .subcommand(inspect::command())
-        .subcommand(doctor::command())
-        .subcommand(repair::command())
+        .subcommands(COMMANDS.concat().iter().map(|(describe, _)| describe()))
 }
 
 #[cfg(test)]

@@ -4,9 +4,50 @@
 //! or on the shard of a command.
 
 use std::fmt;
-use std::io::Write;
+use std::io::{self, Write};
+use std::sync::OnceLock;
 
+use clap::{Arg, ArgMatches};
 use net::text;
+
+use super::progress;
+use crate::failure::{Exit, Failure};
+
+/// `--output`, for a command and the commands below it.
+pub fn format_flag() -> Arg {
+    Arg::new("output")
+        .long("output")
+        .value_name("FORMAT")
+        .value_parser(["text", "json"])
+        .ignore_case(true)
+        .global(true)
+        .help("Print text for people, or JSON with stable fields for programs [default: text]")
+}
+
+pub fn is_json(matches: &ArgMatches) -> bool {
+    matches.get_one::<String>("output").is_some_and(|format| format.eq_ignore_ascii_case("json"))
+}
+
+/// Prints one JSON document on one line. What could control a terminal is escaped as JSON does it.
+pub fn print_json(value: &serde_json::Value) {
+    let mut line = String::new();
+    for character in value.to_string().chars() {
+        let is_plain = character == ' ' || character.is_ascii_graphic();
+        if is_plain || text::line(&character.to_string()).chars().eq([character]) {
+            line.push(character);
+        } else {
+            line.extend(
+                character.encode_utf16(&mut [0; 2]).iter().map(|it| format!("\\u{it:04x}")),
+            );
+        }
+    }
+    write(&(line + "\n"));
+}
+
+/// Prints a line to standard error: what is no part of the result.
+pub fn note(line: &str) {
+    let _ = progress::aside(|| writeln!(io::stderr(), "{}", text::lines(line)));
+}
 
 /// Rows of text under column names, each column as wide as its widest cell.
 #[derive(Clone, Debug)]
@@ -45,9 +86,35 @@ impl fmt::Display for Table {
     }
 }
 
-/// Prints to standard output, without control characters. It is not an error if the reader has gone (`| head`).
+/// Prints to standard output, without control characters.
 pub fn print(text: &str) {
-    let _ = std::io::stdout().lock().write_all(text::lines(text).as_bytes());
+    write(&text::lines(text));
+}
+
+/// The first error of standard output.
+static LOST: OnceLock<io::Error> = OnceLock::new();
+
+fn write(text: &str) {
+    remember(progress::aside(|| io::stdout().lock().write_all(text.as_bytes())));
+}
+
+/// Takes the result of a write to standard output. The command goes on, so that it leaves no change half done.
+pub fn remember(written: io::Result<()>) {
+    if let Err(error) = written {
+        LOST.get_or_init(|| error);
+    }
+}
+
+/// Fails if output was lost. It is not an error if the reader has gone (`| head`).
+pub fn finish() -> Result<(), Failure> {
+    remember(io::stdout().flush());
+    match LOST.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe) {
+        None => Ok(()),
+        Some(error) => {
+            Err(Failure::new(Exit::Failed, format!("the output cannot be written: {error}"))
+                .hint("the command has run, and any change that it makes has been made"))
+        }
+    }
 }
 
 /// `1,2,3`, or `-` for none.

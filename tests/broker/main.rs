@@ -8,6 +8,7 @@ mod budgets;
 mod cli;
 mod clients;
 mod cluster;
+mod commands;
 mod costs;
 mod disks;
 mod folders;

@@ -8,7 +8,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use clap::{Arg, ArgMatches, Command};
+use clap::ArgMatches;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -21,10 +21,10 @@ use net::{ErrorCode, StrBytes};
 use rt::{uring, IoBackend, Shard};
 
 use super::credentials;
+use super::target::KAFKA_PORT;
+pub use super::target::{bootstrap, host_and_port, with_bootstrap};
 use crate::failure::{Exit, Failure};
 
-const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
-const KAFKA_PORT: u16 = 9092;
 pub const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// The time limit for the broker to make a change. The command waits longer than that for the
 /// answer, so that it gets the broker's error.
@@ -34,32 +34,6 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 /// Special timestamps of ListOffsets.
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
-
-/// The environment variable with the brokers to ask first. It is not `CHRONIK_BOOTSTRAP`, which
-/// belongs to the broker's own option `bootstrap` for founding a cluster.
-const VARIABLE: &str = "CHRONIK_BOOTSTRAP_SERVER";
-
-/// Adds `--bootstrap-server` to a command and the commands below it.
-pub fn with_bootstrap(command: Command) -> Command {
-    command.arg(credentials::flag()).arg(
-        Arg::new("bootstrap")
-            .long("bootstrap-server")
-            .short('b')
-            .visible_alias("bootstrap")
-            .value_name("HOST:PORT")
-            .global(true)
-            .help(format!(
-                "Brokers to ask first, separated by commas [default: {DEFAULT_BOOTSTRAP}] \
-                 [env: {VARIABLE}]"
-            )),
-    )
-}
-
-/// The value of the flag, of the environment variable, or the default.
-pub fn bootstrap(matches: &ArgMatches) -> String {
-    let named = matches.get_one::<String>("bootstrap").cloned();
-    named.or_else(|| std::env::var(VARIABLE).ok()).unwrap_or_else(|| DEFAULT_BOOTSTRAP.into())
-}
 
 /// Runs a command's body on one shard, on its own thread, and returns its result. The shard uses
 /// epoll, which every host allows and which locks no memory.
@@ -496,42 +470,9 @@ async fn connect(shard: &Shard, host: &str, port: u16) -> Result<Client, String>
     Err(reason)
 }
 
-/// `host`, `host:port`, `[v6]:port` or a bare IPv6 address.
-pub fn host_and_port(place: &str) -> Result<(String, u16), Failure> {
-    let wrong = || {
-        Failure::new(Exit::Usage, format!("`{place}` is not an address"))
-            .hint("--bootstrap-server takes HOST:PORT, for example localhost:9092 or [::1]:9092")
-    };
-    if place.parse::<std::net::Ipv6Addr>().is_ok() {
-        return Ok((place.to_owned(), KAFKA_PORT));
-    }
-    let (host, port) = match place.rsplit_once(':') {
-        Some((host, port)) => (host, port.parse().map_err(|_| wrong())?),
-        None => (place, KAFKA_PORT),
-    };
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    match bare.unwrap_or(host) {
-        "" => Err(wrong()),
-        host if bare.is_none() && host.contains([':', '/']) => Err(wrong()),
-        host => Ok((host.to_owned(), port)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn addresses_are_read_in_every_form() {
-        let read = |place: &str| host_and_port(place).unwrap();
-        assert_eq!(read("broker1:9094"), ("broker1".into(), 9094));
-        assert_eq!(read("broker1"), ("broker1".into(), 9092));
-        assert_eq!(read("[::1]:9094"), ("::1".into(), 9094));
-        assert_eq!(read("::1"), ("::1".into(), 9092));
-        for wrong in ["broker1:http", ":9092", "http://broker1:9092", "broker1:70000", "[]:1"] {
-            assert_eq!(host_and_port(wrong).unwrap_err().exit, Exit::Usage, "{wrong}");
-        }
-    }
 
     #[test]
     fn an_error_contains_code_reason_and_hint() {

@@ -4,3 +4,4 @@ pub mod connect;
 pub mod coordinator;
 pub mod credentials;
 pub mod http;
+pub mod target;

@@ -323,7 +323,7 @@ fn spawn(
         ("--disk-reserve-bytes", "0"),
     ];
     for (flag, value) in defaults {
-        if !set(flag) {
+        if !(set(flag) || flag == "--kafka-port" && set("--listeners")) {
             command.args([flag, value]);
         }
     }

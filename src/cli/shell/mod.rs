@@ -1,0 +1,5 @@
+//! The commands about the program itself, for shells and people.
+
+use super::Entry;
+
+pub const COMMANDS: &[Entry] = &[];

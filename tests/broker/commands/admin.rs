@@ -1,0 +1,1 @@
+//! Topics, partitions, groups and transactions.

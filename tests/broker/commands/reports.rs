@@ -1,0 +1,1 @@
+//! The JSON of the commands for operators, and progress bars.

@@ -1,0 +1,1 @@
+//! Help, completion and manual pages.
