@@ -1,0 +1,161 @@
+//! The flags that all `acl` commands share. They have the names of `kafka-acls` and of rpk.
+//!
+//! Names of principals, groups and transactional ids may contain commas, so those flags are repeated.
+
+use clap::{Arg, ArgAction, Command};
+use shards::metadata::access::{Operation, Resource};
+
+use super::entry::{code, OPERATIONS, PATTERNS};
+use crate::cli::access::{name, switch, user_name, BadName, USER_PREFIX};
+
+/// The flag of each type of resource, and the operations besides `all` that a broker ever checks on it.
+pub const RESOURCE_FLAGS: [(&str, Resource, &[Operation]); 6] = {
+    use Operation::*;
+    [
+        (
+            "topic",
+            Resource::Topic,
+            &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
+        ),
+        ("group", Resource::Group, &[Read, Delete, Describe, DescribeConfigs, AlterConfigs]),
+        ("transactional-id", Resource::TransactionalId, &[Write, Describe, TwoPhaseCommit]),
+        (
+            "cluster",
+            Resource::Cluster,
+            &[
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+            ],
+        ),
+        ("delegation-token", Resource::DelegationToken, &[Describe]),
+        ("user-principal", Resource::User, &[CreateTokens, DescribeTokens]),
+    ]
+};
+
+/// `patterns` is the help of `--resource-pattern-type`, whose default differs between the commands.
+pub fn with_flags(command: Command, patterns: &'static str) -> Command {
+    let headed =
+        |heading, flags: Vec<Arg>| flags.into_iter().map(move |it| it.help_heading(heading));
+    command
+        .args(headed("Who", who()))
+        .args(headed("Resources", resources(patterns)))
+        .args(headed("Operations", operations()))
+}
+
+fn who() -> Vec<Arg> {
+    let principals = |flag, help| repeated(flag, "USER", help).value_parser(principal);
+    let hosts = |flag, help| {
+        let parser = |text: &str| name(text.trim());
+        repeated(flag, "ADDRESS", help).value_delimiter(',').value_parser(parser)
+    };
+    let of_kafka = ["allow-principal", "deny-principal", "allow-host", "deny-host"];
+    vec![
+        principals("principal", "A user, with or without `User:`; '*' is everybody")
+            .visible_alias("user"),
+        hosts(
+            "host",
+            "The client's IP address or CIDR block; without it, or with '*', every address",
+        ),
+        switch("deny", "ACLs that deny; they win over those that allow")
+            .conflicts_with_all(of_kafka),
+        principals("allow-principal", "A user in ACLs that allow"),
+        principals("deny-principal", "A user in ACLs that deny"),
+        hosts("allow-host", "An address in ACLs that allow"),
+        hosts("deny-host", "An address in ACLs that deny"),
+    ]
+}
+
+fn resources(patterns: &'static str) -> Vec<Arg> {
+    let names = |flag, help| repeated(flag, "NAME", help).value_parser(name);
+    vec![
+        names("topic", "Topics, separated by commas; '*' is every topic")
+            .value_delimiter(',')
+            .value_parser(|text: &str| name(text.trim())),
+        names("group", "A consumer group; '*' is every group"),
+        names("transactional-id", "A transactional id; '*' is every id"),
+        switch("cluster", "The cluster: its users, ACLs, quotas, settings and replicas"),
+        names("delegation-token", "The id of a delegation token"),
+        repeated("user-principal", "USER", "The owner of delegation tokens").value_parser(owner),
+        switch("prefixed", "The names are prefixes").conflicts_with("pattern"),
+        Arg::new("pattern")
+            .long("resource-pattern-type")
+            .visible_alias("pattern")
+            .value_name("TYPE")
+            .value_parser(|text: &str| code(PATTERNS, text))
+            .help(patterns),
+    ]
+}
+
+fn operations() -> Vec<Arg> {
+    let words = Vec::from_iter(OPERATIONS.iter().map(|(_, word)| *word)).join(", ");
+    // A role that denies would take `describe` away from the other role too.
+    let role = |flag, help| {
+        switch(flag, help).conflicts_with_all(["operation", "deny", "deny-principal", "deny-host"])
+    };
+    vec![
+        repeated("operation", "OPERATION", "")
+            .help(format!("Operations, separated by commas: {words}"))
+            .value_delimiter(',')
+            .value_parser(|text: &str| code(OPERATIONS, text)),
+        role(
+            "producer",
+            "Write, describe and create on the topics; write and describe on the transactional ids",
+        ),
+        role("consumer", "Read and describe on the topics; read on the groups"),
+        switch("idempotent", "With --producer: idempotent_write on the cluster, for old clients")
+            .requires("producer"),
+    ]
+}
+
+fn repeated(flag: &'static str, value: &'static str, help: &'static str) -> Arg {
+    Arg::new(flag).long(flag).value_name(value).action(ArgAction::Append).help(help)
+}
+
+/// A name alone is a user. Other brokers also know types such as `Group:`.
+fn principal(text: &str) -> Result<String, BadName> {
+    let user = user_name(text)?;
+    let is_type = |word: &str| {
+        word.starts_with(|it: char| it.is_ascii_uppercase())
+            && word.chars().all(|it| it.is_ascii_alphabetic())
+    };
+    match user == text && text.split_once(':').is_some_and(|(word, _)| is_type(word)) {
+        true => Ok(user),
+        false => name(&format!("{USER_PREFIX}{user}")),
+    }
+}
+
+/// The resource of a user is named like its principal, or `*`.
+fn owner(text: &str) -> Result<String, BadName> {
+    match text {
+        "*" => name(text),
+        _ => principal(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_without_a_type_is_a_user() {
+        for (text, meant) in [
+            ("alice", "User:alice"),
+            ("user:alice", "User:alice"),
+            ("*", "User:*"),
+            ("CN=a:b,O=c", "User:CN=a:b,O=c"),
+            ("spiffe://a/b", "User:spiffe://a/b"),
+            ("User:Group:a", "User:Group:a"),
+            ("Group:ops", "Group:ops"),
+            ("ääää", "User:ääää"),
+        ] {
+            assert_eq!(principal(text).unwrap(), meant);
+        }
+        assert!(principal("").is_err() && principal("User:").is_err());
+    }
+}

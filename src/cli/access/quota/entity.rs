@@ -1,0 +1,112 @@
+//! The clients to which a quota applies: a user, a client id, a user with a client id, or an address.
+//!
+//! Each part is a name or the default, which gives every name without a quota one of its own.
+
+use std::collections::BTreeMap;
+use std::net::{AddrParseError, IpAddr};
+
+use clap::{Arg, ArgGroup, ArgMatches, Command};
+use kafka_protocol::messages::alter_client_quotas_request::EntityData;
+use kafka_protocol::messages::describe_client_quotas_response::EntityData as Described;
+
+use crate::cli::access::{name, switch, user_name};
+use crate::cli::client::connect::text;
+
+/// The types of Kafka's protocol, which are also flags, each with the flag of its default.
+const PARTS: [(&str, &str); 3] =
+    [("user", "default-user"), ("client-id", "default-client-id"), ("ip", "default-ip")];
+
+/// The name for each type; none is the default.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Entity(BTreeMap<String, Option<String>>);
+
+pub fn with_flags(command: Command, is_required: bool) -> Command {
+    let named = |flag, value, help| Arg::new(flag).long(flag).value_name(value).help(help);
+    let others = ["user", "default-user", "client-id", "default-client-id"];
+    let flags = [
+        named("user", "USER", "A user").value_parser(user_name),
+        switch("default-user", "Each user that has no quota of its own")
+            .alias("user-defaults")
+            .conflicts_with("user"),
+        named("client-id", "ID", "A client id, alone or of that user")
+            .alias("client")
+            .value_parser(name),
+        switch("default-client-id", "Each client id that has no quota of its own")
+            .alias("client-defaults")
+            .conflicts_with("client-id"),
+        named("ip", "ADDRESS", "An IP address").value_parser(address).conflicts_with_all(others),
+        switch("default-ip", "Each address that has no quota of its own")
+            .alias("ip-defaults")
+            .conflicts_with_all(others)
+            .conflicts_with("ip"),
+    ];
+    let all = flags.iter().map(|flag| flag.get_id().clone());
+    let group = ArgGroup::new("entity").args(all).multiple(true).required(is_required);
+    command.args(flags.map(|flag| flag.help_heading("Who"))).group(group)
+}
+
+/// In the form in which the broker stores it.
+fn address(text: &str) -> Result<String, AddrParseError> {
+    let address: IpAddr = text.trim().trim_matches(['[', ']']).parse()?;
+    Ok(address.to_canonical().to_string())
+}
+
+impl Entity {
+    pub fn read(matches: &ArgMatches) -> Entity {
+        let part = |(kind, default): (&str, &str)| {
+            let name = matches.get_one::<String>(kind).cloned();
+            (name.is_some() || matches.get_flag(default)).then(|| (kind.to_owned(), name))
+        };
+        Entity(PARTS.into_iter().filter_map(part).collect())
+    }
+
+    pub fn of_answer(parts: &[Described]) -> Entity {
+        let part = |part: &Described| {
+            let name = part.entity_name.as_ref().map(|name| name.to_string());
+            // Kafka may spell an IPv6 address in another way.
+            let name = name.map(|name| match part.entity_type.as_str() {
+                "ip" => address(&name).unwrap_or(name),
+                _ => name,
+            });
+            (part.entity_type.to_string(), name)
+        };
+        Entity(parts.iter().map(part).collect())
+    }
+
+    pub fn for_request(&self) -> Vec<EntityData> {
+        let part = |(kind, name): (&String, &Option<String>)| {
+            EntityData::default()
+                .with_entity_type(text(kind))
+                .with_entity_name(name.as_deref().map(text))
+        };
+        self.0.iter().map(part).collect()
+    }
+
+    pub fn is_address(&self) -> bool {
+        self.0.contains_key("ip")
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.values().flatten()
+    }
+
+    /// Whether it has all parts of the other one, and perhaps more.
+    pub fn includes(&self, other: &Entity) -> bool {
+        other.0.iter().all(|(kind, name)| self.0.get(kind) == Some(name))
+    }
+
+    /// The user, the client id and the address, for a table.
+    pub fn cells(&self) -> [String; 3] {
+        PARTS.map(|(kind, _)| match self.0.get(kind) {
+            Some(name) => name.clone().unwrap_or("<default>".into()),
+            None => "-".into(),
+        })
+    }
+
+    /// The same for JSON.
+    pub fn fields(&self) -> [serde_json::Value; 3] {
+        let field =
+            |name: &Option<String>| serde_json::json!({"name": name, "is_default": name.is_none()});
+        PARTS.map(|(kind, _)| self.0.get(kind).map(field).into())
+    }
+}

@@ -1,0 +1,185 @@
+//! `chronik-server quota`: create, list and delete the quotas of clients (KIP-546).
+//!
+//! `create` replaces the limits that it names and keeps the others. `delete` is about exactly the
+//! entity that it names: the quotas of a user with a client id outlast those of the user alone.
+
+mod entity;
+mod rates;
+
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
+use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use serde_json::{json, Value};
+
+use self::entity::{with_flags, Entity};
+use self::rates::{Rate, OF_ADDRESSES, RATES};
+use super::{ask, check_new_name, counted, family, report, switch, usage};
+use crate::cli::client::connect::{checked, in_session, no_answer, text, Session};
+use crate::cli::confirm;
+use crate::cli::output::Table;
+use crate::failure::{Exit, Failure};
+
+const VERSION: i16 = 1;
+
+/// One limit of one entity.
+struct Quota {
+    entity: Entity,
+    rate: String,
+    limit: f64,
+}
+
+pub fn command() -> Command {
+    let flag = |rate: &Rate| Arg::new(rate.name).long(rate.flag()).alias(rate.name);
+    let limits = RATES.iter().map(|rate| {
+        let limit = flag(rate).value_name(rate.placeholder).value_parser(rate.parse);
+        limit.allow_negative_numbers(true).help(rate.help).help_heading("Limits")
+    });
+    let create = with_flags(Command::new("create"), true)
+        .visible_aliases(["set", "alter"])
+        .about("Set limits for a user, a client id or an address, and keep its other limits")
+        .args(limits)
+        .after_help(
+            "Example:\n  chronik-server quota create --user alice --producer-byte-rate 10MB",
+        );
+    let list = with_flags(Command::new("list"), false)
+        .visible_alias("describe")
+        .about("Show all quotas, or those that name a user, a client id or an address");
+    let only = RATES.iter().map(|rate| {
+        flag(rate).action(ArgAction::SetTrue).help("Delete this limit").help_heading("Limits")
+    });
+    let delete = with_flags(Command::new("delete"), true)
+        .about("Delete all limits of a user, a client id or an address, or the named ones")
+        .arg(switch("if-exists", "Succeed if there is no such quota"))
+        .arg(confirm::flag("Delete without asking"))
+        .args(only);
+    family("quota", "Create, list and delete quotas, which limit the rates of clients")
+        .subcommands([create, list, delete])
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (verb, matches) = matches.subcommand().expect("a subcommand is required");
+    let (own, entity) = (matches.clone(), Entity::read(matches));
+    match verb {
+        "create" => {
+            let quotas = new_quotas(matches, &entity)?;
+            in_session(matches, move |mut session| async move {
+                alter(&mut session, &entity, &quotas, false).await?;
+                report_change(&own, &quotas, "set");
+                Ok(())
+            })
+        }
+        "list" => in_session(matches, move |mut session| async move {
+            let mut quotas = describe(&mut session).await?;
+            quotas.retain(|quota| quota.entity.includes(&entity));
+            report(&own, &table(&quotas), &document(&quotas));
+            Ok(())
+        }),
+        "delete" => in_session(matches, move |session| delete(session, own, entity)),
+        other => unreachable!("clap knows no such subcommand: {other}"),
+    }
+}
+
+fn new_quotas(matches: &ArgMatches, entity: &Entity) -> Result<Vec<Quota>, Failure> {
+    for name in entity.names() {
+        check_new_name(name)?;
+        if ["*", "<default>"].contains(&name.as_str()) {
+            return Err(usage(format!("a quota of `{name}` would apply only to that very name"))
+                .hint("--default-user and --default-client-id apply to everybody"));
+        }
+    }
+    let fits = |rate: &Rate| (rate.name == OF_ADDRESSES) == entity.is_address();
+    let possible = RATES.iter().filter(|rate| fits(rate)).map(|rate| format!("--{}", rate.flag()));
+    let hint = format!("use {}", Vec::from_iter(possible).join(", "));
+    let mut quotas = Vec::new();
+    for rate in RATES {
+        let Some(limit) = matches.get_one::<f64>(rate.name).copied() else { continue };
+        if !fits(rate) {
+            let owner = if entity.is_address() { "a user or a client id" } else { "an address" };
+            return Err(usage(format!("--{} is a limit of {owner}", rate.flag())).hint(hint));
+        }
+        quotas.push(Quota { entity: entity.clone(), rate: rate.name.into(), limit });
+    }
+    match quotas.is_empty() {
+        true => Err(usage("a quota needs a limit").hint(hint)),
+        false => Ok(quotas),
+    }
+}
+
+async fn delete(mut session: Session, matches: ArgMatches, entity: Entity) -> Result<(), Failure> {
+    let only = Vec::from_iter(RATES.iter().map(|it| it.name).filter(|it| matches.get_flag(it)));
+    let mut quotas = describe(&mut session).await?;
+    quotas.retain(|it| it.entity == entity && (only.is_empty() || only.contains(&&*it.rate)));
+    if !quotas.is_empty() {
+        ask(&matches, &table(&quotas), &format!("Delete {}?", counted(quotas.len(), "quota")))?;
+        alter(&mut session, &entity, &quotas, true).await?;
+    } else if !matches.get_flag("if-exists") {
+        return Err(Failure::new(Exit::Failed, "there is no such quota, so none was deleted")
+            .hint(
+                "`chronik-server quota list` shows them; name the user and the client id of one",
+            ));
+    }
+    report_change(&matches, &quotas, "deleted");
+    Ok(())
+}
+
+async fn alter(
+    session: &mut Session,
+    entity: &Entity,
+    quotas: &[Quota],
+    removes: bool,
+) -> Result<(), Failure> {
+    let operation = |quota: &Quota| {
+        OpData::default().with_key(text(&quota.rate)).with_value(quota.limit).with_remove(removes)
+    };
+    let entry = EntryData::default()
+        .with_entity(entity.for_request())
+        .with_ops(quotas.iter().map(operation).collect());
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    let answer = session.any(&request, VERSION).await?;
+    let what = "the quota was not changed";
+    let result = answer.entries.first().ok_or_else(|| no_answer(what))?;
+    checked(what, result.error_code, result.error_message.as_ref())
+}
+
+/// All quotas, sorted.
+async fn describe(session: &mut Session) -> Result<Vec<Quota>, Failure> {
+    let answer = session.any(&DescribeClientQuotasRequest::default(), VERSION).await?;
+    checked("the quotas cannot be read", answer.error_code, answer.error_message.as_ref())?;
+    let mut quotas = Vec::new();
+    for entry in answer.entries.unwrap_or_default() {
+        let entity = Entity::of_answer(&entry.entity);
+        quotas.extend(entry.values.iter().map(|value| Quota {
+            entity: entity.clone(),
+            rate: value.key.to_string(),
+            limit: value.value,
+        }));
+    }
+    quotas.sort_by_cached_key(|quota| (quota.entity.cells(), quota.rate.clone()));
+    Ok(quotas)
+}
+
+fn report_change(matches: &ArgMatches, quotas: &[Quota], done: &str) {
+    let rows = if quotas.is_empty() { String::new() } else { table(quotas) };
+    let text = format!("{rows}{} {done}\n", counted(quotas.len(), "quota"));
+    report(matches, &text, &document(quotas));
+}
+
+fn table(quotas: &[Quota]) -> String {
+    let mut table = Table::new(&["USER", "CLIENT-ID", "IP", "QUOTA", "LIMIT"]);
+    for quota in quotas {
+        let [user, client_id, ip] = quota.entity.cells();
+        table.row([user, client_id, ip, quota.rate.clone(), quota.limit.to_string()]);
+    }
+    table.to_string()
+}
+
+fn document(quotas: &[Quota]) -> Value {
+    let each = quotas.iter().map(|quota| {
+        let [user, client_id, ip] = quota.entity.fields();
+        // A whole number has no `.0`, so that programs can read it as an integer.
+        let whole = quota.limit as i64;
+        let limit = if whole as f64 == quota.limit { json!(whole) } else { json!(quota.limit) };
+        json!({"user": user, "client_id": client_id, "ip": ip, "quota": quota.rate, "limit": limit})
+    });
+    json!({"quotas": Vec::from_iter(each)})
+}

@@ -1,0 +1,269 @@
+//! `chronik-server user`: create, list and delete the users of SCRAM and PLAIN, and change passwords.
+//!
+//! `create` never changes a user that exists. `alter` replaces every credential of a user, so that the
+//! old password works with no mechanism.
+
+mod credentials;
+mod password;
+
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use security::sasl::{Hash, ITERATIONS};
+use security::Secret;
+use serde_json::json;
+
+use self::credentials::{mechanism_name, Credentials};
+use super::{ask, check_new_name, counted, family, report, switch, usage, user_name, values};
+use crate::cli::client::connect::{in_session, Session};
+use crate::cli::confirm;
+use crate::cli::output::{list, note, Table};
+use crate::failure::{Exit, Failure};
+use crate::input::amounts;
+
+/// A login carries the name in a message of at most 1 KiB, and SCRAM may write a byte of it as three.
+const NEW_NAME_MAX_BYTES: usize = 255;
+
+pub fn command() -> Command {
+    let users = || Arg::new("user").value_name("USER").value_parser(user_name);
+    let with_password = |command: Command| {
+        let iterations = Arg::new("iterations")
+            .long("iterations")
+            .value_name("N")
+            .value_parser(iterations)
+            .help("Rounds of hashing, 4096 to 16384 [default: as before, or 4096]");
+        password::with_flags(command.arg(users().required(true).help("The user's name")))
+            .arg(iterations)
+            .after_help("If no flag gives a password, one is generated and shown once.")
+    };
+    let create = with_password(Command::new("create"))
+        .about("Create a user with a password")
+        .arg(mechanisms("Create a credential only for this mechanism [default: both]"))
+        .arg(switch("if-not-exists", "Succeed if the user already exists, and leave it unchanged"));
+    let alter = with_password(Command::new("alter"))
+        .visible_aliases(["passwd", "update"])
+        .about("Change the password of a user, for every mechanism that the user has")
+        .arg(mechanisms("Add this mechanism, if the user lacks it"))
+        .arg(confirm::flag("Replace the password by a generated one without asking"));
+    let list = Command::new("list")
+        .visible_alias("describe")
+        .about("Show the users and their mechanisms")
+        .arg(users().num_args(1..).help("The users to show [default: all]"));
+    let delete = Command::new("delete")
+        .about("Delete users; their ACLs, quotas and open connections stay")
+        .arg(users().num_args(1..).required(true).help("Their names"))
+        .arg(mechanisms("Delete only the credential of this mechanism [default: both]"))
+        .arg(switch("if-exists", "Succeed if a user does not exist"))
+        .arg(confirm::flag("Delete without asking"));
+    family("user", "Create, list and delete users, and change their passwords")
+        .subcommands([create, alter, list, delete])
+}
+
+fn mechanisms(help: &'static str) -> Arg {
+    Arg::new("mechanism")
+        .long("mechanism")
+        .value_name("SCRAM-SHA-256|SCRAM-SHA-512")
+        .action(ArgAction::Append)
+        .value_delimiter(',')
+        .value_parser(mechanism)
+        .help(help)
+}
+
+fn mechanism(text: &str) -> Result<Hash, &'static str> {
+    let text = text.trim().to_ascii_uppercase().replace('_', "-");
+    let known = Hash::ALL.into_iter().find(|hash| mechanism_name(*hash) == text);
+    known.ok_or("write SCRAM-SHA-256 or SCRAM-SHA-512; PLAIN uses the password of either")
+}
+
+fn iterations(text: &str) -> Result<i32, &'static str> {
+    let count = amounts::integer(text).ok().and_then(|count| u32::try_from(count).ok());
+    let legal = count.filter(|count| ITERATIONS.contains(count));
+    legal.map(|count| count as i32).ok_or("write a number from 4096 to 16384")
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (verb, matches) = matches.subcommand().expect("a subcommand is required");
+    let own = matches.clone();
+    match verb {
+        "create" => {
+            let (user, given) = (new_name(matches)?, password::given(matches)?);
+            in_session(matches, move |session| create(session, own, user, given))
+        }
+        "alter" => {
+            let (user, given) = (values(matches, "user").remove(0), password::given(matches)?);
+            in_session(matches, move |session| alter(session, own, user, given))
+        }
+        "list" => in_session(matches, move |session| list_users(session, own)),
+        "delete" => in_session(matches, move |session| delete(session, own)),
+        other => unreachable!("clap knows no such subcommand: {other}"),
+    }
+}
+
+fn new_name(matches: &ArgMatches) -> Result<String, Failure> {
+    let name: String = values(matches, "user").remove(0);
+    check_new_name(&name)?;
+    if name.len() > NEW_NAME_MAX_BYTES {
+        return Err(usage(format!("the name of a user has at most {NEW_NAME_MAX_BYTES} bytes")));
+    }
+    if ["*", "ANONYMOUS"].contains(&name.as_str()) {
+        return Err(usage(format!("`User:{name}` stands for other clients in ACLs"))
+            .hint("choose another name"));
+    }
+    Ok(name)
+}
+
+async fn create(
+    mut session: Session,
+    matches: ArgMatches,
+    user: String,
+    given: Option<Secret>,
+) -> Result<(), Failure> {
+    let mut found = credentials::describe_newest(&mut session, std::slice::from_ref(&user)).await?;
+    match found.remove(&user) {
+        Some(old) if matches.get_flag("if-not-exists") => {
+            report_user(&matches, &user, "exists", &old, None);
+            Ok(())
+        }
+        Some(_) => Err(Failure::new(Exit::Failed, format!("user `{user}` already exists"))
+            .detail("its password was not changed")
+            .hint("`user alter` changes the password; use --if-not-exists to ignore this")),
+        None => set_password(session, &matches, &user, Credentials::new(), given).await,
+    }
+}
+
+async fn alter(
+    mut session: Session,
+    matches: ArgMatches,
+    user: String,
+    given: Option<Secret>,
+) -> Result<(), Failure> {
+    let mut found = credentials::describe_newest(&mut session, std::slice::from_ref(&user)).await?;
+    let old = found.remove(&user).ok_or_else(|| unknown(&user))?;
+    if given.is_none() {
+        let stake = format!("No flag gives a password, so user {user} gets a generated one.");
+        ask(&matches, &stake, "Replace the password?")?;
+    }
+    set_password(session, &matches, &user, old, given).await
+}
+
+/// Sets the credentials that the user has, and those that the flags name.
+async fn set_password(
+    mut session: Session,
+    matches: &ArgMatches,
+    user: &str,
+    mut all: Credentials,
+    given: Option<Secret>,
+) -> Result<(), Failure> {
+    let result = if all.is_empty() { "created" } else { "changed" };
+    let named: Vec<Hash> = values(matches, "mechanism");
+    for hash in if named.is_empty() && all.is_empty() { Hash::ALL.into() } else { named } {
+        all.entry(hash).or_insert(*ITERATIONS.start() as i32);
+    }
+    let is_generated = given.is_none();
+    let password = given.unwrap_or_else(|| Secret::new(password::random_text(session.shard())));
+    for (done, (hash, before)) in all.iter().enumerate() {
+        let iterations = matches.get_one("iterations").copied().unwrap_or(*before);
+        let set = credentials::set(&mut session, user, *hash, iterations, &password).await;
+        set.map_err(|failure| match done {
+            0 => failure,
+            _ => failure.detail("the other mechanism has the new password already").hint(format!(
+                "set both with `user alter {user} --mechanism {}`",
+                mechanism_name(*hash)
+            )),
+        })?;
+    }
+    report_user(matches, user, result, &all, is_generated.then_some(&password));
+    Ok(())
+}
+
+fn report_user(
+    matches: &ArgMatches,
+    user: &str,
+    result: &str,
+    credentials: &Credentials,
+    generated: Option<&Secret>,
+) {
+    let mechanisms = Vec::from_iter(credentials.keys().copied().map(mechanism_name));
+    let password = generated.map(Secret::reveal);
+    let mut text = format!("user {} {result}: {}\n", net::text::line(user), list(&mechanisms));
+    text.extend(password.map(|password| format!("password: {password}\n")));
+    let json =
+        json!({"name": user, "result": result, "mechanisms": mechanisms, "password": password});
+    report(matches, &text, &json);
+    if generated.is_some() {
+        note(
+            "This password was generated and is not shown again. To choose one, use \
+             --password-file or --password-stdin.",
+        );
+    }
+}
+
+async fn list_users(mut session: Session, matches: ArgMatches) -> Result<(), Failure> {
+    let names: Vec<String> = values(&matches, "user");
+    let users = credentials::describe(&mut session, &names).await?;
+    if let Some(name) = names.iter().find(|name| !users.contains_key(*name)) {
+        return Err(unknown(name));
+    }
+    let (mut table, mut json) = (Table::new(&["USER", "MECHANISMS", "ITERATIONS"]), Vec::new());
+    for (name, credentials) in &users {
+        let mechanisms = credentials.keys().copied().map(mechanism_name);
+        table.row([name.clone(), list(mechanisms), list(credentials.values())]);
+        let each = credentials.iter().map(|(hash, iterations)| {
+            json!({"mechanism": mechanism_name(*hash), "iterations": iterations})
+        });
+        json.push(json!({"name": name, "credentials": Vec::from_iter(each)}));
+    }
+    report(&matches, &table.to_string(), &json!({"users": json}));
+    Ok(())
+}
+
+async fn delete(mut session: Session, matches: ArgMatches) -> Result<(), Failure> {
+    let (names, only): (Vec<String>, Vec<Hash>) =
+        (values(&matches, "user"), values(&matches, "mechanism"));
+    let users = credentials::describe_newest(&mut session, &names).await?;
+    let (mut doomed, mut table) = (Vec::new(), Table::new(&["USER", "MECHANISM"]));
+    for name in &names {
+        let all = users.get(name).into_iter().flat_map(Credentials::keys).copied();
+        let hashes = Vec::from_iter(all.filter(|hash| only.is_empty() || only.contains(hash)));
+        if hashes.is_empty() && !matches.get_flag("if-exists") {
+            let failure = match users.contains_key(name) {
+                true => unknown_as(format!("user `{name}` has no credential of this mechanism")),
+                false => unknown(name),
+            };
+            return Err(failure.detail("nothing was deleted"));
+        }
+        hashes.iter().for_each(|hash| table.row([name.clone(), mechanism_name(*hash).into()]));
+        doomed.push((name, hashes));
+    }
+    let count = doomed.iter().map(|(_, hashes)| hashes.len()).sum();
+    if count > 0 {
+        ask(&matches, &table.to_string(), &format!("Delete {}?", counted(count, "credential")))?;
+    }
+    let (mut text, mut json, mut outcome) = (String::new(), Vec::new(), Ok(()));
+    for (name, hashes) in doomed {
+        let mut gone = Vec::new();
+        for hash in &hashes {
+            if outcome.is_ok() {
+                outcome = credentials::remove(&mut session, name, *hash).await;
+                gone.extend(outcome.is_ok().then_some(mechanism_name(*hash)));
+            }
+        }
+        let shown = net::text::line(name);
+        let (result, line) = match gone.len() {
+            0 if hashes.is_empty() => ("missing", format!("user {shown}: nothing to delete\n")),
+            0 => continue,
+            all if all == users[name].len() => ("deleted", format!("user {shown} deleted\n")),
+            _ => ("changed", format!("user {shown}: {} deleted\n", list(&gone))),
+        };
+        text += &line;
+        json.push(json!({"name": name, "result": result, "mechanisms": gone}));
+    }
+    report(&matches, &text, &json!({"users": json}));
+    outcome
+}
+
+fn unknown(user: &str) -> Failure {
+    unknown_as(format!("user `{user}` does not exist"))
+}
+
+fn unknown_as(message: String) -> Failure {
+    Failure::new(Exit::Failed, message).hint("`chronik-server user list` shows the users")
+}
