@@ -40,6 +40,8 @@ cargo() {
 }
 END
 awk '/^```/ { inside = ($0 == "```sh"); next } inside' "$readme" >>"$work/blocks.sh"
+# The last block ends as `alice`, who has no ACL for this.
+echo 'chronik-server topic delete wages || true' >>"$work/blocks.sh"
 
 fail() {
     cat "$work/output"
@@ -54,6 +56,8 @@ timeout -s KILL $limit_seconds "${isolated[@]}" bash blocks.sh </dev/null >outpu
 grep -qx 'cargo test is left to CI' output || fail "the README does not say 'cargo test'"
 grep -qx hello output || fail "the first record was not read back"
 grep -qx precious output || fail "the record in the bucket was not restored"
+grep -qx confidential output || fail "the user of the secured broker did not read its record"
+grep -q TOPIC_AUTHORIZATION_FAILED output || fail "the secured broker does not enforce its ACLs"
 for port in 9192 9292 9392; do
     grep -Eq "^ *[123] +localhost:$port " output || fail "the cluster's status lacks the node at port $port"
 done
