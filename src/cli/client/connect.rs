@@ -374,7 +374,13 @@ fn what_to_do(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             "stop the group's consumers first; `group describe` shows them"
         }
-ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => "the broker's log names the missing permission, and kafka-acls grants it",
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => {
+            "the broker's log names the missing permission, and `chronik-server acl create` \
+             grants it"
+        }
         ErrorCode::GroupIdNotFound => "`chronik-server group list` shows the groups",
         ErrorCode::OffsetOutOfRange => "`topic describe` shows the first and the next offset",
         ErrorCode::MessageTooLarge => {
@@ -486,6 +492,7 @@ mod tests {
         let failure = refused("topic `a_b`", 17, Some(&text(collides)));
         assert_eq!((failure.details[0].as_str(), failure.hint), (collides, None));
         assert!(refused("x", 17, None).hint.unwrap().contains("249"));
+        assert!(refused("x", 29, None).hint.unwrap().contains("`chronik-server acl create`"));
         assert!(refused("x", 6, None).hint.unwrap().contains("try again"));
         assert_eq!(refused("x", 4242, None).message, "x: error 4242");
     }
