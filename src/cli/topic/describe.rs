@@ -1,0 +1,174 @@
+//! `topic list` and `topic describe`: partitions, leaders, replicas, offsets and options.
+//!
+//! A partition whose offsets no broker tells is still shown, with the reason.
+
+use std::fmt::Write as _;
+
+use clap::{ArgMatches, Command};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{BrokerId, DescribeConfigsRequest};
+use net::ErrorCode;
+use serde_json::{json, Value};
+
+use super::flags::switch;
+use super::results::{table, Format, Results};
+use super::settings::TOPIC_RESOURCE;
+use super::{names, topics};
+use crate::cli::client::connect::{
+    checked, in_session, no_answer, text, Session, EARLIEST, LATEST,
+};
+use crate::failure::Failure;
+
+/// `config_source` of a value that was set on the topic itself.
+const SET_ON_TOPIC: i8 = 1;
+
+const COLUMNS: [(&str, &str); 7] = [
+    ("PARTITION", "partition"),
+    ("LEADER", "leader"),
+    ("EPOCH", "leader_epoch"),
+    ("REPLICAS", "replicas"),
+    ("ISR", "isr"),
+    ("FIRST", "first_offset"),
+    ("NEXT", "next_offset"),
+];
+
+pub fn command() -> Command {
+    Command::new("describe")
+        .about("Show partitions, leaders, replicas, offsets and the options that are set")
+        .arg(topics().help("The topics to show [default: all]"))
+        .arg(switch("all", "Show every option, not only those that are set on the topic"))
+}
+
+pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
+    let mut results = Results::new(Format::of(matches));
+    for topic in in_session(matches, |mut session| async move { sorted(&mut session, None).await })?
+    {
+        results.add(&format!("{}\n", name_of(&topic)), summary(&topic));
+    }
+    results.end("topics")
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (names, all, format) = (names(matches), matches.get_flag("all"), Format::of(matches));
+    in_session(matches, move |mut session| async move {
+        let wanted = (!names.is_empty()).then_some(names.as_slice());
+        let mut results = Results::new(format);
+        for (place, topic) in sorted(&mut session, wanted).await?.iter().enumerate() {
+            if let Err(failure) =
+                checked(&format!("topic `{}`", name_of(topic)), topic.error_code, None)
+            {
+                results.fail(failure);
+                continue;
+            }
+            format.text(if place > 0 { "\n" } else { "" });
+            let (text, item) = describe(&mut session, topic, all).await?;
+            results.add(&text, item);
+        }
+        results.end("topics")
+    })
+}
+
+/// All options of a topic, sorted by name.
+pub async fn options(
+    session: &mut Session,
+    name: &str,
+) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(text(name))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let answer = session.any(&request, 4).await?;
+    let what = format!("options of topic `{name}`");
+    let result = answer.results.into_iter().next().ok_or_else(|| no_answer(&what))?;
+    checked(&what, result.error_code, result.error_message.as_ref())?;
+    let mut options = result.configs;
+    options.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(options)
+}
+
+async fn sorted(
+    session: &mut Session,
+    names: Option<&[String]>,
+) -> Result<Vec<MetadataResponseTopic>, Failure> {
+    let mut topics = session.metadata(names, false).await?.topics;
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(topics)
+}
+
+fn name_of(topic: &MetadataResponseTopic) -> String {
+    topic.name.clone().unwrap_or_default().to_string()
+}
+
+fn summary(topic: &MetadataResponseTopic) -> Value {
+    json!({
+        "name": name_of(topic),
+        "id": topic.topic_id.to_string(),
+        "internal": topic.is_internal,
+        "partition_count": topic.partitions.len(),
+        "replication_factor": topic.partitions.first().map_or(0, |it| it.replica_nodes.len()),
+    })
+}
+
+/// One topic as text and as JSON.
+async fn describe(
+    session: &mut Session,
+    topic: &MetadataResponseTopic,
+    all: bool,
+) -> Result<(String, Value), Failure> {
+    let (name, mut item) = (name_of(topic), summary(topic));
+    let mut out = format!(
+        "topic {name}\n  id           {}\n  partitions   {}\n  replication  {}\n",
+        topic.topic_id, item["partition_count"], item["replication_factor"],
+    );
+    let mut configs = Vec::new();
+    for option in options(session, &name).await? {
+        let (name, value) = (option.name.as_str(), option.value.as_deref());
+        let is_set = option.config_source == SET_ON_TOPIC;
+        if all || is_set {
+            let _ = writeln!(out, "  {name} = {}", value.unwrap_or_default());
+            configs.push(json!({ "name": name, "value": value, "set_on_topic": is_set }));
+        }
+    }
+    let partitions = partitions(session, topic).await?;
+    out += &table(COLUMNS, &partitions);
+    for partition in &partitions {
+        if let Some(error) = partition["error"].as_str() {
+            let _ = writeln!(
+                out,
+                "partition {} is not available: {error}; /health on the broker's port says why",
+                partition["partition"]
+            );
+        }
+    }
+    (item["configs"], item["partitions"]) = (configs.into(), partitions.into());
+    Ok((out, item))
+}
+
+async fn partitions(
+    session: &mut Session,
+    topic: &MetadataResponseTopic,
+) -> Result<Vec<Value>, Failure> {
+    let first = session.each_offset(topic, EARLIEST).await?;
+    let next = session.each_offset(topic, LATEST).await?;
+    let nodes = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+    let error = |code| ErrorCode::from_code(code).map_or("unknown error", ErrorCode::name);
+    let mut partitions: Vec<_> = topic.partitions.iter().collect();
+    partitions.sort_by_key(|partition| partition.partition_index);
+    let rows = partitions.into_iter().map(|partition| {
+        let number = partition.partition_index;
+        json!({
+            "partition": number,
+            "leader": Some(partition.leader_id.0).filter(|leader| *leader >= 0),
+            "leader_epoch": partition.leader_epoch,
+            "replicas": nodes(&partition.replica_nodes),
+            "isr": nodes(&partition.isr_nodes),
+            "first_offset": first.get(&number).and_then(|offset| offset.ok()),
+            "next_offset": next.get(&number).and_then(|offset| offset.ok()),
+            "error": next.get(&number).and_then(|offset| offset.err()).map(error),
+        })
+    });
+    Ok(rows.collect())
+}

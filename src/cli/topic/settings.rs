@@ -1,0 +1,130 @@
+//! Reads `NAME=VALUE`, a setting of a topic or a broker under Kafka's name.
+//!
+//! Brokers take only plain numbers, so sizes and lengths of time are converted here. The end of the name tells the
+//! unit. Whether the setting exists, and whether its value is in range, is left to the broker.
+
+use clap::{Arg, ArgAction};
+use shards::config::topic;
+
+use crate::config::nearest_of;
+use crate::failure::Failure;
+use crate::input::amounts::{self, Unreadable, MINUTE_MS};
+use crate::input::word::bare;
+
+/// Kafka's number for topics as resources with configurations.
+pub const TOPIC_RESOURCE: i8 = 2;
+
+/// The ends of the names of sizes.
+const SIZES: [&str; 4] = [".bytes", ".bytes.per.second", ".buffer.size", ".throttled.rate"];
+/// The ends of the names of times, each with its unit in milliseconds.
+const TIMES: [(&str, i64); 4] =
+    [(".ms", 1), (".seconds", 1_000), (".minutes", MINUTE_MS), (".hours", 60 * MINUTE_MS)];
+
+/// Why a text is not a setting.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoSetting {
+    #[error("expected NAME=VALUE, for example retention.ms=7d")]
+    Form,
+    #[error(transparent)]
+    Amount(#[from] Unreadable),
+    #[error("`{value}` is not a whole number of {unit}, which this setting counts")]
+    Fraction { value: String, unit: &'static str },
+}
+
+/// `--config NAME=VALUE`.
+pub fn flag() -> Arg {
+    Arg::new("config")
+        .long("config")
+        .value_name("NAME=VALUE")
+        .action(ArgAction::Append)
+        .value_parser(name_and_value)
+        .help("Set an option of the topic, such as retention.ms=7d or retention.bytes=10Gi; may be repeated")
+}
+
+/// The name of a setting, and its value as a broker takes it.
+pub fn name_and_value(text: &str) -> Result<(String, String), NoSetting> {
+    let (name, value) = bare(text).split_once('=').ok_or(NoSetting::Form)?;
+    match bare(name) {
+        "" => Err(NoSetting::Form),
+        name => Ok((name.into(), for_broker(name, bare(value))?)),
+    }
+}
+
+fn for_broker(name: &str, value: &str) -> Result<String, NoSetting> {
+    // This one is a double, and Kafka's value for no limit is far beyond 64 bits.
+    let is_double = name == "log.cleaner.io.max.bytes.per.second" && value.parse::<f64>().is_ok();
+    if SIZES.iter().any(|end| name.ends_with(end)) && !is_double {
+        return Ok(amounts::bytes(value)?.to_string());
+    }
+    if name.ends_with(".messages") {
+        return Ok(amounts::integer(value)?.to_string());
+    }
+    let Some((end, unit_ms)) = TIMES.into_iter().find(|(end, _)| name.ends_with(end)) else {
+        return Ok(value.into());
+    };
+    match amounts::millis(value, unit_ms)? {
+        ms if ms % unit_ms == 0 => Ok((ms / unit_ms).to_string()),
+        _ => Err(NoSetting::Fraction { value: value.into(), unit: &end[1..] }),
+    }
+}
+
+/// Adds which option was meant, if one of them does not exist.
+pub fn with_nearest(failure: Failure, options: &[String]) -> Failure {
+    let unknown = options.iter().find(|option| topic::definition(option).is_none());
+    let names = || topic::definitions().map(|definition| definition.name);
+    match unknown.and_then(|option| nearest_of(option, names())) {
+        Some(nearest) if failure.hint.is_none() => {
+            failure.hint(format!("did you mean `{nearest}`?"))
+        }
+        _ => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_become_plain_numbers_and_other_values_stay() {
+        for (written, sent) in [
+            ("retention.ms=7d", "retention.ms=604800000"),
+            (" retention.ms = 7 days\r", "retention.ms=604800000"),
+            ("'segment.ms=\"1h30m\"'", "segment.ms=5400000"),
+            ("\"retention.bytes\"=\"10Gi\"", "retention.bytes=10737418240"),
+            ("segment.bytes='1.5 GiB'", "segment.bytes=1610612736"),
+            ("local.retention.ms=-2", "local.retention.ms=-2"),
+            ("flush.ms=9223372036854775807", "flush.ms=9223372036854775807"),
+            ("flush.messages=1e+06", "flush.messages=1000000"),
+            ("log.retention.hours=7d", "log.retention.hours=168"),
+            ("log.retention.minutes=-1", "log.retention.minutes=-1"),
+            ("log.cleaner.io.max.bytes.per.second=1Ki", "log.cleaner.io.max.bytes.per.second=1024"),
+            (
+                "log.cleaner.io.max.bytes.per.second=1e99",
+                "log.cleaner.io.max.bytes.per.second=1e99",
+            ),
+            ("cleanup.policy=\"compact,delete\"", "cleanup.policy=compact,delete"),
+            ("group.max.size=1m", "group.max.size=1m"),
+            ("x=1=2", "x=1=2"),
+            ("x=", "x="),
+        ] {
+            let (name, value) = name_and_value(written).unwrap();
+            assert_eq!(format!("{name}={value}"), sent);
+        }
+    }
+
+    #[test]
+    fn what_has_no_single_meaning_is_refused() {
+        for (written, reason) in [
+            ("retention.ms=6M", "ambiguous"),
+            ("retention.bytes=1,5GB", "ambiguous"),
+            ("retention.ms=10Gi", "not a length of time"),
+            ("retention.bytes=7d", "not a size"),
+            ("log.retention.hours=90m", "whole number of hours"),
+            ("retention.ms", "NAME=VALUE"),
+            (" =1", "NAME=VALUE"),
+        ] {
+            let said = name_and_value(written).unwrap_err().to_string();
+            assert!(said.contains(reason), "{written}: {said}");
+        }
+    }
+}
