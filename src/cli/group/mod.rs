@@ -1,0 +1,150 @@
+//! `chronik-server group`: list, describe and delete consumer groups, and reset their offsets.
+//!
+//! Requests about a group go to its coordinator, which every command looks up again. Offsets are
+//! written as by a consumer that is not a member, which the coordinator allows while the group has
+//! no members.
+
+mod describe;
+mod reset;
+mod target;
+
+use std::collections::BTreeMap;
+
+use clap::{Arg, ArgMatches, Command};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{
+    DeleteGroupsRequest, DescribeClusterRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
+};
+use serde_json::json;
+
+use super::client::connect::{checked, in_session, no_answer, text, with_bootstrap, Session};
+use super::client::coordinator::{coordinator, Coordinated};
+use super::output::format_flag;
+use super::topic::flags::many;
+use super::topic::results::{table, Format, Results};
+use crate::failure::Failure;
+
+pub fn command() -> Command {
+    with_bootstrap(Command::new("group"))
+        .about("List, describe and delete consumer groups, and reset their offsets")
+        .arg(format_flag())
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommand(Command::new("list").about("List all groups with their states"))
+        .subcommand(
+            Command::new("describe")
+                .about("Show offsets, lag and members of a group")
+                .arg(one_group()),
+        )
+        .subcommand(
+            Command::new("delete").about("Delete groups without consumers, and their offsets").arg(
+                Arg::new("group")
+                    .value_name("GROUP")
+                    .num_args(1..)
+                    .required(true)
+                    .help("Their names"),
+            ),
+        )
+        .subcommand(reset::command())
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (name, matches) = matches.subcommand().expect("clap requires one");
+    let format = Format::of(matches);
+    match name {
+        "list" => in_session(matches, move |session| list_groups(session, format)),
+        "describe" => {
+            let group = names(matches).remove(0);
+            in_session(matches, move |session| describe::describe(session, group, format))
+        }
+        "delete" => {
+            let groups = names(matches);
+            in_session(matches, move |session| delete(session, groups, format))
+        }
+        "reset-offsets" => reset::run(matches),
+        other => unreachable!("clap knows no such subcommand: {other}"),
+    }
+}
+
+fn one_group() -> Arg {
+    Arg::new("group").value_name("GROUP").required(true).help("Its name")
+}
+
+fn names(matches: &ArgMatches) -> Vec<String> {
+    many(matches, "group")
+}
+
+fn group_id(name: &str) -> GroupId {
+    GroupId(text(name))
+}
+
+/// Asks every broker, because each one knows only the groups that it coordinates.
+async fn list_groups(mut session: Session, format: Format) -> Result<(), Failure> {
+    // Metadata also lists the brokers that have just gone.
+    let brokers = session.any(&DescribeClusterRequest::default(), 0).await?.brokers;
+    session.metadata(Some(&[]), false).await?;
+    let mut rows = BTreeMap::new();
+    for broker in brokers {
+        let node = broker.broker_id.0;
+        let answer = session.at(node, &ListGroupsRequest::default(), 5).await?;
+        checked(&format!("groups of broker {node}"), answer.error_code, None)?;
+        for group in answer.groups {
+            let row = json!({
+                "name": group.group_id.as_str(),
+                "state": group.group_state.as_str(),
+                "type": group.group_type.as_str(),
+                "protocol": Some(group.protocol_type.as_str()).filter(|it| !it.is_empty()),
+            });
+            rows.insert(group.group_id.to_string(), row);
+        }
+    }
+    let rows: Vec<_> = rows.into_values().collect();
+    let columns =
+        [("GROUP", "name"), ("STATE", "state"), ("TYPE", "type"), ("PROTOCOL", "protocol")];
+    format.show(&table(columns, &rows), &json!({ "groups": rows }));
+    Ok(())
+}
+
+/// Stops at the first group that is refused.
+async fn delete(mut session: Session, groups: Vec<String>, format: Format) -> Result<(), Failure> {
+    let mut results = Results::new(format);
+    for group in groups {
+        if let Err(failure) = delete_one(&mut session, &group).await {
+            results.fail(failure);
+            break;
+        }
+        results.add(&format!("group {group} deleted\n"), json!({ "name": group, "deleted": true }));
+    }
+    results.end("groups")
+}
+
+async fn delete_one(session: &mut Session, group: &str) -> Result<(), Failure> {
+    let node = coordinator(session, Coordinated::Group, group).await?;
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
+    let answer = session.at(node, &request, 2).await?;
+    let what = format!("group `{group}` was not deleted");
+    let result = answer.results.into_iter().next().ok_or_else(|| no_answer(&what))?;
+    checked(&what, result.error_code, None)
+}
+
+/// Committed offsets by topic and partition.
+type Offsets = BTreeMap<String, BTreeMap<i32, i64>>;
+
+async fn committed(session: &mut Session, node: i32, group: &str) -> Result<Offsets, Failure> {
+    let wanted =
+        OffsetFetchRequestGroup::default().with_group_id(group_id(group)).with_topics(None);
+    let request = OffsetFetchRequest::default().with_groups(vec![wanted]);
+    let answer = session.at(node, &request, 8).await?;
+    let what = format!("offsets of group `{group}`");
+    let answer = answer.groups.into_iter().next().ok_or_else(|| no_answer(&what))?;
+    checked(&what, answer.error_code, None)?;
+    let mut offsets = Offsets::new();
+    for topic in answer.topics {
+        let partitions = offsets.entry(topic.name.to_string()).or_default();
+        for partition in topic.partitions {
+            checked(&what, partition.error_code, None)?;
+            partitions.insert(partition.partition_index, partition.committed_offset);
+        }
+    }
+    Ok(offsets)
+}
