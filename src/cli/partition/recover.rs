@@ -5,19 +5,20 @@
 
 use std::fmt::Write as _;
 
-use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
-use serde_json::Value;
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use serde_json::{json, Value};
 
-use super::client::connect::{bootstrap, on_shard, with_bootstrap};
-use super::client::http;
-use super::confirm;
-use super::output::{plain, print, Table};
+use crate::cli::client::connect::{bootstrap, on_shard};
+use crate::cli::client::http;
+use crate::cli::confirm;
+use crate::cli::output::{plain, Table};
+use crate::cli::topic::flags::{within, INDEXES};
+use crate::cli::topic::results::Format;
 use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
-    let numbers = value_parser!(u32).range(..=i32::MAX as i64);
     let dry_run = Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue);
-    let recover = Command::new("recover")
+    Command::new("recover")
         .about("Let partitions go on whose majority is lost for good")
         .long_about(
             "Let partitions go on whose majority is lost for good. The command shows what each replica has, says what \
@@ -29,26 +30,20 @@ pub fn command() -> Command {
         .arg(
             Arg::new("partition")
                 .value_name("PARTITION")
-                .value_parser(numbers)
+                .value_parser(within(INDEXES))
                 .help("Its number [default: all partitions of the topic that have no majority]"),
         )
         .arg(dry_run.help("Show the replicas and what would happen, and change nothing"))
-        .arg(confirm::flag("Accept the loss without a question"));
-    with_bootstrap(Command::new("partition"))
-        .about("Recover partitions that have lost their majority")
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .subcommand(recover)
+        .arg(confirm::flag("Accept the loss without a question"))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let (_, matches) = matches.subcommand().expect("required");
     let topic = matches.get_one::<String>("topic").expect("required");
     if !topic.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
         return Err(Failure::new(Exit::Usage, format!("{topic:?} is not the name of a topic")));
     }
     let partition =
-        matches.get_one::<u32>("partition").map(|number| format!("&partition={number}"));
+        matches.get_one::<i32>("partition").map(|number| format!("&partition={number}"));
     let path = format!("/admin/recover-partition?topic={topic}{}", partition.unwrap_or_default());
     let ask = |path: String| {
         let bootstrap = bootstrap(matches);
@@ -58,26 +53,55 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let found = ask(path.clone())?;
     let partitions = found["partitions"].as_array().map_or(&[][..], Vec::as_slice);
+    let (format, dry_run) = (Format::of(matches), matches.get_flag("dry-run"));
+    let document = |recovered: bool| {
+        let partitions: Vec<_> = partitions.iter().map(item).collect();
+        json!({ "topic": topic, "dry_run": dry_run, "recovered": recovered, "partitions": partitions })
+    };
     if partitions.is_empty() {
-        print("nothing to recover: a majority of the replicas runs\n");
+        format.show("nothing to recover: a majority of the replicas runs\n", &document(false));
         return Ok(());
     }
-    print(&describe(partitions));
-    if matches.get_flag("dry-run") {
-        print("nothing has been changed\n");
+    if dry_run {
+        format.show(&(describe(partitions) + "nothing has been changed\n"), &document(false));
         return Ok(());
     }
+    format.tell(&describe(partitions));
     if !confirm::is_given(matches) {
         let refusal =
             Failure::new(Exit::Failed, "nothing has been changed").hint("--yes accepts this");
         confirm::ask("Recover now?", refusal)?;
     }
     ask(format!("{path}&confirm={}", plain(&found["confirm"])))?;
-    print(&format!(
+    let text = format!(
         "{} partition(s) recovered: `cluster status` shows how their replicas are filled\n",
         partitions.len()
-    ));
+    );
+    format.show(&text, &document(true));
     Ok(())
+}
+
+/// Copies the fields one by one, so that they do not depend on the broker's release.
+fn item(partition: &Value) -> Value {
+    let replica = |replica: &Value| {
+        json!({
+            "node": replica["node"],
+            "state": replica["state"],
+            "end_offset": replica["high_watermark"],
+            "leader_epoch": replica["leader_epoch"],
+            "size_bytes": replica["bytes"],
+            "kept": replica["node"] == partition["keep"],
+            "trouble": replica["trouble"],
+        })
+    };
+    let replicas: Vec<_> =
+        partition["replicas"].as_array().into_iter().flatten().map(replica).collect();
+    json!({
+        "partition": partition["partition"],
+        "may_lose_records": partition["may_lose_records"],
+        "outcome": partition["outcome"],
+        "replicas": replicas,
+    })
 }
 
 fn describe(partitions: &[Value]) -> String {

@@ -1,0 +1,166 @@
+//! Follows replicas that move: which are under way (ListPartitionReassignments), and how much is copied.
+//!
+//! It only reads, so it repeats its requests at another broker when one fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{
+    BrokerId, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
+};
+
+use crate::cli::client::connect::{checked, topic_name, Session, REQUEST_TIMEOUT_MS};
+use crate::cli::output::list;
+use crate::cli::progress;
+use crate::failure::{Exit, Failure};
+
+/// Between two looks at the moves.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// The wait is given up when no broker has answered for so long.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How long a broker may show the old replicas after a move has ended.
+const LAG_MAX: Duration = Duration::from_secs(5);
+
+/// The nodes of a partition before and after.
+pub struct Move {
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+}
+
+/// By partition.
+pub type Moves = BTreeMap<i32, Move>;
+
+/// The moves of these partitions that have not ended.
+pub async fn under_way(
+    session: &mut Session,
+    topic: &str,
+    partitions: impl Iterator<Item = i32>,
+) -> Result<Moves, Failure> {
+    let asked = ListPartitionReassignmentsTopics::default()
+        .with_name(topic_name(topic))
+        .with_partition_indexes(partitions.collect());
+    let request = ListPartitionReassignmentsRequest::default()
+        .with_timeout_ms(REQUEST_TIMEOUT_MS)
+        .with_topics(Some(vec![asked]));
+    let answer = session.any(&request, 0).await?;
+    checked(
+        &format!("moves of topic `{topic}`"),
+        answer.error_code,
+        answer.error_message.as_ref(),
+    )?;
+    let moves = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|it| {
+        let without = |these: &[BrokerId]| {
+            it.replicas.iter().filter(|node| !these.contains(node)).map(|node| node.0).collect()
+        };
+        (
+            it.partition_index,
+            Move { from: without(&it.adding_replicas), to: without(&it.removing_replicas) },
+        )
+    });
+    Ok(moves.collect())
+}
+
+/// The nodes of each partition.
+pub fn replicas(topic: &MetadataResponseTopic) -> BTreeMap<i32, Vec<i32>> {
+    let nodes = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
+    topic.partitions.iter().map(|it| (it.partition_index, nodes(&it.replica_nodes))).collect()
+}
+
+/// Waits until the moves have ended. If they are `exact`, it fails when one ends on other nodes. Otherwise it corrects
+/// their `to`, because brokers do not tell exactly where a cancelled move returns to.
+pub async fn wait(
+    session: &mut Session,
+    topic: &str,
+    moves: &mut Moves,
+    exact: bool,
+) -> Result<(), Failure> {
+    let shard = session.shard().clone();
+    let (mut heard_at, mut moved_at) = (shard.now(), shard.now());
+    let mut measures = exact && std::io::stderr().is_terminal();
+    loop {
+        match look(session, topic, moves).await {
+            Ok((0, now)) => {
+                heard_at = shard.now();
+                let astray =
+                    moves.iter().find(|(number, it)| exact && now.get(number) != Some(&it.to));
+                let Some((number, _)) = astray else {
+                    for (number, it) in moves.iter_mut() {
+                        it.to = now.get(number).cloned().unwrap_or_default();
+                    }
+                    return Ok(());
+                };
+                if shard.now().saturating_since(moved_at) > LAG_MAX {
+                    let nodes = list(now.get(number).into_iter().flatten());
+                    let message =
+                        format!("partition {number} of topic `{topic}` has ended on nodes {nodes}");
+                    return Err(Failure::new(Exit::Failed, message)
+                        .hint("another command has cancelled or replaced the move"));
+                }
+            }
+            Ok((left, _)) => {
+                measures = measures && show_bytes(session, topic, moves, left).await.is_ok();
+                if !measures {
+                    progress::count(
+                        "partitions",
+                        moves.len().saturating_sub(left) as u64,
+                        moves.len() as u64,
+                    );
+                }
+                (heard_at, moved_at) = (shard.now(), shard.now());
+            }
+            Err(failure) if !failure.is_disconnect => return Err(failure),
+            Err(failure) if shard.now().saturating_since(heard_at) > SILENCE_MAX => {
+                return Err(failure.hint("the moves go on; the same command waits for them again"));
+            }
+            // If no broker can be reached, the next look fails too.
+            Err(_) => drop(session.reconnect().await),
+        }
+        shard.sleep(INTERVAL).await;
+    }
+}
+
+/// How many of the moves are under way, and the nodes of each partition.
+async fn look(
+    session: &mut Session,
+    topic: &str,
+    moves: &Moves,
+) -> Result<(usize, BTreeMap<i32, Vec<i32>>), Failure> {
+    let left = under_way(session, topic, moves.keys().copied()).await?.len();
+    Ok((left, replicas(&session.topic(topic).await?)))
+}
+
+/// Shows how much the new replicas have of what the largest replica of their partition has.
+async fn show_bytes(
+    session: &mut Session,
+    topic: &str,
+    moves: &Moves,
+    left: usize,
+) -> Result<(), Failure> {
+    let asked = DescribableLogDirTopic::default()
+        .with_topic(topic_name(topic))
+        .with_partitions(moves.keys().copied().collect());
+    let request = DescribeLogDirsRequest::default().with_topics(Some(vec![asked]));
+    let nodes: BTreeSet<i32> =
+        moves.values().flat_map(|it| it.from.iter().chain(&it.to)).copied().collect();
+    let mut sizes = BTreeMap::new();
+    for node in nodes.iter().copied() {
+        let folders = session.at(node, &request, 2).await?.results;
+        for it in folders.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions) {
+            sizes.insert((it.partition_index, node), u64::try_from(it.partition_size).unwrap_or(0));
+        }
+    }
+    let (mut done, mut all) = (0_u64, 0_u64);
+    for (number, it) in moves {
+        let size = |node: &i32| sizes.get(&(*number, *node)).copied().unwrap_or(0);
+        let whole = nodes.iter().map(size).max().unwrap_or(0);
+        for new in it.to.iter().filter(|node| !it.from.contains(node)) {
+            (done, all) = (done.saturating_add(size(new)), all.saturating_add(whole));
+        }
+    }
+    progress::bytes(&format!("{left} partition(s) to go"), done, all);
+    Ok(())
+}

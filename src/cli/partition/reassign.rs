@@ -1,0 +1,225 @@
+//! `partition move`: gives partitions another list of replicas, or cancels that (AlterPartitionReassignments, KIP-455).
+//!
+//! The cluster carries the moves out, so they go on if this command ends. The command asks only if a partition would
+//! have fewer replicas than before.
+
+use std::collections::BTreeSet;
+
+use clap::{Arg, ArgGroup, ArgMatches, Command};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest,
+};
+use net::ErrorCode;
+use serde_json::{json, Value};
+
+use super::moving::{self, Move, Moves};
+use crate::cli::client::connect::{checked, in_session, topic_name, Session, REQUEST_TIMEOUT_MS};
+use crate::cli::confirm;
+use crate::cli::output::{list, note};
+use crate::cli::topic::flags::{chosen, indexes, many, switch};
+use crate::cli::topic::results::{table, Format};
+use crate::failure::{Exit, Failure};
+
+const COLUMNS: [(&str, &str); 3] = [("PARTITION", "partition"), ("FROM", "from"), ("TO", "to")];
+
+pub fn command() -> Command {
+    Command::new("move")
+        .about("Move the replicas of partitions to other nodes")
+        .long_about(
+            "Move the replicas of partitions to other nodes. The partitions accept records meanwhile. The command \
+             waits until the new replicas have caught up and the old ones are gone. If it is interrupted, the moves \
+             go on, and the same command waits for them again.",
+        )
+        .arg(Arg::new("topic").value_name("TOPIC").required(true).help("The topic"))
+        .arg(
+            indexes("partition")
+                .value_name("PARTITION")
+                .required_unless_present_any(["all", "cancel"])
+                .help("The numbers of the partitions, separated by commas"),
+        )
+        .arg(switch("all", "Move all partitions of the topic").conflicts_with("partition"))
+        .arg(
+            indexes("to")
+                .long("to")
+                .visible_alias("replicas")
+                .value_name("NODES")
+                .help("All nodes that are to have a replica, such as 2,3,4; the first is the preferred leader"),
+        )
+        .arg(switch("cancel", "Take back the moves that are under way [default: in all partitions of the topic]"))
+        .group(ArgGroup::new("change").args(["to", "cancel"]).required(true))
+        .arg(switch("no-wait", "Do not wait until the replicas have moved"))
+        .arg(switch("dry-run", "Show which replicas would move, and change nothing"))
+        .arg(confirm::flag("Reduce the number of replicas without asking"))
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let job = Job {
+        topic: matches.get_one::<String>("topic").expect("required").clone(),
+        partitions: many(matches, "partition"),
+        to: many(matches, "to"),
+        cancels: matches.get_flag("cancel"),
+        waits: !matches.get_flag("no-wait"),
+        dry_run: matches.get_flag("dry-run"),
+        yes: confirm::is_given(matches),
+        format: Format::of(matches),
+    };
+    let mut seen = BTreeSet::new();
+    if let Some(twice) = job.to.iter().find(|node| !seen.insert(**node)) {
+        return Err(Failure::new(Exit::Usage, format!("--to names node {twice} twice"))
+            .hint("a node has one replica of a partition at most"));
+    }
+    in_session(matches, move |session| reassign(session, job))
+}
+
+struct Job {
+    topic: String,
+    partitions: Vec<i32>,
+    /// Empty if the job cancels.
+    to: Vec<i32>,
+    cancels: bool,
+    waits: bool,
+    dry_run: bool,
+    yes: bool,
+    format: Format,
+}
+
+async fn reassign(mut session: Session, job: Job) -> Result<(), Failure> {
+    let mut moves = plan(&mut session, &job).await?;
+    if moves.is_empty() {
+        job.format.show(
+            "nothing to cancel: no such partition is moving\n",
+            &document(&job, &moves, true),
+        );
+        return Ok(());
+    }
+    if job.dry_run {
+        warn_of_absent(&mut session, &job.to).await?;
+        let text = table(COLUMNS, &rows(&moves)) + "dry run: nothing has been changed\n";
+        job.format.show(&text, &document(&job, &moves, false));
+        return Ok(());
+    }
+    confirm_fewer(&job, &moves)?;
+    let begun = begin(&mut session, &job, &mut moves).await?;
+    if moves.is_empty() {
+        return begun;
+    }
+    job.format.text(&table(COLUMNS, &rows(&moves)));
+    let waits = job.waits && begun.is_ok();
+    let mut outcome = begun.and(warn_of_absent(&mut session, &job.to).await);
+    if waits && outcome.is_ok() {
+        outcome = moving::wait(&mut session, &job.topic, &mut moves, !job.cancels).await;
+    }
+    let is_finished = waits && outcome.is_ok();
+    let count = moves.len();
+    let text = match (job.cancels, is_finished) {
+        (true, true) => format!("{count} move(s) taken back\n"),
+        (true, false) => format!("{count} move(s) are being taken back\n"),
+        (false, true) => format!("{count} partition(s) moved\n"),
+        (false, false) => format!("{count} move(s) begun; `--cancel` takes them back\n"),
+    };
+    job.format.show(&text, &document(&job, &moves, is_finished));
+    outcome
+}
+
+async fn plan(session: &mut Session, job: &Job) -> Result<Moves, Failure> {
+    let topic = session.topic(&job.topic).await?;
+    let wanted = chosen(&topic, &job.partitions)?;
+    let under_way = moving::under_way(session, &job.topic, wanted.iter().copied()).await?;
+    if job.cancels {
+        let back = |(number, it): (i32, Move)| (number, Move { from: it.to, to: it.from });
+        return Ok(under_way.into_iter().map(back).collect());
+    }
+    let replicas =
+        moving::replicas(&topic).into_iter().filter(|(number, _)| wanted.contains(number));
+    let planned = replicas.map(|(number, now)| {
+        let from = under_way.get(&number).map_or(now, |earlier| earlier.from.clone());
+        (number, Move { from, to: job.to.clone() })
+    });
+    Ok(planned.collect())
+}
+
+/// `--to 4` is easily meant as one more replica, and would delete all others.
+fn confirm_fewer(job: &Job, moves: &Moves) -> Result<(), Failure> {
+    let most = moves.values().map(|it| it.from.len()).max().unwrap_or_default();
+    if job.cancels || job.yes || most <= job.to.len() {
+        return Ok(());
+    }
+    let loss = format!("the number of replicas would fall from {most} to {}", job.to.len());
+    let refusal = Failure::new(Exit::Failed, format!("nothing has been changed: {loss}"))
+        .hint("name all nodes with --to, also those that stay; `--yes` accepts fewer replicas");
+    confirm::ask(&format!("Move to {}, although {loss}?", list(&job.to)), refusal)
+}
+
+/// Sends the request, and leaves the accepted moves in `moves`. The inner result is the first refusal.
+async fn begin(
+    session: &mut Session,
+    job: &Job,
+    moves: &mut Moves,
+) -> Result<Result<(), Failure>, Failure> {
+    let replicas = (!job.cancels).then(|| job.to.iter().copied().map(BrokerId).collect::<Vec<_>>());
+    let partition = |number: &i32| {
+        ReassignablePartition::default()
+            .with_partition_index(*number)
+            .with_replicas(replicas.clone())
+    };
+    let topic = ReassignableTopic::default()
+        .with_name(topic_name(&job.topic))
+        .with_partitions(moves.keys().map(partition).collect());
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_timeout_ms(REQUEST_TIMEOUT_MS)
+        .with_topics(vec![topic]);
+    let answer = session.any(&request, 0).await?;
+    let what = format!("topic `{}` was not changed", job.topic);
+    checked(&what, answer.error_code, answer.error_message.as_ref())?;
+    let mut outcome = Ok(());
+    for result in answer.responses.iter().flat_map(|topic| &topic.partitions) {
+        let (number, code) = (result.partition_index, result.error_code);
+        if code != 0 {
+            moves.remove(&number);
+        }
+        let what = format!("partition {number} of topic `{}` was not changed", job.topic);
+        outcome =
+            outcome.and(checked(&what, code, result.error_message.as_ref()).map_err(|failure| {
+                match ErrorCode::from_code(code) {
+                    Some(ErrorCode::InvalidReplicaAssignment) => {
+                        failure.hint("`chronik-server cluster status` shows the nodes")
+                    }
+                    Some(ErrorCode::NoReassignmentInProgress) => {
+                        failure.hint("its move has just ended; --to moves it back")
+                    }
+                    _ => failure,
+                }
+            }));
+    }
+    Ok(outcome)
+}
+
+/// Brokers accept a node that is down, and the move then waits for it.
+async fn warn_of_absent(session: &mut Session, nodes: &[i32]) -> Result<(), Failure> {
+    let running = session.any(&DescribeClusterRequest::default(), 0).await?.brokers;
+    for node in nodes.iter().filter(|node| running.iter().all(|it| it.broker_id.0 != **node)) {
+        note(&format!(
+            "warning: no node {node} is running, and a new replica there must wait for it"
+        ));
+    }
+    Ok(())
+}
+
+fn document(job: &Job, moves: &Moves, is_finished: bool) -> Value {
+    json!({
+        "topic": job.topic,
+        "dry_run": job.dry_run,
+        "cancel": job.cancels,
+        "finished": is_finished,
+        "partitions": rows(moves),
+    })
+}
+
+fn rows(moves: &Moves) -> Vec<Value> {
+    let row =
+        |(number, it): (&i32, &Move)| json!({ "partition": number, "from": it.from, "to": it.to });
+    moves.iter().map(row).collect()
+}
