@@ -9,10 +9,12 @@ use kafka_protocol::messages::{
     DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
 };
 use net::ErrorCode;
+use serde_json::json;
 
 use super::client::connect::{checked, in_session, no_answer, text, with_bootstrap, Session};
 use super::client::coordinator::{coordinator, with_retries, Coordinated};
-use super::output::{list, or_dash, print, Table};
+use super::output::{format_flag, list, or_dash};
+use super::topic::results::{table, Format};
 use crate::failure::{Exit, Failure};
 
 const ONGOING: &str = "Ongoing";
@@ -27,6 +29,7 @@ pub fn command() -> Command {
     };
     with_bootstrap(Command::new("transaction"))
         .about("List, describe and abort transactions")
+        .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(Command::new("list").about("List all transactional ids with their states"))
@@ -44,18 +47,19 @@ pub fn command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, matches) = matches.subcommand().expect("clap requires one");
+    let format = Format::of(matches);
     if name == "list" {
-        return in_session(matches, list_ids);
+        return in_session(matches, move |session| list_ids(session, format));
     }
     let id: String = matches.get_one("id").cloned().expect("clap requires it");
     match name {
-        "abort" => in_session(matches, move |session| abort(session, id)),
-        _ => in_session(matches, move |session| describe(session, id)),
+        "abort" => in_session(matches, move |session| abort(session, id, format)),
+        _ => in_session(matches, move |session| describe(session, id, format)),
     }
 }
 
 /// Asks every broker, because each one knows only the ids that it coordinates.
-async fn list_ids(mut session: Session) -> Result<(), Failure> {
+async fn list_ids(mut session: Session, format: Format) -> Result<(), Failure> {
     let mut rows = Vec::new();
     for node in
         session.metadata(Some(&[]), false).await?.brokers.iter().map(|broker| broker.node_id.0)
@@ -66,18 +70,22 @@ async fn list_ids(mut session: Session) -> Result<(), Failure> {
         let answer = with_retries(&mut session, ask, |answer| answer.error_code).await?;
         checked(&format!("transactions of broker {node}"), answer.error_code, None)?;
         rows.extend(answer.transaction_states.iter().map(|it| {
-            [
-                it.transactional_id.to_string(),
-                it.transaction_state.to_string(),
-                it.producer_id.to_string(),
-                node.to_string(),
-            ]
+            json!({
+                "transactional_id": it.transactional_id.as_str(),
+                "state": it.transaction_state.as_str(),
+                "producer_id": it.producer_id.0,
+                "coordinator": node,
+            })
         }));
     }
-    rows.sort();
-    let mut table = Table::new(&["ID", "STATE", "PRODUCER", "COORDINATOR"]);
-    rows.into_iter().for_each(|row| table.row(row));
-    print(&table.to_string());
+    rows.sort_by(|a, b| a["transactional_id"].as_str().cmp(&b["transactional_id"].as_str()));
+    let columns = [
+        ("ID", "transactional_id"),
+        ("STATE", "state"),
+        ("PRODUCER", "producer_id"),
+        ("COORDINATOR", "coordinator"),
+    ];
+    format.show(&table(columns, &rows), &json!({ "transactions": rows }));
     Ok(())
 }
 
@@ -106,31 +114,44 @@ async fn described(session: &mut Session, id: &str) -> Result<(i32, TransactionS
     checked(&what, found.error_code, None).map(|()| (node, found))
 }
 
-async fn describe(mut session: Session, id: String) -> Result<(), Failure> {
+async fn describe(mut session: Session, id: String, format: Format) -> Result<(), Failure> {
     let (node, found) = described(&mut session, &id).await?;
     let is_open = !found.topics.is_empty();
     let age_ms = (session.shard().wall_ms() - found.transaction_start_time_ms).max(0);
     let partitions = found
         .topics
         .iter()
-        .flat_map(|it| it.partitions.iter().map(|number| format!("{}-{number}", *it.topic)));
+        .flat_map(|it| it.partitions.iter().map(|number| (it.topic.as_str(), *number)));
+    let names = partitions.clone().map(|(topic, number)| format!("{topic}-{number}"));
+    let items = partitions.map(|(topic, number)| json!({ "topic": topic, "partition": number }));
     let lines = [
         ("state", found.transaction_state.to_string()),
         ("coordinator", node.to_string()),
         ("producer", format!("{}, epoch {}", *found.producer_id, found.producer_epoch)),
         ("timeout", format!("{} ms", found.transaction_timeout_ms)),
         ("open for", or_dash(is_open.then(|| format!("{age_ms} ms")))),
-        ("partitions", or_dash(is_open.then(|| list(partitions)))),
+        ("partitions", or_dash(is_open.then(|| list(names)))),
     ];
-    let id = net::text::line(&id);
-    print(&format!(
-        "transaction {id}\n{}",
+    let text = format!(
+        "transaction {}\n{}",
+        net::text::line(&id),
         lines.map(|(name, value)| format!("  {name:<12} {value}\n")).concat()
-    ));
+    );
+    let document = json!({
+        "transactional_id": id,
+        "state": found.transaction_state.as_str(),
+        "coordinator": node,
+        "producer_id": found.producer_id.0,
+        "producer_epoch": found.producer_epoch,
+        "timeout_ms": found.transaction_timeout_ms,
+        "open_for_ms": is_open.then_some(age_ms),
+        "partitions": items.collect::<Vec<_>>(),
+    });
+    format.show(&text, &document);
     Ok(())
 }
 
-async fn abort(mut session: Session, id: String) -> Result<(), Failure> {
+async fn abort(mut session: Session, id: String, format: Format) -> Result<(), Failure> {
     let (node, found) = described(&mut session, &id).await?;
     if found.transaction_state.as_str() != ONGOING {
         let state = found.transaction_state;
@@ -149,8 +170,11 @@ async fn abort(mut session: Session, id: String) -> Result<(), Failure> {
     )
     .await?;
     checked(&format!("transactional id `{id}`"), answer.error_code, None)?;
-    print(&format!(
-        "transaction {id}: the producer is fenced, and what it had not committed is aborted\n"
-    ));
+    format.show(
+        &format!(
+            "transaction {id}: the producer is fenced, and what it had not committed is aborted\n"
+        ),
+        &json!({ "transactional_id": id, "aborted": true }),
+    );
     Ok(())
 }
