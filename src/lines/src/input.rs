@@ -9,9 +9,9 @@ use net::builder::BatchBuilder;
 
 /// Lines are collected up to this size, which is below the default limit of a batch (1,048,588
 /// bytes).
-const BATCH_BYTES: usize = 512 * 1024;
+pub const BATCH_BYTES: usize = 512 * 1024;
 /// A longer line is assumed to be a mistake.
-const LINE_MAX_BYTES: usize = 64 << 20;
+pub(crate) const LINE_MAX_BYTES: usize = 64 << 20;
 
 /// Lines without their ends, the oldest first.
 pub type Lines = VecDeque<Vec<u8>>;
@@ -92,7 +92,7 @@ impl Packing<'_> {
 }
 
 impl Spread {
-    fn partition(self, key: Option<&[u8]>) -> i32 {
+    pub(crate) fn partition(self, key: Option<&[u8]>) -> i32 {
         match (self, key) {
             (Spread::Only(partition), _) | (Spread::ByKey { keyless: partition, .. }, None) => {
                 partition
@@ -105,7 +105,10 @@ impl Spread {
 }
 
 /// Key and value of a line; none if it lacks the separator.
-fn split<'a>(line: &'a [u8], separator: Option<&[u8]>) -> Option<(Option<&'a [u8]>, &'a [u8])> {
+pub(crate) fn split<'a>(
+    line: &'a [u8],
+    separator: Option<&[u8]>,
+) -> Option<(Option<&'a [u8]>, &'a [u8])> {
     let Some(separator) = separator else { return Some((None, line)) };
     let at = line.windows(separator.len()).position(|window| window == separator)?;
     Some((Some(&line[..at]), &line[at + separator.len()..]))

@@ -5,4 +5,9 @@
 //! generic: they would be compiled in the crate that calls them.
 
 pub mod input;
+pub mod json;
 pub mod output;
+pub mod pack;
+pub mod resume;
+pub mod splitter;
+pub mod template;

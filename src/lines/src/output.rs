@@ -9,11 +9,32 @@ use net::batch::{BatchError, Batches};
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::{DecompressedRecords, Record};
 
-/// How a record becomes a line.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Format {
-    pub separator: Option<String>,
-    pub position: bool,
+use crate::json;
+use crate::template::Template;
+
+/// Prints records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Printer {
+    pub style: Style,
+    /// Whether the output is a terminal, which the bytes of a record must not control.
+    pub is_terminal: bool,
+    pub period: Period,
+}
+
+/// How a record becomes text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Style {
+    Text(Template),
+    Json,
+}
+
+/// The timestamps that are wanted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Period {
+    /// Older records are left out.
+    pub from_ms: Option<i64>,
+    /// A partition ends before its first record of this time or a later one.
+    pub until_ms: Option<i64>,
 }
 
 /// What a Fetch has returned of one partition.
@@ -23,33 +44,68 @@ pub struct Fetched {
     pub aborted: Vec<AbortedTransaction>,
 }
 
-impl Format {
-    /// Prints the records from `place` on, at most `left` of them, and advances both.
+impl Printer {
+    /// Prints the records from `place` on, at most `left` of them, and advances both. If the output
+    /// fails, `place` stays where it was, so it never passes a record that was not written.
     pub fn print(
         &self,
-        Fetched { partition, records, aborted }: Fetched,
+        topic: &str,
+        fetched: Fetched,
         place: &mut Place,
         left: &mut Option<u64>,
         out: &mut dyn Write,
     ) -> Result<Result<(), Enough>, Problem> {
         let mut out = BufWriter::with_capacity(256 * 1024, out);
-        let write = |record: &Record<'_>| self.write(&mut out, partition, record);
-        let printed = print_batches(records, aborted, place, left, write);
-        let flushed = out.flush();
-        printed.and_then(|ended| flushed.map(|()| ended).map_err(Problem::Output))
+        let origin = Origin { topic, partition: fetched.partition };
+        let write = |record: &Record<'_>| match &self.style {
+            Style::Text(template) => template.write(&mut out, origin, record, self.is_terminal),
+            Style::Json => json::write(&mut out, origin, record, self.is_terminal),
+        };
+        let mut reached = *place;
+        let printed = each_record(fetched, self.period, &mut reached, left, write);
+        if !matches!(printed, Err(Problem::Output(_))) {
+            out.flush()?;
+            *place = reached;
+        }
+        printed
     }
+}
 
-    /// Prints bytes unchanged, and `null` for null, like Kafka's own tool.
-    fn write(&self, out: &mut impl Write, partition: i32, record: &Record<'_>) -> io::Result<()> {
-        if self.position {
-            write!(out, "{partition}\t{}\t{}\t", record.offset, record.timestamp)?;
-        }
-        if let Some(separator) = &self.separator {
-            out.write_all(record.key.unwrap_or(b"null"))?;
-            out.write_all(separator.as_bytes())?;
-        }
-        out.write_all(record.value.unwrap_or(b"null"))?;
-        out.write_all(b"\n")
+/// Advances `place` and `left` as [`Printer::print`] does, and prints nothing.
+pub fn pass(
+    fetched: Fetched,
+    place: &mut Place,
+    left: &mut Option<u64>,
+) -> Result<Result<(), Enough>, Problem> {
+    each_record(fetched, Period::default(), place, left, |_| Ok(()))
+}
+
+/// The partition that a record comes from.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+}
+
+/// The columns before the value of a record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Format {
+    pub separator: Option<String>,
+    pub position: bool,
+}
+
+impl Format {
+    /// Prints the records from `place` on, at most `left` of them, and advances both.
+    pub fn print(
+        &self,
+        fetched: Fetched,
+        place: &mut Place,
+        left: &mut Option<u64>,
+        out: &mut dyn Write,
+    ) -> Result<Result<(), Enough>, Problem> {
+        let style = Style::Text(Template::columns(self, false, false));
+        let printer = Printer { style, is_terminal: false, period: Period::default() };
+        printer.print("", fetched, place, left, out)
     }
 }
 
@@ -74,7 +130,7 @@ pub struct Enough;
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     #[error("standard output: {0}")]
-    Output(io::Error),
+    Output(#[from] io::Error),
     #[error("a batch cannot be read: {0}")]
     Batch(#[from] BatchError),
     #[error("a record cannot be read: {0}")]
@@ -84,12 +140,12 @@ pub enum Problem {
 /// Prints the records from the given place on, and advances it. A fetch returns complete batches,
 /// so it may begin with records before the place, and may end within a batch. Leaves out the
 /// `aborted` transactions, each of which ends at the next marker of its producer.
-fn print_batches(
-    records: bytes::Bytes,
-    mut aborted: Vec<AbortedTransaction>,
+fn each_record(
+    Fetched { records, mut aborted, .. }: Fetched,
+    period: Period,
     place: &mut Place,
     left: &mut Option<u64>,
-    mut print: impl FnMut(&Record<'_>) -> io::Result<()>,
+    mut print: impl FnMut(&Record<'_>) -> Result<(), Problem>,
 ) -> Result<Result<(), Enough>, Problem> {
     for batch in Batches::new(records) {
         let batch = match batch {
@@ -114,7 +170,14 @@ fn print_batches(
                 if !wanted {
                     continue;
                 }
-                print(&record).map_err(Problem::Output)?;
+                if period.until_ms.is_some_and(|until_ms| record.timestamp >= until_ms) {
+                    place.end = Some(record.offset);
+                    break;
+                }
+                if period.from_ms.is_some_and(|from_ms| record.timestamp < from_ms) {
+                    continue;
+                }
+                print(&record)?;
                 place.next = record.offset + 1;
                 if let Some(left) = left {
                     *left -= 1;
@@ -124,7 +187,11 @@ fn print_batches(
                 }
             }
         }
-        place.next = place.next.max(batch.header.next_offset());
+        // A group commits the place, so it must not pass the records behind the end.
+        place.next = place.next.max(header.next_offset().min(place.end.unwrap_or(i64::MAX)));
+        if place.is_done() {
+            break;
+        }
     }
     Ok(Ok(()))
 }
@@ -150,9 +217,36 @@ mod tests {
     fn printed(place: &mut Place, left: &mut Option<u64>, bytes: bytes::Bytes) -> String {
         let format = Format { separator: Some("=".into()), position: true };
         let mut out = Vec::new();
-        let write = |record: &Record<'_>| format.write(&mut out, 4, record);
-        let _ = print_batches(bytes, Vec::new(), place, left, write).unwrap();
+        let _ = format.print(fetched(bytes), place, left, &mut out).unwrap();
         String::from_utf8(out).unwrap()
+    }
+
+    fn fetched(records: bytes::Bytes) -> Fetched {
+        Fetched { partition: 4, records, aborted: Vec::new() }
+    }
+
+    #[test]
+    fn the_place_stays_if_the_output_fails() {
+        let mut place = Place { next: 10, end: None };
+        let mut full = [0; 3];
+        let mut out = full.as_mut_slice();
+        let ended =
+            Format::default().print(fetched(two_batches()), &mut place, &mut None, &mut out);
+        assert!(matches!(ended, Err(Problem::Output(_))));
+        assert_eq!(place.next, 10);
+    }
+
+    #[test]
+    fn a_period_leaves_out_older_records_and_ends_at_a_newer_one() {
+        let offsets = |period| {
+            let style = Style::Text(Template::parse("%o ").unwrap());
+            let (mut place, mut out) = (Place { next: 0, end: None }, Vec::new());
+            let printer = Printer { style, is_terminal: false, period };
+            let _ = printer.print("t", fetched(two_batches()), &mut place, &mut None, &mut out);
+            (String::from_utf8(out).unwrap(), place.next)
+        };
+        assert_eq!(offsets(Period { from_ms: Some(8), until_ms: None }), ("11 13 ".into(), 14));
+        assert_eq!(offsets(Period { from_ms: None, until_ms: Some(8) }), ("10 ".into(), 11));
     }
 
     #[test]
@@ -160,7 +254,7 @@ mod tests {
         let mut place = Place { next: 11, end: Some(13) };
         let lines = printed(&mut place, &mut None, two_batches());
         assert_eq!(lines, "4\t11\t8\tnull=b\n4\t12\t7\tk=a\n");
-        assert!(place.is_done());
+        assert_eq!(place.next, 13);
     }
 
     #[test]
