@@ -1,1 +1,90 @@
-//! Producing and consuming.
+//! `produce` and `consume`, and what their tests share.
+
+mod consume;
+mod group;
+mod produce;
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::{Child, Output, Stdio};
+use std::sync::{Arc, Mutex};
+
+use rustix::process::{kill_process, Pid, Signal};
+
+use super::{printed, Subject};
+use crate::support::eventually;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+fn run(subject: &Subject, line: &str) -> String {
+    subject.run(&words(line))
+}
+
+/// Runs `produce` with these arguments.
+fn feed(subject: &Subject, arguments: &str, input: impl AsRef<[u8]>) -> Output {
+    subject.feed(&words(&format!("produce {arguments}")), input.as_ref())
+}
+
+fn write(subject: &Subject, arguments: &str, input: impl AsRef<[u8]>) {
+    printed(feed(subject, arguments, input));
+}
+
+/// What `consume` prints of all that is there.
+fn read(subject: &Subject, arguments: &str) -> String {
+    run(subject, &format!("consume {arguments} --from-beginning -e"))
+}
+
+fn sorted(text: &str) -> Vec<&str> {
+    let mut lines: Vec<_> = text.lines().collect();
+    lines.sort_unstable();
+    lines
+}
+
+/// A command that runs beside the test, and is killed if the test fails.
+struct Running {
+    child: Child,
+    lines: Arc<Mutex<Vec<String>>>,
+}
+
+impl Running {
+    /// Starts a command whose output nobody reads yet.
+    fn start(subject: &Subject, line: &str) -> Running {
+        let mut command = subject.command(&words(line));
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Running { child: child.spawn().unwrap(), lines: Arc::default() }
+    }
+
+    /// Collects its output from now on.
+    fn collecting(mut self) -> Running {
+        let (out, lines) = (BufReader::new(self.child.stdout.take().unwrap()), self.lines.clone());
+        std::thread::spawn(move || {
+            out.lines().for_each(|line| lines.lock().unwrap().push(line.unwrap()))
+        });
+        self
+    }
+
+    fn lines(&self) -> Vec<String> {
+        self.lines.lock().unwrap().clone()
+    }
+
+    fn interrupt(&self) {
+        kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
+    }
+
+    /// Waits for its exit code and its standard error.
+    fn end(&mut self) -> (Option<i32>, String) {
+        drop(self.child.stdin.take());
+        eventually("the command ends", || self.child.try_wait().unwrap().is_some());
+        let mut said = String::new();
+        self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+        (self.child.wait().unwrap().code(), said)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}

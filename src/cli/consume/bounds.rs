@@ -1,0 +1,141 @@
+//! Finds the offsets at which the reading of each partition starts and ends.
+//!
+//! Offsets are not a count of records: transaction markers, aborted records and compaction leave
+//! gaps. So the last N records are found by counting them.
+
+use std::collections::BTreeMap;
+
+use lines::output::{pass, Place};
+
+use super::fetcher::{records_of, Fetcher};
+use super::job::{Job, Start};
+use super::{named, Offsets, Partition, Places};
+use crate::cli::client::connect::{EARLIEST, LATEST};
+use crate::failure::{Exit, Failure};
+
+/// The places of these partitions, for a job that starts now.
+pub async fn places(
+    fetcher: &mut Fetcher,
+    job: &Job,
+    partitions: &[Partition],
+) -> Result<Places, Failure> {
+    let latest = fetcher.offsets(partitions, LATEST).await?;
+    let starts = match job.start {
+        Start::Beginning => fetcher.offsets(partitions, EARLIEST).await?,
+        Start::End => latest.clone(),
+        Start::Offset(offset) => partitions.iter().map(|it| (it.clone(), offset)).collect(),
+        Start::Last(records) => last(fetcher, &latest, records).await?,
+        Start::Time(ms) => at_time(fetcher, &latest, ms).await?,
+    };
+    let ends = match job.period.until_ms {
+        Some(ms) if ms <= fetcher.shard().wall_ms() => at_time(fetcher, &latest, ms).await?,
+        _ if job.until_end => latest,
+        _ => Offsets::new(),
+    };
+    let place = |(partition, next)| {
+        let end = ends.get(&partition).copied();
+        (partition, Place { next, end })
+    };
+    Ok(starts.into_iter().map(place).collect())
+}
+
+/// Lets each place that has no end yet stop at the current end of its partition.
+pub async fn close(fetcher: &mut Fetcher, places: &mut Places) -> Result<(), Failure> {
+    let latest = fetcher.offsets(&partitions_of(places), LATEST).await?;
+    for (partition, place) in places {
+        place.end = place.end.or(latest.get(partition).copied());
+    }
+    Ok(())
+}
+
+/// Where a group goes on whose offset the log does not have: at the first record, if the records
+/// before it were deleted, and otherwise as if the group had no offset.
+pub async fn reset(
+    fetcher: &mut Fetcher,
+    start: Start,
+    partition: &Partition,
+    lost: i64,
+) -> Result<i64, Failure> {
+    let only = std::slice::from_ref(partition);
+    let earliest = fetcher.offsets(only, EARLIEST).await?[partition];
+    match lost < earliest || start == Start::Beginning {
+        true => Ok(earliest),
+        false => Ok(fetcher.offsets(only, LATEST).await?[partition]),
+    }
+}
+
+/// The first offset of each partition with this timestamp or a later one; at most its `latest`.
+async fn at_time(fetcher: &mut Fetcher, latest: &Offsets, ms: i64) -> Result<Offsets, Failure> {
+    let mut offsets = fetcher.offsets(&partitions_of(latest), ms).await?;
+    for (partition, offset) in &mut offsets {
+        if !(0..latest[partition]).contains(offset) {
+            *offset = latest[partition];
+        }
+    }
+    Ok(offsets)
+}
+
+/// The offsets after which each partition has so many records. It counts backwards, in windows that double.
+async fn last(fetcher: &mut Fetcher, latest: &Offsets, records: i64) -> Result<Offsets, Failure> {
+    let earliest = fetcher.offsets(&partitions_of(latest), EARLIEST).await?;
+    let mut starts = Offsets::new();
+    // For each partition that is not settled: the offset down to which it is counted, and the records it lacks.
+    let mut open: Vec<_> =
+        latest.iter().map(|(partition, end)| (partition, *end, records)).collect();
+    let (mut surplus, mut reach) = (BTreeMap::new(), records);
+    while !open.is_empty() {
+        let mut windows = BTreeMap::new();
+        for (partition, end, missing) in &open {
+            let first = earliest[*partition];
+            if *missing == 0 || end - first <= *missing {
+                starts.insert((*partition).clone(), if *missing == 0 { *end } else { first });
+            } else {
+                let window = Place { next: first.max(end.saturating_sub(reach)), end: Some(*end) };
+                windows.insert((*partition).clone(), (window, i64::MAX));
+            }
+        }
+        let counted = count(fetcher, &windows).await?;
+        open.retain_mut(|(partition, end, missing)| {
+            let Some((window, _)) = windows.get(*partition) else { return false };
+            (*end, *missing) = (window.next, *missing - counted[*partition].1);
+            if *missing < 0 {
+                surplus.insert((*partition).clone(), (*window, -*missing));
+            }
+            *missing >= 0
+        });
+        reach = reach.saturating_mul(2);
+    }
+    let passed = count(fetcher, &surplus).await?;
+    starts.extend(passed.into_iter().map(|(partition, (next, _))| (partition, next)));
+    Ok(starts)
+}
+
+/// Passes the records of each place, up to a limit above 0. Returns the offset reached and the number passed.
+async fn count(
+    fetcher: &mut Fetcher,
+    windows: &BTreeMap<Partition, (Place, i64)>,
+) -> Result<BTreeMap<Partition, (i64, i64)>, Failure> {
+    let mut places: Places = windows.iter().map(|(it, (place, _))| (it.clone(), *place)).collect();
+    let mut counted: BTreeMap<_, _> =
+        places.iter().map(|(it, place)| (it.clone(), (place.next, 0))).collect();
+    while !places.values().all(Place::is_done) {
+        for (partition, data) in fetcher.fetch(&places).await? {
+            let Some(place) = places.get_mut(&partition).filter(|place| !place.is_done()) else {
+                continue;
+            };
+            let limit = windows[&partition].1;
+            let mut left = Some((limit - counted[&partition].1) as u64);
+            let failed =
+                |problem| Failure::new(Exit::Failed, format!("{}: {problem}", named(&partition)));
+            if pass(records_of(&partition, data)?, place, &mut left).map_err(failed)?.is_err() {
+                place.end = Some(place.next);
+            }
+            counted.insert(partition, (place.next, limit - left.unwrap_or_default() as i64));
+        }
+    }
+    Ok(counted)
+}
+
+fn partitions_of<T>(map: &BTreeMap<Partition, T>) -> Vec<Partition> {
+    map.keys().cloned().collect()
+}

@@ -1,0 +1,311 @@
+//! The flags of `consume`, and the job that they describe.
+//!
+//! Flags that contradict each other are refused here, before a broker is asked.
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
+use lines::output::{Format, Period, Style};
+use lines::template::{NoTemplate, Template};
+
+use crate::cli::client::connect::with_bootstrap;
+use crate::cli::output;
+use crate::cli::produce::number_in;
+use crate::failure::{Exit, Failure};
+use crate::input::{amounts, moment};
+
+const READ_COMMITTED: &str = "read_committed";
+
+pub fn command() -> Command {
+    let topics =
+        |name| Arg::new(name).value_name("TOPIC").value_delimiter(',').action(ArgAction::Append);
+    with_bootstrap(Command::new("consume"))
+        .about("Print the records of topics as lines")
+        .long_about(
+            "Print the records of topics as lines, beginning with the next new record. Without --group \
+             this commits no offsets. Ctrl-C ends it with exit code 0.\n\n\
+             A TIME is a date (2026-03-01, 2026-03-01T14:30:00Z; in UTC unless it names a zone), \
+             milliseconds since 1970, or how long ago it was (15m, 2h).",
+        )
+        .arg(topics("topic").required_unless_present("named-topic").help("The topics to read"))
+        .arg(topics("named-topic").long("topic").short('t').hide(true))
+        .args(start_flags())
+        .group(ArgGroup::new("start").args(["from-beginning", "offset", "last", "from"]))
+        .args(end_flags())
+        .args(source_flags())
+        .args(style_flags())
+        .arg(output::format_flag().help("Print lines of text, or one JSON object on a line for each record [default: text]"))
+}
+
+fn start_flags() -> [Arg; 4] {
+    [
+        switch("from-beginning")
+            .help("Start with the first record; in a group, only where it has no offset"),
+        Arg::new("offset")
+            .long("offset")
+            .short('o')
+            .value_name("N")
+            .allow_negative_numbers(true)
+            .value_parser(offset)
+            .help("Start with this offset of the --partition; -N is the same as --last N"),
+        Arg::new("last")
+            .long("last")
+            .alias("tail")
+            .value_name("N")
+            .value_parser(number_in(0, i64::MAX))
+            .help("Start with the last N records of each partition; add -e to stop after them"),
+        time("from").aliases(["from-time", "since"]).help("Start with the records of this time"),
+    ]
+}
+
+fn end_flags() -> [Arg; 3] {
+    [
+        switch("until-end").short('e').help("Stop at the current end of the topics"),
+        time("until").alias("until-time").help(
+            "Stop before the first record of this time in each partition. Unless a flag says otherwise, \
+             start with the first record",
+        ),
+        Arg::new("count")
+            .long("count")
+            .short('n')
+            .short_alias('c')
+            .visible_alias("max-messages")
+            .alias("num")
+            .value_name("N")
+            .value_parser(number_in(1, i64::MAX))
+            .help("Stop after N records"),
+    ]
+}
+
+fn source_flags() -> [Arg; 4] {
+    [
+        Arg::new("partition")
+            .long("partition")
+            .short('p')
+            .value_name("N")
+            .value_parser(number_in(0, i32::MAX.into()))
+            .help("Read this partition only"),
+        Arg::new("group")
+            .long("group")
+            .short('g')
+            .short_alias('G')
+            .value_name("GROUP")
+            .value_parser(NonEmptyStringValueParser::new())
+            .help("Join this consumer group: share the partitions, start at its offsets, and commit what is printed"),
+        Arg::new("isolation-level")
+            .long("isolation-level")
+            .value_name("LEVEL")
+            .value_parser([READ_COMMITTED, "read_uncommitted"])
+            .default_value("read_uncommitted")
+            .help("With read_committed, leave out aborted transactions and wait for open ones"),
+        switch("read-committed").conflicts_with("isolation-level").help("The same as --isolation-level read_committed"),
+    ]
+}
+
+fn style_flags() -> [Arg; 5] {
+    [
+        Arg::new("key-separator")
+            .long("key-separator")
+            .short('k')
+            .short_alias('K')
+            .value_name("TEXT")
+            .help("Print the key and this text before each value"),
+        switch("position").help(
+            "Print partition, offset and timestamp before each record, separated by tabs; with several \
+             topics, the topic first",
+        ),
+        switch("headers").alias("print-headers").help("Print the headers as NAME=VALUE,NAME=VALUE and a tab before key and value"),
+        Arg::new("format")
+            .long("format")
+            .short('f')
+            .value_name("FORMAT")
+            .allow_hyphen_values(true)
+            .value_parser(format)
+            .conflicts_with_all(["key-separator", "position", "headers"])
+            .help(
+                "Print each record in this format, as kcat does: %t topic, %p partition, %o offset, %T timestamp, \
+                 %k key, %s value, %h headers, %K and %S their sizes, and \\n, \\t, \\xNN. No line end is added",
+            ),
+        Arg::new("null-marker")
+            .long("null-marker")
+            .value_name("TEXT")
+            .help("Print this text for a null key or value [default: null, and nothing with --format]"),
+    ]
+}
+
+fn switch(name: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue)
+}
+
+fn time(name: &'static str) -> Arg {
+    Arg::new(name)
+        .long(name)
+        .value_name("TIME")
+        .allow_hyphen_values(true)
+        .value_parser(moment::parse)
+}
+
+/// A number, or one of the words of kcat, rpk and Kafka's own tool.
+fn offset(text: &str) -> Result<Start, amounts::Unreadable> {
+    Ok(match text {
+        "beginning" | "start" | "earliest" => Start::Beginning,
+        "end" | "latest" => Start::End,
+        _ => match amounts::integer(text)? {
+            offset @ 0.. => Start::Offset(offset),
+            back => Start::Last(back.saturating_neg()),
+        },
+    })
+}
+
+fn format(text: &str) -> Result<Style, NoTemplate> {
+    match text {
+        // As for rpk.
+        "json" => Ok(Style::Json),
+        _ => Template::parse(text).map(Style::Text),
+    }
+}
+
+/// Where a partition is read from, unless a group has an offset for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    Beginning,
+    End,
+    Offset(i64),
+    /// So many records before the end.
+    Last(i64),
+    /// Milliseconds since 1970.
+    Time(i64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Job {
+    /// Sorted, and each once.
+    pub topics: Vec<String>,
+    pub partition: Option<i32>,
+    pub group: Option<String>,
+    pub reads_committed: bool,
+    pub start: Start,
+    pub until_end: bool,
+    pub period: Period,
+    pub count: Option<u64>,
+    pub style: Style,
+}
+
+impl Job {
+    pub fn read(matches: &ArgMatches) -> Result<Job, Failure> {
+        let number = |name| matches.get_one::<i64>(name).copied();
+        let names = |name| matches.get_many::<String>(name).into_iter().flatten();
+        let mut topics: Vec<String> =
+            names("topic").chain(names("named-topic")).map(|it| it.trim().into()).collect();
+        topics.sort();
+        topics.dedup();
+        let period = Period { from_ms: number("from"), until_ms: number("until") };
+        let usual = match matches.get_flag("from-beginning") || period.until_ms.is_some() {
+            true => Start::Beginning,
+            false => Start::End,
+        };
+        let start = matches.get_one("offset").copied().or(number("last").map(Start::Last));
+        let level = matches.get_one::<String>("isolation-level");
+        let job = Job {
+            style: style(matches, topics.len())?,
+            topics,
+            partition: number("partition").map(|number| number as i32),
+            group: matches.get_one("group").cloned(),
+            reads_committed: matches.get_flag("read-committed")
+                || level.is_some_and(|level| level == READ_COMMITTED),
+            start: start.or(period.from_ms.map(Start::Time)).unwrap_or(usual),
+            until_end: matches.get_flag("until-end"),
+            period,
+            count: number("count").map(|count| count as u64),
+        };
+        job.check().map(|()| job)
+    }
+
+    fn check(&self) -> Result<(), Failure> {
+        let wrong = |message: &str, hint: &str| Err(Failure::new(Exit::Usage, message).hint(hint));
+        let is_placed = !matches!(self.start, Start::Beginning | Start::End);
+        if self.group.is_some() && (is_placed || self.partition.is_some()) {
+            return wrong(
+                "a group chooses partitions and offsets itself, so --partition, --offset, --last and --from do not apply",
+                "move the group with `chronik-server group reset-offsets`, or leave out --group",
+            );
+        }
+        if matches!(self.start, Start::Offset(_)) && self.partition.is_none() {
+            return wrong(
+                "--offset needs --partition",
+                "each partition has offsets of its own; name one with --partition N",
+            );
+        }
+        if self.period.from_ms.zip(self.period.until_ms).is_some_and(|(from, until)| from >= until)
+        {
+            return wrong(
+                "--from is not before --until",
+                "a length of time counts back from now: --from 2h --until 1h",
+            );
+        }
+        Ok(())
+    }
+}
+
+fn style(matches: &ArgMatches, topics: usize) -> Result<Style, Failure> {
+    let separator = matches.get_one("key-separator").cloned();
+    let columns = Format { separator, position: matches.get_flag("position") };
+    let (has_headers, marker) =
+        (matches.get_flag("headers"), matches.get_one::<String>("null-marker"));
+    let template = match matches.get_one::<Style>("format") {
+        Some(Style::Text(_)) if output::is_json(matches) => {
+            return Err(Failure::new(
+                Exit::Usage,
+                "--format and --output json both say how to print",
+            )
+            .hint("leave one of them out"));
+        }
+        Some(Style::Text(template)) => template.clone(),
+        None if !output::is_json(matches) => {
+            Template::columns(&columns, columns.position && topics > 1, has_headers)
+        }
+        // JSON has every field, so the flags that add one are fulfilled.
+        _ => return Ok(Style::Json),
+    };
+    Ok(Style::Text(match marker {
+        Some(marker) => template.with_null(marker),
+        None => template,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job(line: &str) -> Option<Job> {
+        let matches =
+            command().try_get_matches_from(["consume"].into_iter().chain(line.split(' ')));
+        Job::read(&matches.ok()?).ok()
+    }
+
+    #[test]
+    fn the_command_line_says_what_to_read() {
+        let asked = job("t --offset 3 -p 0 -e -n 2").unwrap();
+        assert_eq!((asked.start, asked.partition), (Start::Offset(3), Some(0)));
+        assert_eq!((asked.until_end, asked.count), (true, Some(2)));
+        assert_eq!(job("b a,b --topic c").unwrap().topics, ["a", "b", "c"]);
+        for (flags, start) in [
+            ("-e", Start::End),
+            ("-o -5", Start::Last(5)),
+            ("--last 1_000", Start::Last(1000)),
+            ("-o beginning -g g", Start::Beginning),
+            ("--until -2h", Start::Beginning),
+            ("--from 1970-01-02", Start::Time(86_400_000)),
+        ] {
+            assert_eq!(job(&format!("t {flags}")).unwrap().start, start, "{flags}");
+        }
+    }
+
+    #[test]
+    fn flags_that_contradict_each_other_are_refused() {
+        let lines = "--offset 3|--offset 3 -p 0 --from-beginning|--last 1 --from 1h|--from 1h --until 2h|-g g -p 0|\
+                     -g g --last 1|-f %s -k :|-f %s --output json|-f %q|-n 0";
+        for flags in lines.split('|') {
+            assert_eq!(job(&format!("t {flags}")), None, "{flags}");
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! A member of a consumer group, in the classic protocol with eager rebalancing.
+//!
+//! It commits only the offsets that it is told: with each heartbeat, before it joins again, and when
+//! it leaves. It has no task of its own; it sends heartbeats while [`Member::beside`] waits.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::pin::pin;
+use std::time::Duration;
+
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::leave_group_request::MemberIdentity;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
+    OffsetFetchRequest, SyncGroupRequest,
+};
+use net::{ErrorCode, StrBytes};
+use rt::Instant;
+
+use super::assignor::{self, Counts, PROTOCOL_TYPE, STRATEGIES};
+use super::link::{Link, Setback};
+use super::{by_topic, Offsets, Partition};
+use crate::cli::client::connect::{text, topic_name};
+use crate::cli::output;
+use crate::failure::{Exit, Failure};
+
+/// The default of Kafka's consumers.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
+/// So long the group waits for this member while its output is blocked.
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the leader looks for new partitions.
+const METADATA_INTERVAL: Duration = Duration::from_secs(10);
+/// The coordinator answers a join when all members have joined. Java's may take five minutes.
+const JOIN_LIMIT: Duration = Duration::from_secs(310);
+const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+/// How long a request is repeated while the coordinator is away.
+const RETRY_LIMIT: Duration = Duration::from_secs(60);
+/// The same for the last commit, when somebody waits for the command to end.
+const LAST_RETRY_LIMIT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Call [`Member::join`] whenever it is not settled, and [`Member::leave`] at the end.
+pub struct Member {
+    link: Link,
+    topics: Vec<String>,
+    /// Empty until the coordinator has given one.
+    id: StrBytes,
+    generation: i32,
+    is_settled: bool,
+    /// What a heartbeat has met, for the next join to report.
+    failure: Option<Failure>,
+    uncommitted: Offsets,
+    next_heartbeat: Instant,
+    /// When the coordinator last confirmed the membership.
+    last_confirmed: Instant,
+    /// Only for the leader.
+    watch: Option<Watch>,
+}
+
+/// The topics of all members, and the partitions that they had when they were shared out.
+struct Watch {
+    topics: Vec<String>,
+    counts: Counts,
+    next_look: Instant,
+}
+
+impl Member {
+    pub fn new(link: Link, topics: Vec<String>) -> Member {
+        Member {
+            link,
+            topics,
+            id: StrBytes::default(),
+            generation: -1,
+            is_settled: false,
+            failure: None,
+            uncommitted: Offsets::new(),
+            next_heartbeat: Instant::ZERO,
+            last_confirmed: Instant::ZERO,
+            watch: None,
+        }
+    }
+
+    /// Whether the partitions of its last join are still its own.
+    pub fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    /// Joins the group. Returns the partitions of this member, with the group's offsets.
+    pub async fn join(&mut self) -> Result<Vec<(Partition, Option<i64>)>, Failure> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        self.hand_over(RETRY_LIMIT).await?;
+        loop {
+            let Some(partitions) = self.insist(RETRY_LIMIT, Member::rebalance).await? else {
+                self.link.shard().sleep(PAUSE).await;
+                continue;
+            };
+            let ask = async |member: &mut Member| member.committed(&partitions).await;
+            let Some(offsets) = self.insist(RETRY_LIMIT, ask).await? else { continue };
+            let now = self.link.shard().now();
+            (self.is_settled, self.last_confirmed, self.next_heartbeat) =
+                (true, now, now + HEARTBEAT_INTERVAL);
+            let with_offset = |partition| {
+                let offset = offsets.get(&partition).copied();
+                (partition, offset)
+            };
+            return Ok(partitions.into_iter().map(with_offset).collect());
+        }
+    }
+
+    /// Notes that the records of a partition before `offset` are written out.
+    pub fn advance(&mut self, partition: Partition, offset: i64) {
+        self.uncommitted.insert(partition, offset);
+    }
+
+    /// Awaits `work`, and sends the heartbeats that are due before it and during it.
+    pub async fn beside<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let (shard, mut work) = (self.link.shard().clone(), pin!(work));
+        loop {
+            if shard.now() >= self.next_heartbeat {
+                self.beat().await;
+            }
+            if let Ok(output) = shard.timeout_at(self.next_heartbeat, &mut work).await {
+                return output;
+            }
+        }
+    }
+
+    /// Commits, and leaves the group so that others get the partitions at once.
+    pub async fn leave(mut self) -> Result<(), Failure> {
+        self.hand_over(LAST_RETRY_LIMIT).await.map_err(|mut failure| {
+            failure.message = format!("the last offsets were not committed: {}", failure.message);
+            failure
+        })?;
+        if !self.id.is_empty() {
+            let member = MemberIdentity::default().with_member_id(self.id.clone());
+            let request = LeaveGroupRequest::default()
+                .with_group_id(self.link.group_id())
+                .with_members(vec![member]);
+            // If this fails, the session times out.
+            let _ = self.link.ask(&request, 4, ANSWER_LIMIT).await;
+        }
+        Ok(())
+    }
+
+    async fn beat(&mut self) {
+        let beaten = self.commit_and_confirm().await;
+        let now = self.link.shard().now();
+        self.next_heartbeat = now + HEARTBEAT_INTERVAL;
+        match beaten {
+            Ok(()) => {}
+            Err(Setback::Passing(_)) => {
+                self.is_settled &= now < self.last_confirmed + SESSION_TIMEOUT
+            }
+            Err(Setback::Rebalance | Setback::Expelled) => self.is_settled = false,
+            Err(Setback::Lasting(failure)) => {
+                (self.is_settled, self.failure) = (false, Some(failure))
+            }
+        }
+    }
+
+    async fn commit_and_confirm(&mut self) -> Result<(), Setback> {
+        // A commit that must be repeated does not hold up the heartbeat.
+        let committed = self.commit().await;
+        let request = HeartbeatRequest::default()
+            .with_group_id(self.link.group_id())
+            .with_generation_id(self.generation)
+            .with_member_id(self.id.clone());
+        let answer = self.link.ask(&request, 4, ANSWER_LIMIT).await?;
+        self.link.check(answer.error_code)?;
+        let now = self.link.shard().now();
+        self.last_confirmed = now;
+        if let Some(watch) = self.watch.as_mut().filter(|watch| now >= watch.next_look) {
+            watch.next_look = now + METADATA_INTERVAL;
+            if self.link.partition_counts(&watch.topics).await? != watch.counts {
+                return Err(Setback::Rebalance);
+            }
+        }
+        committed
+    }
+
+    /// Commits before the partitions go to others.
+    async fn hand_over(&mut self, limit: Duration) -> Result<(), Failure> {
+        if self.insist(limit, Member::commit).await?.is_none() {
+            self.uncommitted.clear();
+            let group = self.link.what();
+            output::note(&format!(
+                "warning: {group} went on without this member, and will read its last records again"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Repeats a step while its failure may pass. None if the member must join again.
+    async fn insist<T>(
+        &mut self,
+        limit: Duration,
+        step: impl AsyncFn(&mut Member) -> Result<T, Setback>,
+    ) -> Result<Option<T>, Failure> {
+        let (shard, mut deadline) = (self.link.shard().clone(), None);
+        loop {
+            match step(self).await {
+                Ok(output) => return Ok(Some(output)),
+                Err(Setback::Rebalance) => return Ok(None),
+                Err(Setback::Expelled) => {
+                    self.id = StrBytes::default();
+                    return Ok(None);
+                }
+                Err(Setback::Passing(_))
+                    if shard.now() < *deadline.get_or_insert(shard.now() + limit) =>
+                {
+                    shard.sleep(PAUSE).await;
+                }
+                Err(Setback::Passing(failure) | Setback::Lasting(failure)) => return Err(failure),
+            }
+        }
+    }
+
+    /// Takes part in one rebalance, and returns this member's share.
+    async fn rebalance(&mut self) -> Result<Vec<Partition>, Setback> {
+        let mut joined = self.ask_to_join().await?;
+        if joined.error_code == ErrorCode::MemberIdRequired.code() {
+            self.id = joined.member_id;
+            joined = self.ask_to_join().await?;
+        }
+        self.link.check(joined.error_code)?;
+        (self.id, self.generation, self.watch) =
+            (joined.member_id.clone(), joined.generation_id, None);
+        let assignments = match joined.leader == self.id {
+            true => self.share_out(&joined).await?,
+            false => Vec::new(),
+        };
+        let request = SyncGroupRequest::default()
+            .with_group_id(self.link.group_id())
+            .with_generation_id(self.generation)
+            .with_member_id(self.id.clone())
+            .with_protocol_type(Some(text(PROTOCOL_TYPE)))
+            .with_protocol_name(joined.protocol_name)
+            .with_assignments(assignments);
+        let answer = self.link.ask(&request, 5, JOIN_LIMIT).await?;
+        self.link.check(answer.error_code)?;
+        let share = assignor::read_assignment(&answer.assignment).ok_or_else(|| {
+            let message =
+                format!("{}: its leader has sent a malformed assignment", self.link.what());
+            Setback::Lasting(
+                Failure::new(Exit::Failed, message).hint("`group describe` shows its members"),
+            )
+        })?;
+        Ok(share.into_iter().filter(|(topic, _)| self.topics.contains(topic)).collect())
+    }
+
+    async fn ask_to_join(&mut self) -> Result<JoinGroupResponse, Setback> {
+        let subscription = assignor::write_subscription(&self.topics);
+        let offer = |name| {
+            JoinGroupRequestProtocol::default()
+                .with_name(text(name))
+                .with_metadata(subscription.clone())
+        };
+        let request = JoinGroupRequest::default()
+            .with_group_id(self.link.group_id())
+            .with_session_timeout_ms(SESSION_TIMEOUT.as_millis() as i32)
+            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT.as_millis() as i32)
+            .with_member_id(self.id.clone())
+            .with_protocol_type(text(PROTOCOL_TYPE))
+            .with_protocols(STRATEGIES.map(offer).into());
+        self.link.ask(&request, 7, JOIN_LIMIT).await
+    }
+
+    /// The leader's work. A member whose subscription is malformed gets nothing.
+    async fn share_out(
+        &mut self,
+        joined: &JoinGroupResponse,
+    ) -> Result<Vec<SyncGroupRequestAssignment>, Setback> {
+        // In the order of Kafka's own assignors, so that static members keep their partitions.
+        let mut members: Vec<_> = joined.members.iter().collect();
+        members.sort_by_key(|it| {
+            (it.group_instance_id.is_none(), &it.group_instance_id, &it.member_id)
+        });
+        let subscriptions: Vec<_> = members
+            .iter()
+            .map(|it| assignor::read_subscription(&it.metadata).unwrap_or_default())
+            .collect();
+        let topics =
+            Vec::from_iter(subscriptions.iter().flatten().cloned().collect::<BTreeSet<_>>());
+        let counts = self.link.partition_counts(&topics).await?;
+        let shares = assignor::assign(
+            joined.protocol_name.as_deref().unwrap_or_default(),
+            &subscriptions,
+            &counts,
+        );
+        self.watch =
+            Some(Watch { topics, counts, next_look: self.link.shard().now() + METADATA_INTERVAL });
+        let assignments = members.iter().zip(shares).map(|(member, share)| {
+            SyncGroupRequestAssignment::default()
+                .with_member_id(member.member_id.clone())
+                .with_assignment(assignor::write_assignment(&share))
+        });
+        Ok(assignments.collect())
+    }
+
+    /// The offsets that the group has of these partitions.
+    async fn committed(&mut self, partitions: &[Partition]) -> Result<Offsets, Setback> {
+        let wanted = |(name, numbers)| {
+            OffsetFetchRequestTopic::default()
+                .with_name(topic_name(name))
+                .with_partition_indexes(numbers)
+        };
+        let topics = by_topic(partitions.iter().map(|partition| (partition, partition.1)));
+        let request = OffsetFetchRequest::default()
+            .with_group_id(self.link.group_id())
+            .with_topics(Some(topics.into_iter().map(wanted).collect()))
+            .with_require_stable(true);
+        let answer = self.link.ask(&request, 7, ANSWER_LIMIT).await?;
+        self.link.check(answer.error_code)?;
+        let mut offsets = Offsets::new();
+        for topic in answer.topics {
+            for partition in topic.partitions {
+                self.link.check(partition.error_code)?;
+                if partition.committed_offset >= 0 {
+                    offsets.insert(
+                        (topic.name.to_string(), partition.partition_index),
+                        partition.committed_offset,
+                    );
+                }
+            }
+        }
+        Ok(offsets)
+    }
+
+    async fn commit(&mut self) -> Result<(), Setback> {
+        if self.uncommitted.is_empty() {
+            return Ok(());
+        }
+        let offsets = self.uncommitted.iter().map(|(partition, offset)| {
+            let entry = OffsetCommitRequestPartition::default().with_partition_index(partition.1);
+            (partition, entry.with_committed_offset(*offset))
+        });
+        let topic = |(name, partitions)| {
+            OffsetCommitRequestTopic::default()
+                .with_name(topic_name(name))
+                .with_partitions(partitions)
+        };
+        let request = OffsetCommitRequest::default()
+            .with_group_id(self.link.group_id())
+            .with_generation_id_or_member_epoch(self.generation)
+            .with_member_id(self.id.clone())
+            .with_topics(by_topic(offsets).into_iter().map(topic).collect());
+        let answer = self.link.ask(&request, 8, ANSWER_LIMIT).await?;
+        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|partition| self.link.check(partition.error_code))?;
+        self.uncommitted.clear();
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! `chronik-server consume`: prints the records of topics on standard output.
+//!
+//! Reads alone and commits nothing, or as a member of a consumer group. Ends at a signal, when the
+//! reader of the output has gone, at the end that the topics had at the start (`--until-end`), at a
+//! time, or after `--count` records. The work for each record is in the optimised crate `lines`.
+
+mod assignor;
+mod bounds;
+mod fetcher;
+mod job;
+mod link;
+mod member;
+mod reader;
+
+use std::collections::BTreeMap;
+
+use clap::ArgMatches;
+use lines::output::Place;
+use rt::thread_channel::{channel, ThreadReceiver};
+
+use self::fetcher::Fetcher;
+pub use self::job::command;
+use self::job::Job;
+use self::link::Link;
+use self::member::Member;
+use self::reader::Reader;
+use super::client::connect::{bootstrap, in_session, Session};
+use crate::failure::{Exit, Failure};
+
+/// The name of a topic, and the number of one of its partitions.
+type Partition = (String, i32);
+type Offsets = BTreeMap<Partition, i64>;
+type Places = BTreeMap<Partition, Place>;
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let job = Job::read(matches)?;
+    let stop = stop_at_signals()?;
+    let bootstrap = bootstrap(matches);
+    in_session(matches, move |mut session| async move {
+        session.reads_committed = job.reads_committed;
+        let member = match &job.group {
+            // With connections of its own, so that a heartbeat never waits behind a fetch.
+            Some(group) => {
+                let session = Session::open(session.shard().clone(), &bootstrap).await?;
+                Some(Member::new(Link::new(session, group), job.topics.clone()))
+            }
+            None => None,
+        };
+        let fetcher = Fetcher::new(session, job.topics.clone(), member.is_some());
+        Reader::new(job, fetcher, member)?.run(&stop).await
+    })
+}
+
+/// The receiver gets a value at the first signal to stop. A second signal ends the process.
+fn stop_at_signals() -> Result<ThreadReceiver<()>, Failure> {
+    let unable = |error| Failure::new(Exit::Machine, format!("signals: {error}"));
+    rt::signals::block().map_err(unable)?;
+    let (sender, receiver) = channel();
+    let told = std::sync::atomic::AtomicBool::new(false);
+    let deliver = move |signal| match signal {
+        rt::signals::Signal::User1 => {}
+        _ if told.swap(true, std::sync::atomic::Ordering::Relaxed) => std::process::exit(0),
+        _ => drop(sender.send(())),
+    };
+    rt::signals::deliver(deliver).map_err(unable)?;
+    Ok(receiver)
+}
+
+/// The partition in the words of a message.
+fn named((topic, number): &Partition) -> String {
+    format!("partition {number} of `{topic}`")
+}
+
+/// Groups something of each partition by topic, as requests do.
+fn by_topic<'a, T>(
+    items: impl IntoIterator<Item = (&'a Partition, T)>,
+) -> BTreeMap<&'a str, Vec<T>> {
+    let mut topics = BTreeMap::<&str, Vec<T>>::new();
+    for ((topic, _), item) in items {
+        topics.entry(topic).or_default().push(item);
+    }
+    topics
+}

@@ -1,0 +1,147 @@
+//! `chronik-server produce`: writes lines of standard input as records to a topic.
+//!
+//! All lines that are available at a time are sent together, in one batch per partition. The next
+//! ones are sent when those are acknowledged. A failure says which lines are written and how to go
+//! on. The work for each record is in the optimised crate `lines`.
+
+mod job;
+mod source;
+mod writer;
+
+use clap::ArgMatches;
+use lines::input::BATCH_BYTES;
+use lines::pack::{BadLine, Packer, Round};
+use lines::resume::Resume;
+use lines::splitter::Block;
+use serde_json::json;
+
+use self::job::Job;
+pub use self::job::{command, number_in};
+use self::source::Source;
+use self::writer::{Unstored, Writer};
+use super::client::connect::in_session;
+use super::{output, progress};
+use crate::failure::{Exit, Failure};
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let job = Job::read(matches)?;
+    let topic = job.target.topic.clone();
+    let written = in_session(matches, move |session| async move {
+        // This also reports problems with the topic before the first line is typed.
+        let writer = Writer::open(session, job.target.clone()).await?;
+        let resume = job.from.clone();
+        let mut import = Import { job, writer, resume, batch_bytes: BATCH_BYTES };
+        match import.write_all().await {
+            Ok(()) => Ok(import.writer.written()),
+            Err(failure) => Err(import.with_way_on(failure)),
+        }
+    })?;
+    progress::end();
+    let records = if written == 1 { "record" } else { "records" };
+    match output::is_json(matches) {
+        true => output::print_json(&json!({ "topic": topic, "records": written })),
+        false => output::note(&format!("{written} {records} written to topic {topic}")),
+    }
+    Ok(())
+}
+
+struct Import {
+    job: Job,
+    writer: Writer,
+    resume: Resume,
+    /// It shrinks when the topic refuses a batch for its size.
+    batch_bytes: usize,
+}
+
+impl Import {
+    async fn write_all(&mut self) -> Result<(), Failure> {
+        let mut source = Source::open(self.writer.shard().clone(), &self.job)?;
+        let mut lines = 0;
+        loop {
+            source.show_progress(self.writer.written());
+            let Some(block) = source.next().await? else { break };
+            self.write(&block).await?;
+            lines = block.next_line() - 1;
+        }
+        if self.job.from.line() > lines + 1 {
+            output::note(&format!("warning: the input ends at line {lines}, before --from-line"));
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, block: &Block) -> Result<(), Failure> {
+        let (now_ms, spread) = (self.writer.shard().wall_ms(), self.writer.next_spread());
+        while self.resume.line() < block.next_line() {
+            let Job { syntax, headers, .. } = &self.job;
+            let begin = &|partition| self.writer.batch(partition);
+            let packer =
+                Packer { syntax, headers, spread, now_ms, batch_bytes: self.batch_bytes, begin };
+            let mut round = packer.pack(block, &self.resume);
+            let sent = self.writer.send(&mut round).await;
+            let is_stored =
+                |number| !sent.as_ref().is_err_and(|it| it.batches.contains_key(&number));
+            round.settle(&mut self.resume, &is_stored);
+            match (sent, &round.bad_line) {
+                (Err(unstored), _) => self.shrink_batches(&round, unstored)?,
+                (Ok(()), Some(cause)) => return Err(bad_line(round.next_line, cause)),
+                (Ok(()), None) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails unless the lines of the round may pass in smaller batches.
+    fn shrink_batches(&mut self, round: &Round, unstored: Unstored) -> Result<(), Failure> {
+        let Unstored { mut failure, batches } = unstored;
+        let lines = |number| (round.batches[number].first_line, round.batches[number].last_line());
+        let doubtful = batches
+            .iter()
+            .filter(|(_, batch)| batch.may_be_stored)
+            .map(|(number, _)| lines(number));
+        if let Some((first, last)) = doubtful.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) {
+            return Err(failure.detail(format!(
+                "the broker did not say whether it stored lines {first} to {last}; going on may repeat them"
+            )));
+        }
+        for (number, batch) in batches.iter().filter(|(_, batch)| batch.is_too_large) {
+            if batch.records > 1 {
+                self.batch_bytes = self.batch_bytes.min(batch.plain_bytes) / 2;
+                return Ok(());
+            }
+            failure =
+                failure.detail(format!("the record of line {} is too large", lines(number).0));
+        }
+        Err(failure)
+    }
+
+    /// Adds what is written, and how to write the rest.
+    fn with_way_on(&self, failure: Failure) -> Failure {
+        let (resume, line) = (&self.resume, self.resume.line());
+        let earlier = match self.job.target.acks {
+            _ if line == self.job.from.line() => {
+                format!("line {line} is the first that is not confirmed")
+            }
+            0 => format!(
+                "the lines before line {line} were sent, but with --acks 0 some may be lost"
+            ),
+            _ => format!("the lines before line {line} are written"),
+        };
+        let later = resume.last_line_ahead().map(|last| {
+            format!(", and other partitions have stored some later lines, up to line {last}")
+        });
+        failure.detail(earlier + &later.unwrap_or_default()).detail(format!(
+            "to go on at line {line}, give the same input with --from-line {resume}"
+        ))
+    }
+}
+
+fn bad_line(line: u64, cause: &BadLine) -> Failure {
+    Failure::new(Exit::Failed, format!("line {line} {cause}")).hint(match cause {
+        BadLine::NoKey(_) => "correct the line, or leave out --key-separator if lines have no keys",
+        BadLine::NoPartition(_) => "add partitions with `topic alter`, or spread the records by key with --ignore-partitions",
+        BadLine::Json(_) => {
+            "a line is one object such as {\"key\":\"k\",\"value\":\"v\"}, and may have headers, partition and \
+             timestamp_ms; without --input json the whole line is the value"
+        }
+    })
+}
