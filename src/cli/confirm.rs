@@ -6,7 +6,7 @@ use std::io::{BufRead, IsTerminal, Write as _};
 
 use clap::{Arg, ArgAction, ArgMatches};
 
-use super::output::print;
+use super::progress;
 use crate::failure::Failure;
 
 /// The flag that answers every question of a command.
@@ -18,19 +18,20 @@ pub fn is_given(matches: &ArgMatches) -> bool {
     matches.get_flag("yes")
 }
 
-/// Asks on the terminal. Anything but yes is `refusal`.
+/// Asks on the terminal, through standard error, because standard output may be a file. Anything but yes is `refusal`.
 pub fn ask(question: &str, refusal: Failure) -> Result<(), Failure> {
     let input = std::io::stdin();
     if !input.is_terminal() {
         return Err(refusal);
     }
-    print(&format!("{question} [y/N] "));
-    let _ = std::io::stdout().flush();
+    progress::end();
+    let _ = write!(std::io::stderr(), "{} [y/N] ", net::text::lines(question));
     let mut answer = String::new();
     let read = input.lock().read_line(&mut answer);
     let agreed = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
-    match read.is_ok() && agreed {
-        true => Ok(()),
-        false => Err(refusal),
+    if read.is_err() || !agreed {
+        return Err(refusal);
     }
+    progress::waiting("making the change");
+    Ok(())
 }
