@@ -12,6 +12,11 @@ use crate::failure::{Exit, Failure};
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(70);
 const ANSWER_MAX_BYTES: usize = 16 << 20;
+const TOKEN_VARIABLE: &str = "CHRONIK_ADMIN_TOKEN_FILE";
+const NO_BROKER: &str = "name a running broker with --bootstrap-server HOST:PORT";
+const NO_HTTP: &str = "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or SASL, name \
+                       the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, and name \
+                       its authority in SSL_CERT_FILE";
 /// How a node begins its answer that can do nothing before its cluster has a majority.
 pub const WAITS: &str = "this node does not serve yet";
 
@@ -37,16 +42,9 @@ pub async fn request(
         }
         None => socket.into(),
     };
-    let file =
-        std::env::var_os("CHRONIK_ADMIN_TOKEN_FILE").filter(|it| method != "GET" && !it.is_empty());
-    let token = file
-        .map(|file| crate::secrets::token(file.as_ref()))
-        .transpose()
-        .map_err(std::io::Error::other)?;
-    let token =
-        token.map(|it| format!("Authorization: Bearer {}\r\n", it.reveal())).unwrap_or_default();
+    let authorization = if method == "GET" { String::new() } else { authorization()? };
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{token}Content-Length: 0\r\n\
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{authorization}Content-Length: 0\r\n\
          Connection: close\r\n\r\n"
     );
     stream.write_all(&mut vec![Bytes::from(head)]).await?;
@@ -59,14 +57,29 @@ pub async fn request(
     Ok(Answer { status: status.ok_or_else(no_http)?, body: body.to_owned() })
 }
 
-/// Sends a request to the first of the bootstrap brokers that can be reached.
+/// The header with the admin token, if the environment names a file with one.
+fn authorization() -> std::io::Result<String> {
+    let Some(path) = crate::input::path::of_variable(TOKEN_VARIABLE) else {
+        return Ok(String::new());
+    };
+    let token = crate::secrets::token(&path)
+        .map_err(|reason| std::io::Error::other(format!("{TOKEN_VARIABLE}: {reason}")))?;
+    Ok(format!("Authorization: Bearer {}\r\n", token.reveal()))
+}
+
+/// Sends a request to the first of the bootstrap brokers that answers HTTP. So one list can name the Kafka listener and
+/// the admin port of a secured broker.
 pub async fn of_any(
     shard: &Shard,
     bootstrap: &str,
     method: &str,
     path: &str,
 ) -> Result<Answer, Failure> {
-    let mut tried = Failure::new(Exit::Failed, "no broker has answered");
+    if method != "GET" {
+        // A token that cannot be read is not the fault of a broker.
+        authorization().map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+    }
+    let mut tried = Failure::new(Exit::Failed, "no broker has answered").hint(NO_BROKER);
     for place in bootstrap.split(',').map(str::trim).filter(|place| !place.is_empty()) {
         let secure = place.strip_prefix("https://");
         let bare = secure.or(place.strip_prefix("http://")).unwrap_or(place);
@@ -91,26 +104,40 @@ pub async fn of_any(
                     continue;
                 }
             }
-            // From here on the request may take effect, so no other broker is asked.
             let limit = if method == "GET" { CONNECT_LIMIT } else { ANSWER_LIMIT };
-            let asked = shard.timeout(limit, request(shard, address, tls_name, method, path)).await;
-            let reason = match asked {
-                Ok(Ok(answer)) if method != "GET" && answer.body.starts_with(WAITS) => {
+            let ask = async |method: &str, path: &str| {
+                let asked = shard.timeout(limit, request(shard, address, tls_name, method, path));
+                let silence =
+                    |_| std::io::Error::other(format!("no answer within {} s", limit.as_secs()));
+                asked.await.map_err(silence)?
+            };
+            // A change, and the token with it, goes only to a port that has answered HTTP.
+            match ask("GET", if method == "GET" { path } else { "/health/live" }).await {
+                Ok(answer) if method == "GET" => return Ok(answer),
+                Ok(_) => {}
+                Err(error) => {
+                    tried = tried.detail(format!("{place}: {error}")).hint(NO_HTTP);
+                    break;
+                }
+            }
+            // From here on the request may take effect, so no other broker is asked.
+            match ask(method, path).await {
+                Ok(answer) if answer.body.starts_with(WAITS) => {
                     tried = tried.detail(format!("{place}: {}", answer.body.trim_end()));
                     break;
                 }
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no answer within {} s", limit.as_secs()),
-            };
-            return Err(Failure::new(Exit::Failed, format!("broker {place}: {reason}")).hint(
-                "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or \
-                 SASL, name the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, \
-                 and name its authority in SSL_CERT_FILE",
-            ));
+                Ok(answer) => return Ok(answer),
+                Err(error) => {
+                    let hint =
+                        "the change may have been made: look at the state before you repeat it";
+                    return Err(
+                        Failure::new(Exit::Failed, format!("broker {place}: {error}")).hint(hint)
+                    );
+                }
+            }
         }
     }
-    Err(tried.hint("name a running broker with --bootstrap-server HOST:PORT"))
+    Err(tried)
 }
 
 /// The same for a request whose answer is JSON. Any other answer is the broker's reason for a refusal.
