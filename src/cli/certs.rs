@@ -8,16 +8,21 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 use security::tls::{Authority, Role};
+use serde_json::{json, Value};
 
-use super::output::print;
+use super::cluster::report::Format;
+use super::output::format_flag;
 use crate::failure::{Exit, Failure};
 use crate::folder::host_name;
+use crate::input::{self, amounts};
 use crate::secrets::since_1970;
 
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
+const DAY_MS: i64 = 24 * 60 * amounts::MINUTE_MS;
+const DAYS_MAX: i64 = 3650;
 
 pub fn command() -> Command {
     let list = |name| {
@@ -33,7 +38,7 @@ pub fn command() -> Command {
                 .long("dir")
                 .value_name("FOLDER")
                 .default_value("certs")
-                .value_parser(value_parser!(PathBuf))
+                .value_parser(input::path::parser())
                 .help("The folder for the files"),
         )
         .arg(
@@ -46,51 +51,82 @@ pub fn command() -> Command {
                 .long("days")
                 .value_name("N")
                 .default_value("825")
-                .value_parser(value_parser!(u32).range(1..=3650))
-                .help("How long the certificates are valid"),
+                .value_parser(days)
+                .help("How long the certificates are valid: days, or a time such as 2y"),
         );
     Command::new("certs")
         .about("Create certificates for TLS")
         .subcommand_required(true)
         .arg_required_else_help(true)
+        .arg(format_flag())
         .subcommand(init)
+}
+
+fn days(text: &str) -> Result<u32, Box<dyn Error + Send + Sync>> {
+    let ms = amounts::millis(text, DAY_MS)?;
+    match ms % DAY_MS == 0 && (1..=DAYS_MAX).contains(&(ms / DAY_MS)) {
+        true => Ok((ms / DAY_MS) as u32),
+        false => Err(format!("write a whole number of days from 1 to {DAYS_MAX}").into()),
+    }
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let matches = matches.subcommand_matches("init").expect("the only subcommand");
     let folder = matches.get_one::<PathBuf>("dir").expect("it has a default");
-    init(folder, matches)
-        .map_err(|error| Failure::new(Exit::Failed, format!("{}: {error}", folder.display())))
+    let mut files = Vec::new();
+    let done = init(folder, matches, &mut files);
+    // What was created before a failure stays.
+    if !files.is_empty() {
+        let json = json!({ "files": files.iter().map(File::json).collect::<Value>() });
+        Format::of(matches).show(&files.iter().map(File::text).collect::<String>(), &json);
+    }
+    done.map_err(|error| Failure::new(Exit::Failed, format!("{}: {error}", folder.display())))
 }
 
-fn init(folder: &Path, matches: &ArgMatches) -> Result<(), Box<dyn Error>> {
-    let list = |name| matches.get_many::<String>(name).into_iter().flatten();
+struct File {
+    path: PathBuf,
+    is_created: bool,
+    purpose: String,
+}
+
+impl File {
+    fn text(&self) -> String {
+        let done = if self.is_created { "created" } else { "kept" };
+        format!("{done} {}: {}\n", self.path.display(), self.purpose)
+    }
+
+    fn json(&self) -> Value {
+        let path = self.path.to_string_lossy();
+        json!({ "path": path, "created": self.is_created, "purpose": self.purpose })
+    }
+}
+
+fn init(folder: &Path, matches: &ArgMatches, files: &mut Vec<File>) -> Result<(), Box<dyn Error>> {
+    let list = |name| {
+        let names = matches.get_many::<String>(name).into_iter().flatten();
+        names.map(|name| name.trim()).filter(|name| !name.is_empty())
+    };
     let days = *matches.get_one::<u32>("days").expect("it has a default");
     let mut hosts = vec![host_name(), "localhost".into(), "127.0.0.1".into(), "::1".into()];
-    hosts.extend(list("host").cloned());
+    hosts.extend(list("host").map(str::to_owned));
     std::fs::create_dir_all(folder)?;
     let key = folder.join("ca.key");
     let authority = match key.exists() {
-        true => Authority::of_key(&std::fs::read_to_string(key)?, since_1970())?,
+        true => Authority::of_key(&input::text::read(&key)?, since_1970())?,
         false if folder.join("ca.pem").exists() => {
             return Err("put ca.key back beside ca.pem, or name another folder with --dir".into())
         }
         false => Authority::generate(since_1970())?,
     };
-    let write = |name: &str, mode, pem: String, purpose: &str| {
+    let mut write = |name: &str, mode, pem: String, purpose: &str| {
         let path = folder.join(name);
-        let done = if path.exists() {
-            "kept"
-        } else {
-            OpenOptions::new()
-                .write(true)
-                .create_new(true)
-                .mode(mode)
-                .open(&path)?
-                .write_all(pem.as_bytes())?;
-            "created"
-        };
-        print(&format!("{done} {}: {purpose}\n", path.display()));
+        let is_created = !path.exists();
+        if is_created {
+            let mut file =
+                OpenOptions::new().write(true).create_new(true).mode(mode).open(&path)?;
+            file.write_all(pem.as_bytes())?;
+        }
+        files.push(File { path, is_created, purpose: purpose.to_owned() });
         std::io::Result::Ok(())
     };
     let issue = |role| authority.issue(role, days);

@@ -2,6 +2,7 @@
 //!
 //! All but `verify` ask a node over HTTP, so they need no credentials for the bucket. Column names are an interface.
 
+mod moment;
 mod restore;
 mod verify;
 
@@ -12,12 +13,9 @@ use serde_json::Value;
 use super::client::connect::{bootstrap, on_shard, with_bootstrap};
 use super::client::http::{self, Answer};
 use super::cluster::progress::bytes;
-use super::output::{plain, print, Table};
-use crate::config::Kind;
+use super::cluster::report::{items, Format};
+use super::output::{format_flag, plain, Table};
 use crate::failure::{Exit, Failure};
-
-/// By how much this machine's clock may be behind the cluster's.
-const CLOCK_ERROR_MS: i64 = 600_000;
 
 pub fn command() -> Command {
     let status = Command::new("status")
@@ -32,12 +30,13 @@ pub fn command() -> Command {
         .value_parser(value_parser!(u64).range(1..=200));
     let points = Command::new("points")
         .about("List the last restore points")
-        .arg(at_flag("List the points up to this time"))
+        .arg(moment::flag("List the points up to this time"))
         .arg(limit.default_value("20").help("How many"));
     Command::new("backup")
         .about("Show and check the backup in the object store, and restore the cluster or a topic from it")
         .subcommand_required(true)
         .arg_required_else_help(true)
+        .arg(format_flag())
         .subcommands([status, points, restore::command()].map(with_bootstrap))
         .subcommand(verify::command())
 }
@@ -52,13 +51,6 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-/// Its value is in milliseconds since 1970.
-fn at_flag(help: &str) -> Arg {
-    let help =
-        format!("{help}: 2026-03-01T14:30:00Z, with its time zone, or how long ago, such as 15m");
-    Arg::new("at").long("at").value_name("TIME").value_parser(parse_time).help(help)
-}
-
 fn point_flag(help: &'static str) -> Arg {
     Arg::new("point")
         .long("point")
@@ -66,21 +58,6 @@ fn point_flag(help: &'static str) -> Arg {
         .value_parser(value_parser!(u64))
         .conflicts_with("at")
         .help(help)
-}
-
-fn parse_time(text: &str) -> Result<i64, &'static str> {
-    let text = text.trim();
-    let span = text.strip_suffix("ago").unwrap_or(text).trim();
-    // A number alone could be either.
-    let has_unit = span.ends_with(|it: char| it.is_ascii_lowercase());
-    let ago = Kind::Millis { min: 0, max: i64::MAX }.parse(span).ok().filter(|_| has_unit);
-    let ago_ms = ago.and_then(|it| it.to_string().parse::<i64>().ok());
-    let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as i64);
-    match time::parse(text).or(ago_ms.map(|ago_ms| now_ms - ago_ms)) {
-        Some(at_ms) if at_ms > now_ms + CLOCK_ERROR_MS => Err("that is in the future: check the date and the time zone"),
-        Some(at_ms) => Ok(at_ms),
-        None => Err("write 2026-03-01T14:30:00Z or 2026-03-01T15:30:00+01:00, or how long ago it was: 90s, 15m, 2h"),
-    }
 }
 
 /// A number with its noun.
@@ -95,7 +72,7 @@ fn get(matches: &ArgMatches, path: String) -> Result<Value, Failure> {
 
 fn json(Answer { status, body }: Answer) -> Result<Value, Failure> {
     match (status, serde_json::from_str(&body)) {
-        (200, Ok(value)) => Ok(value),
+        (200, Ok(value @ Value::Object(_))) => Ok(value),
         (404 | 405, _) => {
             Err(Failure::new(Exit::Failed, "the broker runs a release without backups")
                 .hint("upgrade it first"))
@@ -114,9 +91,18 @@ fn size(value: &Value) -> String {
 
 fn status(matches: &ArgMatches) -> Result<(), Failure> {
     let status = get(matches, "/backup/status".to_owned())?;
+    Format::of(matches).show(&describe_status(&status), &status);
+    match &status["problem"] {
+        Value::Null => Ok(()),
+        problem => Err(Failure::new(Exit::Failed, plain(problem))),
+    }
+}
+
+fn describe_status(status: &Value) -> String {
     let (newest, consistent, restore) =
         (&status["newest"], &status["consistent"], &status["restore"]);
-    let line = |name: &str, text: String| print(&format!("{name:<12}{text}\n"));
+    let mut out = String::new();
+    let mut line = |name: &str, text: String| out += &format!("{name:<12}{text}\n");
     line("bucket", plain(&status["url"]));
     if !newest.is_null() {
         let whose = if status["owner"] == status["cluster_id"] {
@@ -165,16 +151,17 @@ fn status(matches: &ArgMatches) -> Result<(), Failure> {
             ),
         );
     }
-    if let Some(deleted) = status["deleted_topics"].as_array().filter(|it| !it.is_empty()) {
-        let mut table = Table::new(&["DELETED-TOPIC", "LAST-POINT", "TIME"]);
-        deleted
-            .iter()
-            .for_each(|it| table.row([plain(&it["name"]), plain(&it["point"]), time_of(it)]));
-        print(&format!("\n{table}"));
+    out + &describe_deleted(items(&status["deleted_topics"]))
+}
+
+fn describe_deleted(topics: &[Value]) -> String {
+    let mut table = Table::new(&["DELETED-TOPIC", "LAST-POINT", "TIME"]);
+    for topic in topics {
+        table.row([plain(&topic["name"]), plain(&topic["point"]), time_of(topic)]);
     }
-    match &status["problem"] {
-        Value::Null => Ok(()),
-        problem => Err(Failure::new(Exit::Failed, plain(problem))),
+    match topics.is_empty() {
+        true => String::new(),
+        false => format!("\n{table}"),
     }
 }
 
@@ -183,8 +170,13 @@ fn points(matches: &ArgMatches) -> Result<(), Failure> {
         matches.get_one::<i64>("at").map(|at_ms| format!("&at_ms={at_ms}")).unwrap_or_default();
     let limit = matches.get_one::<u64>("limit").expect("it has a default");
     let answer = get(matches, format!("/backup/points?limit={limit}{at}"))?;
+    Format::of(matches).show(&describe_points(&answer), &answer);
+    Ok(())
+}
+
+fn describe_points(answer: &Value) -> String {
     let mut table = Table::new(&["POINT", "TIME", "CONSISTENT", "WHY-NOT"]);
-    for point in answer["points"].as_array().into_iter().flatten() {
+    for point in items(&answer["points"]) {
         let consistent = if point["consistent"] == true { "yes" } else { "no" };
         table.row([
             plain(&point["number"]),
@@ -193,13 +185,11 @@ fn points(matches: &ArgMatches) -> Result<(), Failure> {
             plain(&point["reason"]),
         ]);
     }
-    print(&table.to_string());
-    if !answer["oldest"].is_null() {
-        print(&format!(
-            "\nthe history begins with point {} of {}\n",
-            answer["oldest"]["number"],
-            time_of(&answer["oldest"])
-        ));
+    match &answer["oldest"] {
+        Value::Null => table.to_string(),
+        oldest => {
+            let (number, time) = (&oldest["number"], time_of(oldest));
+            format!("{table}\nthe history begins with point {number} of {time}\n")
+        }
     }
-    Ok(())
 }

@@ -8,11 +8,13 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use rt::Shard;
 use serde_json::Value;
 
-use super::{at_flag, counted, json, point_flag, size, time_of};
+use super::{counted, json, moment, point_flag, size, time_of};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
-use crate::cli::cluster::progress::Bar;
-use crate::cli::output::{plain, print, Table};
+use crate::cli::cluster::progress::Meter;
+use crate::cli::cluster::report::{items, Format};
+use crate::cli::output::{note, plain, Table};
+use crate::cli::progress;
 use crate::failure::{Exit, Failure};
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -43,7 +45,7 @@ pub fn command() -> Command {
              a deleted topic, the last one that has it. The cluster goes on if this command is interrupted: run it \
              again to see how far it is.",
         )
-        .arg(at_flag("Take the last consistent point up to this time"))
+        .arg(moment::flag_with_zone("Take the last consistent point up to this time"))
         .arg(point_flag("Take this point, even if it is not consistent"))
         .arg(name("topic", "Restore only this topic"))
         .arg(name("as", "The name that it gets").requires("topic"))
@@ -72,22 +74,61 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let query = switches.chain(names).chain(at).chain(point).collect::<Vec<_>>().join("&");
     let (bootstrap, is_dry_run, cancels) =
         (bootstrap(matches), matches.get_flag("dry-run"), matches.get_flag("cancel"));
+    let format = Format::of(matches);
     on_shard(async move |shard| {
         let plan = order(&shard, &bootstrap, &query).await?;
-        if cancels && !is_dry_run {
-            print(&format!(
-                "the restore is cancelled, and topic {} is deleted\n",
-                plain(&plan["topic"])
-            ));
-            return Ok(());
-        }
-        show(&plan);
-        if is_dry_run {
-            print("nothing has been changed\n");
-            return Ok(());
-        }
-        watch(&shard, &bootstrap, &plan).await
+        let outcome = match (is_dry_run, cancels) {
+            (false, true) => Outcome::Cancelled,
+            (true, _) => {
+                warn(&plan);
+                Outcome::Planned
+            }
+            (false, false) => {
+                format.preview(&describe(&plan));
+                warn(&plan);
+                watch(&shard, &bootstrap, &plan).await.unwrap_or_else(Outcome::Unfinished)
+            }
+        };
+        outcome.show(format, plan)
     })
+}
+
+/// What has become of a restore when the command ends.
+enum Outcome {
+    Planned,
+    Cancelled,
+    Restored { took: Duration, notes: Vec<Value> },
+    Unfinished(Failure),
+}
+
+impl Outcome {
+    fn show(self, format: Format, mut plan: Value) -> Result<(), Failure> {
+        let (mut took_ms, mut all_notes) = (None, Vec::new());
+        let text = match &self {
+            Outcome::Planned => format!("{}nothing has been changed\n", describe(&plan)),
+            Outcome::Cancelled => {
+                format!(
+                    "the restore is cancelled, and topic {} is deleted\n",
+                    plain(&plan["topic"])
+                )
+            }
+            Outcome::Restored { took, notes } => {
+                (took_ms, all_notes) = (Some(took.as_millis() as u64), notes.clone());
+                format!("restored in {:.1} s\n", took.as_secs_f64())
+            }
+            Outcome::Unfinished(_) => String::new(),
+        };
+        plan["dry_run"] = matches!(self, Outcome::Planned).into();
+        plan["cancelled"] = matches!(self, Outcome::Cancelled).into();
+        plan["restored"] = matches!(self, Outcome::Restored { .. }).into();
+        plan["took_ms"] = took_ms.into();
+        plan["notes"] = all_notes.into();
+        format.show(&text, &plan);
+        match self {
+            Outcome::Unfinished(failure) => Err(failure),
+            _ => Ok(()),
+        }
+    }
 }
 
 async fn order(shard: &Shard, bootstrap: &str, query: &str) -> Result<Value, Failure> {
@@ -108,32 +149,30 @@ async fn order(shard: &Shard, bootstrap: &str, query: &str) -> Result<Value, Fai
                 outcome => return json(outcome?),
             };
         if reason != told {
-            eprintln!("waiting: {reason}");
+            note(&format!("waiting: {reason}"));
             told = reason;
         }
         shard.sleep(PAUSE).await;
     }
 }
 
-fn show(plan: &Value) {
-    let (point, topics) =
-        (&plan["point"], plan["topics"].as_array().map_or(&[][..], Vec::as_slice));
-    let state = if plan["was_running"] == true { "a restore is under way from " } else { "" };
-    print(&format!(
-        "{state}point {} of {}, cluster {}\n",
-        point["number"],
-        time_of(point),
-        plain(&point["cluster_id"])
-    ));
-    if point["consistent"] != true {
-        eprintln!(
+fn warn(plan: &Value) {
+    if plan["point"]["consistent"] != true {
+        note(&format!(
             "warning: this point is not consistent, so transactions may be half applied: {}",
-            plain(&point["reason"])
-        );
+            plain(&plan["point"]["reason"])
+        ));
     }
     if let Some(earlier) = plan["earlier_point"].as_u64() {
-        eprintln!("warning: an earlier topic of this name was deleted: to restore that one, add --point {earlier}");
+        note(&format!(
+            "warning: an earlier topic of this name was deleted: to restore that one, add --point {earlier}"
+        ));
     }
+}
+
+fn describe(plan: &Value) -> String {
+    let (point, topics) = (&plan["point"], items(&plan["topics"]));
+    let state = if plan["was_running"] == true { "a restore is under way from " } else { "" };
     let mut table =
         Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "TO-DISK", "STAYS-IN-BUCKET"]);
     for topic in topics.iter().take(TOPICS_SHOWN_MAX) {
@@ -148,39 +187,42 @@ fn show(plan: &Value) {
             size(&topic["remote_bytes"]),
         ]);
     }
-    print(&format!("\n{table}"));
-    if topics.len() > TOPICS_SHOWN_MAX {
-        print(&format!("and {} more topics\n", topics.len() - TOPICS_SHOWN_MAX));
-    }
-    match (plan["topic"].is_null(), plan["with_offsets"] == true) {
-        (true, _) => print(&format!(
-            "\nwith settings, committed offsets, {} and {}\n",
+    let (number, time, cluster) = (&point["number"], time_of(point), plain(&point["cluster_id"]));
+    let more = match topics.len().saturating_sub(TOPICS_SHOWN_MAX) {
+        0 => String::new(),
+        more => format!("and {more} more topics\n"),
+    };
+    let with = match (plan["topic"].is_null(), plan["with_offsets"] == true) {
+        (true, _) => format!(
+            "settings, committed offsets, {} and {}",
             counted(plan["users"].as_u64().unwrap_or(0), "user"),
             counted(plan["acls"].as_u64().unwrap_or(0), "ACL")
-        )),
-        (false, true) => print("\nwith its settings and committed offsets\n"),
-        (false, false) => print("\nwith its settings, and without committed offsets\n"),
-    }
+        ),
+        (false, true) => "its settings and committed offsets".to_owned(),
+        (false, false) => "its settings, and without committed offsets".to_owned(),
+    };
+    format!("{state}point {number} of {time}, cluster {cluster}\n\n{table}{more}\nwith {with}\n")
 }
 
-async fn watch(shard: &Shard, bootstrap: &str, plan: &Value) -> Result<(), Failure> {
+async fn watch(shard: &Shard, bootstrap: &str, plan: &Value) -> Result<Outcome, Failure> {
+    progress::waiting("restoring");
     let topic = plan["topic"].as_str().map(|name| format!("&topic={name}")).unwrap_or_default();
     let (path, began) = (format!("/backup/restore?id={}{topic}", plain(&plan["id"])), shard.now());
-    let (mut bar, mut answered, mut sound) = (Bar::default(), began, began);
+    let (mut meter, mut answered, mut sound) = (Meter::default(), began, began);
     let again =
         "the restore goes on by itself: run `chronik-server backup restore` to see how far it is";
     let end = loop {
         match http::of_any(shard, bootstrap, "GET", &path).await.and_then(json) {
             // Another node may not know of the restore yet.
             Ok(progress) if progress["running"] == false && shard.now() > began + PAUSE => {
-                break Ok(progress)
+                break progress
             }
             Ok(progress) => {
                 answered = shard.now();
                 if progress["problem"].is_null() {
                     sound = answered;
                 } else if answered > sound + PROBLEM_PATIENCE {
-                    break Err(Failure::new(
+                    return Err(Failure::new(
                         Exit::Failed,
                         format!("the restore waits: {}", plain(&progress["problem"])),
                     )
@@ -189,32 +231,20 @@ async fn watch(shard: &Shard, bootstrap: &str, plan: &Value) -> Result<(), Failu
                 let [bytes, all, filled, partitions] =
                     ["filled_bytes", "bytes", "filled_partitions", "partitions"]
                         .map(|it| progress[it].as_u64().unwrap_or(0));
-                if all > 0 {
-                    bar.draw(
-                        (bytes.min(all), all),
-                        &partitions.saturating_sub(filled).to_string(),
-                        answered - began,
-                    );
-                }
+                meter.copied(bytes.min(all), all, partitions.saturating_sub(filled), answered);
             }
-            Err(failure) if shard.now() > answered + PATIENCE => break Err(failure.hint(again)),
+            Err(failure) if shard.now() > answered + PATIENCE => return Err(failure.hint(again)),
             Err(_) => {}
         }
         shard.sleep(PAUSE / 2).await;
     };
-    bar.end();
-    let end = end?;
-    end["notes"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .for_each(|note| eprintln!("warning: {}", plain(note)));
+    let notes = items(&end["notes"]).to_vec();
+    notes.iter().for_each(|it| note(&format!("warning: {}", plain(it))));
     if end["has_topic"] == false {
         return Err(Failure::new(
             Exit::Failed,
             "the restore was cancelled, or its topic was deleted",
         ));
     }
-    print(&format!("restored in {:.1} s\n", (shard.now() - began).as_secs_f64()));
-    Ok(())
+    Ok(Outcome::Restored { took: shard.now() - began, notes })
 }

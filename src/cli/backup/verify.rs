@@ -1,17 +1,18 @@
 //! `chronik-server backup verify`: checks the bucket itself, without a broker. It writes nothing.
 
-use std::io::IsTerminal;
+use std::ops::Range;
 
 use backup::replay::Depth;
 use backup::verify::{self, Damage};
 use backup::{history, time, Catalog, Error, Store};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use serde_json::{json, Value};
 
-use super::{at_flag, counted, point_flag};
+use super::{counted, moment, point_flag};
 use crate::cli::client::connect::on_shard;
-use crate::cli::cluster::progress::{bytes, Bar};
-use crate::cli::options;
-use crate::cli::output::print;
+use crate::cli::cluster::progress::bytes;
+use crate::cli::cluster::report::Format;
+use crate::cli::{options, progress};
 use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
@@ -25,7 +26,7 @@ pub fn command() -> Command {
              broker.",
         )
         .arg(deep.help("Read every batch, and verify its checksums"))
-        .arg(at_flag("Check the last consistent point up to this time"))
+        .arg(moment::flag("Check the last consistent point up to this time"))
         .arg(point_flag("Check this point"));
     options::with_options_where(command, |name| {
         name.starts_with("object_store.") || name == "cluster_name"
@@ -41,25 +42,54 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let depth = if matches.get_flag("deep") { Depth::Batches } else { Depth::Heads };
     let (at_ms, point) =
         (matches.get_one::<i64>("at").copied(), matches.get_one::<u64>("point").copied());
-    let url = bucket.objects.url();
+    let (url, format) = (bucket.objects.url(), Format::of(matches));
     let checked = on_shard(async move |shard| {
-        Ok(check(&Store::new(&shard, bucket.objects), depth, at_ms, point).await)
+        Ok(check(&Store::new(&shard, bucket.objects), depth, at_ms, point, format).await)
     })?;
-    match checked {
-        Ok(0) => Ok(()),
-        Ok(count) => Err(Failure::new(Exit::Failed, format!("{url} is damaged in {}", counted(count as u64, "place")))
+    let report = checked.map_err(|error| Failure::new(Exit::Failed, format!("{url}: {error}")))?;
+    format.show(&report.text(), &report.json());
+    match report.history.damage.len() + report.damage.len() {
+        0 => Ok(()),
+        count => Err(Failure::new(Exit::Failed, format!("{url} is damaged in {}", counted(count as u64, "place")))
             .hint("with another prefix, a running cluster uploads again what its disks have, but not what only this one has; a restore can take another point, or --accept-loss")),
-        Err(error) => Err(Failure::new(Exit::Failed, format!("{url}: {error}"))),
     }
 }
 
-/// Returns the number of damaged places.
+/// What the check has found in the history, and in one point of it.
+struct Report {
+    history: History,
+    point: u64,
+    time_ms: i64,
+    partitions: usize,
+    bytes: u64,
+    /// None if the batches were not read.
+    verified_bytes: Option<u64>,
+    damage: Vec<Place>,
+}
+
+struct History {
+    url: String,
+    cluster_id: String,
+    oldest: u64,
+    newest: u64,
+    damage: Vec<Place>,
+}
+
+/// A damaged place.
+struct Place {
+    /// The topic, the partition and the offsets, if they are known.
+    records: Option<(String, i32, Range<i64>)>,
+    reason: String,
+}
+
 async fn check(
     store: &Store,
     depth: Depth,
     at_ms: Option<i64>,
     point: Option<u64>,
-) -> Result<usize, Error> {
+    format: Format,
+) -> Result<Report, Error> {
+    progress::waiting("reading the points of the history");
     let newest = history::newest(store, None).await?;
     let (oldest, last) = (newest.summary.oldest.max(1), newest.number());
     if last == 0 {
@@ -67,13 +97,14 @@ async fn check(
             "there is no backup: check the bucket or the path, and object_store.prefix".to_owned(),
         ));
     }
-    let mut damage = verify::chain(store, &newest.summary).await?;
-    print(&format!(
-        "{}: points {oldest} to {last} of cluster {}\n",
-        store.url(),
-        newest.summary.cluster
-    ));
-    show(&newest, &damage);
+    let history = History {
+        url: store.url().to_string(),
+        cluster_id: newest.summary.cluster.clone(),
+        oldest,
+        newest: last,
+        damage: places(&newest, verify::chain(store, &newest.summary).await?),
+    };
+    format.preview(&history.text());
     let number = match (point, at_ms) {
         (Some(number), _) => number,
         (_, Some(at_ms)) => {
@@ -91,44 +122,90 @@ async fn check(
             }
         }));
     }
+    progress::waiting(&format!("checking the objects of point {number}"));
     let catalog = history::load(store, number).await?;
-    let (all, began) =
-        (catalog.topics.values().map(|topic| topic.bytes()).sum::<u64>(), store.shard().now());
-    let (mut bar, mut read, partitions) =
-        (Bar::default(), 0, catalog.partitions().count().to_string());
-    let progress = |bytes| {
+    let (all, mut read) = (catalog.topics.values().map(|topic| topic.bytes()).sum(), 0);
+    let remark = format!("verifying point {number}");
+    let found = verify::contents(store, &catalog, depth, |bytes| {
         read += bytes;
-        if std::io::stderr().is_terminal() {
-            bar.draw((read.min(all), all), &partitions, store.shard().now() - began);
-        }
-    };
-    let found = verify::contents(store, &catalog, depth, progress).await;
-    bar.end();
-    let found = found?;
-    show(&catalog, &found);
-    let verdict = match depth {
-        _ if !found.is_empty() => "is damaged".to_owned(),
-        Depth::Heads => format!("has all objects, about {}", bytes(all)),
-        Depth::Batches => format!("is whole: {} of batches are verified", bytes(read)),
-    };
-    print(&format!(
-        "point {number} of {}, with {partitions} partitions, {verdict}\n",
-        time::format(catalog.summary.time_ms)
-    ));
-    damage.extend(found);
-    Ok(damage.len())
+        progress::bytes(&remark, read, all);
+    });
+    let damage = places(&catalog, found.await?);
+    Ok(Report {
+        history,
+        point: number,
+        time_ms: catalog.summary.time_ms,
+        partitions: catalog.partitions().count(),
+        bytes: all,
+        verified_bytes: (depth == Depth::Batches).then_some(read),
+        damage,
+    })
 }
 
-fn show(catalog: &Catalog, damage: &[Damage]) {
-    for Damage { records, reason } in damage {
-        let place = records.as_ref().map(|((topic, number), offsets)| {
-            format!(
-                "{}-{number}, offsets {} to {}: ",
-                catalog.topics[topic].name,
-                offsets.start,
-                offsets.end - 1
-            )
+fn places(catalog: &Catalog, damage: Vec<Damage>) -> Vec<Place> {
+    let place = |Damage { records, reason }| Place {
+        records: records.map(|((topic, number), offsets)| {
+            (catalog.topics[&topic].name.to_string(), number, offsets)
+        }),
+        reason: reason.to_string(),
+    };
+    damage.into_iter().map(place).collect()
+}
+
+impl Report {
+    /// Without the history, which is shown while the point is checked.
+    fn text(&self) -> String {
+        let verdict = match self.verified_bytes {
+            _ if !self.damage.is_empty() => "is damaged".to_owned(),
+            None => format!("has all objects, about {}", bytes(self.bytes)),
+            Some(read) => format!("is whole: {} of batches are verified", bytes(read)),
+        };
+        let damage: String = self.damage.iter().map(Place::text).collect();
+        let (number, time, partitions) = (self.point, time::format(self.time_ms), self.partitions);
+        format!("{damage}point {number} of {time}, with {partitions} partitions, {verdict}\n")
+    }
+
+    fn json(&self) -> Value {
+        let History { url, cluster_id, oldest, newest, damage } = &self.history;
+        json!({
+            "url": url,
+            "cluster_id": cluster_id,
+            "oldest_point": oldest,
+            "newest_point": newest,
+            "point": self.point,
+            "time_ms": self.time_ms,
+            "partitions": self.partitions,
+            "bytes": self.bytes,
+            "verified_bytes": self.verified_bytes,
+            "damage": damage.iter().chain(&self.damage).map(Place::json).collect::<Value>(),
+        })
+    }
+}
+
+impl History {
+    fn text(&self) -> String {
+        let History { url, cluster_id, oldest, newest, damage } = self;
+        let damage: String = damage.iter().map(Place::text).collect();
+        format!("{url}: points {oldest} to {newest} of cluster {cluster_id}\n{damage}")
+    }
+}
+
+impl Place {
+    fn text(&self) -> String {
+        let place = self.records.as_ref().map(|(topic, number, offsets)| {
+            format!("{topic}-{number}, offsets {} to {}: ", offsets.start, offsets.end - 1)
         });
-        print(&format!("{}{reason}\n", place.unwrap_or_default()));
+        format!("{}{}\n", place.unwrap_or_default(), self.reason)
+    }
+
+    fn json(&self) -> Value {
+        let records = self.records.as_ref();
+        json!({
+            "topic": records.map(|(topic, ..)| topic),
+            "partition": records.map(|(_, number, _)| number),
+            "first_offset": records.map(|(.., offsets)| offsets.start),
+            "last_offset": records.map(|(.., offsets)| offsets.end - 1),
+            "reason": self.reason,
+        })
     }
 }

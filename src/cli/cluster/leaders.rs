@@ -8,9 +8,10 @@ use std::fmt::Write as _;
 use clap::{value_parser, Arg, ArgGroup, ArgMatches, Command};
 use serde_json::Value;
 
+use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
-use crate::cli::output::{print, Table};
+use crate::cli::output::Table;
 use crate::failure::{Exit, Failure};
 
 /// Partitions that are named; the others are counted.
@@ -56,18 +57,19 @@ fn ask(matches: &ArgMatches, path: String) -> Result<(), Failure> {
     let bootstrap = bootstrap(matches);
     let asked =
         on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
-    let (text, failure) = report(&asked?)?;
-    print(&text);
+    let lists = lists(&asked?)?;
+    let (text, failure) = describe(&lists);
+    Format::of(matches).show(&text, &lists);
     failure.map_or(Ok(()), Err)
 }
 
-/// What to print, and the failure if a partition has not moved.
-fn report(answer: &Answer) -> Result<(String, Option<Failure>), Failure> {
+/// The answer with the lists `moved` and `failed`. Any other one is a refusal.
+fn lists(answer: &Answer) -> Result<Value, Failure> {
     match serde_json::from_str::<Value>(&answer.body)
         .ok()
         .filter(|lists| lists["failed"].is_array())
     {
-        Some(lists) => Ok(describe(&lists)),
+        Some(lists) => Ok(lists),
         None => {
             let exit = if answer.status == 400 { Exit::Usage } else { Exit::Failed };
             Err(Failure::new(exit, answer.body.trim()))
@@ -75,10 +77,9 @@ fn report(answer: &Answer) -> Result<(String, Option<Failure>), Failure> {
     }
 }
 
-/// The same for an answer that has the lists `moved` and `failed`.
+/// What to print, and the failure if a partition has not moved.
 pub fn describe(lists: &Value) -> (String, Option<Failure>) {
-    let [moved, failed] =
-        ["moved", "failed"].map(|name| lists[name].as_array().map_or(&[][..], Vec::as_slice));
+    let [moved, failed] = ["moved", "failed"].map(|name| items(&lists[name]));
     let text = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
     let mut out = match (moved.len(), failed.len()) {
         (0, 0) => "nothing to move: the leaders are there already\n".to_owned(),
@@ -118,16 +119,16 @@ mod tests {
     fn what_has_moved_and_what_not_is_shown() {
         let body = r#"{"moved": [{"topic": "t", "partition": 0, "from": 1, "to": 2}],
             "failed": [{"topic": "u", "partition": 3, "reason": "no other replica is in sync"}]}"#;
-        let (text, failure) = report(&Answer { status: 503, body: body.into() }).unwrap();
+        let (text, failure) = describe(&lists(&Answer { status: 503, body: body.into() }).unwrap());
         assert_eq!(
             text,
             "1 leader moved:\n\nTOPIC  PARTITION  FROM  TO\nt      0          1     2\n"
         );
         assert_eq!(failure.unwrap().details, ["u 3: no other replica is in sync"]);
         let none = Answer { status: 200, body: r#"{"moved": [], "failed": []}"#.into() };
-        let (text, failure) = report(&none).unwrap();
+        let (text, failure) = describe(&lists(&none).unwrap());
         assert!(text.starts_with("nothing to move") && failure.is_none());
         let unknown = Answer { status: 404, body: "there is no topic x\n".into() };
-        assert_eq!(report(&unknown).unwrap_err().message, "there is no topic x");
+        assert_eq!(lists(&unknown).unwrap_err().message, "there is no topic x");
     }
 }

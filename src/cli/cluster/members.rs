@@ -1,24 +1,14 @@
-//! `chronik-server cluster init`, `join` and `remove`: who belongs to a cluster.
+//! `chronik-server cluster init` and `join`: how a node that waits comes to its cluster.
 //!
-//! The nodes do the work, also if these commands end: here one is asked for it (`POST /cluster/…`), and the
-//! progress of a removal is shown.
+//! The nodes do the work, also if these commands end: here one is asked for it (`POST /cluster/…`).
 
-use std::time::Duration;
+use clap::{Arg, ArgMatches, Command};
+use serde_json::json;
 
-use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
-use rt::Shard;
-use serde_json::Value;
-
-use super::progress::{self as moves, Bar};
+use super::report::Format;
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
-use crate::cli::output::{plain, print};
 use crate::failure::{Exit, Failure};
-
-/// Between two looks at the progress.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// The progress is given up when no broker has shown it for so long.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 pub fn init_command() -> Command {
     Command::new("init").about("Found a cluster with the nodes that wait for this").long_about(
@@ -64,171 +54,6 @@ fn order(matches: &ArgMatches, path: String) -> Result<(), Failure> {
     if status != 200 {
         return Err(Failure::new(Exit::Failed, body.trim()));
     }
-    print(&body);
+    Format::of(matches).show(&body, &json!({ "message": body.trim_end() }));
     Ok(())
-}
-
-pub fn remove_command() -> Command {
-    let flag = |name: &'static str, help: &'static str| {
-        Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
-    };
-    let ids = value_parser!(u32).range(..=255);
-    Command::new("remove")
-        .about("Move everything from a node to the others, and remove it from the cluster")
-        .long_about(
-            "Move everything from a node to the others, and remove it from the cluster. The node may run or \
-             be dead. Clients notice nothing. The command shows what is left and what blocks it; if it is \
-             interrupted, the removal goes on, and the same command shows it again.",
-        )
-        .arg(Arg::new("node").value_name("NODE").required(true).value_parser(ids).help("Its id"))
-        .arg(flag("cancel", "Let the node stay, with what it still has"))
-        .arg(flag("no-wait", "Do not wait until it has left"))
-        .arg(
-            flag("replace", "Give up what a dead node had: the next node with its id gets its replicas")
-                .conflicts_with_all(["cancel", "no-wait"]),
-        )
-        .arg(flag("accept-loss", "Also if partitions have no majority without it").requires("replace"))
-}
-
-pub fn remove(matches: &ArgMatches) -> Result<(), Failure> {
-    let (node, bootstrap) =
-        (*matches.get_one::<u32>("node").expect("required"), bootstrap(matches));
-    let is = |name| matches.get_flag(name);
-    let (action, waits) = match (is("cancel"), is("replace")) {
-        (true, _) => ("cancel", false),
-        (_, true) => ("replace", false),
-        _ => ("drain", !is("no-wait")),
-    };
-    let accepts = if is("accept-loss") { "&accept_loss=true" } else { "" };
-    on_shard(move |shard| async move {
-        let witnesses = if waits { witnesses(&shard, &bootstrap, node).await } else { Vec::new() };
-        let path = format!("/cluster/remove?node={node}&action={action}{accepts}");
-        let answer = http::of_any(&shard, &bootstrap, "POST", &path).await?;
-        if answer.status != 200 {
-            return Err(Failure::new(Exit::Failed, answer.body.trim()));
-        }
-        let losses = serde_json::from_str::<Value>(&answer.body).unwrap_or_default();
-        losses["losses"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .for_each(|loss| print(&format!("{}\n", plain(loss))));
-        match action {
-            "cancel" => print(&format!("node {node} stays in the cluster\n")),
-            "replace" => print(&format!(
-                "node {node} is removed: start a node with this id and an empty data folder in its place\n"
-            )),
-            _ if waits => return follow(&shard, &witnesses, node).await,
-            _ => print(&format!("node {node} is leaving: `cluster status` shows how far it is\n")),
-        }
-        Ok(())
-    })
-}
-
-/// The brokers that can show the progress of a removal: the bootstrap brokers, then all nodes that stay. The
-/// bootstrap broker may be the one that leaves.
-async fn witnesses(shard: &Shard, bootstrap: &str, node: u32) -> Vec<String> {
-    let asked = http::of_any(shard, bootstrap, "GET", "/cluster/status").await;
-    let status = asked.ok().and_then(|answer| serde_json::from_str::<Value>(&answer.body).ok());
-    let nodes = status.iter().filter_map(|status| status["nodes"].as_array()).flatten();
-    let others = nodes.filter(|it| it["id"] != node).filter_map(|it| it["address"].as_str());
-    [bootstrap].into_iter().chain(others).map(str::to_owned).collect()
-}
-
-/// The progress as the first broker shows it that answers.
-async fn ask(shard: &Shard, witnesses: &[String], node: u32) -> Result<Progress, Failure> {
-    let until = shard.now() + SILENCE_MAX;
-    while shard.now() < until {
-        for broker in witnesses {
-            let asked = http::of_any(shard, broker, "GET", "/cluster/status").await;
-            if let Some(progress) = asked.ok().and_then(|answer| progress(&answer, node)) {
-                return Ok(progress);
-            }
-        }
-        shard.sleep(INTERVAL).await;
-    }
-    let silence = format!("no broker shows how far the removal of node {node} is");
-    Err(Failure::new(Exit::Failed, silence)
-        .hint("the removal continues: ask a node that stays with `cluster status -b HOST:PORT`"))
-}
-
-/// Shows the progress until the node has left or stays.
-async fn follow(shard: &Shard, witnesses: &[String], node: u32) -> Result<(), Failure> {
-    let (mut shown, mut bar) = (String::new(), Bar::default());
-    loop {
-        let progress = ask(shard, witnesses, node).await;
-        if !matches!(&progress, Ok(Progress::Leaving(text)) if *text == shown) {
-            bar.end();
-        }
-        match progress? {
-            Progress::Left => {
-                print(&format!("node {node} has left the cluster: its process ends\n"));
-                return Ok(());
-            }
-            Progress::Stays => {
-                return Err(Failure::new(
-                    Exit::Failed,
-                    format!("the removal of node {node} was cancelled"),
-                ));
-            }
-            Progress::Leaving(text) if text != shown => {
-                print(&text);
-                shown = text;
-            }
-            Progress::Leaving(_) => {}
-        }
-        let asked = moves::ask(shard, witnesses, &format!("?node={node}")).await;
-        asked
-            .iter()
-            .filter(|moves| moves["partitions"] != 0)
-            .for_each(|moves| bar.show(moves, shard.now()));
-        shard.sleep(INTERVAL).await;
-    }
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Progress {
-    Leaving(String),
-    Stays,
-    Left,
-}
-
-fn progress(answer: &Answer, node: u32) -> Option<Progress> {
-    let status = serde_json::from_str::<Value>(&answer.body).ok()?;
-    let nodes = status["nodes"].as_array()?;
-    let Some(node) = nodes.iter().find(|it| it["id"] == node && it["joined"] == true) else {
-        return Some(Progress::Left);
-    };
-    let leaving = &node["leaving"];
-    Some(match leaving.is_null() {
-        true => Progress::Stays,
-        false => Progress::Leaving(describe(leaving)),
-    })
-}
-
-/// What is left of a node that is leaving, and what blocks it.
-pub fn describe(leaving: &Value) -> String {
-    let partitions = &leaving["partitions"];
-    let reasons = leaving["blocked_by"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let reasons: String = reasons.map(|reason| format!("  blocked: {reason}\n")).collect();
-    format!("{partitions} partitions still have a replica on it\n{reasons}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_progress_of_a_removal_is_shown() {
-        let progress = |node: u32| {
-            let body = r#"{"nodes": [
-                {"id": 1, "joined": true, "leaving": null},
-                {"id": 2, "joined": true, "leaving": {"partitions": 7, "blocked_by": ["why"]}}]}"#;
-            progress(&Answer { status: 200, body: body.to_owned() }, node)
-        };
-        assert_eq!(progress(1), Some(Progress::Stays));
-        let text = "7 partitions still have a replica on it\n  blocked: why\n";
-        assert_eq!(progress(2), Some(Progress::Leaving(text.to_owned())));
-        assert_eq!(progress(3), Some(Progress::Left));
-    }
 }

@@ -1,17 +1,20 @@
-//! Shows how far the replicas are that move (`GET /cluster/moves`): a bar with bytes and time left, and what waits.
+//! Shows how far the replicas are that move (`GET /cluster/moves`), and what they wait for.
 //!
-//! It goes to standard error. A terminal gets one line that is drawn again, and anything else a line for each change.
+//! A terminal gets the bar of `cli::progress`. Any other standard error gets a plain line now and then, so that the
+//! log of a job shows that it is alive.
 
-use std::io::{IsTerminal, Write as _};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use rt::{Instant, Shard};
 use serde_json::Value;
 
 use crate::cli::client::http;
-use crate::cli::output::plain;
+use crate::cli::output::{note, plain};
+use crate::cli::progress;
 
-const WIDTH: u64 = 30;
+/// Before the first plain line, and between two.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// Moves that wait and are named.
 const NAMED_MAX: usize = 5;
 
@@ -49,82 +52,55 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
+/// Follows the moves through the answers of [`ask`].
 #[derive(Default)]
-pub struct Bar {
-    /// The most bytes that were left, and when.
-    most: Option<(u64, Instant)>,
-    shown: String,
+pub struct Moves {
+    /// The most bytes that were left.
+    all_bytes: u64,
     waiting: String,
-    /// A terminal shows it without a line end.
-    is_open: bool,
+    meter: Meter,
 }
 
-impl Bar {
+impl Moves {
     pub fn show(&mut self, moves: &Value, now: Instant) {
         let left = moves["bytes_left"].as_u64().unwrap_or_default();
-        let (all, since) = self.most.filter(|(most, _)| *most >= left).unwrap_or((left, now));
-        self.most = Some((all, since));
+        self.all_bytes = self.all_bytes.max(left);
         let waiting = waiting(moves);
         if waiting != self.waiting {
-            self.end();
-            let _ = write!(std::io::stderr(), "{waiting}");
+            waiting.lines().for_each(note);
             self.waiting = waiting;
         }
-        self.draw((all - left, all), &plain(&moves["partitions"]), now.saturating_since(since));
+        let partitions = moves["partitions"].as_u64().unwrap_or_default();
+        self.meter.copied(self.all_bytes - left, self.all_bytes, partitions, now);
     }
+}
 
-    /// Shows that so many bytes of all have taken this long.
-    pub fn draw(&mut self, (bytes, all): (u64, u64), partitions: &str, took: Duration) {
-        let done = format!("{}, {partitions} partitions to go", bar(bytes, all));
-        let line = format!("{done}{}", time_left(bytes, all - bytes, took));
-        self.is_open = std::io::stderr().is_terminal();
-        let _ = match self.is_open {
-            true => write!(std::io::stderr(), "\r\x1b[K{line}"),
-            false if done != self.shown => writeln!(std::io::stderr(), "{line}"),
-            false => Ok(()),
-        };
-        self.shown = done;
-    }
+/// The progress of work that may take hours.
+#[derive(Default)]
+pub struct Meter {
+    /// When the last line was written, or the work began.
+    since: Option<Instant>,
+}
 
-    /// To be called before anything else is printed.
-    pub fn end(&mut self) {
-        if std::mem::take(&mut self.is_open) {
-            let _ = writeln!(std::io::stderr());
+impl Meter {
+    /// Shows how many bytes of all are copied, and how many partitions are not complete.
+    pub fn copied(&mut self, done: u64, all: u64, partitions: u64, now: Instant) {
+        let remark = format!("{partitions} partitions to go");
+        match all {
+            0 => progress::waiting(&remark),
+            // A terminal of 80 columns has no room for more.
+            _ => progress::bytes(&format!("{partitions} partitions"), done, all),
         }
+        self.log(&format!("{} of {}, {remark}", bytes(done), bytes(all)), now);
     }
-}
 
-fn bar(done: u64, all: u64) -> String {
-    let filled = (done * WIDTH).checked_div(all).unwrap_or(WIDTH) as usize;
-    format!(
-        "[{}{}] {} of {}",
-        "#".repeat(filled),
-        ".".repeat(WIDTH as usize - filled),
-        bytes(done),
-        bytes(all)
-    )
-}
-
-fn time_left(done: u64, left: u64, took: Duration) -> String {
-    if done == 0 || left == 0 {
-        return String::new();
-    }
-    match (took.as_secs_f64() * left as f64 / done as f64).ceil() as u64 {
-        seconds @ ..120 => format!(", about {seconds} s left"),
-        seconds => format!(", about {} min left", seconds.div_ceil(60)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_bar_shows_bytes_and_the_time_at_the_speed_so_far() {
-        assert_eq!(bar(1 << 30, 3 << 30), "[##########....................] 1.0 GiB of 3.0 GiB");
-        assert!(bar(0, 0).ends_with("#] 0 B of 0 B"));
-        assert_eq!(time_left(10, 20, Duration::from_secs(5)), ", about 10 s left");
-        assert_eq!(time_left(1, 100, Duration::from_secs(6)), ", about 10 min left");
-        assert_eq!(time_left(0, 20, Duration::from_secs(5)), "");
+    /// Writes the line that stands for the bar where there is no terminal, if it is due.
+    pub fn log(&mut self, line: &str, now: Instant) {
+        if now.saturating_since(*self.since.get_or_insert(now)) >= LINE_INTERVAL {
+            self.since = Some(now);
+            if !std::io::stderr().is_terminal() {
+                note(line);
+            }
+        }
     }
 }

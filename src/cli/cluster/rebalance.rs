@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use rt::Shard;
-use serde_json::Value;
+use serde_json::{json, Value};
 
 use super::leaders;
-use super::progress::{self, Bar};
+use super::progress::{self, Moves};
+use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
-use crate::cli::output::{plain, print, Table};
-use crate::config::Kind;
+use crate::cli::output::{plain, Table};
 use crate::failure::{Exit, Failure};
+use crate::input::amounts::{self, Unreadable};
 
 /// Between two looks at the progress.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,9 +28,6 @@ const NAMED_MAX: usize = 20;
 pub fn command() -> Command {
     let flag = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
-    };
-    let rate = |text: &str| {
-        Kind::Bytes { min: 0, max: i64::MAX }.parse(text).map(|bytes| bytes.to_string())
     };
     Command::new("rebalance")
         .about("Return each partition to its first replica, and give nodes that have no replica their share")
@@ -61,6 +59,12 @@ pub fn command() -> Command {
         )
 }
 
+/// Bytes in a second: `50MiB`, or `50 MiB/s`.
+fn rate(text: &str) -> Result<u64, Unreadable> {
+    let size = text.trim().strip_suffix("/s").unwrap_or(text);
+    u64::try_from(amounts::bytes(size)?).map_err(|_| Unreadable::Size(text.into()))
+}
+
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (is_dry, cancels, waits) =
         (matches.get_flag("dry-run"), matches.get_flag("cancel"), !matches.get_flag("no-wait"));
@@ -69,7 +73,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         matches
             .get_one::<u8>("replication-factor")
             .map(|count| format!("replication_factor={count}")),
-        matches.get_one::<String>("rate").map(|rate| format!("rate={rate}")),
+        matches.get_one::<u64>("rate").map(|rate| format!("rate={rate}")),
         is_dry.then(|| "dry_run=true".to_owned()),
         cancels.then(|| "action=cancel".to_owned()),
     ];
@@ -81,34 +85,54 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         true => "",
         false => "`--replicas` also balances the nodes that have some replicas\n",
     };
-    let bootstrap = bootstrap(matches);
+    let (bootstrap, format) = (bootstrap(matches), Format::of(matches));
     on_shard(move |shard| async move {
         let answer = http::json_of_any(&shard, &bootstrap, "POST", &path).await?;
-        let replicas = answer["replicas"].as_array().map_or(&[][..], Vec::as_slice);
+        let replicas = items(&answer["replicas"]);
+        let show = |text: &str, is_finished: bool| {
+            let json = json!({
+                "moved": items(&answer["moved"]),
+                "failed": items(&answer["failed"]),
+                "replicas": replicas,
+                "cancelled": answer["cancelled"].as_u64().unwrap_or_default(),
+                "dry_run": is_dry,
+                "finished": is_finished,
+            });
+            format.show(text, &json);
+        };
+        let more = if replicas.is_empty() { more } else { "" };
         if cancels {
-            print(&format!("{} move(s) taken back\n", answer["cancelled"]));
+            show(&format!("{} move(s) taken back\n", answer["cancelled"]), false);
             return Ok(());
         }
         if is_dry {
-            print(&format!("{}nothing has been changed\n", plan(replicas, usize::MAX)));
-            print(if replicas.is_empty() { more } else { "" });
+            show(&format!("{}nothing has been changed\n{more}", plan(replicas, usize::MAX)), false);
             return Ok(());
         }
-        let (text, failure) = leaders::describe(&answer);
-        if replicas.is_empty() || answer["moved"] != Value::Array(Vec::new()) {
-            print(&text);
-        }
-        if !replicas.is_empty() {
-            print(&plan(replicas, NAMED_MAX));
-            print("the moves go on if this command is interrupted; `--cancel` takes them back\n");
-        } else {
-            print(more);
-        }
-        if waits {
-            follow(&shard, &bootstrap, !replicas.is_empty()).await?;
-        }
-        failure.map_or(Ok(()), Err)
+        let (text, failure) = begun(&answer);
+        format.preview(&(text + more));
+        let end = match waits {
+            true => follow(&shard, &bootstrap, !replicas.is_empty()).await,
+            false => Ok(End::NotAwaited),
+        };
+        let text = if end == Ok(End::Moved) { "no replica moves any more\n" } else { "" };
+        show(text, matches!(end, Ok(End::Moved | End::NothingMoved)));
+        end.and(failure.map_or(Ok(()), Err))
     })
+}
+
+/// What the broker has done and begun, and the failure if a leader has not moved.
+fn begun(answer: &Value) -> (String, Option<Failure>) {
+    let (mut text, failure) = leaders::describe(answer);
+    let replicas = items(&answer["replicas"]);
+    if !replicas.is_empty() {
+        if items(&answer["moved"]).is_empty() {
+            text.clear();
+        }
+        text += &plan(replicas, NAMED_MAX);
+        text += "the moves go on if this command is interrupted; `--cancel` takes them back\n";
+    }
+    (text, failure)
 }
 
 fn plan(replicas: &[Value], named_max: usize) -> String {
@@ -128,35 +152,35 @@ fn plan(replicas: &[Value], named_max: usize) -> String {
     )
 }
 
+/// Why the command no longer follows the moves.
+#[derive(PartialEq, Eq)]
+enum End {
+    Moved,
+    NothingMoved,
+    NotAwaited,
+}
+
 /// Shows the progress until nothing moves. Unless it `has_begun` moves itself, it does not stay for those that wait.
-async fn follow(shard: &Shard, bootstrap: &str, has_begun: bool) -> Result<(), Failure> {
-    let (brokers, mut bar) =
-        (bootstrap.split(',').map(str::to_owned).collect::<Vec<_>>(), Bar::default());
-    let (mut heard_at, mut has_shown) = (shard.now(), has_begun);
+async fn follow(shard: &Shard, bootstrap: &str, has_begun: bool) -> Result<End, Failure> {
+    let brokers: Vec<String> = bootstrap.split(',').map(str::to_owned).collect();
+    let (mut heard_at, mut has_shown, mut bar) = (shard.now(), has_begun, Moves::default());
     while shard.now().saturating_since(heard_at) < SILENCE_MAX {
         match progress::ask(shard, &brokers, "").await {
-            None if !has_shown => return Ok(()),
+            None if !has_shown => return Ok(End::NotAwaited),
             None => {}
             Some(moves) if moves["partitions"] == 0 => {
-                if has_shown {
-                    bar.show(&moves, shard.now());
-                    bar.end();
-                    print("no replica moves any more\n");
-                }
-                return Ok(());
+                return Ok(if has_shown { End::Moved } else { End::NothingMoved });
             }
             Some(moves) => {
                 bar.show(&moves, shard.now());
                 if !has_begun && !progress::waiting(&moves).is_empty() {
-                    bar.end();
-                    return Ok(());
+                    return Ok(End::NotAwaited);
                 }
                 (heard_at, has_shown) = (shard.now(), true);
             }
         }
         shard.sleep(INTERVAL).await;
     }
-    bar.end();
     Err(Failure::new(Exit::Failed, "no broker shows how far the moves are")
         .hint("they continue: ask another node with `cluster status -b HOST:PORT`"))
 }

@@ -1,18 +1,18 @@
-//! `chronik-server cluster upgrade`: raises the format level. Also what `cluster status` says of releases.
+//! `chronik-server cluster upgrade`: raises the format level.
 //!
 //! A node does the work (`POST /cluster/upgrade`), and says what the levels enable: this program may be older
 //! than the nodes.
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use serde_json::Value;
 
+use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
-use crate::cli::confirm;
-use crate::cli::output::{plain, print};
+use crate::cli::output::plain;
+use crate::cli::{confirm, progress};
 use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
@@ -32,30 +32,37 @@ pub fn command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let level = matches.get_one::<u16>("level").map(|level| format!("&level={level}"));
-    let plan = ask(matches, &format!("dry_run=true{}", level.unwrap_or_default()))?;
+    let (format, is_dry) = (Format::of(matches), matches.get_flag("dry-run"));
+    progress::waiting("asking all nodes for their releases");
+    let mut plan = ask(matches, &format!("dry_run=true{}", level.unwrap_or_default()))?;
+    plan["dry_run"] = is_dry.into();
     let (from, to) = (&plan["from"], &plan["to"]);
-    if from == to {
-        print(&format!("the cluster is at format level {to} already\n"));
-        return Ok(());
-    }
-    print(&format!(
-        "the cluster is at format level {from}, and all its nodes support level {to}\n\n"
-    ));
-    for step in plan["enables"].as_array().into_iter().flatten() {
-        print(&format!("level {}: {}\n", step["level"], plain(&step["text"])));
-    }
-    print("\nRaising the level is final: no node can go back to a release that does not support it.\n");
-    if matches.get_flag("dry-run") {
-        print("nothing has been changed\n");
-        return Ok(());
-    }
-    if !confirm::is_given(matches) && std::io::stdin().is_terminal() {
-        let refusal = Failure::new(Exit::Failed, "nothing has been changed");
-        confirm::ask(&format!("Raise it to {to} now?"), refusal)?;
-    }
-    ask(matches, &format!("level={to}"))?;
-    print(&format!("the cluster is at format level {to} now\n"));
+    let text = if from == to {
+        format!("the cluster is at format level {to} already\n")
+    } else if is_dry {
+        format!("{}nothing has been changed\n", describe(&plan))
+    } else {
+        format.preview(&describe(&plan));
+        if !confirm::is_given(matches) && std::io::stdin().is_terminal() {
+            let refusal = Failure::new(Exit::Failed, "nothing has been changed");
+            confirm::ask(&format!("Raise it to {to} now?"), refusal)?;
+        }
+        progress::waiting(&format!("raising the format level to {to}"));
+        ask(matches, &format!("level={to}"))?;
+        format!("the cluster is at format level {to} now\n")
+    };
+    format.show(&text, &plan);
     Ok(())
+}
+
+fn describe(plan: &Value) -> String {
+    let (from, to) = (&plan["from"], &plan["to"]);
+    let line = |step: &Value| format!("level {}: {}\n", step["level"], plain(&step["text"]));
+    let steps: String = items(&plan["enables"]).iter().map(line).collect();
+    format!(
+        "the cluster is at format level {from}, and all its nodes support level {to}\n\n{steps}\n\
+         Raising the level is final: no node can go back to a release that does not support it.\n"
+    )
 }
 
 fn ask(matches: &ArgMatches, query: &str) -> Result<Value, Failure> {
@@ -72,48 +79,5 @@ fn ask(matches: &ArgMatches, query: &str) -> Result<Value, Failure> {
         )
         .hint("install the new release on all nodes first")),
         _ => Err(Failure::new(Exit::Failed, body.trim())),
-    }
-}
-
-/// What the nodes run, as `GET /cluster/status` says. A broker of version 0.1.0 says nothing of it.
-#[derive(Default)]
-pub struct Releases {
-    level: Option<u64>,
-    /// The version and the highest level of each member; none if it does not answer.
-    nodes: BTreeMap<i64, Option<(String, u64)>>,
-}
-
-impl Releases {
-    pub fn of(status: &Value) -> Releases {
-        let nodes = status["nodes"].as_array().into_iter().flatten();
-        let release =
-            |node: &Value| Some((plain(&node["version"]), node["format_level_max"].as_u64()?));
-        let members = nodes.filter(|node| node["joined"] != false);
-        let nodes =
-            members.filter_map(|node| Some((node["id"].as_i64()?, release(node)))).collect();
-        Releases { level: status["format_level"].as_u64(), nodes }
-    }
-
-    /// The version of a node, and the levels that it supports.
-    pub fn columns(&self, node: i64) -> [String; 2] {
-        match self.nodes.get(&node).cloned().flatten() {
-            None => ["-".into(), "-".into()],
-            Some((version, 0)) => [version, "0".into()],
-            Some((version, highest)) => [version, format!("0-{highest}")],
-        }
-    }
-
-    /// A paragraph about the level of the cluster.
-    pub fn summary(&self) -> String {
-        let Some(level) = self.level else { return String::new() };
-        let common =
-            self.nodes.values().map(|it| it.as_ref().map(|(_, highest)| *highest)).min().flatten();
-        match common.filter(|common| *common > level) {
-            None => format!("\nformat level {level}\n"),
-            Some(common) => format!(
-                "\nformat level {level}; all nodes support level {common}, and `chronik-server cluster upgrade` \
-                 raises it\n"
-            ),
-        }
     }
 }

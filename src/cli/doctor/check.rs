@@ -1,5 +1,7 @@
 //! The result of one check of `doctor`: what was found, how bad it is, and what to change.
 
+use serde_json::{json, Value};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Ok,
@@ -39,5 +41,14 @@ impl Check {
         change: impl Into<String>,
     ) -> Check {
         Check { what, verdict, found: found.into(), change: change.into() }
+    }
+
+    pub fn json(&self) -> Value {
+        json!({
+            "check": self.what,
+            "verdict": self.verdict.name().to_ascii_lowercase(),
+            "found": self.found,
+            "change": Some(&self.change).filter(|change| !change.is_empty()),
+        })
     }
 }

@@ -18,7 +18,7 @@ use super::check::{Check, Verdict};
 use super::ready;
 use crate::cli::client::connect::on_shard;
 use crate::cli::inspect::NODE_FILE;
-use crate::cli::old_folder;
+use crate::cli::{old_folder, progress};
 use crate::config::Config;
 use crate::folder::DataFolder;
 
@@ -34,6 +34,7 @@ pub fn partitions(config: &Config, folder: &Path) -> Check {
     if !folder.join(NODE_FILE).exists() {
         return Check::ok(WHAT, "none yet");
     }
+    progress::waiting("checking the partitions");
     let more = config.more_data_dirs.clone();
     let claim = match DataFolder::claim_all(folder, &more) {
         Ok(claim) => claim,
@@ -134,7 +135,7 @@ fn ask_broker(config: &Config, in_use: &str) -> Check {
 /// The problems that a broker names.
 fn health(address: SocketAddr) -> Result<Vec<String>, String> {
     let body = ready::ask(address).map_err(|failure| failure.message)?.body;
-    let problems = body.lines().filter_map(|line| line.strip_prefix("degraded: "));
+    let problems = ready::problems(&body);
     // The others are those of other checks.
     Ok(problems.filter(|problem| problem.contains("partition")).map(str::to_owned).collect())
 }

@@ -14,12 +14,14 @@ use std::path::{Path, PathBuf};
 use clap::{ArgMatches, Command};
 use rt::preflight::{Finding, Severity};
 use rt::IoBackend;
+use serde_json::{json, Value};
 use wal::probe::Probe;
 use wal::Flush;
 
 use super::client::connect::on_shard_of;
-use super::options;
-use super::output::{print, Table};
+use super::cluster::report::Format;
+use super::output::{format_flag, note, Table};
+use super::{options, progress};
 use crate::config::sizing::Fit;
 use crate::config::{Config, Resolved};
 use crate::failure::{Exit, Failure};
@@ -38,7 +40,7 @@ pub fn command() -> Command {
             "Check this machine and the data folder, and say what to change. Options are read as \
              `standalone` reads them. Exits with 0 when nothing fails; warnings are no failure.",
         );
-    options::with_options(ready::with_flags(command))
+    options::with_options(ready::with_flags(command.arg(format_flag())))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
@@ -46,8 +48,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         return ready::run(matches);
     }
     let Resolved { config, warnings, sizing, .. } = options::resolve(&options::sources(matches))?;
-    for warning in warnings {
-        eprintln!("warning: {warning}");
+    for warning in &warnings {
+        note(&format!("warning: {warning}"));
     }
     let backend = Backend::choose(config.io_backend);
     let shards = rt::uring::Options { shards: config.shards, ..Default::default() }.shard_count();
@@ -60,8 +62,13 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
     let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);
     checks.extend(folder(&config, backend.ok().filter(|_| can_run).map(|it| it.kind())));
-    print(&table(&checks));
     let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
+    let json = json!({
+        "checks": checks.iter().map(Check::json).collect::<Value>(),
+        "failed": failed,
+        "warnings": warnings,
+    });
+    Format::of(matches).show(&table(&checks), &json);
     let checks = match failed {
         0 => return Ok(()),
         1 => "one check".to_owned(),
@@ -194,6 +201,7 @@ fn existing(path: &Path) -> PathBuf {
 }
 
 fn measure(backend: IoBackend, place: PathBuf) -> Result<(Probe, rt::Space), Failure> {
+    progress::waiting(&format!("measuring the disk of {}", place.display()));
     on_shard_of(backend, move |shard| async move {
         let failed = |error: std::io::Error| Failure::new(Exit::DataFolder, error.to_string());
         let above = shard.open_dir(&place).await.map_err(failed)?;

@@ -10,10 +10,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use serde_json::json;
 
 use crate::cli::client::connect::on_shard;
 use crate::cli::client::http::{self, Answer};
-use crate::cli::output::print;
+use crate::cli::cluster::report::Format;
 use crate::cli::{self, options, order};
 use crate::config::Config;
 use crate::failure::{Exit, Failure};
@@ -40,13 +41,40 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         .and_then(|process| broker_flags(&std::fs::read(format!("/proc/{process}/cmdline")).ok()?));
     let config =
         options::resolve(&options::sources(of_process.as_ref().unwrap_or(matches)))?.config;
-    let Some(address) = http_address(&config) else { return connect(&config) };
-    let Answer { status, body } = ask(address)?;
-    if status != 200 {
-        return Err(Failure::new(Exit::Failed, format!("{address}: {}", body.trim_end())));
+    let (address, answer) = match http_address(&config) {
+        Some(address) => (address, ready(address)),
+        None => {
+            let address = local(config.bind_addr, config.kafka_port);
+            (address, connect(address))
+        }
+    };
+    let (text, problems) = match &answer {
+        Ok(text) => (text.as_str(), problems(text).collect()),
+        Err(failure) => ("", vec![failure.message.as_str()]),
+    };
+    let json = json!({
+        "ready": answer.is_ok(),
+        "address": address.to_string(),
+        "over_http": http_address(&config).is_some(),
+        "problems": problems,
+    });
+    Format::of(matches).show(text, &json);
+    answer.map(drop)
+}
+
+/// The answer of a broker that is ready.
+fn ready(address: SocketAddr) -> Result<String, Failure> {
+    match ask(address)? {
+        Answer { status: 200, body } => Ok(body),
+        Answer { body, .. } => {
+            Err(Failure::new(Exit::Failed, format!("{address}: {}", body.trim_end())))
+        }
     }
-    print(&body);
-    Ok(())
+}
+
+/// The problems in an answer of [`ask`].
+pub fn problems(body: &str) -> impl Iterator<Item = &str> {
+    body.lines().filter_map(|line| line.strip_prefix("degraded: "))
 }
 
 /// Where the broker with this configuration answers HTTP, if it does so on a known port and without TLS.
@@ -66,15 +94,13 @@ pub fn ask(address: SocketAddr) -> Result<Answer, Failure> {
 }
 
 /// With TLS or SASL and no admin port, an open Kafka port is all that can be seen without a login.
-fn connect(config: &Config) -> Result<(), Failure> {
-    let address = local(config.bind_addr, config.kafka_port);
+fn connect(address: SocketAddr) -> Result<String, Failure> {
     on_shard(move |shard| async move {
         answered(address, shard.timeout(ANSWER_LIMIT, shard.connect(address)).await).map(drop)
     })?;
-    print(&format!(
+    Ok(format!(
         "{address} accepts connections; set admin_port, without TLS, to check more than that\n"
-    ));
-    Ok(())
+    ))
 }
 
 fn answered<T>(

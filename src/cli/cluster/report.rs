@@ -1,0 +1,48 @@
+//! Shows the result of a command for operators as text or as JSON.
+//!
+//! A command that has a result shows it once, also if it then fails. One without a result prints no JSON at all.
+
+use std::io::IsTerminal;
+
+use clap::ArgMatches;
+use serde_json::Value;
+
+use crate::cli::output::{is_json, note, print, print_json};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Text,
+    Json,
+}
+
+impl Format {
+    pub fn of(matches: &ArgMatches) -> Format {
+        match is_json(matches) {
+            true => Format::Json,
+            false => Format::Text,
+        }
+    }
+
+    /// Shows a part of the text that people need before the result: a plan that they confirm or wait for. With JSON
+    /// it goes to standard error, if that is a terminal.
+    pub fn preview(self, text: &str) {
+        match self {
+            Format::Text => print(text),
+            Format::Json if text.is_empty() || !std::io::stderr().is_terminal() => {}
+            Format::Json => note(text.strip_suffix('\n').unwrap_or(text)),
+        }
+    }
+
+    /// Shows the result. The JSON has all of it, and the text what no preview has shown.
+    pub fn show(self, text: &str, json: &Value) {
+        match self {
+            Format::Text => print(text),
+            Format::Json => print_json(json),
+        }
+    }
+}
+
+/// The elements of an array; none of any other value.
+pub fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}

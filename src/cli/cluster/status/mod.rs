@@ -1,0 +1,273 @@
+//! `chronik-server cluster status`: the nodes of a cluster, and the partitions that lack replicas.
+//!
+//! Kafka's protocol tells who is up and who leads what, and HTTP tells the rest if a broker answers it. Any node
+//! answers, so the command also works while others are down.
+
+mod json;
+mod text;
+
+use clap::{ArgMatches, Command};
+use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, MetadataResponse};
+use rt::Shard;
+use serde_json::Value;
+
+use super::progress;
+use super::report::{items, Format};
+use crate::cli::client::connect::{bootstrap, checked, on_shard, Session};
+use crate::cli::client::{credentials, http};
+use crate::cli::output::note;
+use crate::failure::{Exit, Failure};
+
+/// `endpoint_type` of brokers.
+const BROKERS: i8 = 1;
+const NO_RELEASES: &str = "note: to see versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
+                           name its admin port too: -b HOST:PORT,HOST:ADMIN_PORT";
+
+pub fn command() -> Command {
+    Command::new("status")
+        .about("Show the nodes, who leads what, and the partitions that lack replicas")
+        .long_about(
+            "Show the nodes, who leads what, and the partitions that lack replicas. Exits with 1 if the \
+             cluster has no majority or a partition has no leader: then some records are refused.",
+        )
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    credentials::load(matches)?;
+    let bootstrap = bootstrap(matches);
+    let status = on_shard(move |shard| status(shard, bootstrap))?;
+    if status.http["format_level"].is_null() {
+        note(NO_RELEASES);
+    }
+    Format::of(matches).show(&text::of(&status), &json::of(&status));
+    match status.is_serving() {
+        true => Ok(()),
+        // Everything is said.
+        false => Err(Failure::silent(Exit::Failed)),
+    }
+}
+
+struct Status {
+    cluster_id: String,
+    controller_id: i32,
+    /// The members by id, and then those that are listed but have not joined or were removed.
+    nodes: Vec<Node>,
+    partitions: Vec<Partition>,
+    /// The answer of `GET /cluster/status`. Null if there is none.
+    http: Value,
+    /// The same of `GET /cluster/moves`.
+    moves: Value,
+}
+
+struct Node {
+    id: i32,
+    /// For clients; of a node that is no member, its Raft address.
+    address: String,
+    state: State,
+    /// The numbers of partitions.
+    leads: usize,
+    replicas: usize,
+    in_sync: usize,
+    /// Its element of `nodes` in the HTTP answer, or null.
+    http: Value,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Up,
+    Down,
+    Leaving,
+    /// It has no replica and no vote until somebody rebalances.
+    Standby,
+    NotAMember,
+}
+
+struct Partition {
+    topic: String,
+    number: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    in_sync: Vec<i32>,
+}
+
+impl Status {
+    fn new(
+        cluster: &DescribeClusterResponse,
+        topics: &MetadataResponse,
+        http: Value,
+        moves: Value,
+    ) -> Status {
+        let partitions = topics.topics.iter().flat_map(|topic| {
+            let name = topic.name.clone().unwrap_or_default().to_string();
+            topic.partitions.iter().map(move |partition| Partition::new(&name, partition))
+        });
+        let partitions: Vec<Partition> = partitions.collect();
+        let listed = items(&http["nodes"]);
+        let member = |broker: &DescribeClusterBroker| {
+            let own = listed.iter().find(|it| it["id"] == broker.broker_id.0);
+            Node::member(broker, own.cloned().unwrap_or_default(), &partitions)
+        };
+        let mut nodes: Vec<Node> = cluster.brokers.iter().map(member).collect();
+        nodes.sort_by_key(|node| node.id);
+        nodes.extend(listed.iter().filter(|it| it["joined"] == false).filter_map(Node::missing));
+        let (cluster_id, controller_id) = (cluster.cluster_id.to_string(), cluster.controller_id.0);
+        Status { cluster_id, controller_id, nodes, partitions, http, moves }
+    }
+
+    /// Whether all partitions take records.
+    fn is_serving(&self) -> bool {
+        self.has_quorum() && self.partitions.iter().all(|it| it.leader.is_some())
+    }
+
+    fn has_quorum(&self) -> bool {
+        let voters = self.voters();
+        voters.iter().filter(|node| node.is_up()).count() > voters.len() / 2
+    }
+
+    /// Without a majority there is none, whatever the protocol needs to name.
+    fn controller(&self) -> Option<i32> {
+        self.has_quorum().then_some(self.controller_id)
+    }
+
+    fn members(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.state != State::NotAMember)
+    }
+
+    /// The members that do not stand by.
+    fn active(&self) -> Vec<&Node> {
+        self.members().filter(|node| node.http["stands_by"] != true).collect()
+    }
+
+    /// Those that vote on the metadata: all active nodes, unless the HTTP answer names some.
+    fn voters(&self) -> Vec<&Node> {
+        let mut voters = self.active();
+        if voters.iter().any(|node| node.http["votes"] == true) {
+            voters.retain(|node| node.http["votes"] == true);
+        }
+        voters
+    }
+}
+
+impl Node {
+    fn member(broker: &DescribeClusterBroker, http: Value, partitions: &[Partition]) -> Node {
+        let id = broker.broker_id.0;
+        let state = match () {
+            // A node that is cut off names the others to Kafka clients, so that they find them.
+            _ if broker.is_fenced || http["reachable"] == false => State::Down,
+            _ if http["leaving"].is_object() => State::Leaving,
+            _ if http["stands_by"] == true => State::Standby,
+            _ => State::Up,
+        };
+        Node {
+            id,
+            address: format!("{}:{}", broker.host, broker.port),
+            state,
+            leads: partitions.iter().filter(|it| it.leader == Some(id)).count(),
+            replicas: partitions.iter().filter(|it| it.replicas.contains(&id)).count(),
+            in_sync: partitions.iter().filter(|it| it.in_sync.contains(&id)).count(),
+            http,
+        }
+    }
+
+    fn missing(http: &Value) -> Option<Node> {
+        Some(Node {
+            id: http["id"].as_i64()?.try_into().ok()?,
+            address: http["raft_address"].as_str().unwrap_or("-").to_owned(),
+            state: State::NotAMember,
+            leads: 0,
+            replicas: 0,
+            in_sync: 0,
+            http: http.clone(),
+        })
+    }
+
+    fn is_up(&self) -> bool {
+        !matches!(self.state, State::Down | State::NotAMember)
+    }
+}
+
+impl State {
+    fn name(self) -> &'static str {
+        match self {
+            State::Up => "up",
+            State::Down => "down",
+            State::Leaving => "leaving",
+            State::Standby => "standby",
+            State::NotAMember => "not a member",
+        }
+    }
+}
+
+impl Partition {
+    fn new(topic: &str, partition: &MetadataResponsePartition) -> Partition {
+        Partition {
+            topic: topic.to_owned(),
+            number: partition.partition_index,
+            leader: Some(partition.leader_id.0).filter(|id| *id >= 0),
+            replicas: partition.replica_nodes.iter().map(|node| node.0).collect(),
+            in_sync: partition.isr_nodes.iter().map(|node| node.0).collect(),
+        }
+    }
+
+    fn is_under_replicated(&self) -> bool {
+        self.in_sync.len() < self.replicas.len()
+    }
+}
+
+/// Asks the first broker that serves. Whoever waits for the cluster says what for.
+async fn status(shard: Shard, bootstrap: String) -> Result<Status, Failure> {
+    let places: Vec<String> = bootstrap.split(',').map(str::to_owned).collect();
+    let mut failed: Option<Failure> = None;
+    for place in &places {
+        let mut body = over_http(&shard, place).await;
+        let asked = match body["status"] == "waiting" {
+            true => Err(does_not_serve(place, &body)),
+            false => ask(&shard, place).await,
+        };
+        match (asked, &mut failed) {
+            (Ok((cluster, topics)), _) => {
+                // A listener with TLS or SASL answers no HTTP, and an admin port nothing else.
+                for other in places.iter().filter(|other| *other != place) {
+                    if body.is_null() {
+                        body = over_http(&shard, other).await;
+                    }
+                }
+                let moves = match body.is_null() {
+                    true => None,
+                    false => progress::ask(&shard, &places, "").await,
+                };
+                return Ok(Status::new(&cluster, &topics, body, moves.unwrap_or_default()));
+            }
+            (Err(failure), Some(first)) => first.details.extend(failure.details),
+            (Err(failure), none) => *none = Some(failure),
+        }
+    }
+    Err(failed.expect("a text has at least one part"))
+}
+
+/// Null if there is no answer.
+async fn over_http(shard: &Shard, place: &str) -> Value {
+    let asked = http::of_any(shard, place, "GET", "/cluster/status").await;
+    asked.ok().and_then(|it| serde_json::from_str(&it.body).ok()).unwrap_or_default()
+}
+
+async fn ask(
+    shard: &Shard,
+    place: &str,
+) -> Result<(DescribeClusterResponse, MetadataResponse), Failure> {
+    let mut session = Session::open(shard.clone(), place).await?;
+    let request = DescribeClusterRequest::default()
+        .with_endpoint_type(BROKERS)
+        .with_include_fenced_brokers(true);
+    let cluster = session.any(&request, 2).await?;
+    checked("the cluster", cluster.error_code, cluster.error_message.as_ref())?;
+    Ok((cluster, session.metadata(None, false).await?))
+}
+
+fn does_not_serve(place: &str, body: &Value) -> Failure {
+    let message = format!("node {} ({place}) does not serve clients yet", body["node_id"]);
+    let problems = body["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    problems.flat_map(str::lines).fold(Failure::new(Exit::Failed, message), Failure::detail)
+}

@@ -1,0 +1,226 @@
+//! The status of a cluster as text. Column names are an interface.
+
+use std::fmt::Write as _;
+
+use super::{Node, Partition, Status};
+use crate::cli::cluster::{progress, removal};
+use crate::cli::output::{list, or_dash, plain, Table};
+
+/// Partitions that are named; the others are counted.
+const NAMED_MAX: usize = 20;
+
+pub fn of(status: &Status) -> String {
+    let (id, nodes) = (&status.cluster_id, status.members().count());
+    let up = status.members().filter(|node| node.is_up()).count();
+    let controller = or_dash(status.controller());
+    let mut out = format!("cluster {id}: {up} of {nodes} nodes up, controller {controller}\n\n");
+    let (missing_majority, voters) = majority(status);
+    let _ = write!(out, "{missing_majority}{}{}{voters}", nodes_table(status), level(status));
+    for node in status.members().filter(|node| node.http["leaving"].is_object()) {
+        let progress = removal::describe(&node.http["leaving"]);
+        let _ = write!(out, "\nnode {} is leaving: {progress}", node.id);
+    }
+    out + &moves(status) + &lacking(&status.partitions)
+}
+
+/// A paragraph if the voters have no majority, and one that names them if other nodes only follow.
+fn majority(status: &Status) -> (String, String) {
+    let voters = status.voters();
+    let is_part = voters.len() < status.active().len();
+    let (needed, voters) = (voters.len() / 2 + 1, list(voters.iter().map(|node| node.id)));
+    let waiting = status.members().filter(|node| node.is_up() && node.http["stands_by"] == true);
+    let missing = (!status.has_quorum()).then(|| match is_part {
+        true => format!(
+            "no majority: {needed} of the nodes {voters} must be up. Until then topics cannot be changed, and \
+             partitions may get no new leaders\n\n"
+        ),
+        false => format!(
+            "no majority: {} nodes must be up. Until then records are refused, and topics cannot be changed\n\n",
+            needed + waiting.count()
+        ),
+    });
+    let named =
+        is_part.then(|| format!("\nvoters of the metadata: {voters}; the other nodes follow it\n"));
+    (missing.unwrap_or_default(), named.unwrap_or_default())
+}
+
+fn nodes_table(status: &Status) -> Table {
+    let mut table = Table::new(&[
+        "NODE", "ADDRESS", "STATE", "LEADS", "REPLICAS", "IN-SYNC", "VERSION", "LEVELS",
+    ]);
+    for node in &status.nodes {
+        let (version, levels) = match highest_level(node) {
+            None => ("-".into(), "-".into()),
+            Some(0) => (plain(&node.http["version"]), "0".into()),
+            Some(highest) => (plain(&node.http["version"]), format!("0-{highest}")),
+        };
+        table.row([
+            node.id.to_string(),
+            node.address.clone(),
+            node.state.name().into(),
+            node.leads.to_string(),
+            node.replicas.to_string(),
+            node.in_sync.to_string(),
+            version,
+            levels,
+        ]);
+    }
+    table
+}
+
+/// None if the node does not answer.
+fn highest_level(node: &Node) -> Option<u64> {
+    node.http["format_level_max"].as_u64()
+}
+
+/// A paragraph about the format level. A broker of version 0.1.0 says nothing of it.
+fn level(status: &Status) -> String {
+    let Some(level) = status.http["format_level"].as_u64() else { return String::new() };
+    let common = status.members().map(highest_level).min().flatten();
+    match common.filter(|common| *common > level) {
+        None => format!("\nformat level {level}\n"),
+        Some(common) => format!(
+            "\nformat level {level}; all nodes support level {common}, and `chronik-server cluster upgrade` \
+             raises it\n"
+        ),
+    }
+}
+
+/// A paragraph about the replicas that move.
+fn moves(Status { moves, .. }: &Status) -> String {
+    let Some(partitions @ 1..) = moves["partitions"].as_u64() else { return String::new() };
+    let left = progress::bytes(moves["bytes_left"].as_u64().unwrap_or_default());
+    let waiting = progress::waiting(moves);
+    format!("\nthe replicas of {partitions} partitions move or are refilled, with {left} to go\n{waiting}")
+}
+
+/// The partitions without a leader, and those with fewer replicas in sync than they have.
+fn lacking(partitions: &[Partition]) -> String {
+    let (mut behind, offline): (Vec<&Partition>, Vec<&Partition>) =
+        partitions.iter().partition(|it| it.leader.is_some());
+    behind.retain(|it| it.is_under_replicated());
+    let all = partitions.len();
+    if offline.is_empty() && behind.is_empty() {
+        return format!("\nall replicas of {all} partitions are in sync\n");
+    }
+    let paragraph = |found: &[&Partition], what: &str| match found.len() {
+        0 => String::new(),
+        count => format!("\n{count} of {all} partitions {what}:\n\n{}", named(found)),
+    };
+    let without_leader =
+        "have no leader: clients wait until their nodes are started, or for `partition recover`";
+    paragraph(&offline, without_leader) + &paragraph(&behind, "work, but lack replicas in sync")
+}
+
+fn named(found: &[&Partition]) -> String {
+    let mut table = Table::new(&["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN-SYNC"]);
+    for Partition { topic, number, leader, replicas, in_sync } in found.iter().take(NAMED_MAX) {
+        table.row([
+            topic.clone(),
+            number.to_string(),
+            or_dash(*leader),
+            list(replicas),
+            list(in_sync),
+        ]);
+    }
+    match found.len().saturating_sub(NAMED_MAX) {
+        0 => table.to_string(),
+        more => format!("{table}and {more} more\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::client::connect::{text as protocol_text, topic_name};
+    use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+    use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+    use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+    use kafka_protocol::messages::{BrokerId, DescribeClusterResponse, MetadataResponse};
+    use serde_json::{json, Value};
+
+    /// The text, and whether the cluster serves.
+    fn text(
+        cluster: &DescribeClusterResponse,
+        topics: &MetadataResponse,
+        http: Value,
+    ) -> (String, bool) {
+        let status = Status::new(cluster, topics, http, Value::Null);
+        (of(&status), status.is_serving())
+    }
+
+    fn ids(ids: &[i32]) -> Vec<BrokerId> {
+        ids.iter().copied().map(BrokerId).collect()
+    }
+
+    #[test]
+    fn a_dead_node_and_what_it_lacks_are_shown() {
+        let broker = |id: i32| {
+            DescribeClusterBroker::default()
+                .with_broker_id(BrokerId(id))
+                .with_host(protocol_text("node"))
+                .with_port(9090 + id)
+                .with_is_fenced(id == 3)
+        };
+        let cluster = DescribeClusterResponse::default()
+            .with_cluster_id(protocol_text("abc"))
+            .with_controller_id(BrokerId(2))
+            .with_brokers(vec![broker(3), broker(1), broker(2)]);
+        let partition = |index: i32, leader: i32, in_sync: &[i32]| {
+            MetadataResponsePartition::default()
+                .with_partition_index(index)
+                .with_leader_id(BrokerId(leader))
+                .with_replica_nodes(ids(&[1, 2, 3]))
+                .with_isr_nodes(ids(in_sync))
+        };
+        let of = |partitions| {
+            let topic = MetadataResponseTopic::default()
+                .with_name(Some(topic_name("t")))
+                .with_partitions(partitions);
+            MetadataResponse::default().with_topics(vec![topic])
+        };
+        let topics = of(vec![partition(0, 1, &[1, 2]), partition(1, 2, &[1, 2, 3])]);
+        let leaving = json!({ "partitions": 1 });
+        let http = json!({ "format_level": 0, "nodes": [
+            { "id": 1, "version": "0.2.0", "format_level_max": 1 },
+            { "id": 2, "version": "0.1.0", "format_level_max": 0, "leaving": leaving },
+            { "id": 3, "version": null, "format_level_max": null },
+            { "id": 4, "joined": false, "raft_address": "node:9095" },
+        ]});
+        let (shown, is_serving) = text(&cluster, &topics, http);
+        let expected = "\
+cluster abc: 2 of 3 nodes up, controller 2
+
+NODE  ADDRESS    STATE         LEADS  REPLICAS  IN-SYNC  VERSION  LEVELS
+1     node:9091  up            1      2         2        0.2.0    0-1
+2     node:9092  leaving       1      2         2        0.1.0    0
+3     node:9093  down          0      2         1        -        -
+4     node:9095  not a member  0      0         0        -        -
+
+format level 0
+
+node 2 is leaving: 1 partitions still have a replica on it
+
+1 of 2 partitions work, but lack replicas in sync:
+
+TOPIC  PARTITION  LEADER  REPLICAS  IN-SYNC
+t      0          1       1,2,3     1,2
+";
+        assert_eq!((shown.as_str(), is_serving), (expected, true));
+        let (shown, is_serving) = text(&cluster, &of(vec![partition(0, -1, &[])]), Value::Null);
+        assert!(shown.contains("1 of 1 partitions have no leader") && !is_serving, "{shown}");
+        let fenced = |mut broker: DescribeClusterBroker| {
+            broker.is_fenced |= broker.broker_id != BrokerId(1);
+            broker
+        };
+        let alone = cluster.clone();
+        let brokers = alone.brokers.iter().cloned().map(fenced).collect();
+        let topics = of(vec![partition(0, 1, &[1])]);
+        let (shown, is_serving) = text(&alone.with_brokers(brokers), &topics, Value::Null);
+        assert!(!is_serving);
+        assert!(shown.contains("nodes up, controller -\n"), "{shown}");
+        assert!(shown.contains("no majority: 2 nodes must be up"), "{shown}");
+        let whole = text(&cluster, &of(vec![partition(0, 1, &[1, 2, 3])]), Value::Null).0;
+        assert!(whole.ends_with("\nall replicas of 1 partitions are in sync\n"), "{whole}");
+    }
+}

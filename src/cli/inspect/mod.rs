@@ -1,0 +1,282 @@
+//! `chronik-server inspect`: the contents of a stopped broker's data folder.
+//!
+//! Changes only the name in the lock file, which it locks while it reads, because the folder of a
+//! running broker changes. `--force-read` reads it without the lock. The text can be larger than
+//! the memory, so a view gets each finding as soon as it is read.
+
+mod json;
+mod segments;
+mod text;
+
+use std::path::{Path, PathBuf};
+
+use bootstrap::{Identity, IdentityError};
+use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use rt::{Dir, Shard, ShardId};
+use shards::log::{BatchReport, Offset, SegmentReport, StateReport};
+use shards::offline::{metadata, Metadata};
+use shards::META_SHARD;
+use wal::folders::Folders;
+use wal::inspect::InspectOptions;
+use wal::layout::Layout;
+use wal::GroupId;
+
+use super::client::connect::on_shard;
+use super::cluster::report::Format;
+use super::output::format_flag;
+use super::{options, progress};
+use crate::failure::{Exit, Failure};
+use crate::folder::DataFolder;
+
+const PARTS: [&str; 4] = ["node", "metadata", "wal", "segments"];
+/// The identity file of a node, which is text.
+pub const NODE_FILE: &str = "node";
+
+pub fn command() -> Command {
+    let flag = |name: &'static str, help: &'static str| {
+        Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+    };
+    let command =
+        Command::new("inspect").about("Show the contents of a stopped broker's data folder").arg(
+            Arg::new("part")
+                .value_name("PART")
+                .num_args(0..)
+                .value_parser(PARTS)
+                .help("What to show [default: everything]"),
+        );
+    options::with_folder(command)
+        .arg(format_flag())
+        .arg(flag("frames", "Print each frame of the write-ahead log"))
+        .arg(flag("records", "Print each record of the write-ahead log"))
+        .arg(flag("batches", "Print each batch of the segments"))
+        .arg(
+            Arg::new("group")
+                .long("group")
+                .value_name("N")
+                .value_parser(value_parser!(u64))
+                .help("Only this Raft group of the write-ahead log; 0 is the metadata"),
+        )
+        .arg(flag(
+            "force-read",
+            "Read a folder that a broker is using; the output may be \
+                                 inconsistent",
+        ))
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let job = Job::read(matches);
+    let config = options::of_folder(matches)?;
+    let (folder, more) = (config.data_dir, config.more_data_dirs);
+    let _claim = match matches.get_flag("force-read") {
+        true => None,
+        false => Some(DataFolder::claim_all(&folder, &more).map_err(|failure| {
+            failure.detail(
+                "use --force-read to read it without the lock; the output may be inconsistent",
+            )
+        })?),
+    };
+    let format = Format::of(matches);
+    on_shard(move |shard| async move {
+        let mut view: Box<dyn View> = match format {
+            Format::Text => Box::<text::Text>::default(),
+            Format::Json => Box::<json::Json>::default(),
+        };
+        let read = job.run(&shard, &folder, &more, view.as_mut()).await;
+        view.end(read.is_ok());
+        read
+    })
+}
+
+/// Shows findings, which come in the order of the text.
+trait View {
+    fn add(&mut self, finding: Finding<'_>);
+
+    /// The last call, also after a failure.
+    fn end(&mut self, is_complete: bool);
+}
+
+enum Finding<'a> {
+    /// One of [`PARTS`] begins.
+    Part(&'static str),
+    /// The part, or the log of the shard, does not exist yet.
+    Nothing,
+    Node(&'a Node<'a>),
+    Metadata(&'a Metadata),
+    /// The write-ahead log of this shard begins.
+    Wal(u16),
+    WalLine(&'a str),
+    /// The segments of one of several data folders begin.
+    Folder(&'a Path),
+    SegmentBegins(&'a Replica, Offset),
+    Batch(&'a BatchReport),
+    /// It follows its batches.
+    Segment(&'a Replica, &'a SegmentReport),
+    StateFile(&'a Replica, &'a StateReport),
+}
+
+struct Node<'a> {
+    layout: Option<&'a Layout>,
+    /// The text of [`NODE_FILE`], and what it means.
+    file: Option<String>,
+    identity: Result<Option<Identity>, IdentityError>,
+}
+
+/// The folder of a replica, and the names on the way to it.
+struct Replica {
+    dir: Dir,
+    topic: String,
+    partition: String,
+    name: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Job {
+    parts: Vec<String>,
+    wal: InspectOptions,
+    batches: bool,
+}
+
+impl Job {
+    fn read(matches: &ArgMatches) -> Job {
+        let parts = matches.get_many::<String>("part").unwrap_or_default().cloned().collect();
+        Job {
+            parts,
+            wal: InspectOptions {
+                frames: matches.get_flag("frames"),
+                records: matches.get_flag("records"),
+                group: matches.get_one("group").copied().map(GroupId),
+            },
+            batches: matches.get_flag("batches"),
+        }
+    }
+
+    async fn run(
+        &self,
+        shard: &Shard,
+        folder: &Path,
+        more: &[PathBuf],
+        view: &mut dyn View,
+    ) -> Result<(), Failure> {
+        let data =
+            shard.open_dir(folder).await.map_err(|error| unreadable("data folder", error))?;
+        let layout = Layout::load(&data).await.map_err(|error| unreadable("layout", error))?;
+        if self.parts != ["node"] {
+            super::old_folder::refuse(&data).await?;
+        }
+        let folders = async || {
+            let found = Folders::find(shard, &data, more).await;
+            found.map_err(|error| Failure::new(Exit::DataFolder, error.to_string()))
+        };
+        for part in PARTS {
+            if !self.parts.is_empty() && !self.parts.iter().any(|wanted| wanted == part) {
+                continue;
+            }
+            view.add(Finding::Part(part));
+            progress::waiting(&format!("reading the part `{part}`"));
+            let layout = layout.as_ref();
+            match part {
+                "node" => read_node(&data, layout, view).await?,
+                "metadata" => match read_metadata(shard, &data, layout).await? {
+                    Some(found) => view.add(Finding::Metadata(&found)),
+                    None => view.add(Finding::Nothing),
+                },
+                "wal" => self.read_wal(shard, &folders().await?, layout, view).await?,
+                _ => segments::read(shard, &folders().await?, layout, self.batches, view).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_wal(
+        &self,
+        shard: &Shard,
+        all: &Folders,
+        layout: Option<&Layout>,
+        view: &mut dyn View,
+    ) -> Result<(), Failure> {
+        let Some(layout) = layout else {
+            view.add(Finding::Nothing);
+            return Ok(());
+        };
+        for number in 0..layout.shards {
+            view.add(Finding::Wal(number));
+            progress::count("write-ahead logs read", number.into(), layout.shards.into());
+            let data = &all.all()[layout.folder_of(ShardId(number))];
+            let Some(dir) = log_folder(data, layout, number).await? else {
+                view.add(Finding::Nothing);
+                continue;
+            };
+            let read = wal::inspect::inspect(shard, &dir, self.wal, |line| {
+                view.add(Finding::WalLine(line))
+            });
+            let what = format!("write-ahead log of shard {number}");
+            read.await.map_err(|error| unreadable(&what, error))?;
+        }
+        Ok(())
+    }
+}
+
+fn unreadable(what: &str, error: impl std::fmt::Display) -> Failure {
+    Failure::new(Exit::DataFolder, format!("{what}: {error}"))
+        .hint("is this the data folder of a broker of this version, and readable by this user?")
+}
+
+async fn subfolder(dir: &Dir, name: &str) -> Result<Option<Dir>, Failure> {
+    match dir.open_subdir(name).await {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(unreadable(name, error)),
+    }
+}
+
+async fn read_node(
+    data: &Dir,
+    layout: Option<&Layout>,
+    view: &mut dyn View,
+) -> Result<(), Failure> {
+    let failed = |error| unreadable(NODE_FILE, error);
+    let file = match data.exists(NODE_FILE).await.map_err(failed)? {
+        true => Some(String::from_utf8_lossy(&data.read(NODE_FILE).await.map_err(failed)?).into()),
+        false => None,
+    };
+    view.add(Finding::Node(&Node { layout, file, identity: Identity::load(data).await }));
+    Ok(())
+}
+
+/// The metadata as the broker would find it when it starts: the valid snapshot, and the log after
+/// it.
+async fn read_metadata(
+    shard: &Shard,
+    data: &Dir,
+    layout: Option<&Layout>,
+) -> Result<Option<Metadata>, Failure> {
+    let Some(layout) = layout else { return Ok(None) };
+    let Some(log) = log_folder(data, layout, META_SHARD.0).await? else { return Ok(None) };
+    metadata(shard, data, &log).await.map_err(|error| unreadable("metadata", error))
+}
+
+/// The folder of one shard's log in the current generation.
+async fn log_folder(data: &Dir, layout: &Layout, shard: u16) -> Result<Option<Dir>, Failure> {
+    let Some(wal) = subfolder(data, "wal").await? else { return Ok(None) };
+    let generation = layout.generation.to_string();
+    let Some(generation) = subfolder(&wal, &generation).await? else { return Ok(None) };
+    subfolder(&generation, &shard.to_string()).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_and_details_are_named() {
+        let read = |arguments: &[&str]| {
+            let arguments = std::iter::once("inspect").chain(arguments.iter().copied());
+            command().try_get_matches_from(arguments).map(|matches| Job::read(&matches))
+        };
+        assert!(read(&[]).unwrap().parts.is_empty());
+        let asked = read(&["wal", "node", "--records", "--group", "0"]).unwrap();
+        assert_eq!(asked.parts, ["wal", "node"]);
+        assert_eq!((asked.wal.records, asked.wal.group), (true, Some(GroupId(0))));
+        assert!(read(&["segment"]).is_err());
+    }
+}

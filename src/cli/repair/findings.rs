@@ -1,0 +1,198 @@
+//! What a repair has found and done, as text and as JSON.
+
+use std::fmt;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use serde_json::{json, Value};
+use shards::repair::{DamagedPartition, Loss, MendedMetadata, Remedy};
+
+#[derive(Default)]
+pub struct Findings<'a> {
+    pub metadata: Option<&'a MendedMetadata>,
+    pub partitions: &'a [DamagedPartition],
+    /// Once the repair is done: the folders that have the damaged files.
+    pub repaired: Option<Vec<PathBuf>>,
+}
+
+impl Findings<'_> {
+    pub fn repairable(&self) -> Repairable {
+        let partitions = self.partitions.iter().filter(|it| matches!(it.remedy, Remedy::Repair(_)));
+        Repairable { metadata: self.metadata.is_some(), partitions: partitions.count() }
+    }
+
+    /// The text about what is damaged and lost.
+    pub fn damage(&self) -> String {
+        let metadata = self.metadata.map(describe_metadata);
+        metadata.into_iter().chain(self.partitions.iter().map(describe)).collect()
+    }
+
+    /// The text that follows [`Findings::damage`].
+    pub fn outcome(&self) -> String {
+        match &self.repaired {
+            Some(places) => done(self.repairable(), places),
+            None if self.metadata.is_some() || !self.partitions.is_empty() => String::new(),
+            None => "no partition needs a repair\n".to_owned(),
+        }
+    }
+
+    pub fn json(&self) -> Value {
+        let metadata = self.metadata.map(|damaged| {
+            json!({ "damage": damaged.fault, "changes_may_be_lost": damaged.are_changes_in_doubt })
+        });
+        let folders = self.repaired.iter().flatten().map(|path| path.to_string_lossy());
+        json!({
+            "metadata": metadata,
+            "partitions": self.partitions.iter().map(partition_json).collect::<Value>(),
+            "repaired": self.repaired.is_some(),
+            "damaged_files_in": folders.collect::<Value>(),
+        })
+    }
+}
+
+fn partition_json(damaged: &DamagedPartition) -> Value {
+    let (loss, obstacle) = match &damaged.remedy {
+        Remedy::Repair(_) => (Some(&damaged.loss), None),
+        Remedy::None(why) => (None, Some(why)),
+    };
+    let range = |it: &Range<i64>| json!({ "first_offset": it.start, "last_offset": it.end - 1 });
+    let ranges = |wanted: Fate| {
+        let of = |loss| fates(loss).into_iter().filter(move |(fate, _)| *fate == wanted);
+        loss.map(|loss| of(loss).map(|(_, it)| range(&it)).collect::<Value>())
+    };
+    json!({
+        "topic": &*damaged.topic,
+        "partition": damaged.partition,
+        "damage": damaged.faults,
+        "repairable": loss.is_some(),
+        "obstacle": obstacle,
+        "kept": ranges(Fate::Kept),
+        "lost": ranges(Fate::Lost),
+        "may_be_lost": loss.and_then(|loss| loss.reserved.as_ref()).map(range),
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Kept,
+    Lost,
+}
+
+/// The offsets below the reserved ones, in order.
+fn fates(loss: &Loss) -> Vec<(Fate, Range<i64>)> {
+    let end = loss.reserved.as_ref().map_or(loss.offsets.end, |reserved| reserved.start);
+    let (mut fates, mut next) = (Vec::new(), loss.offsets.start);
+    for lost in &loss.lost {
+        fates.extend([(Fate::Kept, next..lost.start), (Fate::Lost, lost.clone())]);
+        next = lost.end;
+    }
+    fates.push((Fate::Kept, next..end));
+    fates.retain(|(_, range)| !range.is_empty());
+    fates
+}
+
+pub fn count(partitions: usize) -> String {
+    match partitions {
+        1 => "1 partition".to_owned(),
+        many => format!("{many} partitions"),
+    }
+}
+
+fn done(repaired: Repairable, places: &[PathBuf]) -> String {
+    let mut text = format!("\nrepaired {repaired}; start the broker\n");
+    for aside in places {
+        text += &format!(
+            "the damaged files are in {}; delete them when you no longer need them\n",
+            aside.display()
+        );
+    }
+    text
+}
+
+/// What a repair would bring back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Repairable {
+    metadata: bool,
+    pub partitions: usize,
+}
+
+impl fmt::Display for Repairable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.metadata, self.partitions) {
+            (true, 0) => f.write_str("the metadata"),
+            (true, partitions) => write!(f, "the metadata and {}", count(partitions)),
+            (false, partitions) => f.write_str(&count(partitions)),
+        }
+    }
+}
+
+fn describe_metadata(damaged: &MendedMetadata) -> String {
+    let loss = match damaged.are_changes_in_doubt {
+        true => {
+            "the last changes may be lost: topics that were created or deleted, configurations, and \
+             users, ACLs and tokens; check that none has returned which was removed"
+        }
+        false => "no change is lost",
+    };
+    format!("metadata\n  damage: {}\n  {loss}\n", damaged.fault)
+}
+
+fn describe(damaged: &DamagedPartition) -> String {
+    let mut text = format!("topic {} partition {}\n", damaged.topic, damaged.partition);
+    for fault in &damaged.faults {
+        text += &format!("  damage: {fault}\n");
+    }
+    match &damaged.remedy {
+        Remedy::None(why) => text += &format!("  cannot be repaired: {why}\n"),
+        Remedy::Repair(_) => text += &describe_loss(&damaged.loss),
+    }
+    text
+}
+
+fn describe_loss(loss: &Loss) -> String {
+    let mut text = String::new();
+    for (fate, range) in fates(loss) {
+        let fate = if fate == Fate::Kept { "kept" } else { "lost" };
+        text += &format!("  {fate}:   {}\n", offsets(&range));
+    }
+    if let Some(reserved) = &loss.reserved {
+        text += &format!(
+            "  records from offset {} on may be lost, too; new records begin at offset {}\n",
+            reserved.start, reserved.end
+        );
+    }
+    if text.is_empty() || loss.lost.is_empty() && loss.reserved.is_none() {
+        text += "  no record is lost\n";
+    }
+    text
+}
+
+fn offsets(range: &Range<i64>) -> String {
+    match range.end - range.start {
+        1 => format!("offset {}", range.start),
+        records => format!("offsets {} to {} ({records})", range.start, range.end - 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kept_and_lost_offsets_are_listed_in_order() {
+        let loss = Loss { offsets: 10..40, lost: vec![12..13, 20..30], reserved: None };
+        assert_eq!(
+            describe_loss(&loss),
+            "  kept:   offsets 10 to 11 (2)\n  lost:   offset 12\n  kept:   offsets 13 to 19 (7)\n  \
+             lost:   offsets 20 to 29 (10)\n  kept:   offsets 30 to 39 (10)\n"
+        );
+        let loss = Loss { offsets: 0..1005, lost: vec![], reserved: Some(5..1005) };
+        assert_eq!(
+            describe_loss(&loss),
+            "  kept:   offsets 0 to 4 (5)\n  records from offset 5 on may be lost, too; new records \
+             begin at offset 1005\n"
+        );
+        let loss = Loss { offsets: 0..5, ..Loss::default() };
+        assert_eq!(describe_loss(&loss), "  kept:   offsets 0 to 4 (5)\n  no record is lost\n");
+    }
+}

@@ -1,0 +1,193 @@
+//! `chronik-server repair`: brings partitions back that a stopped broker has taken offline.
+//!
+//! Lists what is damaged and lost, and changes nothing before that is confirmed. Holds the lock of the
+//! data folder from the first look to the end. What it does is in `shards/src/repair`.
+
+mod findings;
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bootstrap::Identity;
+use clap::{ArgMatches, Command};
+use rt::{Either, Shard};
+use shards::metadata::NodeId;
+use shards::nodes::replacement;
+use shards::repair::{DamagedPartition, Progress, RepairError, Site};
+use wal::folders::Folders;
+use wal::WalOptions;
+
+use super::client::connect::on_shard;
+use super::cluster::progress::{bytes, Meter};
+use super::cluster::report::Format;
+use super::output::format_flag;
+use super::{confirm, options, progress};
+use crate::failure::{Exit, Failure};
+use crate::folder::DataFolder;
+use findings::{count, Findings, Repairable};
+
+/// What is left to do when not even the metadata can be repaired.
+pub const WITHOUT_METADATA: &str =
+    "nobody knows the partitions without it: restore the data folder from a backup. If there is none, start \
+     a broker with another --data-dir, create the topics, and copy the records from the old folder: the files \
+     topics/TOPIC-ID/PARTITION/*/*.log are segments as Kafka has them, which `kafka-dump-log.sh \
+     --print-data-log --files FILE` prints";
+const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+
+pub fn command() -> Command {
+    let command = Command::new("repair")
+        .about("Repair damaged partitions of a stopped broker, without the records that are lost")
+        .long_about(
+            "Repair damaged partitions of a stopped broker, without the records that are lost. Reads \
+             all partitions, lists what is damaged and which offsets are lost, and asks before it \
+             changes anything. Records that can be read keep their offsets, and consumers skip the \
+             lost ones. Damaged segments are kept in the folder `damaged` of the data folder.\n\n\
+             If a backup has the lost records, restore the data folder from it instead, but never that of a \
+             cluster's node, whose other replicas count on what it has written.",
+        );
+    options::with_folder(command).arg(confirm::flag("Repair without asking")).arg(format_flag())
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let config = options::of_folder(matches)?;
+    let (folder, more) = (config.data_dir, config.more_data_dirs);
+    let _claims = DataFolder::claim_all(&folder, &more)?;
+    let job = Job {
+        folder,
+        more,
+        budget_bytes: config.wal_budget_bytes,
+        yes: confirm::is_given(matches),
+        format: Format::of(matches),
+    };
+    on_shard(move |shard| async move { job.run(&shard).await })
+}
+
+struct Job {
+    folder: PathBuf,
+    more: Vec<PathBuf>,
+    /// Of the write-ahead log.
+    budget_bytes: u64,
+    yes: bool,
+    format: Format,
+}
+
+impl Job {
+    async fn run(&self, shard: &Shard) -> Result<(), Failure> {
+        let unusable = |error: &dyn std::fmt::Display| {
+            Failure::new(Exit::DataFolder, format!("the data folder cannot be read: {error}"))
+        };
+        let data = shard.open_dir(&self.folder).await.map_err(|error| unusable(&error))?;
+        super::old_folder::refuse(&data).await?;
+        let identity = Identity::load(&data).await.map_err(|error| unusable(&error))?;
+        let node = identity.map(|identity| NodeId(identity.node_id));
+        let folders =
+            Folders::find(shard, &data, &self.more).await.map_err(|error| unusable(&error))?;
+        progress::waiting("reading the write-ahead log");
+        let site = match node {
+            Some(node) => Site::open_in(shard, folders, node).await,
+            None => Ok(None),
+        };
+        let (Some(node), Some(site)) = (node, site.map_err(failed)?) else {
+            self.format
+                .show("the data folder has no partitions yet\n", &Findings::default().json());
+            return Ok(());
+        };
+        let damaged = watched(shard, &site, Step::Survey, site.survey()).await.map_err(failed)?;
+        let mut findings =
+            Findings { metadata: site.damaged_metadata(), partitions: &damaged, repaired: None };
+        self.format.preview(&findings.damage());
+        let repairable = findings.repairable();
+        let repaired = match repairable == Repairable::default() {
+            true => Ok(()),
+            false => {
+                let places = self.repair(shard, &site, &damaged, repairable).await;
+                places.map(|places| findings.repaired = Some(places))
+            }
+        };
+        self.format.show(&findings.outcome(), &findings.json());
+        repaired?;
+        let hopeless = damaged.len() - repairable.partitions;
+        match hopeless {
+            0 => Ok(()),
+            _ => Err(Failure::new(Exit::Failed, format!("{} cannot be repaired", count(hopeless)))
+                .hint(format!(
+                    "if the topics have other replicas, {}. Otherwise restore the data folder from a \
+                     backup, or delete the topics",
+                    replacement(node)
+                ))),
+        }
+    }
+
+    /// Repairs if that is confirmed. Returns the folders that have the damaged files.
+    async fn repair(
+        &self,
+        shard: &Shard,
+        site: &Site,
+        damaged: &[DamagedPartition],
+        repairable: Repairable,
+    ) -> Result<Vec<PathBuf>, Failure> {
+        self.confirm(repairable)?;
+        let options = WalOptions::for_shards(self.budget_bytes, site.shards());
+        let repairing = site.repair(damaged, options);
+        let aside = watched(shard, site, Step::Repair, repairing).await.map_err(failed)?;
+        let folders = [&self.folder].into_iter().chain(&self.more);
+        let places = folders.filter_map(|folder| Some(folder.join(aside.as_ref()?)));
+        Ok(places.filter(|place| place.is_dir()).collect())
+    }
+
+    /// Goes on if that is asked for.
+    fn confirm(&self, repairable: Repairable) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        let waiting = format!("{repairable} can be repaired, and nothing has been changed");
+        let waiting = Failure::new(Exit::Failed, waiting).hint("`--yes` repairs without asking");
+        confirm::ask(&format!("\nRepair {repairable} now?"), waiting)
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    Survey,
+    Repair,
+}
+
+/// Shows how far the work is, until it is done.
+async fn watched<T>(shard: &Shard, site: &Site, step: Step, work: impl Future<Output = T>) -> T {
+    match rt::either(work, show_progress(shard, site, step)).await {
+        Either::Left(done) => done,
+        Either::Right(never) => match never {},
+    }
+}
+
+async fn show_progress(shard: &Shard, site: &Site, step: Step) -> Infallible {
+    let mut meter = Meter::default();
+    loop {
+        let Progress { surveyed, partitions, read_bytes } = site.progress();
+        let read = bytes(read_bytes);
+        let line = match step {
+            Step::Survey => {
+                let things = format!("partitions checked, {read} read");
+                progress::count(&things, surveyed as u64, partitions as u64);
+                format!("{surveyed} of {partitions} {things}")
+            }
+            Step::Repair => {
+                let line = format!("repairing, {read} read");
+                progress::waiting(&line);
+                line
+            }
+        };
+        meter.log(&line, shard.now());
+        shard.sleep(PROGRESS_EVERY).await;
+    }
+}
+
+fn failed(error: RepairError) -> Failure {
+    let hint = match &error {
+        RepairError::Metadata(_) => WITHOUT_METADATA,
+        _ => "nothing that can be read is lost; when the cause is gone, run the repair again",
+    };
+    Failure::new(Exit::DataFolder, error.to_string()).hint(hint)
+}
