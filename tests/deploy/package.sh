@@ -29,6 +29,22 @@ inside() {
     fails systemctl is-active chronik
     run getent passwd chronik
 
+    check "completion and manual pages are where the shells and man look for them"
+    run bash -c '. /usr/share/bash-completion/completions/chronik-server
+        COMP_WORDS=(chronik-server topic cr) COMP_CWORD=2
+        _chronik__server chronik-server cr topic
+        echo "${COMPREPLY[*]}"'
+    prints '^create$'
+    run head -n 1 /usr/share/zsh/vendor-completions/_chronik-server
+    prints '^#compdef chronik-server$'
+    run grep -m 1 '^complete -c chronik-server' /usr/share/fish/vendor_completions.d/chronik-server.fish
+    # Slim images tell dpkg to leave out manual pages, so they are taken from the package.
+    run dpkg-deb --extract /root/new.deb /root/files
+    run zcat /root/files/usr/share/man/man1/chronik-server{,-topic-create}.1.gz
+    prints_count 2 '^\.TH CHRONIK-SERVER'
+    run find /root/files/usr/share -type f ! -perm 644
+    lacks .
+
     check "the configured broker runs as its own user"
     echo 'wal_budget_bytes = 67108864' >>/etc/chronik/chronik.toml
     run systemctl enable --now chronik
@@ -91,6 +107,7 @@ inside() {
     run dpkg -r chronik
     [ ! -e "/proc/$before" ] && ! pgrep -x chronik-server >"$out" || wrong "the broker runs on"
     [ -s /etc/chronik/chronik.toml ] || wrong "the configuration is gone"
+    [ ! -e /usr/share/bash-completion/completions/chronik-server ] || wrong "the completion is still there"
     run dpkg -P chronik
     [ ! -e /etc/chronik ] || wrong "/etc/chronik is still there"
     [ -d /home/records/wal ] && [ -d /var/lib/chronik ] || wrong "the records are gone"
