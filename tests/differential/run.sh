@@ -101,6 +101,11 @@ compare() (
     done
     status=0
     timeout 1200 "$program" "$kafka_port" "$our_port" "$@" || status=$?
+    # `bench` is meant for Kafka too. It comes last, so that no comparison sees its topic.
+    if [ $status = 0 ]; then
+        timeout 300 "$binary" bench -b "127.0.0.1:$kafka_port" --duration 2s --max-bytes 16MiB --partitions 3 \
+            --replication-factor "$count" || { echo "error: bench has failed against Apache Kafka"; status=1; }
+    fi
     for pid in "${ours[@]}"; do
         kill -0 "$pid" 2>/dev/null && continue
         tail -20 "$folder"/here-*.log
