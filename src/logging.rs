@@ -64,6 +64,51 @@ pub fn check(filter: &str) -> Result<(), Failure> {
     parse(filter).map(drop)
 }
 
+/// Names that other programs have for our levels.
+const LEVELS: [(&str, &str); 6] = [
+    ("error", "error err severe fatal crit critical"),
+    ("warn", "warn warning warnings"),
+    ("info", "info information informational notice"),
+    ("debug", "debug fine"),
+    ("trace", "trace finer finest all"),
+    ("off", "off none"),
+];
+
+/// How the targets begin of which the broker logs something.
+const TARGETS: &str = "chronik_backup chronik_bootstrap chronik_cloud chronik_coordinators chronik_dns chronik_founding \
+    chronik_gossip chronik_log chronik_metadata chronik_migration chronik_net chronik_raft chronik_registries \
+    chronik_replication chronik_rt chronik_security chronik_server chronik_shards chronik_wal audit foca glommio h2 \
+    hickory_net hickory_proto hickory_resolver hyper_util object_store raft reqwest rustls";
+
+/// The filter with each level under our name for it.
+pub fn with_known_levels(filter: &str) -> String {
+    let directive = |directive: &str| {
+        let (target, word) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+        format!("{}{}", target.trim_start(), level(word.trim()).unwrap_or(word.trim()))
+    };
+    Vec::from_iter(filter.split(',').map(directive)).join(",")
+}
+
+/// A word of the filter that is neither a level nor the start of a target.
+pub fn unknown_word(filter: &str) -> Option<&str> {
+    let is_target = |word: &str| {
+        TARGETS.split(' ').any(|it| it.starts_with(word.split("::").next().unwrap_or(word)))
+    };
+    let is_number = |word: &str| word.parse::<u8>().is_ok_and(|number| number <= 5);
+    let is_known = |word: &str| {
+        word.contains(['=', '[', ']'])
+            || level(word).is_some()
+            || is_number(word)
+            || is_target(word)
+    };
+    filter.split(',').find(|word| !is_known(word))
+}
+
+fn level(word: &str) -> Option<&'static str> {
+    let has = |names: &str| names.split(' ').any(|name| name.eq_ignore_ascii_case(word));
+    LEVELS.iter().find(|(_, names)| has(names)).map(|(level, _)| *level)
+}
+
 /// glommio's reactor logs an error when a file cannot be polled. The runtime causes this on
 /// purpose, once for each shard. A filter that mentions glommio replaces this one.
 const QUIET: &str = "glommio::reactor=off";

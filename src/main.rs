@@ -14,6 +14,7 @@ mod input;
 mod logging;
 mod secrets;
 
+use std::io::Write;
 use std::process::ExitCode;
 
 use failure::{Exit, Failure};
@@ -29,10 +30,15 @@ fn main() -> ExitCode {
     match cli::run(std::env::args_os()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            eprint!("{failure}");
+            complain(&failure.to_string());
             failure.exit.into()
         }
     }
+}
+
+/// In one write, because several shards may fail together. If it is lost, the exit code still tells.
+fn complain(text: &str) {
+    let _ = std::io::stderr().write_all(text.as_bytes());
 }
 
 /// Reports the first panic and ends the process: without one of its shards the broker would not work,
@@ -46,16 +52,14 @@ fn abort_on_panic() {
             let stop =
                 "the broker stops at once, so that it acknowledges nothing that the disk lacks";
             let failure = Failure::new(Exit::DataFolder, message).detail(stop).hint(hint);
-            // In one write, because several shards may meet the failure together.
-            let text = failure.to_string();
-            eprint!("{text}");
+            complain(&failure.to_string());
         } else {
             report(info);
-            eprintln!(
+            complain(&format!(
                 "chronik-server {} stops: this is a bug. Nothing acknowledged is lost; please \
-                 report the lines above.",
+                 report the lines above.\n",
                 env!("CARGO_PKG_VERSION")
-            );
+            ));
         }
         std::process::abort();
     }));

@@ -1,11 +1,16 @@
-//! `chronik-server config`: the reference of all options, and a check of what is set.
+//! `chronik-server config`: the reference of all options, a check of what is set, and the conversion of Kafka's.
+
+use std::io::IsTerminal;
+use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use serde_json::json;
 
 use super::options;
-use super::output::print;
-use crate::config::{listing, reference};
+use super::output::{format_flag, is_json, note, print, print_json};
+use crate::config::{self, listing, reference, Origin, Resolved, Value, KEYS};
 use crate::failure::Failure;
+use crate::input::path;
 use crate::logging;
 
 pub fn command() -> Command {
@@ -21,22 +26,35 @@ pub fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Also print the options that have their default value"),
         );
+    let file = Arg::new("file").value_name("FILE").value_parser(path::parser());
+    let convert = Command::new("convert")
+        .about(
+            "Print Kafka's server.properties, or its KAFKA_ variables, as our configuration file",
+        )
+        .arg(file.clone().help("The server.properties [default: the KAFKA_ variables]"))
+        .arg(file.id("config").long("config").conflicts_with("file").help("The same as FILE"));
     Command::new("config")
-        .about("Show and check the configuration")
+        .about("Show, check and convert the configuration")
+        .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(
             Command::new("reference").about("Print every option as a TOML file, with its default"),
         )
         .subcommand(options::with_options(check))
+        .subcommand(convert)
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
-        Some(("reference", _)) => {
-            print(&reference());
+        Some(("reference", matches)) => {
+            match is_json(matches) {
+                true => print_json(&reference_json()),
+                false => print(&reference()),
+            }
             Ok(())
         }
+        Some(("convert", matches)) => convert(matches),
         Some(("check", matches)) => check(matches),
         other => unreachable!("clap knows no such subcommand: {other:?}"),
     }
@@ -44,14 +62,68 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 fn check(matches: &ArgMatches) -> Result<(), Failure> {
     let mut resolved = options::resolve(&options::sources(matches))?;
+    options::refuse_doubts(&resolved)?;
     logging::check(&resolved.config.log_filter)?;
     crate::secrets::load(&mut resolved.config)?;
     resolved.config.open_bucket()?;
-    for warning in resolved.warnings.iter().chain(resolved.sizing.warnings()) {
-        eprintln!("warning: {warning}");
+    let warnings = Vec::from_iter(resolved.warnings.iter().chain(resolved.sizing.warnings()));
+    for warning in &warnings {
+        note(&format!("warning: {warning}"));
     }
-    let file = resolved.file.as_ref().map(|path| format!("file {}, ", path.display()));
-    println!("# valid: {}environment and flags", file.unwrap_or_default());
-    print(&listing(&resolved, matches.get_flag("all")));
+    let (file, all) =
+        (resolved.file.as_ref().map(|path| path.display().to_string()), matches.get_flag("all"));
+    if is_json(matches) {
+        print_json(
+            &json!({"file": file, "settings": settings_json(&resolved, all), "warnings": warnings}),
+        );
+    } else {
+        let file = file.map(|file| format!("file {file}, ")).unwrap_or_default();
+        print(&format!("# valid: {file}environment and flags\n{}", listing(&resolved, all)));
+    }
     Ok(())
+}
+
+fn convert(matches: &ArgMatches) -> Result<(), Failure> {
+    let file = matches.get_one::<PathBuf>("file").or(matches.get_one("config"));
+    let converted = config::convert(file.map(PathBuf::as_path), &options::environment());
+    let converted = converted.map_err(|mistakes| options::refusal(&mistakes))?;
+    if is_json(matches) {
+        print_json(&json!({"toml": converted.toml, "warnings": converted.notes}));
+        return Ok(());
+    }
+    print(&converted.toml);
+    // On a terminal the comments of the file have just said the same.
+    if !std::io::stdout().is_terminal() {
+        converted.notes.iter().for_each(|it| note(&format!("warning: {it}")));
+    }
+    Ok(())
+}
+
+fn settings_json(resolved: &Resolved, all: bool) -> Vec<serde_json::Value> {
+    let shown = resolved.values.iter().filter(|(_, _, origin)| all || *origin != Origin::Default);
+    let setting = |(name, value, origin): &(&str, Option<Value>, Origin)| json!({"name": name, "value": value.as_ref().map(value_json), "source": origin.to_string()});
+    shown.map(setting).collect()
+}
+
+fn reference_json() -> serde_json::Value {
+    let setting = |key: &config::Key| {
+        json!({
+            "name": key.name,
+            "flag": options::has_flag(key).then(|| format!("--{}", key.flag())),
+            "variables": key.variables(),
+            "default": key.default_value().as_ref().map(value_json),
+            "takes": key.kind.legal(),
+            "description": key.doc,
+        })
+    };
+    json!({"settings": Vec::from_iter(KEYS.iter().map(setting))})
+}
+
+/// Secrets are hidden, as in the text.
+fn value_json(value: &Value) -> serde_json::Value {
+    match value {
+        Value::Bool(value) => json!(value),
+        Value::Integer(value) => json!(value),
+        other => json!(other.to_string()),
+    }
 }

@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 
+use super::output::note;
 use crate::config::{
     self, data_dir, sizing, Config, Default, Key, Kind, Resolved, Sources, FILE_VARIABLES, KEYS,
 };
 use crate::failure::{Exit, Failure};
 use crate::folder::host_name;
 use crate::host::cgroup;
+use crate::input::path;
 
 /// The options that `-h` shows; `--help` shows all.
 const COMMON: &[&str] = &[
@@ -37,19 +39,23 @@ pub fn with_options_where(command: Command, is_wanted: fn(&str) -> bool) -> Comm
         .long("config")
         .visible_alias("cluster-config")
         .value_name("FILE")
-        .value_parser(value_parser!(PathBuf))
-        .help("The configuration file (TOML)")
+        .value_parser(path::parser())
+        .help("The configuration file: TOML, or Kafka's server.properties")
         .long_help(format!(
-            "The configuration file (TOML). `chronik-server config reference` prints one with \
+            "The configuration file: TOML, or Kafka's server.properties. `chronik-server config reference` prints one with \
              every option.\n[env: {}]",
             FILE_VARIABLES.join(", ")
         ));
     command.arg(file).args(keys_with_flag().filter(|key| is_wanted(key.name)).map(flag))
 }
 
-/// Every user of the machine can read the flags of a process.
 fn keys_with_flag() -> impl Iterator<Item = &'static Key> {
-    KEYS.iter().filter(|key| !matches!(key.kind, Kind::Secret | Kind::Password))
+    KEYS.iter().filter(|key| has_flag(key))
+}
+
+/// Every user of the machine can read the flags of a process.
+pub fn has_flag(key: &Key) -> bool {
+    !matches!(key.kind, Kind::Secret | Kind::Password)
 }
 
 fn flag(key: &'static Key) -> Arg {
@@ -112,14 +118,24 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
 
 /// The mistakes of all sources become one failure.
 pub fn check(sources: &Sources) -> Result<Resolved, Failure> {
-    config::resolve(sources).map_err(|mistakes| {
-        let message = match mistakes.len() {
-            1 => "the configuration has a mistake".to_string(),
-            count => format!("the configuration has {count} mistakes"),
-        };
-        mistakes.iter().fold(Failure::new(Exit::Usage, message), |failure, mistake| {
-            failure.detail(mistake.to_string().replace('\n', "\n  "))
-        })
+    config::resolve(sources).map_err(|mistakes| refusal(&mistakes))
+}
+
+/// Fails if a value is ambiguous.
+pub fn refuse_doubts(resolved: &Resolved) -> Result<(), Failure> {
+    match resolved.doubts.is_empty() {
+        true => Ok(()),
+        false => Err(refusal(&resolved.doubts)),
+    }
+}
+
+pub fn refusal(mistakes: &[impl ToString]) -> Failure {
+    let message = match mistakes.len() {
+        1 => "the configuration has a mistake".to_string(),
+        count => format!("the configuration has {count} mistakes"),
+    };
+    mistakes.iter().fold(Failure::new(Exit::Usage, message), |failure, mistake| {
+        failure.detail(mistake.to_string().replace('\n', "\n  "))
     })
 }
 
@@ -141,7 +157,7 @@ pub fn with_folder(command: Command) -> Command {
             Arg::new("config")
                 .long("config")
                 .value_name("FILE")
-                .value_parser(value_parser!(PathBuf))
+                .value_parser(path::parser())
                 .help("The configuration file that names the folder"),
         )
 }
@@ -158,7 +174,7 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
     };
     let mut resolved = check(&sources)?;
     if let Some(warning) = data_dir::choose(&mut resolved, &sources.environment)? {
-        eprintln!("warning: {warning}");
+        note(&format!("warning: {warning}"));
     }
     let config = resolved.config;
     let missing = config.data_dirs().find(|path| !path.is_dir()).map(Path::to_owned);
@@ -172,7 +188,7 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
     }
 }
 
-fn environment() -> BTreeMap<String, String> {
+pub fn environment() -> BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect()

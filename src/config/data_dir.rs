@@ -122,7 +122,7 @@ pub fn is_same(one: &Path, other: &Path) -> bool {
     one == other || identity(one).is_some_and(|one| Some(one) == identity(other))
 }
 
-fn holds_data(folder: &Path) -> std::io::Result<bool> {
+pub fn holds_data(folder: &Path) -> std::io::Result<bool> {
     for name in SIGNS_OF_DATA {
         match folder.join(name).symlink_metadata() {
             Ok(_) => return Ok(true),

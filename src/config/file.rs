@@ -6,6 +6,9 @@
 
 use toml::de::{DeTable, DeValue};
 
+use crate::input::text::{FOREIGN, FOREIGN_ADVICE};
+use crate::input::word;
+
 /// One key as the file has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
@@ -37,11 +40,32 @@ pub struct SyntaxError {
 
 /// Flattens the TOML document `source`, in the order of its lines.
 pub fn settings(source: &str) -> Result<Vec<Setting>, SyntaxError> {
-    let document = DeTable::parse(source).map_err(|error| SyntaxError {
-        line: error.span().map(|span| line_at(source, span.start)),
-        message: error.message().to_string(),
+    let document = DeTable::parse(source).map_err(|error| {
+        let line = error.span().map(|span| line_at(source, span.start));
+        let advice = line.and_then(|line| advice(source.lines().nth(line - 1)?));
+        let advice = advice.map(|advice| format!("\n  hint: {advice}")).unwrap_or_default();
+        SyntaxError { line, message: format!("{}{advice}", error.message()) }
     })?;
     Ok(of_table(source, document.get_ref()))
+}
+
+/// What to change in a line that is not TOML. A value that may be a secret is not shown.
+fn advice(line: &str) -> Option<String> {
+    if line.split('#').next()?.contains(FOREIGN) {
+        return Some(format!("this line {FOREIGN_ADVICE}"));
+    }
+    if DeTable::parse(line).is_ok() {
+        return None;
+    }
+    if line.contains('\u{a0}') {
+        return Some("this line has a no-break space; replace it with a plain one".into());
+    }
+    let (name, value) = line.split_once(['=', ':'])?;
+    let (name, value) = (name.trim(), word::bare(value));
+    let is_secret = ["password", "key", "secret"].iter().any(|it| name.contains(it))
+        || value.contains(['@', '=', '?']);
+    let value = toml::Value::from(if is_secret || value.is_empty() { "..." } else { value });
+    Some(format!("write {name} = {value}"))
 }
 
 fn of_table(source: &str, table: &DeTable<'_>) -> Vec<Setting> {

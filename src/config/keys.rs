@@ -574,6 +574,15 @@ const OPERATIONS: &[Key] = &[
          The sums for the node always count all partitions.",
         |config, value| config.partition_series_max = Some(value.number()),
     ),
+    key(
+        Section::Operations,
+        "kafka_environment",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether the KAFKA_ variables of Kafka's container images take effect. They overrule the file, and \
+         yield to CHRONIK_ variables and flags.",
+        |config, value| config.kafka_environment = value.flag(),
+    ),
     Key {
         environment: &["RUST_LOG"],
         ..key(

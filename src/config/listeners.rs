@@ -1,6 +1,6 @@
 //! Reads `listeners`, `advertised_listeners` and `listener_security_protocol_map`, in Kafka's syntax.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use shards::metadata::RAFT_ENDPOINT;
 
@@ -35,7 +35,7 @@ pub fn parse(set: &Security) -> Result<Vec<Listener>, String> {
         let address = match host {
             "" => Ipv4Addr::UNSPECIFIED.into(),
             "localhost" => Ipv4Addr::LOCALHOST.into(),
-            _ => host.parse().map_err(|_| format!("listeners: write an IP address in `{entry}`, and the name in advertised_listeners"))?,
+            _ => address_of(host).ok_or_else(|| format!("listeners: the host of `{entry}` has no address; write an IP address there, and the name in advertised_listeners"))?,
         };
         if name == RAFT_ENDPOINT {
             return Err(format!("listeners: the name {name} is reserved; choose another one"));
@@ -63,11 +63,29 @@ pub fn parse(set: &Security) -> Result<Vec<Listener>, String> {
     Ok(listeners)
 }
 
+/// The listeners of a node that only advertises some: the first at `bind`, and each other one at its advertised port.
+pub fn implied(advertised: &str, bind: SocketAddr) -> String {
+    let listener = |(place, (name, _, port)): (usize, (String, &str, u16))| {
+        format!(
+            "{name}://{}",
+            SocketAddr::new(bind.ip(), if place == 0 { bind.port() } else { port })
+        )
+    };
+    let mut endpoints = Vec::from_iter(entries(advertised).flat_map(endpoint));
+    endpoints.sort_by_key(|(_, _, port)| *port != bind.port());
+    Vec::from_iter(endpoints.into_iter().enumerate().map(listener)).join(",")
+}
+
+/// IPv4 comes first, as in Java.
+pub fn address_of(host: &str) -> Option<IpAddr> {
+    (host, 0).to_socket_addrs().ok()?.map(|it| it.ip()).min_by_key(IpAddr::is_ipv6)
+}
+
 pub fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
+pub fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
     let parts = || {
         let (name, address) = entry.split_once("://").filter(|(name, _)| !name.is_empty())?;
         let (host, port) = address.rsplit_once(':')?;
@@ -76,7 +94,7 @@ fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
     parts().ok_or_else(|| format!("write the listener `{entry}` as NAME://HOST:PORT"))
 }
 
-fn protocol(name: &str, map: &str) -> Result<&'static str, String> {
+pub fn protocol(name: &str, map: &str) -> Result<&'static str, String> {
     let mut wanted = name;
     for entry in entries(map) {
         let malformed =

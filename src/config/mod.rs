@@ -8,19 +8,22 @@ mod cluster;
 pub mod data_dir;
 mod declare;
 mod file;
+mod kafka;
 mod keys;
 mod listeners;
 mod node_id;
 mod object_store;
 mod overruled;
 mod peers;
+mod reading;
 mod reference;
 mod registry;
 mod security;
 pub mod sizing;
+mod sources;
 mod value;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -32,7 +35,10 @@ use shards::config::{
 };
 use shards::metadata::NodeId;
 
+use crate::input::{path, word};
+
 pub use cluster::EXPECT_ADVICE;
+pub use kafka::convert;
 pub use keys::KEYS;
 pub use listeners::Listener;
 pub use node_id::another_node_id;
@@ -46,7 +52,8 @@ pub use value::{Kind, Value};
 pub const FILE_VARIABLES: [&str; 2] = ["CHRONIK_CONFIG", "CHRONIK_CLUSTER_CONFIG"];
 
 /// Variables with our prefix that belong to the commands that talk to a broker.
-pub const TOOL_VARIABLES: [&str; 2] = ["CHRONIK_BOOTSTRAP_SERVER", "CHRONIK_COMMAND_CONFIG"];
+pub const TOOL_VARIABLES: [&str; 3] =
+    ["CHRONIK_BOOTSTRAP_SERVER", "CHRONIK_COMMAND_CONFIG", "CHRONIK_PROFILE"];
 
 /// Variables with our prefix that describe the installation, and are no options.
 const HOST_VARIABLES: [&str; 2] = [data_dir::DEFAULT_VARIABLE, crate::host::cgroup::ROOT_VARIABLE];
@@ -119,6 +126,7 @@ pub struct Config {
     pub consumer_lag_series_max: u32,
     pub partition_series_max: Option<u64>,
     pub log_filter: String,
+    pub kafka_environment: bool,
     pub security: security::Security,
     pub object_store: object_store::ObjectStore,
     /// What the operator set of Kafka's own settings, under Kafka's names. The rest have the
@@ -181,6 +189,8 @@ pub struct Resolved {
     pub values: Vec<(&'static str, Option<Value>, Origin)>,
     /// Things that work but are probably not what was meant.
     pub warnings: Vec<String>,
+    /// What is ambiguous. Each is read as releases have always read it, for a node that has data.
+    pub doubts: Vec<String>,
     /// Empty until [`sizing::fit`] has run.
     pub sizing: Sizing,
 }
@@ -249,7 +259,7 @@ fn unknown(origin: String, name: String) -> Mistake {
 
 /// Checks everything the sources say and resolves it. All mistakes are reported together.
 pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
-    let mut resolver = Resolver::default();
+    let mut resolver = Resolver { environment: sources.environment.clone(), ..Resolver::default() };
     let file = file_path(sources);
     if let Some(path) = &file {
         resolver.read_file(path);
@@ -257,14 +267,17 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     let in_file = resolver.chosen.clone();
     resolver.read_environment(&sources.environment);
     resolver.read_flags(&sources.flags);
+    resolver.read_kafka_environment();
     resolver.warnings.extend(overruled::warnings(&in_file, &resolver.chosen));
+    resolver.fit_kafka_settings();
+    resolver.split_advertised_addr();
     resolver.derive_from_peers(&sources.host);
     resolver.finish(file)
 }
 
 fn file_path(sources: &Sources) -> Option<PathBuf> {
     let mut named = FILE_VARIABLES.iter().filter_map(|name| sources.environment.get(*name));
-    let named = || named.find(|path| !path.is_empty()).map(PathBuf::from);
+    let named = || named.find(|it| !word::bare(it).is_empty()).map(|it| path::meant(it));
     sources.file.clone().or_else(named)
 }
 
@@ -273,6 +286,15 @@ struct Resolver {
     chosen: BTreeMap<&'static str, (Value, Origin)>,
     mistakes: Vec<Mistake>,
     warnings: Vec<String>,
+    /// By option. A value that a stronger source replaces has none.
+    doubts: BTreeMap<&'static str, String>,
+    /// The options whose values are translated from Kafka's.
+    of_kafka: BTreeSet<&'static str>,
+    environment: BTreeMap<String, String>,
+    /// Kafka's list of several controllers, and where it is set.
+    kafka_voters: Option<Origin>,
+    /// The port that `advertised_addr` was written with.
+    port_of_address: Option<u16>,
     in_kubernetes: bool,
     surroundings: BTreeMap<String, String>,
     is_pod: bool,
@@ -280,138 +302,6 @@ struct Resolver {
 }
 
 impl Resolver {
-    fn read_file(&mut self, path: &std::path::Path) {
-        let source = match std::fs::read_to_string(path) {
-            Ok(source) => source,
-            Err(error) => {
-                let (path, reason) = (path.display().to_string(), error.to_string());
-                return self.mistakes.push(Mistake::Unreadable { path, reason });
-            }
-        };
-        let settings = match file::settings(&source) {
-            Ok(settings) => settings,
-            Err(file::SyntaxError { line, message }) => {
-                let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-                let place = format!("{}{line}", path.display());
-                return self.mistakes.push(Mistake::Syntax { place, message });
-            }
-        };
-        for setting in settings {
-            let origin = Origin::File { path: path.into(), line: setting.line };
-            let Some(key) = registry::find(&setting.key) else {
-                self.mistakes.push(unknown(origin.to_string(), setting.key));
-                continue;
-            };
-            if let Some((_, first)) = self.chosen.get(key.name) {
-                self.mistakes.push(Mistake::Twice {
-                    origin: origin.to_string(),
-                    name: setting.key,
-                    first: first.to_string(),
-                });
-                continue;
-            }
-            match (setting.written, key.kind) {
-                (file::Written::Text(text), _) => self.choose(key, &text, origin),
-                (file::Written::Tables(tables), Kind::Peers) => {
-                    self.choose_peers(key, &tables, path, origin);
-                }
-                (file::Written::Empty, Kind::Folders) => {}
-                // These would take any text.
-                (_, Kind::Folders | Kind::Path) => self.mistakes.push(Mistake::Illegal {
-                    origin: origin.to_string(),
-                    name: key.name.into(),
-                    message: format!("this list or date is not {}", key.kind.legal()),
-                }),
-                _ => self.choose(key, "a list or date", origin),
-            }
-        }
-    }
-
-    fn choose_peers(
-        &mut self,
-        key: &'static Key,
-        tables: &[(usize, Vec<file::Setting>)],
-        path: &std::path::Path,
-        origin: Origin,
-    ) {
-        match peers::of_tables(tables) {
-            Ok(peers) => drop(self.chosen.insert(key.name, (Value::Peers(peers), origin))),
-            Err(errors) => self.mistakes.extend(errors.into_iter().map(|error| Mistake::Illegal {
-                origin: Origin::File { path: path.into(), line: error.line }.to_string(),
-                name: key.name.into(),
-                message: error.message,
-            })),
-        }
-    }
-
-    fn read_environment(&mut self, environment: &BTreeMap<String, String>) {
-        self.in_kubernetes = environment.contains_key("KUBERNETES_SERVICE_HOST");
-        let providers = ["AWS_", "AZURE_", "IDENTITY_ENDPOINT", "GOOGLE_", "KUBERNETES_SERVICE_"];
-        let is_of_provider = |name: &String| providers.iter().any(|it| name.starts_with(it));
-        let surroundings = environment.iter().filter(|(name, _)| is_of_provider(name));
-        self.surroundings = surroundings.map(|(name, text)| (name.clone(), text.clone())).collect();
-        for key in KEYS {
-            // Scripts and compose files leave variables empty where nothing is to be set.
-            let is_set = |name: &String| environment.get(name).is_some_and(|text| !text.is_empty());
-            let set = key.variables().into_iter().find(is_set);
-            if let Some(name) = set {
-                self.choose(key, &environment[&name], Origin::Environment(name.clone()));
-            }
-        }
-        // Kubernetes puts variables for every service into every container, so a stranger with our
-        // prefix is a warning and not a mistake.
-        for name in environment.keys().filter(|name| name.starts_with("CHRONIK_")) {
-            let known = FILE_VARIABLES.contains(&name.as_str())
-                || TOOL_VARIABLES.contains(&name.as_str())
-                || HOST_VARIABLES.contains(&name.as_str())
-                || KEYS.iter().any(|key| key.variables().contains(name));
-            let name_of_option = name["CHRONIK_".len()..].to_ascii_lowercase();
-            if !known {
-                let meant = registry::nearest(&name_of_option);
-                let meant = meant.and_then(registry::find).map(|key| key.variables().remove(0));
-                let meant = meant.map(|name| format!("; did you mean {name}?"));
-                let meant = meant.unwrap_or_default();
-                self.warnings.push(format!("environment variable {name} is not an option{meant}"));
-            }
-        }
-    }
-
-    fn read_flags(&mut self, flags: &[(String, String)]) {
-        for (name, text) in flags {
-            let key = registry::find(name).expect("flags are made from the registry");
-            let origin = Origin::Flag(key.flag());
-            let is_list = matches!(key.kind, Kind::Addresses(_) | Kind::Search);
-            let earlier = self.chosen.get(key.name).filter(|(_, from)| is_list && *from == origin);
-            match earlier.map_or(Ok(text.clone()), |(value, _)| peers::both(&value.text(), text)) {
-                Ok(text) => self.choose(key, &text, origin),
-                Err(message) => self.mistakes.push(Mistake::Illegal {
-                    origin: origin.to_string(),
-                    name: key.name.into(),
-                    message: message.into(),
-                }),
-            }
-        }
-    }
-
-    fn choose(&mut self, key: &'static Key, text: &str, origin: Origin) {
-        match key.kind.parse(text) {
-            Ok(value) => {
-                self.chosen.insert(key.name, (value, origin));
-            }
-            Err(mut message) => {
-                if matches!(origin, Origin::Environment(_)) && text.contains("://") {
-                    message += "\n  hint: Kubernetes sets such variables for services; \
-                                `enableServiceLinks: false` in the pod turns that off";
-                }
-                self.mistakes.push(Mistake::Illegal {
-                    origin: origin.to_string(),
-                    name: key.name.into(),
-                    message,
-                });
-            }
-        }
-    }
-
     /// In a cluster, the list of peers gives the defaults of other options.
     fn derive_from_peers(&mut self, host: &str) {
         let value = |name: &str| self.chosen.get(name).map(|(value, _)| value);
@@ -502,7 +392,15 @@ impl Resolver {
         self.warnings.extend(cluster::warnings(&config));
         self.warnings.extend(security::warnings(&config));
         self.warnings.extend(object_store::warnings(&config));
-        Ok(Resolved { config, file, values, warnings: self.warnings, sizing: Sizing::default() })
+        let doubts = self.doubts.into_values().collect();
+        Ok(Resolved {
+            config,
+            file,
+            values,
+            warnings: self.warnings,
+            doubts,
+            sizing: Sizing::default(),
+        })
     }
 }
 
@@ -630,6 +528,7 @@ impl Config {
             consumer_lag_series_max: 0,
             partition_series_max: None,
             log_filter: String::new(),
+            kafka_environment: false,
             security: security::Security::default(),
             object_store: object_store::ObjectStore::default(),
             kafka: BTreeMap::new(),

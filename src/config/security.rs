@@ -3,7 +3,7 @@
 //!
 //! `crate::secrets` reads the files that the settings name.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use security::sasl::Mechanism;
@@ -88,6 +88,10 @@ impl Security {
 
 /// Reads the listeners, makes the first one the Kafka port, and returns the mistakes.
 pub fn resolve(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Vec<String> {
+    if config.security.listeners_text.is_empty() {
+        let bind = SocketAddr::new(config.bind_addr, config.kafka_port);
+        config.security.listeners_text = listeners::implied(&config.security.advertised_text, bind);
+    }
     match listeners::parse(&config.security) {
         Ok(listeners) => config.security.listeners = listeners,
         Err(mistake) => return vec![mistake],
@@ -105,6 +109,7 @@ pub fn resolve(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Vec<String
         ("bind_addr", "listeners"),
         ("advertised_port", "listeners"),
         ("advertised_addr", "advertised_listeners"),
+        ("advertised_port", "advertised_listeners"),
     ] {
         if is_set(short) && is_set(long) {
             found.push(format!("{short} and {long} are both set; remove {short}"));

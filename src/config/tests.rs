@@ -74,13 +74,13 @@ fn a_missing_file_and_a_broken_file_are_mistakes() {
 }
 
 #[test]
-fn strangers_in_the_environment_are_warned_about_and_service_links_explained() {
+fn strangers_in_the_environment_are_warned_about_and_service_links_ignored() {
     let environment = [("CHRONIK_NODEID", "3"), ("CHRONIK_SERVICE_HOST", "10.0.0.1")];
     let resolved = resolve(&sources(&[], &environment)).unwrap();
-    assert_eq!(resolved.warnings.len(), 2);
+    assert_eq!(resolved.warnings.len(), 1);
     assert!(resolved.warnings[0].contains("did you mean CHRONIK_NODE_ID?"));
     let linked = sources(&[], &[("CHRONIK_KAFKA_PORT", "tcp://10.0.0.1:9092")]);
-    assert!(mistakes(&linked)[0].contains("enableServiceLinks"));
+    assert_eq!(resolve(&linked).unwrap().config.kafka_port, 9092);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use shards::nodes::RAFT_PORT;
 use wal::folders::FOLDERS_MAX;
 
 use super::peers;
+use crate::input::amounts::{self, Unreadable, MINUTE_MS};
 
 /// How an option's value is written and which values are legal. Ranges are inclusive.
 #[derive(Clone, Copy, Debug)]
@@ -102,27 +103,6 @@ fn without_passwords(text: &str) -> String {
 /// Shorter ones are found by trying all.
 const SECRET_BYTES_MIN: usize = 16;
 
-const BYTE_UNITS: &[(&str, i64)] = &[
-    ("b", 1),
-    ("k", 1 << 10),
-    ("kib", 1 << 10),
-    ("kb", 1_000),
-    ("m", 1 << 20),
-    ("mib", 1 << 20),
-    ("mb", 1_000_000),
-    ("g", 1 << 30),
-    ("gib", 1 << 30),
-    ("gb", 1_000_000_000),
-    ("t", 1 << 40),
-    ("tib", 1 << 40),
-    ("tb", 1_000_000_000_000),
-];
-
-const MILLI_UNITS: &[(&str, i64)] =
-    &[("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
-
-const MINUTE_UNITS: &[(&str, i64)] = &[("m", 1), ("h", 60), ("d", 1_440)];
-
 impl Kind {
     /// The word that help and the reference use for a value of this kind.
     pub fn placeholder(&self) -> &'static str {
@@ -185,14 +165,16 @@ impl Kind {
         let text = text.trim();
         let parsed = match *self {
             Kind::Bool => match text.to_ascii_lowercase().as_str() {
-                "true" | "yes" | "on" | "1" => Some(Value::Bool(true)),
-                "false" | "no" | "off" | "0" => Some(Value::Bool(false)),
+                "true" | "yes" | "y" | "on" | "enabled" | "1" => Some(Value::Bool(true)),
+                "false" | "no" | "n" | "off" | "disabled" | "0" => Some(Value::Bool(false)),
                 _ => None,
             },
-            Kind::Integer { min, max } => bounded(text.parse().ok(), min, max),
-            Kind::Bytes { min, max } => bounded(with_unit(text, BYTE_UNITS), min, max),
-            Kind::Millis { min, max } => bounded(with_unit(text, MILLI_UNITS), min, max),
-            Kind::Minutes { min, max } => bounded(with_unit(text, MINUTE_UNITS), min, max),
+            Kind::Integer { min, max } => bounded(amounts::integer(text), min, max)?,
+            Kind::Bytes { min, max } => {
+                bounded(no_limit(text).map_or_else(|| amounts::bytes(text), Ok), min, max)?
+            }
+            Kind::Millis { min, max } => bounded(time(text, 1), min, max)?,
+            Kind::Minutes { min, max } => bounded(time(text, MINUTE_MS), min, max)?,
             Kind::Secret => (text.len() >= SECRET_BYTES_MIN && is_line(text))
                 .then(|| Value::Secret(text.into())),
             Kind::Password => is_line(text).then(|| Value::Secret(text.into())),
@@ -252,19 +234,23 @@ fn range(what: &str, min: i64, max: i64, unit: &str) -> String {
     }
 }
 
-fn bounded(value: Option<i64>, min: i64, max: i64) -> Option<Value> {
-    value.filter(|value| (min..=max).contains(value)).map(Value::Integer)
+/// None if it is no such number. An ambiguous one has a message of its own.
+fn bounded(read: Result<i64, Unreadable>, min: i64, max: i64) -> Result<Option<Value>, String> {
+    match read {
+        Err(error) if error.is_ambiguous() => Err(error.to_string()),
+        read => Ok(read.ok().filter(|value| (min..=max).contains(value)).map(Value::Integer)),
+    }
 }
 
-fn with_unit(text: &str, units: &[(&str, i64)]) -> Option<i64> {
-    let digits = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let number: i64 = number.trim().replace('_', "").parse().ok()?;
-    if unit.is_empty() {
-        return Some(number);
-    }
-    let (_, factor) = units.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
-    number.checked_mul(*factor)
+/// A length of time in whole units. Words for "no limit" are -1.
+fn time(text: &str, unit_ms: i64) -> Result<i64, Unreadable> {
+    let ms =
+        no_limit(text).map_or_else(|| amounts::millis(text, unit_ms), |it| Ok(it * unit_ms))?;
+    Some(ms / unit_ms).filter(|_| ms % unit_ms == 0).ok_or_else(|| Unreadable::Time(text.into()))
+}
+
+fn no_limit(text: &str) -> Option<i64> {
+    amounts::means_no_limit(text).then_some(-1)
 }
 
 fn is_line(text: &str) -> bool {

@@ -109,6 +109,11 @@ pub fn span_ms(text: &str) -> Result<i64, Unreadable> {
     Some(millis(text, 1)?).filter(|ms| *ms >= 0 && !is_bare).ok_or(Unreadable::Time(text.into()))
 }
 
+/// Whether it is a word for what settings write as -1.
+pub fn means_no_limit(text: &str) -> bool {
+    ["forever", "infinite", "unlimited"].iter().any(|it| it.eq_ignore_ascii_case(text))
+}
+
 /// Spells a duration of ISO 8601 in our units: `P1DT30M` as `1D30min`.
 fn without_iso_marks(text: &str) -> Option<String> {
     let text = text.to_ascii_uppercase();

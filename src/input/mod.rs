@@ -6,5 +6,6 @@
 pub mod amounts;
 pub mod moment;
 pub mod path;
+pub mod properties;
 pub mod text;
 pub mod word;

@@ -14,7 +14,7 @@ pub enum Meaning {
     Clear(String),
     /// It exists as it is written, but a shell would have made this of it.
     AlsoLiteral(String),
-    /// It has this variable or `~user`, whose value is unknown.
+    /// It cannot be expanded, for this reason.
     Unknown(String),
 }
 
@@ -53,11 +53,14 @@ pub fn meaning(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning
 }
 
 fn expanded(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning {
-    let text = word::bare(text).replace("\\ ", " ");
+    if word::unquoted(text) == text.trim() && text.contains(" # ") {
+        return Meaning::Unknown("` # ` may begin a comment".into());
+    }
+    let text = word::unquoted(text).replace("\\ ", " ");
     let text = text.strip_prefix("file://").filter(|it| it.starts_with('/')).unwrap_or(&text);
     let text = match text.strip_prefix('~') {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("${{HOME}}{rest}"),
-        Some(_) => return Meaning::Unknown(text.split('/').next().unwrap_or(text).into()),
+        Some(_) => return Meaning::Unknown("`~` may stand for the home of another user".into()),
         None => text.to_owned(),
     };
     let mut parts = text.split('$');
@@ -71,7 +74,7 @@ fn expanded(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Meaning {
         match variable(name).filter(|value| !value.is_empty()) {
             _ if name.is_empty() => path += &format!("${part}"),
             Some(value) => path += &(value + rest),
-            None => return Meaning::Unknown(format!("${name}")),
+            None => return Meaning::Unknown(format!("${name} is not set")),
         }
     }
     Meaning::Clear(path)
@@ -87,26 +90,24 @@ mod tests {
 
     #[test]
     fn a_path_is_expanded_as_by_a_shell() {
-        let forms = "~/my data|\"~/my data\"|$HOME/my data\r|${HOME}/my\\ data|file:///home/a/my data|~/my data # c";
+        let forms = "~/my data|\"~/my data\"|$HOME/my data\r|${HOME}/my\\ data|file:///home/a/my data|'~/my data' # c";
         for form in forms.split('|') {
             assert_eq!(read(form), Meaning::Clear("/home/a/my data".into()), "{form}");
         }
-        assert_eq!(read("/a~/b$"), Meaning::Clear("/a~/b$".into()));
-        assert_eq!(read("$DISK/data"), Meaning::Unknown("$DISK".into()));
-        assert_eq!(read("~bob/data"), Meaning::Unknown("~bob".into()));
+        assert_eq!(read("/a~ #1/b$"), Meaning::Clear("/a~ #1/b$".into()));
+        assert_eq!(read("$DISK/data"), Meaning::Unknown("$DISK is not set".into()));
+        for doubtful in ["~bob/data", "/data # the fast disk"] {
+            assert!(matches!(read(doubtful), Meaning::Unknown(_)), "{doubtful}");
+        }
     }
 
     #[test]
     fn a_path_that_exists_means_itself() {
         let folder = tempfile::tempdir().unwrap();
-        for name in ["$HOME", "$DISK", "a #1"] {
+        for name in ["$HOME", "$DISK", "a # 1"] {
             let path = folder.path().join(name);
             std::fs::create_dir(&path).unwrap();
             assert_eq!(meant(path.to_str().unwrap()), path);
         }
     }
-}
-
-pub fn parse(text: &str) -> Result<PathBuf, std::convert::Infallible> {
-    Ok(meant(text))
 }

@@ -10,12 +10,21 @@ const SCHEMES: [&str; 6] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL", "K
 /// The value without spaces and quotes round it, and without a comment after it.
 pub fn bare(text: &str) -> &str {
     let text = text.trim();
+    let uncommented = || Some(text.split_once(" #").or(text.split_once("\t#"))?.0.trim());
+    within_quotes(text).or_else(uncommented).unwrap_or(text)
+}
+
+/// The same for a value that may have a `#` of its own: only a comment after quotes falls away.
+pub fn unquoted(text: &str) -> &str {
+    within_quotes(text.trim()).unwrap_or(text.trim())
+}
+
+fn within_quotes(text: &str) -> Option<&str> {
     let is_comment = |rest: &str| rest.is_empty() || rest.trim_start().starts_with('#');
     let quoted = QUOTES.iter().find_map(|(open, close)| {
         text.strip_prefix(*open)?.split_once(*close).filter(|(_, rest)| is_comment(rest))
     });
-    let uncommented = || text.split_once(" #").or(text.split_once("\t#"));
-    quoted.or_else(uncommented).map_or(text, |(value, _)| value.trim())
+    quoted.map(|(value, _)| value.trim())
 }
 
 /// The entries of a list, which commas or spaces separate. JSON's `["a", "b"]` is one too.

@@ -9,6 +9,8 @@ mod screen;
 use clap::{ArgMatches, Command};
 
 use super::options;
+use super::output::note;
+use crate::config::data_dir::holds_data;
 use crate::failure::{Failure, EXIT_CODES};
 
 pub fn command() -> Command {
@@ -29,5 +31,10 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let sources = options::sources(matches);
     let resolved = options::resolve(&sources)?;
+    if !holds_data(&resolved.config.data_dir).unwrap_or(true) {
+        options::refuse_doubts(&resolved)?;
+    }
+    // Not through the log, whose filter may be the ambiguous value.
+    resolved.doubts.iter().for_each(|doubt| note(&format!("warning: {doubt}")));
     run::run(resolved, sources)
 }

@@ -130,7 +130,7 @@ pub const KEYS: &[Key] = &[
         Kind::Text,
         Default::Is("SCRAM-SHA-512"),
         "The SASL mechanisms, separated by commas. PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512 all \
-         use the SCRAM credentials that kafka-configs sets. The fourth one is \
+         use the SCRAM credentials that `user create` sets. The fourth one is \
          OAUTHBEARER.",
         |config, value| config.security.mechanisms = value.text(),
     ),

@@ -1,0 +1,74 @@
+//! Kafka's own configuration as a source: a `server.properties`, and the `KAFKA_` variables of its images.
+//!
+//! Both become a list of [`Entry`], which one translation turns into our options. A key without effect is never
+//! dropped in silence.
+
+mod advice;
+mod converting;
+mod resolving;
+mod translation;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+pub use converting::convert;
+
+use super::sources::is_service_link;
+use super::{registry, Origin};
+use crate::input::{properties, word};
+
+/// One of Kafka's settings.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    /// Kafka's name, with dots.
+    name: String,
+    /// None if it has a malformed escape.
+    value: Option<String>,
+    origin: Origin,
+}
+
+/// Whether a file that is not ours in every key is meant as Kafka's.
+pub(super) fn is_properties(path: &Path, bytes: &[u8]) -> bool {
+    match path.extension().and_then(|it| it.to_str()) {
+        Some("properties") => true,
+        Some("toml") => false,
+        _ => has_keys(bytes),
+    }
+}
+
+/// Whether it has a key of Kafka that is not ours too, and neither tables nor texts of TOML.
+pub(super) fn has_keys(bytes: &[u8]) -> bool {
+    let all = properties::parse(bytes);
+    let is_kafkas = |name: &str| {
+        name.contains('.') && registry::find(name).is_none() && translation::knows(name)
+    };
+    let is_toml = |it: &properties::Property| {
+        it.name.starts_with('[') || (!it.name.contains('.') && it.name.contains('_'))
+    };
+    all.iter().any(|it| is_kafkas(&it.name)) && !all.iter().any(is_toml)
+}
+
+pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Vec<Entry> {
+    let entry = |it: properties::Property| Entry {
+        name: it.name,
+        value: it.value,
+        origin: Origin::File { path: path.into(), line: it.line },
+    };
+    properties::parse(bytes).into_iter().map(entry).collect()
+}
+
+/// With the prefix of Apache's and Confluent's images, or that of Bitnami's.
+fn of_environment(environment: &BTreeMap<String, String>) -> Vec<Entry> {
+    let entry = |(variable, value): (&String, &String)| {
+        let name = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_"))?;
+        let name =
+            name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
+        let is_set = !word::bare(value).is_empty() && !is_service_link(variable, value);
+        is_set.then(|| Entry {
+            name,
+            value: Some(value.clone()),
+            origin: Origin::Environment(variable.clone()),
+        })
+    };
+    environment.iter().filter_map(entry).collect()
+}
