@@ -12,8 +12,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use security::tls::{Authority, Role};
 use serde_json::{json, Value};
 
-use super::cluster::report::Format;
 use super::output::format_flag;
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 use crate::folder::host_name;
 use crate::input::{self, amounts};

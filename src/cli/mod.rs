@@ -21,8 +21,10 @@ mod order;
 mod output;
 mod partition;
 mod produce;
+mod profile;
 mod progress;
 mod repair;
+mod report;
 mod shell;
 mod standalone;
 mod topic;
@@ -55,6 +57,7 @@ const COMMANDS: &[&[Entry]] = &[
     &[
         (cluster::command, cluster::run),
         (backup::command, backup::run),
+        (profile::command, profile::run),
         (config::command, config::run),
         (certs::command, certs::run),
         (inspect::command, inspect::run),
@@ -64,18 +67,25 @@ const COMMANDS: &[&[Entry]] = &[
     shell::COMMANDS,
 ];
 
+/// These block signals, before which no thread may start, or read standard input.
+const WITHOUT_SPINNER: [&str; 5] = ["standalone", "produce", "consume", "bench", "user"];
+
 /// Parses `arguments` (the program's name first) and runs the command.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure> {
-    let program = command();
+    let mut program = command();
     let arguments = order::command_first(&program, arguments.into_iter().collect())?;
     let names: Vec<String> = program.get_subcommands().map(|it| it.get_name().into()).collect();
-    let matches = match program.try_get_matches_from(arguments) {
+    let matches = match program.try_get_matches_from_mut(arguments) {
         Ok(matches) => matches,
         Err(error) => return usage(error),
     };
+    client::target::choose(&program, &matches)?;
     let (name, matches) = matches.subcommand().expect("a command is required");
     let place = names.iter().position(|it| it == name).expect("clap knows only these commands");
     let (_, run) = COMMANDS.concat()[place];
+    if !WITHOUT_SPINNER.contains(&name) {
+        progress::waiting(&format!("`{name}` is working"));
+    }
     let result = run(matches);
     progress::end();
     result.and(output::finish())
@@ -85,9 +95,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> Result<(), Failure>
 fn usage(error: clap::Error) -> Result<(), Failure> {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-            // A closed pipe (`--help | head`) is not an error.
-            let _ = error.print();
-            Ok(())
+            output::remember(error.print());
+            output::finish()
         }
         // The program or a group of commands was called without a subcommand: prints the help, and
         // fails.

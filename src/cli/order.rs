@@ -10,6 +10,9 @@ use clap::{Arg, Command};
 use crate::failure::{Exit, Failure};
 
 const BROKER: &str = "standalone";
+/// Commands whose names were legal values of a flag in a release, as in `--join broker`, and so stay values.
+const ALSO_VALUES: [&str; 10] =
+    ["acl", "bench", "broker", "completion", "help", "man", "profile", "quota", "user", "version"];
 
 /// The arguments (the program's name first) with the command before its flags. They are unchanged unless they begin
 /// with a flag of the broker.
@@ -20,13 +23,14 @@ pub fn command_first(
     let words: Vec<String> = arguments.iter().map(|it| it.to_string_lossy().into_owned()).collect();
     let broker = program.find_subcommand(BROKER).expect("the program has this command");
     let is_command = |word: &str| program.find_subcommand(word).is_some();
+    let is_no_value = |word: &str| is_command(word) && !ALSO_VALUES.contains(&word);
     // `swallowed` is a flag whose value is the name of a command, as after an empty variable in a script.
     let (mut at, mut swallowed) = (1, None);
     while let Some(flag) = words.get(at).and_then(|word| flag_of(broker, word)) {
         let needs_value = flag.get_num_args().is_none_or(|values| values.min_values() > 0);
-        let is_value = |next: &String| needs_value || !(next.starts_with('-') || is_command(next));
+        let is_value = |next: &String| needs_value || !(next.starts_with('-') || is_no_value(next));
         let takes_next = !words[at].contains('=') && words.get(at + 1).is_some_and(is_value);
-        if takes_next && is_command(&words[at + 1]) {
+        if takes_next && is_no_value(&words[at + 1]) {
             swallowed = Some(at);
         }
         at += 1 + usize::from(takes_next);
@@ -100,6 +104,7 @@ mod tests {
             ("--bootstrap manual standalone", "--bootstrap manual"),
             ("--retry-join --join a standalone", "--retry-join --join a"),
             ("--data-dir=standalone", "--data-dir=standalone"),
+            ("--data-dir bench --retry-join broker", "--data-dir bench --retry-join broker"),
             ("--nodeid 1", "--nodeid 1"),
             ("--data-dir topic standalone", "--data-dir topic"),
             ("--log-retention-bytes -1 standalone", "--log-retention-bytes -1"),

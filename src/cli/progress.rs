@@ -65,9 +65,9 @@ fn show(template: &'static str, message: &str, done: u64, all: u64) {
         let style = ProgressStyle::with_template(template).expect("the template is valid");
         shown.bar.set_style(style.progress_chars("#."));
     }
+    shown.bar.set_message(net::text::line(message).into_owned());
     shown.bar.set_length(all.max(done));
     shown.bar.set_position(done);
-    shown.bar.set_message(net::text::line(message).into_owned());
 }
 
 fn delayed() -> ProgressBar {

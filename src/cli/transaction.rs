@@ -49,12 +49,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, matches) = matches.subcommand().expect("clap requires one");
     let format = Format::of(matches);
     if name == "list" {
-        return in_session(matches, move |session| list_ids(session, format));
+        return in_session(move |session| list_ids(session, format));
     }
     let id: String = matches.get_one("id").cloned().expect("clap requires it");
     match name {
-        "abort" => in_session(matches, move |session| abort(session, id, format)),
-        _ => in_session(matches, move |session| describe(session, id, format)),
+        "abort" => in_session(move |session| abort(session, id, format)),
+        _ => in_session(move |session| describe(session, id, format)),
     }
 }
 

@@ -13,8 +13,8 @@ use serde_json::Value;
 use super::client::connect::{bootstrap, on_shard, with_bootstrap};
 use super::client::http::{self, Answer};
 use super::cluster::progress::bytes;
-use super::cluster::report::{items, Format};
 use super::output::{format_flag, plain, Table};
+use crate::cli::report::{items, Format};
 use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
@@ -65,8 +65,8 @@ fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-fn get(matches: &ArgMatches, path: String) -> Result<Value, Failure> {
-    let bootstrap = bootstrap(matches);
+fn get(path: String) -> Result<Value, Failure> {
+    let bootstrap = bootstrap();
     json(on_shard(async move |shard| http::of_any(&shard, &bootstrap, "GET", &path).await)?)
 }
 
@@ -90,7 +90,7 @@ fn size(value: &Value) -> String {
 }
 
 fn status(matches: &ArgMatches) -> Result<(), Failure> {
-    let status = get(matches, "/backup/status".to_owned())?;
+    let status = get("/backup/status".to_owned())?;
     Format::of(matches).show(&describe_status(&status), &status);
     match &status["problem"] {
         Value::Null => Ok(()),
@@ -169,7 +169,7 @@ fn points(matches: &ArgMatches) -> Result<(), Failure> {
     let at =
         matches.get_one::<i64>("at").map(|at_ms| format!("&at_ms={at_ms}")).unwrap_or_default();
     let limit = matches.get_one::<u64>("limit").expect("it has a default");
-    let answer = get(matches, format!("/backup/points?limit={limit}{at}"))?;
+    let answer = get(format!("/backup/points?limit={limit}{at}"))?;
     Format::of(matches).show(&describe_points(&answer), &answer);
     Ok(())
 }

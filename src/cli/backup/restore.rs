@@ -12,9 +12,9 @@ use super::{counted, json, moment, point_flag, size, time_of};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
 use crate::cli::cluster::progress::Meter;
-use crate::cli::cluster::report::{items, Format};
 use crate::cli::output::{note, plain, Table};
 use crate::cli::progress;
+use crate::cli::report::{items, Format};
 use crate::failure::{Exit, Failure};
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -73,7 +73,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let point = matches.get_one::<u64>("point").map(|point| format!("point={point}"));
     let query = switches.chain(names).chain(at).chain(point).collect::<Vec<_>>().join("&");
     let (bootstrap, is_dry_run, cancels) =
-        (bootstrap(matches), matches.get_flag("dry-run"), matches.get_flag("cancel"));
+        (bootstrap(), matches.get_flag("dry-run"), matches.get_flag("cancel"));
     let format = Format::of(matches);
     on_shard(async move |shard| {
         let plan = order(&shard, &bootstrap, &query).await?;

@@ -11,7 +11,7 @@ use serde_json::{json, Value};
 use super::{counted, moment, point_flag};
 use crate::cli::client::connect::on_shard;
 use crate::cli::cluster::progress::bytes;
-use crate::cli::cluster::report::Format;
+use crate::cli::report::Format;
 use crate::cli::{options, progress};
 use crate::failure::{Exit, Failure};
 

@@ -43,7 +43,7 @@ fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let name = scratch::unique_name();
     let stop = stop_at_signals(name.clone())?;
     progress::waiting("preparing the topic");
-    in_session(matches, move |mut session| async move {
+    in_session(move |mut session| async move {
         let mut topic = Scratch::new(name);
         // Signals wait meanwhile: a topic whose creation is under way could not be deleted.
         let mut outcome = topic.create(&mut session, &plan).await;

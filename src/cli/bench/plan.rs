@@ -92,7 +92,7 @@ pub fn command() -> Command {
             .value_parser(count(1..=256, "1 to 256")),
             flag("topic-config", "NAME=VALUE", "Set an option of the topic; may be repeated")
                 .action(ArgAction::Append)
-                .value_parser(name_and_value),
+                .value_parser(crate::cli::topic::settings::name_and_value),
             format_flag(),
         ])
 }
@@ -123,12 +123,6 @@ fn acks(text: &str) -> Result<i16, Unfit> {
         "1" => Ok(1),
         _ => Err(Unfit::Expected("all or 1, because only acknowledged records count")),
     }
-}
-
-fn name_and_value(text: &str) -> Result<(String, String), Unfit> {
-    let pair = text.split_once('=').filter(|(name, _)| !name.trim().is_empty());
-    let pair = pair.ok_or(Unfit::Expected("NAME=VALUE, for example min.insync.replicas=2"))?;
-    Ok((pair.0.trim().into(), pair.1.trim().into()))
 }
 
 /// What a run does.

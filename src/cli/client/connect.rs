@@ -8,7 +8,6 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use clap::ArgMatches;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -78,14 +77,13 @@ where
 }
 
 /// Opens a session and runs a command's body in it.
-pub fn in_session<M, F, T>(matches: &ArgMatches, body: M) -> Result<T, Failure>
+pub fn in_session<M, F, T>(body: M) -> Result<T, Failure>
 where
     M: FnOnce(Session) -> F + Send + 'static,
     F: Future<Output = Result<T, Failure>> + 'static,
     T: Send + 'static,
 {
-    credentials::load(matches)?;
-    let bootstrap = bootstrap(matches);
+    let bootstrap = bootstrap();
     on_shard(move |shard| async move { body(Session::open(shard, &bootstrap).await?).await })
 }
 

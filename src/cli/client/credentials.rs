@@ -1,23 +1,30 @@
 //! How commands use TLS and SASL: a file of client properties, as for Kafka's tools or for kcat.
 //!
-//! It is read once, before the command connects. Other properties in it are ignored.
+//! It is read once, before the command connects. It may name the brokers too; other properties are ignored.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use clap::{value_parser, Arg, ArgMatches};
 use net::client::{Client, ClientError};
 use security::sasl::Mechanism;
 use security::tls::{explain, Authorities, Transport, Trust};
 use security::Secret;
 
+use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
+use crate::input::properties::{self, Property, ESCAPE_ADVICE};
+use crate::input::{path, text, word};
 use crate::secrets::{open_keystore, parsed, with_advice};
 
-const FLAG: &str = "command-config";
-const VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
+/// Only kcat has these keys, and it knows no escapes.
+const OF_KCAT: [&str; 5] = [
+    "sasl.username",
+    "sasl.password",
+    "ssl.ca.location",
+    "ssl.certificate.location",
+    "ssl.key.location",
+];
 
 static CREDENTIALS: OnceLock<Credentials> = OnceLock::new();
 
@@ -27,30 +34,15 @@ struct Credentials {
     sasl: Option<(Mechanism, String, Secret)>,
 }
 
-pub fn flag() -> Arg {
-    let help = format!(
-        "Client properties for TLS and SASL, as for Kafka's tools or kcat [env: {VARIABLE}]"
-    );
-    Arg::new(FLAG)
-        .long(FLAG)
-        .value_name("FILE")
-        .value_parser(value_parser!(PathBuf))
-        .global(true)
-        .help(help)
-}
-
-/// Reads the file that the flag or the environment names, if there is one.
-pub fn load(matches: &ArgMatches) -> Result<(), Failure> {
-    let variable = || std::env::var_os(VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from);
-    let Some(path) = matches.get_one::<PathBuf>(FLAG).cloned().or_else(variable) else {
-        return Ok(());
-    };
-    let read = parsed(&path, |bytes| {
-        parse(&String::from_utf8_lossy(bytes)).map_err(std::io::Error::other)
-    });
-    let read = read.map_err(|reason| Failure::new(Exit::Usage, reason))?;
-    CREDENTIALS.get_or_init(|| read);
-    Ok(())
+/// Reads the file for all connections of this process, and returns the brokers that it names. A relative path in
+/// it starts at `folder`, or else at the file's own folder.
+pub fn load(file: &Path, folder: &Path) -> Result<Option<String>, Failure> {
+    let wrong = |reason: String| Failure::new(Exit::Usage, format!("{}: {reason}", file.display()));
+    let bytes = text::bytes(file).map_err(|error| wrong(error.to_string()))?;
+    let set = Properties { all: properties::parse(&bytes), file, folder };
+    let (brokers, credentials) = (set.brokers().map_err(wrong)?, set.credentials().map_err(wrong)?);
+    CREDENTIALS.get_or_init(|| credentials);
+    Ok(brokers)
 }
 
 /// Connects to `host` at one of its addresses, and logs in.
@@ -73,41 +65,70 @@ pub async fn connect(
     Ok(client)
 }
 
-fn parse(text: &str) -> Result<Credentials, String> {
-    let text = text.replace("\\\r\n", "").replace("\\\n", "");
-    let lines = text.lines().filter_map(|line| line.split_once('='));
-    let set = Properties(lines.map(|(name, value)| (name.trim(), value.trim())).collect());
-    let protocol = set.first(&["security.protocol"]).unwrap_or_default().to_ascii_uppercase();
-    let (tls, sasl) = match protocol.as_str() {
-        "PLAINTEXT" => (None, None),
-        "SSL" => (Some(set.tls()?), None),
-        "SASL_PLAINTEXT" => (None, Some(set.sasl()?)),
-        "SASL_SSL" => (Some(set.tls()?), Some(set.sasl()?)),
-        _ => {
-            return Err("set security.protocol to PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".into())
-        }
-    };
-    Ok(Credentials { tls, sasl })
+struct Properties<'a> {
+    all: Vec<Property>,
+    file: &'a Path,
+    folder: &'a Path,
 }
 
-struct Properties<'a>(BTreeMap<&'a str, &'a str>);
-
 impl Properties<'_> {
-    fn first(&self, names: &[&str]) -> Option<&str> {
-        names.iter().find_map(|name| self.0.get(name).copied())
+    /// A file that names its brokers in a form that we miss would send the command to localhost.
+    fn brokers(&self) -> Result<Option<String>, String> {
+        let names = ["bootstrap.servers", "metadata.broker.list", "bootstrap.server"];
+        let Some(property) = self.find(&names) else {
+            let is_other_file = !self.all.iter().any(|it| it.name.contains('.'));
+            let stray = self
+                .all
+                .iter()
+                .find(|it| is_other_file || it.name.to_lowercase().contains("bootstrap.se"));
+            return stray.map_or(Ok(None), |it| {
+                Err(format!("line {} is no client property; write lines such as bootstrap.servers=HOST:PORT", it.line))
+            });
+        };
+        let brokers = self.word(&names)?.filter(|it| word::entries(it).next().is_some());
+        brokers
+            .map(|it| Some(it.to_owned()))
+            .ok_or(format!("line {} names no broker; write HOST:PORT there", property.line))
+    }
+
+    fn credentials(&self) -> Result<Credentials, String> {
+        let names = ["security.protocol"];
+        let protocol = self.word(&names)?.map(str::to_ascii_uppercase);
+        if protocol.is_none()
+            && self.all.iter().any(|it| it.name.starts_with("sasl.") || it.name.starts_with("ssl."))
+        {
+            note(&format!("warning: {} sets no security.protocol, so its TLS and SASL settings have no effect", self.file.display()));
+        }
+        let (tls, sasl) = match protocol.as_deref().unwrap_or("PLAINTEXT") {
+            "PLAINTEXT" => (None, None),
+            "SSL" => (Some(self.tls()?), None),
+            "SASL_PLAINTEXT" => (None, Some(self.sasl()?)),
+            "SASL_SSL" => (Some(self.tls()?), Some(self.sasl()?)),
+            _ => {
+                return Err(self.at(
+                    &names,
+                    "set security.protocol to PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
+                ))
+            }
+        };
+        Ok(Credentials { tls, sasl })
     }
 
     fn tls(&self) -> Result<Trust, String> {
         let names = ["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"];
-        let passwords =
-            Vec::from_iter(names.iter().filter_map(|it| self.first(&[it])).map(Secret::new));
-        let trusted = match self.first(&["ssl.truststore.location", "ssl.ca.location"]) {
-            Some(path) => parsed(Path::new(path), |file| Authorities::open(file, &passwords))?,
+        // Java and kcat read a backslash differently, and each password is tried.
+        let written =
+            names.iter().filter_map(|it| self.find(&[it])).flat_map(|it| [&it.value, &it.literal]);
+        let mut passwords = Vec::from_iter(written.flatten());
+        passwords.dedup();
+        let passwords = Vec::from_iter(passwords.into_iter().map(Secret::new));
+        let trusted = match self.path(&["ssl.truststore.location", "ssl.ca.location"])? {
+            Some(path) => parsed(&path, |file| Authorities::open(file, &passwords))?,
             None => Authorities::of_machine().map_err(|error| error.to_string())?,
         };
-        let key = self.first(&["ssl.key.location"]).map(Path::new);
-        let own = self.first(&["ssl.keystore.location", "ssl.certificate.location"]).map(|path| {
-            open_keystore(Path::new(path), key, &passwords).map_err(|(reason, is_locked)| {
+        let key = self.path(&["ssl.key.location"])?;
+        let own = self.path(&["ssl.keystore.location", "ssl.certificate.location"])?.map(|path| {
+            open_keystore(&path, key.as_deref(), &passwords).map_err(|(reason, is_locked)| {
                 with_advice(reason, is_locked, "ssl.keystore.password")
             })
         });
@@ -115,19 +136,51 @@ impl Properties<'_> {
     }
 
     fn sasl(&self) -> Result<(Mechanism, String, Secret), String> {
+        let names = ["sasl.mechanism", "sasl.mechanisms"];
         let mechanism =
-            self.first(&["sasl.mechanism", "sasl.mechanisms"]).and_then(Mechanism::named);
-        let mechanism =
-            mechanism.ok_or("set sasl.mechanism to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")?;
+            self.word(&names)?.and_then(|it| Mechanism::named(&it.to_ascii_uppercase()));
+        let mechanism = mechanism.ok_or_else(|| {
+            self.at(&names, "set sasl.mechanism to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
+        })?;
+        let jaas = ["sasl.jaas.config"];
         let field = |name: &str| {
-            let in_jaas = || {
-                let quoted = self.first(&["sasl.jaas.config"])?.split_once(&format!("{name}="))?.1;
-                quoted.split(quoted.chars().next().filter(|it| "'\"".contains(*it))?).nth(1)
-            };
-            self.first(&[&format!("sasl.{name}")])
-                .or_else(in_jaas)
-                .ok_or(format!("set sasl.{name}"))
+            let in_jaas = self.value(&jaas)?.and_then(|line| properties::jaas_option(line, name));
+            let own = self.value(&[&format!("sasl.{name}")])?.map(str::to_owned);
+            own.or(in_jaas).ok_or_else(|| {
+                self.at(&jaas, &format!("set sasl.{name}, or {name}=\"...\" in sasl.jaas.config"))
+            })
         };
-        Ok((mechanism, field("username")?.to_owned(), Secret::new(field("password")?)))
+        Ok((mechanism, field("username")?, Secret::new(field("password")?)))
+    }
+
+    /// The first of these that is set. A name may also be spelled as a variable.
+    fn find(&self, names: &[&str]) -> Option<&Property> {
+        let spelled = |it: &&Property, name: &str| {
+            it.name.replace(['_', '-'], ".").eq_ignore_ascii_case(name)
+        };
+        names.iter().find_map(|name| self.all.iter().rfind(|it| spelled(it, name)))
+    }
+
+    fn value(&self, names: &[&str]) -> Result<Option<&str>, String> {
+        let Some(property) = self.find(names) else { return Ok(None) };
+        let literal =
+            property.literal.as_deref().filter(|_| OF_KCAT.contains(&property.name.as_str()));
+        literal.or(property.value.as_deref()).map(Some).ok_or_else(|| self.at(names, ESCAPE_ADVICE))
+    }
+
+    fn word(&self, names: &[&str]) -> Result<Option<&str>, String> {
+        Ok(self.value(names)?.map(word::bare).filter(|it| !it.is_empty()))
+    }
+
+    fn path(&self, names: &[&str]) -> Result<Option<PathBuf>, String> {
+        let Some(written) = self.value(names)?.filter(|it| !it.is_empty()) else { return Ok(None) };
+        let named = path::meant(written);
+        let (first, beside) = (self.folder.join(&named), self.file.with_file_name("").join(&named));
+        Ok(Some(if !first.exists() && beside.exists() { beside } else { first }))
+    }
+
+    /// The advice, after the line of the key if the file has it.
+    fn at(&self, names: &[&str], advice: &str) -> String {
+        self.find(names).map_or(advice.into(), |it| format!("line {}: {advice}", it.line))
     }
 }

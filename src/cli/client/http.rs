@@ -12,7 +12,6 @@ use crate::failure::{Exit, Failure};
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(70);
 const ANSWER_MAX_BYTES: usize = 16 << 20;
-const TOKEN_VARIABLE: &str = "CHRONIK_ADMIN_TOKEN_FILE";
 const NO_BROKER: &str = "name a running broker with --bootstrap-server HOST:PORT";
 const NO_HTTP: &str = "this command uses HTTP: if http_on_kafka_port is false, or the listener has TLS or SASL, name \
                        the admin port with --bootstrap-server; if that has TLS, write https://HOST:PORT, and name \
@@ -57,13 +56,13 @@ pub async fn request(
     Ok(Answer { status: status.ok_or_else(no_http)?, body: body.to_owned() })
 }
 
-/// The header with the admin token, if the environment names a file with one.
+/// The header with the admin token, if the environment or the profile names a file with one.
 fn authorization() -> std::io::Result<String> {
-    let Some(path) = crate::input::path::of_variable(TOKEN_VARIABLE) else {
+    let Some(path) = super::target::admin_token_file() else {
         return Ok(String::new());
     };
-    let token = crate::secrets::token(&path)
-        .map_err(|reason| std::io::Error::other(format!("{TOKEN_VARIABLE}: {reason}")))?;
+    let token = crate::secrets::token(path)
+        .map_err(|reason| std::io::Error::other(format!("the admin token: {reason}")))?;
     Ok(format!("Authorization: Bearer {}\r\n", token.reveal()))
 }
 

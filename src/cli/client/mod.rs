@@ -4,4 +4,5 @@ pub mod connect;
 pub mod coordinator;
 pub mod credentials;
 pub mod http;
+pub mod profiles;
 pub mod target;

@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 use clap::{value_parser, Arg, ArgGroup, ArgMatches, Command};
 use serde_json::Value;
 
-use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
 use crate::cli::output::Table;
+use crate::cli::report::{items, Format};
 use crate::failure::{Exit, Failure};
 
 /// Partitions that are named; the others are counted.
@@ -54,7 +54,7 @@ pub fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn ask(matches: &ArgMatches, path: String) -> Result<(), Failure> {
-    let bootstrap = bootstrap(matches);
+    let bootstrap = bootstrap();
     let asked =
         on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
     let lists = lists(&asked?)?;

@@ -5,9 +5,9 @@
 use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
-use super::report::Format;
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 pub fn init_command() -> Command {
@@ -47,7 +47,7 @@ pub fn join(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn order(matches: &ArgMatches, path: String) -> Result<(), Failure> {
-    let bootstrap = bootstrap(matches);
+    let bootstrap = bootstrap();
     let asked =
         on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
     let Answer { status, body } = asked?;

@@ -7,7 +7,6 @@ mod members;
 pub(super) mod progress;
 mod rebalance;
 mod removal;
-pub(super) mod report;
 mod status;
 mod upgrade;
 

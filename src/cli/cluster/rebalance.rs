@@ -11,10 +11,10 @@ use serde_json::{json, Value};
 
 use super::leaders;
 use super::progress::{self, Moves};
-use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
 use crate::cli::output::{plain, Table};
+use crate::cli::report::{items, Format};
 use crate::failure::{Exit, Failure};
 use crate::input::amounts::{self, Unreadable};
 
@@ -85,7 +85,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         true => "",
         false => "`--replicas` also balances the nodes that have some replicas\n",
     };
-    let (bootstrap, format) = (bootstrap(matches), Format::of(matches));
+    let (bootstrap, format) = (bootstrap(), Format::of(matches));
     on_shard(move |shard| async move {
         let answer = http::json_of_any(&shard, &bootstrap, "POST", &path).await?;
         let replicas = items(&answer["replicas"]);

@@ -10,10 +10,10 @@ use rt::Shard;
 use serde_json::{json, Value};
 
 use super::progress::{self as moves, Moves};
-use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
 use crate::cli::output::plain;
+use crate::cli::report::{items, Format};
 use crate::failure::{Exit, Failure};
 
 /// Between two looks at the progress.
@@ -44,8 +44,7 @@ pub fn command() -> Command {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let (node, bootstrap) =
-        (*matches.get_one::<u32>("node").expect("required"), bootstrap(matches));
+    let (node, bootstrap) = (*matches.get_one::<u32>("node").expect("required"), bootstrap());
     let is = |name| matches.get_flag(name);
     let (action, waits) = match (is("cancel"), is("replace")) {
         (true, _) => ("cancel", false),

@@ -8,10 +8,10 @@ use std::io::IsTerminal;
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use serde_json::Value;
 
-use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
 use crate::cli::output::plain;
+use crate::cli::report::{items, Format};
 use crate::cli::{confirm, progress};
 use crate::failure::{Exit, Failure};
 
@@ -34,7 +34,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let level = matches.get_one::<u16>("level").map(|level| format!("&level={level}"));
     let (format, is_dry) = (Format::of(matches), matches.get_flag("dry-run"));
     progress::waiting("asking all nodes for their releases");
-    let mut plan = ask(matches, &format!("dry_run=true{}", level.unwrap_or_default()))?;
+    let mut plan = ask(&format!("dry_run=true{}", level.unwrap_or_default()))?;
     plan["dry_run"] = is_dry.into();
     let (from, to) = (&plan["from"], &plan["to"]);
     let text = if from == to {
@@ -48,7 +48,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             confirm::ask(&format!("Raise it to {to} now?"), refusal)?;
         }
         progress::waiting(&format!("raising the format level to {to}"));
-        ask(matches, &format!("level={to}"))?;
+        ask(&format!("level={to}"))?;
         format!("the cluster is at format level {to} now\n")
     };
     format.show(&text, &plan);
@@ -65,8 +65,8 @@ fn describe(plan: &Value) -> String {
     )
 }
 
-fn ask(matches: &ArgMatches, query: &str) -> Result<Value, Failure> {
-    let (bootstrap, path) = (bootstrap(matches), format!("/cluster/upgrade?{query}"));
+fn ask(query: &str) -> Result<Value, Failure> {
+    let (bootstrap, path) = (bootstrap(), format!("/cluster/upgrade?{query}"));
     let asked =
         on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
     let Answer { status, body } = asked?;

@@ -35,8 +35,8 @@ type Places = BTreeMap<Partition, Place>;
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let stop = stop_at_signals()?;
-    let bootstrap = bootstrap(matches);
-    in_session(matches, move |mut session| async move {
+    let bootstrap = bootstrap();
+    in_session(move |mut session| async move {
         session.reads_committed = job.reads_committed;
         let member = match &job.group {
             // With connections of its own, so that a heartbeat never waits behind a fetch.

@@ -19,9 +19,9 @@ use wal::probe::Probe;
 use wal::Flush;
 
 use super::client::connect::on_shard_of;
-use super::cluster::report::Format;
 use super::output::{format_flag, note, Table};
 use super::{options, progress};
+use crate::cli::report::Format;
 use crate::config::sizing::Fit;
 use crate::config::{Config, Resolved};
 use crate::failure::{Exit, Failure};

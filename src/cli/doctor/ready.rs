@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::cli::client::connect::on_shard;
 use crate::cli::client::http::{self, Answer};
-use crate::cli::cluster::report::Format;
+use crate::cli::report::Format;
 use crate::cli::{self, options, order};
 use crate::config::Config;
 use crate::failure::{Exit, Failure};

@@ -52,14 +52,14 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, matches) = matches.subcommand().expect("clap requires one");
     let format = Format::of(matches);
     match name {
-        "list" => in_session(matches, move |session| list_groups(session, format)),
+        "list" => in_session(move |session| list_groups(session, format)),
         "describe" => {
             let group = names(matches).remove(0);
-            in_session(matches, move |session| describe::describe(session, group, format))
+            in_session(move |session| describe::describe(session, group, format))
         }
         "delete" => {
             let groups = names(matches);
-            in_session(matches, move |session| delete(session, groups, format))
+            in_session(move |session| delete(session, groups, format))
         }
         "reset-offsets" => reset::run(matches),
         other => unreachable!("clap knows no such subcommand: {other}"),

@@ -62,7 +62,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         dry_run: matches.get_flag("dry-run"),
         format: Format::of(matches),
     };
-    in_session(matches, move |session| reset_offsets(session, reset))
+    in_session(move |session| reset_offsets(session, reset))
 }
 
 struct Reset {

@@ -22,9 +22,9 @@ use wal::layout::Layout;
 use wal::GroupId;
 
 use super::client::connect::on_shard;
-use super::cluster::report::Format;
 use super::output::format_flag;
 use super::{options, progress};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 use crate::folder::DataFolder;
 

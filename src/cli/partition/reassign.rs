@@ -71,7 +71,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Usage, format!("--to names node {twice} twice"))
             .hint("a node has one replica of a partition at most"));
     }
-    in_session(matches, move |session| reassign(session, job))
+    in_session(move |session| reassign(session, job))
 }
 
 struct Job {

@@ -46,7 +46,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         matches.get_one::<i32>("partition").map(|number| format!("&partition={number}"));
     let path = format!("/admin/recover-partition?topic={topic}{}", partition.unwrap_or_default());
     let ask = |path: String| {
-        let bootstrap = bootstrap(matches);
+        let bootstrap = bootstrap();
         on_shard(
             move |shard| async move { http::json_of_any(&shard, &bootstrap, "POST", &path).await },
         )

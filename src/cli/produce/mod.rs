@@ -26,7 +26,7 @@ use crate::failure::{Exit, Failure};
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let topic = job.target.topic.clone();
-    let written = in_session(matches, move |session| async move {
+    let written = in_session(move |session| async move {
         // This also reports problems with the topic before the first line is typed.
         let writer = Writer::open(session, job.target.clone()).await?;
         let resume = job.from.clone();

@@ -21,9 +21,9 @@ use wal::WalOptions;
 
 use super::client::connect::on_shard;
 use super::cluster::progress::{bytes, Meter};
-use super::cluster::report::Format;
 use super::output::format_flag;
 use super::{confirm, options, progress};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 use crate::folder::DataFolder;
 use findings::{count, Findings, Repairable};

@@ -53,13 +53,13 @@ pub fn add_partitions_command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (change, format) = (Change::read(matches)?, Format::of(matches));
-    in_session(matches, move |session| alter(session, change, format))
+    in_session(move |session| alter(session, change, format))
 }
 
 pub fn add_partitions(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, format) = (names(matches).remove(0), Format::of(matches));
     let [more, total] = ["num", "total"].map(|flag| matches.get_one::<i32>(flag).copied());
-    in_session(matches, move |mut session| async move {
+    in_session(move |mut session| async move {
         let before =
             i32::try_from(session.topic(&name).await?.partitions.len()).unwrap_or(i32::MAX);
         let total = total.unwrap_or(before.saturating_add(more.unwrap_or_default()));

@@ -44,7 +44,7 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (topics, lenient) = (new_topics(matches), matches.get_flag("if-not-exists"));
     let format = Format::of(matches);
-    in_session(matches, move |session| create(session, topics, lenient, format))
+    in_session(move |session| create(session, topics, lenient, format))
 }
 
 fn new_topics(matches: &ArgMatches) -> Vec<CreatableTopic> {

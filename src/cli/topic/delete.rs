@@ -28,7 +28,7 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (names, lenient) = (names(matches), matches.get_flag("if-exists"));
     let (yes, format) = (confirm::is_given(matches), Format::of(matches));
-    in_session(matches, move |mut session| async move {
+    in_session(move |mut session| async move {
         if !yes {
             confirm_internal(&mut session, &names).await?;
         }

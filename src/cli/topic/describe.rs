@@ -43,8 +43,7 @@ pub fn command() -> Command {
 
 pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
     let mut results = Results::new(Format::of(matches));
-    for topic in in_session(matches, |mut session| async move { sorted(&mut session, None).await })?
-    {
+    for topic in in_session(|mut session| async move { sorted(&mut session, None).await })? {
         results.add(&format!("{}\n", name_of(&topic)), summary(&topic));
     }
     results.end("topics")
@@ -52,7 +51,7 @@ pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (names, all, format) = (names(matches), matches.get_flag("all"), Format::of(matches));
-    in_session(matches, move |mut session| async move {
+    in_session(move |mut session| async move {
         let wanted = (!names.is_empty()).then_some(names.as_slice());
         let mut results = Results::new(format);
         for (place, topic) in sorted(&mut session, wanted).await?.iter().enumerate() {

@@ -74,7 +74,7 @@ mod tests {
     fn the_bootstrap_broker_is_named_before_or_after_the_verb() {
         for asked in [["list", "-b", "h:1"], ["--bootstrap", "h:1", "list"]] {
             let matches = matches(&asked);
-            assert_eq!(crate::cli::client::connect::bootstrap(&matches), "h:1");
+            assert_eq!(matches.get_one::<String>("bootstrap").unwrap(), "h:1");
         }
     }
 }

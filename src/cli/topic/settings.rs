@@ -50,11 +50,15 @@ pub fn name_and_value(text: &str) -> Result<(String, String), NoSetting> {
     }
 }
 
-fn for_broker(name: &str, value: &str) -> Result<String, NoSetting> {
+/// The value without a unit.
+pub fn for_broker(name: &str, value: &str) -> Result<String, NoSetting> {
+    if name.contains("retention.") && amounts::means_no_limit(value) {
+        return Ok("-1".into());
+    }
     // This one is a double, and Kafka's value for no limit is far beyond 64 bits.
     let is_double = name == "log.cleaner.io.max.bytes.per.second" && value.parse::<f64>().is_ok();
     if SIZES.iter().any(|end| name.ends_with(end)) && !is_double {
-        return Ok(amounts::bytes(value)?.to_string());
+        return Ok(amounts::bytes(value.trim_end_matches("/s"))?.to_string());
     }
     if name.ends_with(".messages") {
         return Ok(amounts::integer(value)?.to_string());
@@ -92,6 +96,7 @@ mod tests {
             ("'segment.ms=\"1h30m\"'", "segment.ms=5400000"),
             ("\"retention.bytes\"=\"10Gi\"", "retention.bytes=10737418240"),
             ("segment.bytes='1.5 GiB'", "segment.bytes=1610612736"),
+            ("retention.ms=Forever", "retention.ms=-1"),
             ("local.retention.ms=-2", "local.retention.ms=-2"),
             ("flush.ms=9223372036854775807", "flush.ms=9223372036854775807"),
             ("flush.messages=1e+06", "flush.messages=1000000"),

@@ -80,7 +80,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         yes: confirm::is_given(matches),
         format: Format::of(matches),
     };
-    in_session(matches, move |session| trim(session, job))
+    in_session(move |session| trim(session, job))
 }
 
 struct Trim {

@@ -58,11 +58,11 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match verb {
         "create" => {
             let acls = Selection::created(matches)?;
-            in_session(matches, move |session| create(session, own, acls))
+            in_session(move |session| create(session, own, acls))
         }
         "list" => {
             let filter = Selection::filter(matches, MATCH)?;
-            in_session(matches, move |session| list(session, own, filter))
+            in_session(move |session| list(session, own, filter))
         }
         "delete" => {
             let filter = Selection::filter(matches, LITERAL)?;
@@ -70,7 +70,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
                 return Err(usage("no flag says which ACLs to delete")
                     .hint("use flags such as --principal and --topic, or --all"));
             }
-            in_session(matches, move |session| delete(session, own, filter))
+            in_session(move |session| delete(session, own, filter))
         }
         other => unreachable!("clap knows no such subcommand: {other}"),
     }

@@ -76,12 +76,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (verb, matches) = config.subcommand().expect("a subcommand is required");
     let own = matches.clone();
     let change = match verb {
-        "list" => return in_session(matches, move |session| list_settings(session, own)),
+        "list" => return in_session(move |session| list_settings(session, own)),
         "set" => Change::setting(matches)?,
         "unset" => Change::unsetting(matches)?,
         other => unreachable!("clap knows no such subcommand: {other}"),
     };
-    in_session(matches, move |session| change.carry_out(session, own))
+    in_session(move |session| change.carry_out(session, own))
 }
 
 /// Nodes that agree about a setting share its row. If a node does not answer, the others are shown and

@@ -7,10 +7,10 @@ use shards::config::{broker, topic, ConfigError, Effect, Type};
 use shards::metadata::Configs;
 
 use crate::cli::access::usage;
+use crate::cli::topic::settings::{for_broker, NoSetting};
 use crate::config::{nearest_of, Key, Target, KEYS};
 use crate::failure::Failure;
-use crate::input::amounts::{self, Unreadable, MINUTE_MS};
-use crate::input::word;
+use crate::input::{amounts, word};
 
 /// Kafka's name for a setting that is written as in Kafka, in our file, or as a flag.
 pub fn of_kafka(written: &str) -> String {
@@ -22,19 +22,12 @@ pub fn of_kafka(written: &str) -> String {
 }
 
 /// The value as the broker takes it: without a unit.
-pub fn plain_value(name: &str, value: &str) -> Result<String, Unreadable> {
-    let value = word::bare(value);
-    let is_size = [".bytes", ".buffer.size"].iter().any(|end| name.ends_with(end));
-    let is_rate = [".bytes.per.second", ".throttled.rate"].iter().any(|end| name.ends_with(end));
-    let number = match broker::definition(name).map(|definition| definition.kind) {
-        _ if name.ends_with(".ms") => amounts::millis(value, 1)?,
-        _ if name.ends_with(".minutes") => amounts::millis(value, MINUTE_MS)? / MINUTE_MS,
-        _ if is_size => amounts::bytes(value)?,
-        _ if is_rate => amounts::bytes(value.trim_end_matches("/s"))?,
-        Some(Type::Short | Type::Int | Type::Long) => amounts::integer(value)?,
-        _ => return Ok(value.to_owned()),
-    };
-    Ok(number.to_string())
+pub fn plain_value(name: &str, value: &str) -> Result<String, NoSetting> {
+    let value = for_broker(name, word::bare(value))?;
+    match broker::definition(name).map(|definition| definition.kind) {
+        Some(Type::Short | Type::Int | Type::Long) => Ok(amounts::integer(&value)?.to_string()),
+        _ => Ok(value),
+    }
 }
 
 /// Whether a broker of this release reads it only at its start.

@@ -62,19 +62,19 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match verb {
         "create" => {
             let quotas = new_quotas(matches, &entity)?;
-            in_session(matches, move |mut session| async move {
+            in_session(move |mut session| async move {
                 alter(&mut session, &entity, &quotas, false).await?;
                 report_change(&own, &quotas, "set");
                 Ok(())
             })
         }
-        "list" => in_session(matches, move |mut session| async move {
+        "list" => in_session(move |mut session| async move {
             let mut quotas = describe(&mut session).await?;
             quotas.retain(|quota| quota.entity.includes(&entity));
             report(&own, &table(&quotas), &document(&quotas));
             Ok(())
         }),
-        "delete" => in_session(matches, move |session| delete(session, own, entity)),
+        "delete" => in_session(move |session| delete(session, own, entity)),
         other => unreachable!("clap knows no such subcommand: {other}"),
     }
 }

@@ -85,14 +85,14 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match verb {
         "create" => {
             let (user, given) = (new_name(matches)?, password::given(matches)?);
-            in_session(matches, move |session| create(session, own, user, given))
+            in_session(move |session| create(session, own, user, given))
         }
         "alter" => {
             let (user, given) = (values(matches, "user").remove(0), password::given(matches)?);
-            in_session(matches, move |session| alter(session, own, user, given))
+            in_session(move |session| alter(session, own, user, given))
         }
-        "list" => in_session(matches, move |session| list_users(session, own)),
-        "delete" => in_session(matches, move |session| delete(session, own)),
+        "list" => in_session(move |session| list_users(session, own)),
+        "delete" => in_session(move |session| delete(session, own)),
         other => unreachable!("clap knows no such subcommand: {other}"),
     }
 }

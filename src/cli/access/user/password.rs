@@ -21,7 +21,7 @@ pub fn with_flags(command: Command) -> Command {
     let file = Arg::new("password-file")
         .long("password-file")
         .value_name("FILE")
-        .value_parser(path::parse)
+        .value_parser(path::parser())
         .help("Read the password from the first line of this file; `-` is standard input");
     let text = Arg::new("password")
         .long("password")

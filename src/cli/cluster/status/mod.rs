@@ -14,10 +14,10 @@ use rt::Shard;
 use serde_json::Value;
 
 use super::progress;
-use super::report::{items, Format};
 use crate::cli::client::connect::{bootstrap, checked, on_shard, Session};
-use crate::cli::client::{credentials, http};
+use crate::cli::client::http;
 use crate::cli::output::note;
+use crate::cli::report::{items, Format};
 use crate::failure::{Exit, Failure};
 
 /// `endpoint_type` of brokers.
@@ -35,8 +35,7 @@ pub fn command() -> Command {
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    credentials::load(matches)?;
-    let bootstrap = bootstrap(matches);
+    let bootstrap = bootstrap();
     let status = on_shard(move |shard| status(shard, bootstrap))?;
     if status.http["format_level"].is_null() {
         note(NO_RELEASES);
