@@ -286,28 +286,32 @@ impl Reloader {
 }
 
 pub fn token(path: &Path) -> Result<Secret, String> {
-    first_line(path, "", TOKEN_MIN_BYTES)
+    first_line(path, TOKEN_MIN_BYTES)
 }
 
 /// A password in a file.
 pub fn secret(path: &Path) -> Result<Secret, String> {
-    first_line(path, "", 1)
+    first_line(path, 1)
 }
 
-/// A key that all nodes must read alike, also those of releases to which a byte order mark is part of it.
+/// A key that all nodes must read alike, whichever release they run.
 fn shared_key(path: &Path) -> Result<Secret, String> {
-    first_line(path, if has_mark(path) { "\u{feff}" } else { "" }, TOKEN_MIN_BYTES)
+    check_private(path)?;
+    unclean_key(path).map_or_else(|| token(path), |key| Ok(Secret::new(key)))
 }
 
-/// Whether a regular file begins with the byte order mark of UTF-8. A pipe is not touched.
-pub fn has_mark(path: &Path) -> bool {
-    path.is_file() && text::bytes(path).is_ok_and(|bytes| bytes.starts_with(text::UTF_8_MARK))
+/// The key as release 26be897 reads it, with a byte order mark or a carriage return, if it has one. A pipe is not touched.
+pub fn unclean_key(path: &Path) -> Option<String> {
+    let bytes = path.is_file().then(|| text::bytes(path).ok())??;
+    let line = std::str::from_utf8(&bytes).ok()?.lines().next()?;
+    let is_clean = text::decode(&bytes, char::from).lines().next() == Some(line);
+    (!is_clean && line.len() >= TOKEN_MIN_BYTES).then(|| line.to_owned())
 }
 
-fn first_line(path: &Path, prefix: &str, min_bytes: usize) -> Result<Secret, String> {
+fn first_line(path: &Path, min_bytes: usize) -> Result<Secret, String> {
     check_private(path)?;
     let text = text::read(path).map_err(|error| at(path, error))?;
-    let line = text.lines().find(|line| !line.is_empty()).map(|line| format!("{prefix}{line}"));
+    let line = text.lines().find(|line| !line.is_empty());
     line.filter(|line| line.len() >= min_bytes).map(Secret::new).ok_or_else(|| {
         at(path, format!("write a secret of {min_bytes} or more characters into it"))
     })

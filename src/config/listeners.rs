@@ -49,8 +49,7 @@ pub fn parse(set: &Security) -> Result<Vec<Listener>, String> {
     }
     for entry in entries(&set.advertised_text) {
         let (name, host, port) = endpoint(entry)?;
-        if host.is_empty() || port == 0 || host.parse().is_ok_and(|it: IpAddr| it.is_unspecified())
-        {
+        if port == 0 || host.parse().is_ok_and(|it: IpAddr| it.is_unspecified()) {
             return Err(format!(
                 "advertised_listeners: replace `{entry}` with an address that clients can reach"
             ));
@@ -58,7 +57,7 @@ pub fn parse(set: &Security) -> Result<Vec<Listener>, String> {
         let listener = listeners.iter_mut().find(|it| it.name == name && it.advertised.is_none());
         let unknown =
             || format!("advertised_listeners: name {name} once here, and once in listeners");
-        listener.ok_or_else(unknown)?.advertised = Some((host.to_owned(), port));
+        listener.ok_or_else(unknown)?.advertised = Some((host_or_own(host), port));
     }
     Ok(listeners)
 }
@@ -74,6 +73,14 @@ pub fn implied(advertised: &str, bind: SocketAddr) -> String {
     let mut endpoints = Vec::from_iter(entries(advertised).flat_map(endpoint));
     endpoints.sort_by_key(|(_, _, port)| *port != bind.port());
     Vec::from_iter(endpoints.into_iter().enumerate().map(listener)).join(",")
+}
+
+/// As in Kafka, an advertised listener without a host has the name of the machine.
+pub fn host_or_own(host: &str) -> String {
+    match host {
+        "" => crate::folder::host_name(),
+        _ => host.to_owned(),
+    }
 }
 
 /// IPv4 comes first, as in Java.

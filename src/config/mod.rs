@@ -291,7 +291,7 @@ struct Resolver {
     /// The options whose values are translated from Kafka's.
     of_kafka: BTreeSet<&'static str>,
     environment: BTreeMap<String, String>,
-    /// Kafka's list of several controllers, and where it is set.
+    /// Where Kafka's settings name other nodes as controllers.
     kafka_voters: Option<Origin>,
     /// The port that `advertised_addr` was written with.
     port_of_address: Option<u16>,

@@ -12,8 +12,9 @@ use crate::input::path::{self, Meaning};
 use crate::input::word;
 use crate::{logging, secrets};
 
-/// Other nodes or a bucket know the node by these, and any text is a legal one.
-const IDENTITIES: [&str; 4] = ["cluster_name", "rack", "object_store.prefix", "gossip.key"];
+/// Clients, other nodes or a bucket depend on these, and any text is a legal one.
+const IDENTITIES: [&str; 5] =
+    ["initial_user", "cluster_name", "rack", "object_store.prefix", "gossip.key"];
 /// A `#` may be part of these.
 const FREE_TEXTS: [&str; 5] = [
     "super_users",
@@ -44,8 +45,10 @@ fn doubtful(text: impl Into<String>, doubt: String) -> Reading {
 
 /// Whether a variable with this text sets nothing.
 pub(super) fn is_blank(key: &Key, text: &str) -> bool {
-    let may_be_named_so = IDENTITIES.contains(&key.name) || Path::new(text.trim()).exists();
-    text.trim().is_empty() || (word::bare(text).is_empty() && !may_be_named_so)
+    // Without its folder or its secret a node would start empty or open, so only nothing at all leaves those out.
+    let is_vital = IDENTITIES.contains(&key.name)
+        || matches!(key.kind, Kind::Path | Kind::Folders | Kind::Password);
+    text.is_empty() || (word::bare(text).is_empty() && !is_vital)
 }
 
 /// The value without what a shell would have removed.
@@ -75,7 +78,12 @@ pub(super) fn read(
         ),
         (name, _) if SHARED_KEYS.contains(&name) => shared_key(one_path(written, environment)),
         ("log_filter", _) => log_filter(text),
-        ("super_users", _) => clear(text.replace(",User:", ";User:").replace(", User:", ";User:")),
+        ("super_users", _) if text.contains(", User:") && !text.contains(",User:") => doubtful(
+            text,
+            "it is ambiguous whether the comma belongs to a name, and it is read as part of one; separate users with `;`".into(),
+        ),
+        ("super_users", _) => clear(text.replace(",User:", ";User:")),
+        ("bind_addr" | "admin_addr", _) if text.eq_ignore_ascii_case("localhost") => clear("127.0.0.1"),
         ("log_cleaner_dedupe_buffer_size", _) => clear(amounts::bytes(text).map_or(text.into(), |it| it.to_string())),
         ("advertised_addr", _) => advertised(word::without_protocol(text)),
         (_, Kind::Password) => clear(written),
@@ -160,9 +168,9 @@ fn folders(written: &str, environment: &BTreeMap<String, String>) -> Reading {
 }
 
 fn shared_key(file: Reading) -> Reading {
-    let doubt = "the file begins with a byte order mark. It is ambiguous whether that belongs to the key, and it is \
-                 read as part of it; save the file without the mark on all nodes";
-    match secrets::has_mark(Path::new(&file.text)) {
+    let doubt = "it is ambiguous whether a byte order mark or a carriage return in the file belongs to the key, and it is \
+                 read as part of it; save the file as plain UTF-8 with LF on all nodes";
+    match secrets::unclean_key(Path::new(&file.text)).is_some() {
         true => doubtful(file.text, doubt.into()),
         false => file,
     }

@@ -8,8 +8,6 @@ use std::path::Path;
 /// Settings, keys and certificates are far smaller.
 const FILE_MAX_BYTES: u64 = 16 << 20;
 
-pub const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// Stands for a byte that is not UTF-8. Unicode reserves this code point for a program's internal use.
 pub const FOREIGN: char = '\u{fdd0}';
 pub const FOREIGN_ADVICE: &str = "has a byte that is not UTF-8; save the file as UTF-8";

@@ -36,9 +36,12 @@ pub(super) fn is_properties(path: &Path, bytes: &[u8]) -> bool {
     }
 }
 
-/// Whether it has a key of Kafka that is not ours too, and neither tables nor texts of TOML.
+/// Whether it has a variable of Kafka, or a key of Kafka that is not ours too, and neither tables nor texts of TOML.
 pub(super) fn has_keys(bytes: &[u8]) -> bool {
     let all = properties::parse(bytes);
+    if all.iter().any(|it| name_of_variable(&it.name).is_some()) {
+        return true;
+    }
     let is_kafkas = |name: &str| {
         name.contains('.') && registry::find(name).is_none() && translation::knows(name)
     };
@@ -48,21 +51,19 @@ pub(super) fn has_keys(bytes: &[u8]) -> bool {
     all.iter().any(|it| is_kafkas(&it.name)) && !all.iter().any(is_toml)
 }
 
+/// A file of variables, as for `docker --env-file`, is read too.
 pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Vec<Entry> {
     let entry = |it: properties::Property| Entry {
-        name: it.name,
+        name: name_of_variable(&it.name).unwrap_or(it.name),
         value: it.value,
         origin: Origin::File { path: path.into(), line: it.line },
     };
     properties::parse(bytes).into_iter().map(entry).collect()
 }
 
-/// With the prefix of Apache's and Confluent's images, or that of Bitnami's.
 fn of_environment(environment: &BTreeMap<String, String>) -> Vec<Entry> {
     let entry = |(variable, value): (&String, &String)| {
-        let name = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_"))?;
-        let name =
-            name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
+        let name = name_of_variable(variable)?;
         let is_set = !word::bare(value).is_empty() && !is_service_link(variable, value);
         is_set.then(|| Entry {
             name,
@@ -71,4 +72,11 @@ fn of_environment(environment: &BTreeMap<String, String>) -> Vec<Entry> {
         })
     };
     environment.iter().filter_map(entry).collect()
+}
+
+/// With the prefix of Apache's and Confluent's images, or that of Bitnami's.
+fn name_of_variable(variable: &str) -> Option<String> {
+    let name = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_"))?;
+    let name = name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
+    Some(name)
 }

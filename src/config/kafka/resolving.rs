@@ -14,7 +14,7 @@ const SHORT: [&str; 4] = ["bind_addr", "kafka_port", "advertised_addr", "adverti
 const LONG: [&str; 2] = ["listeners", "advertised_listeners"];
 
 pub const VOTERS_ADVICE: &str =
-    "it names several controllers, but not the ports of their clients; set peers to \
+    "it names other nodes as controllers, but not the ports of their clients; set peers to \
                                  ID@HOST:PORT,ID@HOST:PORT,... with the listener of each broker";
 
 impl Resolver {
@@ -146,7 +146,7 @@ impl Resolver {
             };
             let host = match place {
                 0 => listeners::address_of(host).map(|it| it.to_string()),
-                _ => Some(host.to_owned()),
+                _ => Some(listeners::host_or_own(host)),
             };
             // An advertised port that is the bound one follows it.
             let port =

@@ -35,7 +35,7 @@ pub struct Translation {
     /// A sentence for each key without effect.
     pub notes: Vec<(Origin, String)>,
     pub mistakes: Vec<Mistake>,
-    /// Where a list of several controllers is set.
+    /// Where other nodes are named as controllers.
     pub voters: Option<Origin>,
 }
 
@@ -49,6 +49,14 @@ pub fn translate(entries: &[Entry]) -> Translation {
     let value_of =
         |name: &str| entries.iter().rfind(|it| it.name == name)?.value.as_deref().map(word::bare);
     let controllers = value_of("controller.listener.names").unwrap_or_default();
+    let is_controller = value_of("process.roles").is_none_or(|roles| roles.contains("controller"));
+    let names_others = |entry: &&Entry| {
+        let count = word::entries(entry.value.as_deref().unwrap_or_default()).count();
+        ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
+            .contains(&entry.name.as_str())
+            && count > usize::from(is_controller)
+    };
+    result.voters = entries.iter().find(names_others).map(|entry| entry.origin.clone());
     let mut ranked = Vec::from_iter(entries.iter().map(|entry| (option_of(&entry.name), entry)));
     ranked.sort_by_key(|(option, _)| option.map(|(rank, ..)| rank));
     for (option, Entry { name, value, origin }) in ranked {
@@ -57,7 +65,7 @@ pub fn translate(entries: &[Entry]) -> Translation {
             continue;
         };
         match option {
-            _ if value.trim().is_empty() => {}
+            _ if value.trim().is_empty() || (name == "broker.id" && value == "-1") => {}
             None => result.pass_over(origin, name, word::bare(value)),
             Some((_, key, _)) if result.settings.iter().any(|it| it.key.name == key.name) => {
                 result.notes.push((
@@ -100,6 +108,7 @@ fn spelled(key: &Key, name: &str, written: &str, unit: &str, controllers: &str) 
         }
         ("log_retention_ms", Ok(..0)) => "-1".into(),
         (_, Ok(number)) if !unit.is_empty() => format!("{number}{unit}"),
+        _ if !unit.is_empty() && value.parse::<f64>().is_ok() => format!("{value}{unit}"),
         _ => value.into(),
     }
 }
@@ -137,8 +146,12 @@ impl Translation {
                 "it cannot be set for one listener; set ssl.client.auth for all",
             );
         }
-        if name.starts_with("controller.quorum.") && word::entries(value).count() > 1 {
-            self.voters = Some(origin.clone());
+        if name == "log.cleanup.policy" && !value.contains("delete") {
+            return self.refuse(
+                origin,
+                name,
+                "topics would delete old records; remove it, and set cleanup.policy on each topic",
+            );
         }
         let nearest = || registry::nearest(name).map(|it| format!("did you mean {it}?"));
         let instead = advice::of(name).map(str::to_owned).or_else(nearest);

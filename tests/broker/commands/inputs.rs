@@ -155,6 +155,23 @@ fn variables_of_kafka_are_named_or_take_effect_below_ours() {
         "advertised_listeners": "PLAINTEXT://kafka:9092"
     });
     assert_eq!(checked(check(folder.path(), &[], &variables)).0, expected);
+    let with = |more: &[(&str, &str)]| {
+        output(&mut check(folder.path(), &[], &[&variables[..], more].concat()))
+    };
+    printed(with(&[("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://:9092")]));
+    assert!(refusal(with(&[("KAFKA_LOG_CLEANUP_POLICY", "compact")]))
+        .1
+        .contains("delete old records"));
+    let of_broker =
+        [("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093")];
+    assert!(refusal(with(&of_broker)).1.contains("set peers"));
+    assert!(refusal(with(&[
+        ("CHRONIK_ACLS_ENABLED", "true"),
+        ("CHRONIK_SUPER_USERS", "User:a, User:b")
+    ]))
+    .1
+    .contains("ambiguous"));
+    assert!(refusal(with(&[("CHRONIK_ADMIN_TOKEN_FILE", "\"\"")])).1.contains("admin_token_file"));
     variables.push(("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093,3@c:9093"));
     assert!(refusal(output(&mut check(folder.path(), &[], &variables))).1.contains("set peers"));
 }
