@@ -4,21 +4,19 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
+use clap::{Arg, ArgGroup, ArgMatches, Command};
 use serde_json::{json, Value};
 
 use super::client::profiles::{Profile, Profiles};
 use super::client::{credentials, target};
 use super::output::{format_flag, is_json, or_dash, print, print_json, Table};
+use super::topic::flags::switch;
 use crate::failure::{Exit, Failure};
 use crate::input::path;
 
 pub fn command() -> Command {
     let name =
         || Arg::new("name").value_name("NAME").required(true).help("The name of the profile");
-    let switch = |name: &'static str, help: &'static str| {
-        Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
-    };
     let token = Arg::new("admin-token-file")
         .long("admin-token-file")
         .value_name("FILE")
@@ -109,7 +107,9 @@ fn create(profiles: &Profiles, name: &str, matches: &ArgMatches) -> Result<Strin
         .as_deref()
         .map(|file| credentials::load(file, Path::new("")))
         .transpose()?;
-    let Some(brokers) = profile.bootstrap_servers.clone().or(in_file.flatten()) else {
+    let Some(brokers) =
+        profile.bootstrap_servers.clone().map_or(in_file.unwrap_or(Ok(None)), |it| Ok(Some(it)))?
+    else {
         return Err(Failure::new(Exit::Usage, "the client properties name no brokers")
             .hint("add --bootstrap-server HOST:PORT"));
     };

@@ -1,4 +1,4 @@
-//! Shows the result of a command for operators as text or as JSON.
+//! Shows the result of a command as text or as JSON.
 //!
 //! A command that has a result shows it once, also if it then fails. One without a result prints no JSON at all.
 
@@ -30,6 +30,21 @@ impl Format {
             Format::Text => print(text),
             Format::Json if text.is_empty() || !std::io::stderr().is_terminal() => {}
             Format::Json => note(text.strip_suffix('\n').unwrap_or(text)),
+        }
+    }
+
+    /// Prints a part of the text that the JSON document will contain too.
+    pub fn text(self, text: &str) {
+        if self == Format::Text {
+            print(text);
+        }
+    }
+
+    /// Prints what a person must see in either form. Beside JSON it goes to standard error.
+    pub fn tell(self, text: &str) {
+        match self {
+            Format::Text => print(text),
+            Format::Json => note(text.trim_end()),
         }
     }
 

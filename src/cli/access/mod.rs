@@ -7,7 +7,9 @@ mod broker;
 mod quota;
 mod user;
 
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{ArgMatches, Command};
+
+use super::topic::flags::switch;
 
 use super::client::connect::with_bootstrap;
 use super::output::{format_flag, is_json, note, print, print_json};
@@ -33,10 +35,6 @@ fn family(name: &'static str, about: &'static str) -> Command {
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
-}
-
-fn switch(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }
 
 /// All values of a flag that may be repeated, each once.

@@ -34,15 +34,18 @@ struct Credentials {
     sasl: Option<(Mechanism, String, Secret)>,
 }
 
-/// Reads the file for all connections of this process, and returns the brokers that it names. A relative path in
-/// it starts at `folder`, or else at the file's own folder.
-pub fn load(file: &Path, folder: &Path) -> Result<Option<String>, Failure> {
+/// The brokers of a file. The failure says why it may be meant to name some, and matters only if nothing else does.
+pub type Brokers = Result<Option<String>, Failure>;
+
+/// Reads the file for all connections of this process. A relative path in it starts at `folder`, or else at the
+/// file's own folder.
+pub fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
     let wrong = |reason: String| Failure::new(Exit::Usage, format!("{}: {reason}", file.display()));
     let bytes = text::bytes(file).map_err(|error| wrong(error.to_string()))?;
     let set = Properties { all: properties::parse(&bytes), file, folder };
-    let (brokers, credentials) = (set.brokers().map_err(wrong)?, set.credentials().map_err(wrong)?);
+    let credentials = set.credentials().map_err(wrong)?;
     CREDENTIALS.get_or_init(|| credentials);
-    Ok(brokers)
+    Ok(set.brokers().map_err(wrong))
 }
 
 /// Connects to `host` at one of its addresses, and logs in.
@@ -77,13 +80,18 @@ impl Properties<'_> {
         let names = ["bootstrap.servers", "metadata.broker.list", "bootstrap.server"];
         let Some(property) = self.find(&names) else {
             let is_other_file = !self.all.iter().any(|it| it.name.contains('.'));
-            let stray = self
+            let is_near =
+                |name: &str| ["strap", "brokers", "broker.list"].iter().any(|it| name.contains(it));
+            let advice = "write a line bootstrap.servers=HOST:PORT, or add --bootstrap-server";
+            return match self
                 .all
                 .iter()
-                .find(|it| is_other_file || it.name.to_lowercase().contains("bootstrap.se"));
-            return stray.map_or(Ok(None), |it| {
-                Err(format!("line {} is no client property; write lines such as bootstrap.servers=HOST:PORT", it.line))
-            });
+                .find(|it| is_other_file || is_near(&it.name.to_lowercase()))
+            {
+                Some(stray) => Err(format!("line {} is no client property; {advice}", stray.line)),
+                None if is_other_file => Err(format!("it has no properties; {advice}")),
+                None => Ok(None),
+            };
         };
         let brokers = self.word(&names)?.filter(|it| word::entries(it).next().is_some());
         brokers

@@ -1,8 +1,8 @@
 //! Which cluster a command talks to, and with which credentials.
 //!
 //! The brokers come from the first of these that names any: `-b`, `--profile`, `CHRONIK_BOOTSTRAP_SERVER`, the client
-//! properties, the profile in the environment, the current profile, and localhost. The credentials of the current
-//! profile go to its own brokers only.
+//! properties, the profile in the environment, the current profile, and localhost. Only `--profile` sends the credentials
+//! of a profile to other brokers than its own.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -70,28 +70,37 @@ pub fn choose(program: &Command, matches: &ArgMatches) -> Result<(), Failure> {
     let profile_flag = matches.get_one::<String>("profile").cloned();
     // An explicit profile stands for all that the variables would say.
     let reads_variables = profile_flag.is_none();
-    let variable = word::variable(BROKERS_VARIABLE).filter(|_| reads_variables);
+    let variable =
+        if flag.is_none() && reads_variables { naming_variable(BROKERS_VARIABLE)? } else { None };
     let file = matches.get_one::<PathBuf>("command-config").cloned();
     let file = file.or_else(|| path::of_variable(FILE_VARIABLE).filter(|_| reads_variables));
     let in_file =
-        file.as_deref().map(|file| credentials::load(file, Path::new(""))).transpose()?.flatten();
-    if let (None, Some(used), Some(other)) = (&flag, &variable, &in_file) {
-        if used != other {
-            note(&format!("warning: this command goes to {used}, since {BROKERS_VARIABLE} overrules bootstrap.servers ({other})"));
-        }
-    }
-    let named = flag.or(variable).or(in_file.filter(|_| reads_variables));
-    let profile = match profile_flag.or_else(|| word::variable(PROFILE_VARIABLE)) {
+        file.as_deref().map_or(Ok(Ok(None)), |file| credentials::load(file, Path::new("")))?;
+    let has_flag = flag.is_some();
+    let named = match flag.or(variable) {
+        None if reads_variables => in_file.clone()?,
+        named => named,
+    };
+    let profile = match profile_flag {
         Some(name) => Some(Profiles::of_user()?.read(&name)?),
-        None if named.is_none() => current_profile()?,
+        None if named.is_none() => usual_profile()?,
         None => None,
     };
     let Profile { bootstrap_servers, command_config, folder, admin_token_file } =
         profile.unwrap_or_default();
     let of_profile = command_config.filter(|_| file.is_none());
-    let in_profile =
-        of_profile.map(|it| credentials::load(&it, &folder.unwrap_or_default())).transpose()?;
-    let brokers = named.or(bootstrap_servers).or(in_profile.flatten());
+    let in_profile = of_profile
+        .map_or(Ok(Ok(None)), |it| credentials::load(&it, &folder.unwrap_or_default()))?;
+    let passed_profile =
+        word::variable(PROFILE_VARIABLE).filter(|_| named.is_some() && reads_variables);
+    let brokers = named.or(bootstrap_servers).map_or(in_profile, |it| Ok(Some(it)))?;
+    let in_file = in_file.ok().flatten().filter(|it| Some(it) != brokers.as_ref());
+    let passed = in_file
+        .map(|it| format!("bootstrap.servers ({it})"))
+        .or(passed_profile.map(|it| format!("profile {it}")));
+    if let (false, Some(used), Some(passed)) = (has_flag, &brokers, passed) {
+        note(&format!("warning: this command goes to {used}, and not to {passed}"));
+    }
     let token =
         path::of_variable(TOKEN_VARIABLE).filter(|_| reads_variables || admin_token_file.is_none());
     let target = Target {
@@ -102,7 +111,22 @@ pub fn choose(program: &Command, matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn current_profile() -> Result<Option<Profile>, Failure> {
+/// An empty one is probably a script's mistake, which must not send the command to another cluster.
+fn naming_variable(name: &str) -> Result<Option<String>, Failure> {
+    match word::variable(name) {
+        None if std::env::var_os(name).is_some() => {
+            Err(Failure::new(Exit::Failed, format!("{name} is set, but empty"))
+                .hint("give it a value, or unset it"))
+        }
+        value => Ok(value),
+    }
+}
+
+/// That of the environment, or the current one.
+fn usual_profile() -> Result<Option<Profile>, Failure> {
+    if let Some(name) = naming_variable(PROFILE_VARIABLE)? {
+        return Profiles::of_user()?.read(&name).map(Some);
+    }
     let Ok(profiles) = Profiles::of_user() else { return Ok(None) };
     profiles.current()?.map(|name| profiles.read(&name)).transpose()
 }

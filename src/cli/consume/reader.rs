@@ -3,6 +3,7 @@
 //! A member writes records on another thread, so that it sends heartbeats while the reader of the
 //! output is slow. A signal never interrupts that, so only whole records are printed.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::future::Future;
 use std::io::{self, IsTerminal};
@@ -27,6 +28,8 @@ pub struct Reader {
     member: Option<Member>,
     sink: Arc<Sink>,
     places: Places,
+    /// The partitions that existed at the start.
+    at_start: BTreeSet<Partition>,
     /// Whether the end of the job is known. Then every place has an end.
     is_bounded: bool,
     /// The offsets between the places and their ends when they were set.
@@ -52,6 +55,7 @@ impl Reader {
             member,
             sink,
             places: Places::new(),
+            at_start: BTreeSet::new(),
             is_bounded: false,
             span: 0,
             left,
@@ -87,6 +91,7 @@ impl Reader {
     async fn start(&mut self) -> Result<(), Failure> {
         // A member checks its topics too, so that a wrong name does not disturb the group.
         let partitions = self.fetcher.partitions(self.job.partition).await?;
+        self.at_start.extend(partitions.iter().cloned());
         match self.member {
             Some(_) => Ok(()),
             None => self.assign(partitions.into_iter().map(|it| (it, None)).collect()).await,
@@ -130,6 +135,11 @@ impl Reader {
             };
             match committed {
                 Some(offset) => place.next = offset,
+                // All records of a later partition were written after the start.
+                None if !self.at_start.contains(&partition) => {
+                    place.next = 0;
+                    member.advance(partition, 0);
+                }
                 // Otherwise the next member would start at a later end, and miss the records between.
                 None if self.job.start == Start::End => member.advance(partition, place.next),
                 None => {}

@@ -10,7 +10,7 @@ mod writer;
 
 use clap::ArgMatches;
 use lines::input::BATCH_BYTES;
-use lines::pack::{BadLine, Packer, Round};
+use lines::pack::{BadLine, Packer, Round, Syntax};
 use lines::resume::Resume;
 use lines::splitter::Block;
 use serde_json::json;
@@ -19,18 +19,19 @@ use self::job::Job;
 pub use self::job::{command, number_in};
 use self::source::Source;
 use self::writer::{Unstored, Writer};
-use super::client::connect::in_session;
-use super::{output, progress};
+use super::client::connect::{in_session, Session};
+use super::{output, progress, topic};
 use crate::failure::{Exit, Failure};
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let topic = job.target.topic.clone();
-    let written = in_session(move |session| async move {
+    let written = in_session(move |mut session| async move {
+        let needs_keys = needs_keys(&mut session, &job).await;
         // This also reports problems with the topic before the first line is typed.
         let writer = Writer::open(session, job.target.clone()).await?;
         let resume = job.from.clone();
-        let mut import = Import { job, writer, resume, batch_bytes: BATCH_BYTES };
+        let mut import = Import { job, writer, resume, batch_bytes: BATCH_BYTES, needs_keys };
         match import.write_all().await {
             Ok(()) => Ok(import.writer.written()),
             Err(failure) => Err(import.with_way_on(failure)),
@@ -45,12 +46,26 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Whether the topic is compacted, and the input may mix lines with and without keys. If the broker does not tell,
+/// it still refuses such lines itself.
+async fn needs_keys(session: &mut Session, job: &Job) -> bool {
+    if matches!(job.syntax, Syntax::Text { null_marker: None, .. }) {
+        return false;
+    }
+    let options = topic::describe::options(session, &job.target.topic).await.unwrap_or_default();
+    let policy = options.iter().find(|option| option.name.as_str() == "cleanup.policy");
+    policy
+        .and_then(|policy| policy.value.as_deref())
+        .is_some_and(|policy| policy.contains("compact"))
+}
+
 struct Import {
     job: Job,
     writer: Writer,
     resume: Resume,
     /// It shrinks when the topic refuses a batch for its size.
     batch_bytes: usize,
+    needs_keys: bool,
 }
 
 impl Import {
@@ -74,8 +89,15 @@ impl Import {
         while self.resume.line() < block.next_line() {
             let Job { syntax, headers, .. } = &self.job;
             let begin = &|partition| self.writer.batch(partition);
-            let packer =
-                Packer { syntax, headers, spread, now_ms, batch_bytes: self.batch_bytes, begin };
+            let packer = Packer {
+                syntax,
+                headers,
+                spread,
+                now_ms,
+                batch_bytes: self.batch_bytes,
+                needs_keys: self.needs_keys,
+                begin,
+            };
             let mut round = packer.pack(block, &self.resume);
             let sent = self.writer.send(&mut round).await;
             let is_stored =
@@ -127,7 +149,7 @@ impl Import {
             _ => format!("the lines before line {line} are written"),
         };
         let later = resume.last_line_ahead().map(|last| {
-            format!(", and other partitions have stored some later lines, up to line {last}")
+            format!(", and other partitions have stored some later lines, up to line {last}, so keys and partitions must stay the same")
         });
         failure.detail(earlier + &later.unwrap_or_default()).detail(format!(
             "to go on at line {line}, give the same input with --from-line {resume}"
@@ -138,7 +160,8 @@ impl Import {
 fn bad_line(line: u64, cause: &BadLine) -> Failure {
     Failure::new(Exit::Failed, format!("line {line} {cause}")).hint(match cause {
         BadLine::NoKey(_) => "correct the line, or leave out --key-separator if lines have no keys",
-        BadLine::NoPartition(_) => "add partitions with `topic alter`, or spread the records by key with --ignore-partitions",
+        BadLine::NoPartition(_) => "add partitions with `topic add-partitions`, or spread the records by key with --ignore-partitions",
+        BadLine::Keyless => "give the line a key",
         BadLine::Json(_) => {
             "a line is one object such as {\"key\":\"k\",\"value\":\"v\"}, and may have headers, partition and \
              timestamp_ms; without --input json the whole line is the value"

@@ -6,7 +6,7 @@
 mod alter;
 mod create;
 mod delete;
-mod describe;
+pub mod describe;
 pub mod flags;
 pub mod results;
 pub mod settings;

@@ -2,46 +2,11 @@
 //!
 //! Tables are made from the JSON, so that both forms show the same.
 
-use clap::ArgMatches;
 use serde_json::{json, Value};
 
-use crate::cli::output::{is_json, list, note, print, print_json, Table};
+use crate::cli::output::{list, note, Table};
+pub use crate::cli::report::Format;
 use crate::failure::Failure;
-
-/// The form that `--output` asks for.
-#[derive(Clone, Copy, Debug)]
-pub struct Format {
-    is_json: bool,
-}
-
-impl Format {
-    pub fn of(matches: &ArgMatches) -> Format {
-        Format { is_json: is_json(matches) }
-    }
-
-    /// Prints the result in one of its two forms.
-    pub fn show(self, text: &str, document: &Value) {
-        match self.is_json {
-            true => print_json(document),
-            false => print(text),
-        }
-    }
-
-    /// Prints a part of the text that the JSON document will contain too.
-    pub fn text(self, text: &str) {
-        if !self.is_json {
-            print(text);
-        }
-    }
-
-    /// Prints what a person must see in either form. Beside JSON it goes to standard error.
-    pub fn tell(self, text: &str) {
-        match self.is_json {
-            true => note(text.trim_end()),
-            false => print(text),
-        }
-    }
-}
 
 /// The results of a command that works on several things, of which some may fail.
 pub struct Results {

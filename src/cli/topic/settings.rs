@@ -25,6 +25,8 @@ const TIMES: [(&str, i64); 4] =
 pub enum NoSetting {
     #[error("expected NAME=VALUE, for example retention.ms=7d")]
     Form,
+    #[error("give each setting a flag of its own")]
+    Several,
     #[error(transparent)]
     Amount(#[from] Unreadable),
     #[error("`{value}` is not a whole number of {unit}, which this setting counts")]
@@ -46,12 +48,19 @@ pub fn name_and_value(text: &str) -> Result<(String, String), NoSetting> {
     let (name, value) = bare(text).split_once('=').ok_or(NoSetting::Form)?;
     match bare(name) {
         "" => Err(NoSetting::Form),
+        _ if value.split_once(',').is_some_and(|(_, rest)| rest.contains('=')) => {
+            Err(NoSetting::Several)
+        }
         name => Ok((name.into(), for_broker(name, bare(value))?)),
     }
 }
 
 /// The value without a unit.
 pub fn for_broker(name: &str, value: &str) -> Result<String, NoSetting> {
+    // kafka-configs writes a list in brackets.
+    if name.ends_with("cleanup.policy") || name == "compression.type" {
+        return Ok(value.trim_matches(['[', ']']).to_ascii_lowercase());
+    }
     if name.contains("retention.") && amounts::means_no_limit(value) {
         return Ok("-1".into());
     }
@@ -108,6 +117,7 @@ mod tests {
                 "log.cleaner.io.max.bytes.per.second=1e99",
             ),
             ("cleanup.policy=\"compact,delete\"", "cleanup.policy=compact,delete"),
+            ("cleanup.policy=[Compact,delete]", "cleanup.policy=compact,delete"),
             ("group.max.size=1m", "group.max.size=1m"),
             ("x=1=2", "x=1=2"),
             ("x=", "x="),
@@ -125,6 +135,7 @@ mod tests {
             ("retention.ms=10Gi", "not a length of time"),
             ("retention.bytes=7d", "not a size"),
             ("log.retention.hours=90m", "whole number of hours"),
+            ("retention.ms=1d,retention.bytes=1G", "a flag of its own"),
             ("retention.ms", "NAME=VALUE"),
             (" =1", "NAME=VALUE"),
         ] {

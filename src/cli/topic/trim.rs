@@ -33,6 +33,9 @@ const COLUMNS: [(&str, &str); 5] = [
     ("RECORDS", "records"),
 ];
 
+/// How far the clock of whoever has named a time may be ahead.
+const CLOCK_ERROR_MS: i64 = 60_000;
+
 pub fn command() -> Command {
     Command::new("trim")
         .visible_alias("trim-prefix")
@@ -54,6 +57,7 @@ pub fn command() -> Command {
             Arg::new("before-time")
                 .long("before-time")
                 .value_name("TIME")
+                .allow_hyphen_values(true)
                 .value_parser(|text: &str| moment::parse(text).map(Before::Timestamp))
                 .help("Keep all from the first record at or after this time: 2026-03-01T14:30Z, or 7d for 7 days ago"),
         )
@@ -80,6 +84,14 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         yes: confirm::is_given(matches),
         format: Format::of(matches),
     };
+    if matches!(job.before, Before::Timestamp(at_ms) if at_ms > moment::now_ms() + CLOCK_ERROR_MS) {
+        let failure = Failure::new(
+            Exit::Usage,
+            "--before-time is in the future, so all records would be deleted",
+        );
+        return Err(failure
+            .hint("check the date and the time zone; `--before-offset end` deletes all records"));
+    }
     in_session(move |session| trim(session, job))
 }
 

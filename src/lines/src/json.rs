@@ -203,7 +203,13 @@ fn timestamp_ms(fields: &Map<String, Value>) -> Result<Option<i64>, NoRecord> {
         return Ok(None);
     };
     let date = || chrono::DateTime::parse_from_rfc3339(time.as_str()?).ok();
-    let ms = time.as_i64().or_else(|| Some(date()?.timestamp_millis()));
+    // This field names no unit. As milliseconds, ten digits are in 1970, and retention would delete the record.
+    let is_seconds =
+        |number| field == "timestamp" && (1_000_000_000..10_000_000_000).contains(&number);
+    let ms = time
+        .as_i64()
+        .map(|it| if is_seconds(it) { it * 1_000 } else { it })
+        .or_else(|| Some(date()?.timestamp_millis()));
     let expected = "milliseconds since 1970, or a time such as \"2026-03-01T14:30:00Z\"";
     // A record without a timestamp has -1.
     ms.filter(|ms| *ms >= -1).map(Some).ok_or(NoRecord::Wrong { field, expected })

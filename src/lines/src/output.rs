@@ -94,21 +94,6 @@ pub struct Format {
     pub position: bool,
 }
 
-impl Format {
-    /// Prints the records from `place` on, at most `left` of them, and advances both.
-    pub fn print(
-        &self,
-        fetched: Fetched,
-        place: &mut Place,
-        left: &mut Option<u64>,
-        out: &mut dyn Write,
-    ) -> Result<Result<(), Enough>, Problem> {
-        let style = Style::Text(Template::columns(self, false, false));
-        let printer = Printer { style, is_terminal: false, period: Period::default() };
-        printer.print("", fetched, place, left, out)
-    }
-}
-
 /// The position of the command in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -202,6 +187,20 @@ mod tests {
     use net::compress::Codec;
 
     use super::*;
+
+    impl Format {
+        fn print(
+            &self,
+            fetched: Fetched,
+            place: &mut Place,
+            left: &mut Option<u64>,
+            out: &mut dyn Write,
+        ) -> Result<Result<(), Enough>, Problem> {
+            let style = Style::Text(Template::columns(self, false, false));
+            let printer = Printer { style, is_terminal: false, period: Period::default() };
+            printer.print("", fetched, place, left, out)
+        }
+    }
 
     fn two_batches() -> bytes::Bytes {
         let batch = |base, codec| {

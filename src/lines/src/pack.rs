@@ -34,6 +34,8 @@ pub enum BadLine {
     NoKey(String),
     #[error("names partition {0}, which the topic does not have")]
     NoPartition(i32),
+    #[error("has no key, which a compacted topic needs")]
+    Keyless,
     #[error(transparent)]
     Json(#[from] NoRecord),
 }
@@ -48,6 +50,9 @@ pub struct Packer<'a> {
     pub now_ms: i64,
     /// A batch grows up to about this size. A larger record is alone in its round.
     pub batch_bytes: usize,
+    /// A line without a key is bad. If the broker refused it instead, other partitions would get ahead of the line,
+    /// and with a key it could belong to one of those.
+    pub needs_keys: bool,
     /// Returns the empty batch of a partition.
     pub begin: &'a dyn Fn(i32) -> BatchBuilder,
 }
@@ -87,7 +92,10 @@ impl Packer<'_> {
         let mut round = Round { next_line: block.next_line(), ..Round::default() };
         let headers: Vec<_> = self.headers.iter().map(borrowed).collect();
         for (number, line) in block.lines_from(resume.line()) {
-            let add = |entry: Entry<'_>| self.add(&mut round, resume, number, line.len(), entry);
+            let add = |entry: Entry<'_>| match entry.key {
+                None if self.needs_keys => Err(BadLine::Keyless),
+                _ => Ok(self.add(&mut round, resume, number, line.len(), entry)),
+            };
             let taken = self.read(line, &headers, add);
             if taken != Ok(true) {
                 (round.next_line, round.bad_line) = (number, taken.err());
@@ -107,7 +115,7 @@ impl Packer<'_> {
         &self,
         line: &[u8],
         headers: &[(&str, Option<&[u8]>)],
-        add: impl FnOnce(Entry<'_>) -> bool,
+        add: impl FnOnce(Entry<'_>) -> Result<bool, BadLine>,
     ) -> Result<bool, BadLine> {
         match self.syntax {
             Syntax::Text { separator, null_marker, is_empty_value_null } => {
@@ -120,7 +128,7 @@ impl Packer<'_> {
                 let is_tombstone = *is_empty_value_null && value.is_empty();
                 let (key, value) =
                     (key.filter(is_given), (!is_tombstone).then_some(value).filter(is_given));
-                Ok(add(Entry { key, value, headers, partition: None, timestamp_ms: self.now_ms }))
+                add(Entry { key, value, headers, partition: None, timestamp_ms: self.now_ms })
             }
             Syntax::Json { .. } if line.trim_ascii().is_empty() => Ok(true),
             Syntax::Json { ignores_partitions } => {
@@ -139,7 +147,7 @@ impl Packer<'_> {
                     record.headers.iter().map(borrowed).chain(headers.iter().copied()).collect();
                 let (key, value) = (record.key.as_deref(), record.value.as_deref());
                 let timestamp_ms = record.timestamp_ms.unwrap_or(self.now_ms);
-                Ok(add(Entry { key, value, headers: &all, partition, timestamp_ms }))
+                add(Entry { key, value, headers: &all, partition, timestamp_ms })
             }
         }
     }
@@ -218,8 +226,15 @@ mod tests {
         let mut splitter = Splitter::new(Kind::Saved);
         splitter.push(input.as_bytes());
         let (spread, begin) = (Spread::ByKey { partitions: 3, keyless }, &|_| BatchBuilder::new());
-        let packer =
-            Packer { syntax: &JSON, headers: &[], spread, now_ms: 7, batch_bytes: 200, begin };
+        let packer = Packer {
+            syntax: &JSON,
+            headers: &[],
+            spread,
+            now_ms: 7,
+            batch_bytes: 200,
+            needs_keys: false,
+            begin,
+        };
         packer.pack(&splitter.take().unwrap(), resume)
     }
 

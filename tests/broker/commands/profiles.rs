@@ -54,7 +54,10 @@ fn the_strongest_source_names_the_brokers() {
     subject.file("closed", format!("bootstrap.servers: {closed}").as_bytes());
     let reaches = |flags: &str, variable: &str| {
         let mut command = at_home(&subject, &format!("topic list{flags}"));
-        let ended = output(command.env("CHRONIK_BOOTSTRAP_SERVER", variable));
+        let ended = output(
+            command
+                .envs(Some(("CHRONIK_BOOTSTRAP_SERVER", variable)).filter(|it| !it.1.is_empty())),
+        );
         assert!(ended.status.success() || String::from_utf8_lossy(&ended.stderr).contains(&closed));
         ended.status.success()
     };
@@ -63,6 +66,19 @@ fn the_strongest_source_names_the_brokers() {
         "profile create closed --command-config ~/closed --use",
     )));
     assert!(!reaches("", ""));
+    for variable in ["CHRONIK_BOOTSTRAP_SERVER", "CHRONIK_PROFILE"] {
+        assert!(refusal(output(at_home(&subject, "topic list").env(variable, "")))
+            .1
+            .contains("set, but empty"));
+    }
+    for unclear in ["", "boostrap.servers=a:1", "a.b=1\nKAFKA_BOOTSTRAP_SERVERS=a:1"] {
+        subject.file("unclear", unclear.as_bytes());
+        assert_eq!(
+            refusal(output(&mut at_home(&subject, "topic list --command-config ~/unclear"))).0,
+            2
+        );
+        assert!(reaches(" --command-config ~/unclear", &open));
+    }
     assert!(reaches(" --command-config ~/open", ""));
     assert!(reaches(" --command-config ~/closed", &format!("\"{open}\"\r")));
     assert!(!reaches(" --profile closed", &open));

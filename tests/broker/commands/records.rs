@@ -88,3 +88,20 @@ impl Drop for Running {
         let _ = self.child.wait();
     }
 }
+
+#[test]
+fn a_line_that_the_broker_would_refuse_or_forget_is_caught_first() {
+    let subject = super::Subject::open(&[]);
+    subject.run(&["topic", "create", "kept", "-p", "4", "--config", "cleanup.policy=compact"]);
+    let keyed =
+        |number| format!("{{\"key\":\"{number}\",\"value\":\"v\",\"timestamp\":1700000000}}\n");
+    let input = [keyed(1), "{\"value\":\"v\"}\n".into(), (3..20).map(keyed).collect()].concat();
+    let (_, said) =
+        super::refusal(subject.feed(&["produce", "kept", "--input", "json"], input.as_bytes()));
+    assert!(said.contains("line 2 has no key") && said.contains("--from-line 2\n"), "{said}");
+    assert_eq!(
+        subject.run(&["consume", "kept", "--from-beginning", "-e", "-f", "%k %T"]),
+        "1 1700000000000"
+    );
+    assert_eq!(subject.refused(&["topic", "trim", "kept", "--before-time", "2262-01-01"]).0, 2);
+}
