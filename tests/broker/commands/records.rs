@@ -105,3 +105,16 @@ fn a_line_that_the_broker_would_refuse_or_forget_is_caught_first() {
     );
     assert_eq!(subject.refused(&["topic", "trim", "kept", "--before-time", "2262-01-01"]).0, 2);
 }
+
+#[test]
+fn a_member_reads_a_later_partition_from_its_first_record() {
+    let subject = super::Subject::open(&["--group-initial-rebalance-delay-ms", "0"]);
+    subject.run(&["topic", "create", "grown"]);
+    let mut member = subject.command(&["consume", "grown", "--group", "g", "-n", "1"]);
+    let member = std::thread::spawn(move || crate::support::output(&mut member));
+    let has_joined = || subject.json(&["group", "list"])["groups"][0]["state"] == "Stable";
+    crate::support::eventually("the member has joined", has_joined);
+    subject.run(&["topic", "add-partitions", "grown", "--num", "1"]);
+    super::printed(subject.feed(&["produce", "grown", "-p", "1"], b"first\n"));
+    assert_eq!(super::printed(member.join().unwrap()), "first\n");
+}
