@@ -93,18 +93,7 @@ impl Socket {
             false => state.nodes[from].ip,
         };
         let sender = SocketAddr::new(ip, self.addr.port());
-        let (low, high) = state.net_faults.delay_ns;
-        let loss = state.net_faults.datagram_loss_per_million;
-        let copies = match loss > 0 {
-            true => match state.rng.u32(..1_000_000) {
-                chance if chance < loss => 0,
-                chance if chance < 2 * loss => 2,
-                _ => 1,
-            },
-            false => 1,
-        };
-        for _ in 0..copies {
-            let at = now + state.rng.u64(low..=high);
+        for at in arrivals(&mut state, (from, to), datagram.len(), now) {
             let datagram = Bytes::copy_from_slice(datagram);
             state.at(at, None, move |state: &mut State, now| {
                 if !state.net.blocked.contains(&(from, to)) {
@@ -143,6 +132,25 @@ impl Socket {
     pub(crate) fn local_addr(&self) -> SocketAddr {
         self.addr
     }
+}
+
+/// When the copies of a datagram arrive.
+fn arrivals(state: &mut State, direction: (usize, usize), bytes: usize, now: u64) -> Vec<u64> {
+    if let Some(link) = state.net.links.get_mut(&direction) {
+        let at = link.carry(bytes, now, &mut state.rng);
+        return if link.link.loses(&mut state.rng) { Vec::new() } else { vec![at] };
+    }
+    let (low, high) = state.net_faults.delay_ns;
+    let loss = state.net_faults.datagram_loss_per_million;
+    let copies = match loss > 0 {
+        true => match state.rng.u32(..1_000_000) {
+            chance if chance < loss => 0,
+            chance if chance < 2 * loss => 2,
+            _ => 1,
+        },
+        false => 1,
+    };
+    (0..copies).map(|_| now + state.rng.u64(low..=high)).collect()
 }
 
 impl Drop for Socket {

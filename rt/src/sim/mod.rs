@@ -2,7 +2,7 @@
 //!
 //! A [`World`] contains nodes. A node is a machine with a disk and a network address. It runs the
 //! same main function on each of its shards, again after every restart. A client in a test is just
-//! another node. The headers of `disk` and `network` describe the fault model. [`Disk`] and the
+//! another node. The headers of `disk`, `network` and `link` describe the fault model. [`Disk`] and the
 //! methods of [`World`] activate faults; crashes can happen at any await point. The same seed
 //! always gives the same run, with the same [`World::trace_hash`].
 //!
@@ -12,6 +12,7 @@ pub(crate) mod datagrams;
 mod disk;
 pub(crate) mod fs;
 mod host;
+mod link;
 pub(crate) mod net;
 mod network;
 mod objects;
@@ -20,6 +21,7 @@ mod seeds;
 mod world;
 
 pub(crate) use host::Host;
+pub use link::Link;
 pub use objects::{Bucket, BucketCounts, BucketFaults};
 pub use seeds::{assert_revealed, for_seeds};
 
@@ -321,6 +323,14 @@ impl World {
         let faults = &mut self.inner.state.borrow_mut().net_faults;
         faults.delay_ns = delay_ns;
         faults.cut_per_million = cut_per_million;
+    }
+
+    /// Sends everything from one node to another over this link from now on, in place of the delay that all
+    /// other pairs have.
+    pub fn set_link(&self, from: NodeId, to: NodeId, link: Link) {
+        let links = &mut self.inner.state.borrow_mut().net.links;
+        let new = || link::BusyLink::new(link);
+        links.entry((from.index(), to.index())).or_insert_with(new).link = link;
     }
 
     /// Switches a deliberate fault on or off, on every node.

@@ -285,8 +285,16 @@ struct Attempt {
 impl Attempt {
     fn schedule(self, state: &mut State, now: u64, sender: Answer) {
         let (low, high) = state.net_faults.delay_ns;
+        let from = self.host.node();
+        let to = Inner::node_at(state, from, self.address).unwrap_or(from);
+        let mut one_way = |direction| match state.net.links.get(&direction) {
+            None => state.rng.u64(low..=high),
+            Some(it) => {
+                it.link.delay_ns(&mut state.rng) + it.link.retransmissions_ns(&mut state.rng)
+            }
+        };
         // The connection exists after one round trip.
-        let at = now + state.rng.u64(low..=high) + state.rng.u64(low..=high);
+        let at = now + one_way((from, to)) + one_way((to, from));
         self.schedule_at(state, at, sender);
     }
 

@@ -5,7 +5,8 @@
 //! sent it again. A connection may break between any two bytes: a random prefix of the bytes in
 //! flight still arrives, then both sides get a reset. The connections of a killed process are reset
 //! or closed. A machine without power sends nothing, and its peers get a reset seconds later. Pure:
-//! time and randomness are arguments; future events are returned as [`Later`].
+//! time and randomness are arguments; future events are returned as [`Later`]. `link` has the model of
+//! nodes that are far apart.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +14,9 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-/// The maximum of unread and in-flight bytes of one direction.
+use super::link::BusyLink;
+
+/// The maximum of unread and in-flight bytes of one direction, unless it has a link of its own.
 const WINDOW_BYTES: usize = 256 * 1024;
 
 pub(super) type ConnId = u64;
@@ -42,6 +45,8 @@ pub(super) struct Network {
     pub(super) conns: BTreeMap<ConnId, Conn>,
     pub(super) listeners: BTreeMap<u64, Listening>,
     pub(super) blocked: BTreeSet<(usize, usize)>,
+    /// By sending and receiving node. All other pairs have the delay of [`NetFaults`].
+    pub(super) links: BTreeMap<(usize, usize), BusyLink>,
     next: u64,
 }
 
@@ -75,6 +80,8 @@ pub(super) struct End {
     flight: VecDeque<(u64, Segment)>,
     flight_bytes: usize,
     last_arrival: u64,
+    /// When the other side has last sent over a link. What it sends at one moment is one write.
+    last_write: u64,
     reader: Option<Waker>,
     /// The task of the other side that waits for room to send to this one.
     writer: Option<Waker>,
@@ -169,8 +176,10 @@ impl Network {
         if own.shut {
             return Err(libc::EPIPE);
         }
+        let link = self.links.get_mut(&conn_state.direction(from));
+        let window = link.as_ref().map_or(WINDOW_BYTES, |it| it.link.flight_max_bytes());
         let target = &mut conn_state.ends[to];
-        let room = WINDOW_BYTES.saturating_sub(target.inbox_bytes + target.flight_bytes);
+        let room = window.saturating_sub(target.inbox_bytes + target.flight_bytes);
         let mut take = part.len().min(room);
         if take == 0 {
             return Ok((0, None));
@@ -183,7 +192,7 @@ impl Network {
             };
         }
         target.flight_bytes += take;
-        let at = target.enqueue(Segment::Data(part.slice(..take)), now, faults, rng);
+        let at = target.enqueue(Segment::Data(part.slice(..take)), now, link, faults, rng);
         Ok((take, at.map(|at| Later { at, conn, to })))
     }
 
@@ -295,7 +304,8 @@ impl Network {
         }
         conn.ends[side].shut = true;
         conn.ends[side].wake_all();
-        let at = conn.ends[1 - side].enqueue(Segment::End, now, faults, rng);
+        let link = self.links.get_mut(&conn.direction(side));
+        let at = conn.ends[1 - side].enqueue(Segment::End, now, link, faults, rng);
         at.map(|at| Later { at, conn: id, to: 1 - side })
     }
 
@@ -324,7 +334,8 @@ impl Network {
         } else {
             // Like Linux, sends a reset if there are unread bytes.
             let segment = if unread { Segment::Reset } else { Segment::End };
-            conn.ends[1 - side].enqueue(segment, now, faults, rng)
+            let link = self.links.get_mut(&conn.direction(side));
+            conn.ends[1 - side].enqueue(segment, now, link, faults, rng)
         };
         if let Some(waker) = waker {
             waker.wake();
@@ -362,7 +373,7 @@ impl Network {
                 conn.ends[side].inbox_bytes = 0;
                 let other = &mut conn.ends[1 - side];
                 other.last_arrival = other.last_arrival.max(until);
-                let at = other.enqueue(Segment::Reset, now, faults, rng);
+                let at = other.enqueue(Segment::Reset, now, None, faults, rng);
                 laters.extend(at.map(|at| Later { at, conn: id, to: 1 - side }));
             }
         }
@@ -410,6 +421,11 @@ impl Network {
 }
 
 impl Conn {
+    /// The node of this side, and the other one.
+    fn direction(&self, from: usize) -> (usize, usize) {
+        (self.ends[from].node, self.ends[1 - from].node)
+    }
+
     /// This side gets a reset.
     fn fail(&mut self, side: usize) {
         self.ends[side].fail();
@@ -434,6 +450,7 @@ impl End {
             flight: VecDeque::new(),
             flight_bytes: 0,
             last_arrival: 0,
+            last_write: 0,
             reader: None,
             writer: None,
             hangup: Vec::new(),
@@ -445,14 +462,31 @@ impl End {
         &mut self,
         segment: Segment,
         now: u64,
+        link: Option<&mut BusyLink>,
         faults: &NetFaults,
         rng: &mut fastrand::Rng,
     ) -> Option<u64> {
-        let delay = rng.u64(faults.delay_ns.0..=faults.delay_ns.1);
-        let at = (now + delay).max(self.last_arrival + 1);
+        let at = match link {
+            None => now + rng.u64(faults.delay_ns.0..=faults.delay_ns.1),
+            Some(link) => self.arrival_over(link, &segment, now, rng),
+        };
+        let at = at.max(self.last_arrival + 1);
         self.last_arrival = at;
         self.flight.push_back((at, segment));
         (self.flight.len() == 1).then_some(at)
+    }
+
+    fn arrival_over(
+        &mut self,
+        link: &mut BusyLink,
+        segment: &Segment,
+        now: u64,
+        rng: &mut fastrand::Rng,
+    ) -> u64 {
+        let bytes = if let Segment::Data(bytes) = segment { bytes.len() } else { 0 };
+        let is_new_write = std::mem::replace(&mut self.last_write, now) != now;
+        let lost_ns = if is_new_write { link.link.retransmissions_ns(rng) } else { 0 };
+        link.carry(bytes, now, rng) + lost_ns
     }
 
     fn take(&mut self, bytes: Bytes) {
