@@ -119,7 +119,7 @@ impl Groups {
             wal,
             tick: options.tick,
             driver: RefCell::new(driver),
-            catch_up: RefCell::new(CatchUp::new(shard)),
+            catch_up: RefCell::new(CatchUp::new(shard, &options.driver)),
             catch_up_at: Cell::new(Instant::FAR),
             outbound: RefCell::default(),
             work: Notify::new(),

@@ -8,13 +8,21 @@
 //! nevertheless: the rest is cut short if clients write more to these groups than a read returns.
 //! While nobody writes, there is no limit, and neither is there for groups whose clients wait for the follower.
 //!
+//! The way to a distant follower is no work. So a window of bytes may be on that way, and a read counts as done
+//! as soon as it fits into the window. `limit` has the rate that an operator may set besides.
+//!
 //! One per shard; pure, except for the time of the last commit, which all shards of the node share.
+
+mod limit;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
 use rt::{Instant, Shard};
+
+use crate::driver::DriverOptions;
+use limit::Limit;
 
 /// How long a commit counts as a sign of clients.
 const BUSY_FOR: Duration = Duration::from_millis(500);
@@ -23,6 +31,9 @@ const REST_FACTOR: u32 = 9;
 /// The longest rest for each [`SHARE_BYTES`] that were read. On a busy disk a read mostly waits, and
 /// does not work for all of its duration.
 const REST_MAX: Duration = Duration::from_millis(50);
+/// The shortest rest for each [`SHARE_BYTES`] if there is a window, because the follower's work is not seen then.
+/// A near follower with a fast disk causes about this rest.
+const DISTANT_REST_MIN: Duration = Duration::from_millis(9);
 /// How long the others wait for a follower that does not acknowledge what was read for it.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The size of a read while clients write. Longer ones delay the writes of the log by more. A read
@@ -44,7 +55,9 @@ pub enum Ration {
 pub struct Backlog {
     /// Reads for them wait.
     pub waits: bool,
-    /// A read, or entries that a follower has not acknowledged, are under way.
+    /// A read has not returned yet.
+    pub is_reading: bool,
+    /// A read is under way, or followers have not acknowledged more than fits into the window.
     pub is_under_way: bool,
     /// What clients have ever written to groups with such followers.
     pub written_bytes: u64,
@@ -58,6 +71,8 @@ struct LastCommit(Arc<AtomicU64>);
 
 pub(crate) struct CatchUp {
     last_commit: LastCommit,
+    rest_min: Duration,
+    limit: Option<Limit>,
     /// When the read began that is under way.
     reads_since: Option<Instant>,
     /// The next read is due at this time, ...
@@ -70,10 +85,12 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub fn new(shard: &Shard) -> CatchUp {
+    pub fn new(shard: &Shard, options: &DriverOptions) -> CatchUp {
         let last_commit = shard.common(|| LastCommit(Arc::default()));
         CatchUp {
             last_commit,
+            rest_min: DISTANT_REST_MIN * u32::from(options.catch_up_window_bytes > 0),
+            limit: Limit::new(shard, options.catch_up_bytes_per_second),
             reads_since: None,
             due: Instant::ZERO,
             due_bytes: 0,
@@ -106,12 +123,16 @@ impl CatchUp {
             if !backlog.is_under_way || now >= since + PATIENCE {
                 self.reads_since = None;
                 let shares = (backlog.read_bytes - self.read_before_bytes).div_ceil(SHARE_BYTES);
-                let rest_max = REST_MAX * u32::try_from(shares.max(1)).unwrap_or(u32::MAX);
-                self.due = now + (now.saturating_since(since) * REST_FACTOR).min(rest_max);
+                let shares = u32::try_from(shares.max(1)).unwrap_or(u32::MAX);
+                let rest = now.saturating_since(since) * REST_FACTOR;
+                self.due = now + rest.clamp(self.rest_min * shares, REST_MAX * shares);
             }
         }
+        if self.limit.as_mut().is_some_and(|limit| !limit.allows(now, backlog)) {
+            return Ration::Nothing;
+        }
         if !self.is_busy(now) {
-            return Ration::Unlimited;
+            return if self.limit.is_some() { Ration::One(SHARE_BYTES) } else { Ration::Unlimited };
         }
         let is_due = self.reads_since.is_none() && now >= self.due;
         if !backlog.waits || !is_due && backlog.written_bytes < self.due_bytes {
@@ -126,7 +147,8 @@ impl CatchUp {
 
     /// When to ask again if nothing happens before.
     pub fn due(&self) -> Instant {
-        self.reads_since.map_or(self.due, |since| since + PATIENCE)
+        let due = self.reads_since.map_or(self.due, |since| since + PATIENCE);
+        self.limit.as_ref().and_then(Limit::waits_until).unwrap_or(due)
     }
 }
 
@@ -144,14 +166,21 @@ mod tests {
         Instant::from_nanos(1_000_000_000 + ms * 1_000_000)
     }
 
-    const WAITS: Backlog =
-        Backlog { waits: true, is_under_way: false, written_bytes: 0, read_bytes: 0 };
-    const READS: Backlog =
-        Backlog { waits: true, is_under_way: true, written_bytes: 0, read_bytes: 0 };
+    const WAITS: Backlog = Backlog {
+        waits: true,
+        is_reading: false,
+        is_under_way: false,
+        written_bytes: 0,
+        read_bytes: 0,
+    };
+    const READS: Backlog = Backlog { is_under_way: true, ..WAITS };
     const SHARE: Ration = Ration::One(SHARE_BYTES);
 
     fn check(steps: impl Fn(CatchUp) + 'static) {
-        rt::sim::run(1, |shard| async move { steps(CatchUp::new(&shard)) });
+        rt::sim::run(
+            1,
+            |shard| async move { steps(CatchUp::new(&shard, &DriverOptions::default())) },
+        );
     }
 
     #[test]

@@ -18,13 +18,15 @@ impl Driver {
 
     /// What followers lack that were away; `None` if there are none.
     pub fn backlog(&self) -> Option<Backlog> {
+        let (is_reading, sent_bytes) = (self.fetching > 0, self.load.archived_bytes);
         let backlog = Backlog {
             waits: !self.wanted.is_empty(),
-            is_under_way: self.fetching > 0 || self.load.archived_bytes > 0,
+            is_reading,
+            is_under_way: is_reading || sent_bytes > self.options.catch_up_window_bytes,
             written_bytes: self.written_behind_bytes,
             read_bytes: self.read_behind_bytes,
         };
-        (backlog.waits || backlog.is_under_way).then_some(backlog)
+        (backlog.waits || is_reading || sent_bytes > 0).then_some(backlog)
     }
 
     /// Sets whether clients wait until a follower of this group has caught up. Its reads are not rationed then.

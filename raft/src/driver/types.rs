@@ -30,6 +30,12 @@ pub struct DriverOptions {
     /// The maximum payload bytes that are being read from archives or in flight after it. Clients that
     /// begin to write wait behind them. One message is always allowed.
     pub archived_in_flight_max_bytes: u64,
+    /// While clients write, so many of these bytes may be on their way to distant followers before the next read
+    /// waits for an acknowledgement. 0 if followers are near.
+    pub catch_up_window_bytes: u64,
+    /// How fast all shards of the node together send what followers have missed, beyond what clients write to
+    /// those groups. 0 is no limit.
+    pub catch_up_bytes_per_second: u64,
     /// The longest payload that a record of the log holds. Longer ones must be staged.
     pub entry_max_bytes: u64,
     /// The maximum payload bytes of a group's uncommitted entries. One entry is always allowed.
@@ -53,6 +59,8 @@ impl Default for DriverOptions {
             in_flight_max_bytes: 32 << 20,
             shard_in_flight_max_bytes: 128 << 20,
             archived_in_flight_max_bytes: 8 << 20,
+            catch_up_window_bytes: 0,
+            catch_up_bytes_per_second: 0,
             entry_max_bytes: u64::from(u32::MAX),
             uncommitted_max_bytes: 64 << 20,
             shard_uncommitted_max_bytes: 256 << 20,
