@@ -98,6 +98,7 @@ async fn find(
         cluster_name: &cluster.name,
         is_member: known.is_some(),
         signer: options.aws_signer.clone(),
+        timings: options.replication.timings,
     };
     let finder = match &cluster.discovery {
         // On the heap: the future of a start is large already.

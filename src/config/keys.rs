@@ -5,6 +5,7 @@ mod object_store;
 mod security;
 
 use rt::IoBackend;
+use shards::config::timings::{Timings, ROUND_TRIP_MAX};
 use shards::config::{Acknowledge, Bootstrap, FlushMode};
 use shards::nodes::RAFT_PORT;
 
@@ -218,11 +219,30 @@ const BROKER: &[Key] = &[
     ),
     key(
         Section::Cluster,
+        "network.round_trip_ms",
+        Kind::Millis { min: 1, max: ROUND_TRIP_MAX.as_millis() as i64 },
+        Default::Is("1"),
+        "The longest round trip between two nodes, the same on all of them. Set it if they are in several \
+         datacentres: the timings of gossip, elections, transactions and catching up follow from it.",
+        |config, value| config.replication.timings = Timings::for_round_trip(value.millis()),
+    ),
+    key(
+        Section::Cluster,
+        "replication.catch_up_bytes_per_s",
+        Kind::Bytes { min: 0, max: LONG },
+        Default::Is("0"),
+        "How much this node sends in a second to replicas that catch up or move, beyond what clients write to their \
+         partitions. 0 is no limit. Replicas for which clients wait are never limited.",
+        |config, value| config.replication.catch_up_bytes_per_second = value.number(),
+    ),
+    key(
+        Section::Cluster,
         "raft.election_timeout_ms",
         Kind::Millis { min: 50, max: 60_000 },
         Default::Is("1000"),
         "After so long without a sign of a partition's leader its replicas elect another one. With less than \
-         1000, a busy machine may be taken for a dead one. A process that has ended is replaced at once.",
+         1000, a busy machine may be taken for a dead one. A process that has ended is replaced at once. The \
+         default grows to 20 times network.round_trip_ms, and less than 10 times that is refused.",
         |config, value| config.replication.election_timeout = value.millis(),
     ),
     key(

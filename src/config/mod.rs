@@ -18,6 +18,7 @@ mod peers;
 mod reading;
 mod reference;
 mod registry;
+mod round_trip;
 mod security;
 pub mod sizing;
 mod sources;
@@ -142,6 +143,8 @@ pub enum Origin {
     Peers,
     /// It follows from the way in which this node finds others.
     Member,
+    /// It follows from `network.round_trip_ms`.
+    RoundTrip,
     /// It follows from the machine or the installation; the text says from what.
     Host(String),
     File {
@@ -158,6 +161,7 @@ impl fmt::Display for Origin {
             Origin::Default => f.write_str("default"),
             Origin::Peers => f.write_str("from the list of peers"),
             Origin::Member => f.write_str("default in a cluster"),
+            Origin::RoundTrip => f.write_str("from network.round_trip_ms"),
             Origin::Host(why) => f.write_str(why),
             Origin::File { path, line } => write!(f, "{}:{line}", path.display()),
             Origin::Environment(name) => write!(f, "environment {name}"),
@@ -272,6 +276,7 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     resolver.fit_kafka_settings();
     resolver.split_advertised_addr();
     resolver.derive_from_peers(&sources.host);
+    resolver.derive_from_round_trip();
     resolver.finish(file)
 }
 
@@ -422,6 +427,7 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
             number(election)
         ));
     }
+    found.extend(round_trip::contradiction(&config.replication));
     if number("isr.check_interval_ms") > number("isr.max_lag_ms") {
         found.push(
             "isr.check_interval_ms is above isr.max_lag_ms: replicas would be looked at too rarely \

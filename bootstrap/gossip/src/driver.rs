@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use rt::{DatagramSocket, Instant, Notify, Shard};
 
 use crate::envelope::Refusal;
-use crate::gossip::{Effects, Gossip, Target};
+use crate::gossip::{Effects, Gossip, Target, Timing};
 use crate::member::Member;
 
 /// The longest datagram that the kernel delivers.
@@ -20,8 +20,6 @@ const DATAGRAM_BYTES_MAX: usize = 1 << 16;
 const CALL_INTERVAL_ALONE: Duration = Duration::from_millis(250);
 const CALL_INTERVAL_SILENT: Duration = Duration::from_secs(1);
 const CALL_INTERVAL: Duration = Duration::from_secs(5);
-/// In which an answer arrives as a rule.
-const ANSWER_TIME: Duration = Duration::from_millis(50);
 /// Between two reports of refused datagrams.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// The most log lines about found and lost nodes in that time. A cluster has fewer nodes.
@@ -39,6 +37,7 @@ pub struct Options {
     pub key: Option<Vec<u8>>,
     /// Hosts and ports where other nodes may be. Every address of a host is called.
     pub join: Vec<(String, u16)>,
+    pub timing: Timing,
 }
 
 /// What gossip knows.
@@ -58,8 +57,8 @@ pub async fn run(
     options: Options,
     report: impl Fn(View) + 'static,
 ) {
-    let Options { own, cluster_name, key, join } = options;
-    let gossip = Gossip::new(own, key.as_deref(), &cluster_name, shard.random());
+    let Options { own, cluster_name, key, join, timing } = options;
+    let gossip = Gossip::with_timing(own, key.as_deref(), &cluster_name, shard.random(), timing);
     let driver = Rc::new(Driver {
         shard: shard.clone(),
         socket,
@@ -72,7 +71,7 @@ pub async fn run(
         looked_up: RefCell::default(),
     });
     // It ends with this future, and the socket is closed then.
-    let _calling = shard.spawn(driver.clone().call(join));
+    let _calling = shard.spawn(driver.clone().call(join, timing.answer_wait));
     let mut buffer = BytesMut::with_capacity(DATAGRAM_BYTES_MAX);
     loop {
         // Not only when nothing has arrived: in a flood there is always another datagram.
@@ -132,7 +131,7 @@ impl Driver {
     }
 
     /// Calls the configured addresses again and again.
-    async fn call(self: Rc<Self>, join: Vec<(String, u16)>) {
+    async fn call(self: Rc<Self>, join: Vec<(String, u16)>, answer_wait: Duration) {
         loop {
             let mut called = Vec::new();
             for (host, port) in &join {
@@ -144,7 +143,7 @@ impl Driver {
                 }
                 called.push((format!("{host}:{port}"), addresses));
             }
-            self.shard.sleep(ANSWER_TIME).await;
+            self.shard.sleep(answer_wait).await;
             self.note_silent(called);
             let is_alone = self.gossip.borrow().members().next().is_none();
             let pause = match self.silent.borrow().is_empty() {

@@ -34,30 +34,51 @@ const fn count(number: usize) -> NonZeroUsize {
     NonZeroUsize::new(number).unwrap()
 }
 
-/// A node that is gone is noticed within two seconds: each node probes another one every 200 ms, and four in a
-/// cluster of five find the one that does not answer within 600 ms as a rule. It has 800 ms to object.
-const CONFIG: Config = Config {
-    probe_period: Duration::from_millis(200),
-    probe_rtt: Duration::from_millis(70),
-    num_indirect_probes: count(3),
-    max_transmissions: NonZeroU8::new(10).unwrap(),
-    suspect_to_down_after: Duration::from_millis(800),
-    remove_down_after: Some(Duration::from_secs(3600)),
-    max_packet_size: count(CONTENT_BYTES_MAX),
-    notify_down_members: true,
-    periodic_announce: Some(PeriodicParams {
-        frequency: Duration::from_secs(5),
-        num_members: count(1),
-    }),
-    periodic_announce_to_down_members: Some(PeriodicParams {
-        frequency: Duration::from_secs(1),
-        num_members: count(2),
-    }),
-    periodic_gossip: Some(PeriodicParams {
-        frequency: Duration::from_millis(100),
-        num_members: count(3),
-    }),
-};
+/// How long gossip waits for other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timing {
+    /// For the answer to a probe, before other nodes are asked to try.
+    pub probe_wait: Duration,
+    /// Between two probes. A node that has not answered by then is suspect, and has four periods to object.
+    pub probe_period: Duration,
+    /// For the nodes at the configured addresses.
+    pub answer_wait: Duration,
+}
+
+impl Timing {
+    /// In one datacentre. A node that is gone is noticed within two seconds: each node probes another one every 200 ms,
+    /// and four in a cluster of five find the one that does not answer within 600 ms as a rule. It has 800 ms to object.
+    pub const NEAR: Timing = Timing {
+        probe_wait: Duration::from_millis(70),
+        probe_period: Duration::from_millis(200),
+        answer_wait: Duration::from_millis(50),
+    };
+}
+
+fn config(timing: Timing) -> Config {
+    Config {
+        probe_period: timing.probe_period,
+        probe_rtt: timing.probe_wait,
+        num_indirect_probes: count(3),
+        max_transmissions: const { NonZeroU8::new(10).unwrap() },
+        suspect_to_down_after: timing.probe_period * 4,
+        remove_down_after: Some(Duration::from_secs(3600)),
+        max_packet_size: count(CONTENT_BYTES_MAX),
+        notify_down_members: true,
+        periodic_announce: Some(PeriodicParams {
+            frequency: Duration::from_secs(5),
+            num_members: count(1),
+        }),
+        periodic_announce_to_down_members: Some(PeriodicParams {
+            frequency: Duration::from_secs(1),
+            num_members: count(2),
+        }),
+        periodic_gossip: Some(PeriodicParams {
+            frequency: Duration::from_millis(100),
+            num_members: count(3),
+        }),
+    }
+}
 
 /// Where a datagram goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,11 +120,22 @@ pub struct Gossip {
 impl Gossip {
     /// `key` is what the nodes of the cluster share, if they do. `seed` must be random.
     pub fn new(own: Member, key: Option<&[u8]>, cluster_name: &str, seed: u64) -> Gossip {
+        Gossip::with_timing(own, key, cluster_name, seed, Timing::NEAR)
+    }
+
+    /// The same for nodes that may be far apart.
+    pub fn with_timing(
+        own: Member,
+        key: Option<&[u8]>,
+        cluster_name: &str,
+        seed: u64,
+        timing: Timing,
+    ) -> Gossip {
         let envelope = Envelope::new(key, cluster_name, own.uuid, own.life);
         let limits = Rc::<RefCell<Limits>>::default();
         let codec = Codec::new(own.uuid, limits.clone());
         Gossip {
-            foca: Foca::new(own, CONFIG, SmallRng::seed_from_u64(seed), codec),
+            foca: Foca::new(own, config(timing), SmallRng::seed_from_u64(seed), codec),
             out: AccumulatingRuntime::new(),
             timers: BTreeMap::new(),
             timers_set: 0,

@@ -1,8 +1,8 @@
 //! Nodes that find each other by gossip: SWIM over UDP, by foca. On shard 0.
 //!
 //! The settings of each node name at least one other, and the nodes tell each other of the rest. They also notice
-//! within two seconds when one of them is gone: a node that does not answer is asked through others before it counts
-//! as lost.
+//! when one of them is gone, in one datacentre within two seconds: a node that does not answer is asked through others
+//! before it counts as lost.
 //!
 //! [`Gossip`] is a state machine without I/O: datagrams, calls and the time go in, [`Effects`] come out. [`run`]
 //! drives it. Gossip only *finds* nodes. Who belongs to a cluster, and who founds it, is decided elsewhere, so a
@@ -19,5 +19,5 @@ mod tests;
 
 pub use driver::{run, Options, View};
 pub use envelope::Refusal;
-pub use gossip::{Effects, Gossip, Target, NODES_MAX};
+pub use gossip::{Effects, Gossip, Target, Timing, NODES_MAX};
 pub use member::Member;

@@ -16,7 +16,7 @@ use wal::NodeId;
 use crate::codec::Codec;
 use crate::driver::{run, Options};
 use crate::envelope::Envelope;
-use crate::gossip::{Effects, Gossip, Target, NODES_MAX};
+use crate::gossip::{Effects, Gossip, Target, Timing, NODES_MAX};
 use crate::member::Member;
 
 const ROUNDS: u64 = 150;
@@ -184,6 +184,7 @@ async fn flooded(shard: Shard, seen: Rc<RefCell<Vec<u32>>>) {
     };
     shard.spawn(work).detach();
     let cluster_name = CLUSTER.to_owned();
-    let options = Options { own: member(1), cluster_name, key: None, join: Vec::new() };
+    let options =
+        Options { own: member(1), cluster_name, key: None, join: Vec::new(), timing: Timing::NEAR };
     run(shard, socket, options, move |_| seen.borrow_mut().push(turns.get())).await;
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use chronik_gossip::{run, Member, Options, View};
+use chronik_gossip::{run, Member, Options, Timing, View};
 use rt::sim::{for_seeds, CrashKind, NodeId, World, WorldOptions};
 use uuid::Uuid;
 
@@ -54,6 +54,7 @@ impl Ground {
                         cluster_name: "chronik".to_owned(),
                         key: key.map(|key| key.as_bytes().to_vec()),
                         join: vec![("node1".to_owned(), PORT)],
+                        timing: Timing::NEAR,
                     };
                     found.borrow_mut().insert(node, BTreeSet::new());
                     let note = move |view: View| {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 
-use gossip::{Member, Options, View, NODES_MAX};
+use gossip::{Member, Options, Timing, View, NODES_MAX};
 use rt::{DatagramSocket, Shard};
-use shards::config::GossipOptions;
+use shards::config::{GossipOptions, Timings};
 use shards::nodes::raft_address;
 
 use super::Own;
@@ -100,7 +100,9 @@ pub fn options(shard: &Shard, gossip: &GossipOptions, own: &Own<'_>) -> Options 
     let GossipOptions { bind, join, key } = gossip;
     let life = u64::try_from(shard.wall_ms()).unwrap_or_default();
     let ports = [bind.port(), own.peer.raft_port];
+    let Timings { probe_wait, probe_period, answer_wait, .. } = own.timings;
     Options {
+        timing: Timing { probe_wait, probe_period, answer_wait },
         own: Member::new(own.peer.node, own.uuid, life, own.peer.host.clone(), ports),
         cluster_name: own.cluster_name.to_owned(),
         key: key.as_ref().map(|key| key.as_bytes().to_vec()),

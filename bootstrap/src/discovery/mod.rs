@@ -52,6 +52,7 @@ pub struct Own<'a> {
     /// Whether it belongs to a cluster already.
     pub is_member: bool,
     pub signer: Option<std::sync::Arc<dyn rt::AwsSigner>>,
+    pub timings: shards::config::Timings,
 }
 
 impl Own<'_> {

@@ -63,7 +63,7 @@ pub use segment::index::{
 };
 pub use segment::map::{BareEntry, ClosedFacts, SegmentMap};
 pub use state_file::StateChunks;
-pub use successor::{Beginning, CopyLimits, OldBatches};
+pub use successor::{Beginning, CopyLimits, OldBatches, PIECE_BYTES, PIECE_MAX_BYTES};
 pub use types::{
     CommittedBatch, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset, PartitionIdentity,
     Payload, Position, RecordSearch, SegmentConfig, StagedAt, BARE_BODY_MAX_BYTES,

@@ -23,9 +23,10 @@ use super::syncs::is_full;
 use super::types::{Local, Offset, PartitionIdentity};
 use crate::flush::segment_flush::ProducerChanges;
 
-/// How much of the batches before the entries is read at once, and the most that is sent at once.
-const READ_BYTES: u64 = 512 << 10;
-const PIECE_MAX_BYTES: usize = 8 << 20;
+/// How much of the batches before the entries is read at once by default.
+pub const PIECE_BYTES: u64 = 512 << 10;
+/// The most of them that is sent at once.
+pub const PIECE_MAX_BYTES: u64 = 8 << 20;
 /// The pause after a failed copy, and after one for which the disk had no room. The leader repeats its
 /// offer as soon as it hears of the failure.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
@@ -88,17 +89,28 @@ impl PartitionLog {
         from: Offset,
         skip: usize,
     ) -> Result<Option<Bytes>, ReadError> {
+        self.read_old_up_to(swaps, from, skip, PIECE_BYTES).await
+    }
+
+    /// The same with about `max_bytes` instead of [`PIECE_BYTES`].
+    pub async fn read_old_up_to(
+        &self,
+        swaps: u64,
+        from: Offset,
+        skip: usize,
+        max_bytes: u64,
+    ) -> Result<Option<Bytes>, ReadError> {
         let Some(up_to) = self.inner.state.borrow().entries_offset else { return Ok(None) };
         let mut bytes = Vec::new();
         if from < up_to {
-            let request = ReadRequest { from, up_to, max_bytes: READ_BYTES, at_least_one: true };
+            let request = ReadRequest { from, up_to, max_bytes, at_least_one: true };
             bytes = match self.read(request).await {
                 // Retention may also have removed a segment during the read.
                 Err(_) if from < self.log_start() || self.inner.removed.get() => return Ok(None),
                 read => read?.batches.concat(),
             };
         }
-        bytes.truncate(skip.saturating_add(PIECE_MAX_BYTES));
+        bytes.truncate(skip.saturating_add(PIECE_MAX_BYTES as usize));
         let is_same = self.compacted().swaps == swaps && skip <= bytes.len();
         Ok(is_same.then(|| Bytes::from(bytes).slice(skip..)))
     }

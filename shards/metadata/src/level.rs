@@ -10,13 +10,14 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 4] = [
+const ENABLED: [&str; 5] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
     "At most five nodes vote on the metadata, and only three if racks demand it. The partitions of a new topic share \
      few shards, and a node can use several data folders.",
     "Topics can be restored from a bucket, and can keep their old records only there.",
+    "The configuration leader.racks says in which racks leaders should be.",
 ];
 
 /// The level from which on the cluster heals.
@@ -27,6 +28,9 @@ pub const SCALING_LEVEL: u16 = 3;
 
 /// The level from which on a cluster restores from a bucket, and tiers topics. A backup needs no level.
 pub const BUCKET_LEVEL: u16 = 4;
+
+/// The level from which on leaders follow `leader.racks`. An older node would hand a leadership back.
+pub const SITES_LEVEL: u16 = 5;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;

@@ -38,7 +38,9 @@ pub use image::{
     is_internal, AddressedPartition, Broker, Configs, Image, Member, Move, Partition, Replica,
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
-pub use level::{enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, SCALING_LEVEL};
+pub use level::{
+    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, SCALING_LEVEL, SITES_LEVEL,
+};
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;
 pub use snapshot::SNAPSHOT_VERSION;

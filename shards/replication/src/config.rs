@@ -1,7 +1,7 @@
 //! Limits of the connections between nodes: times, sizes, counts.
 //!
 //! There is a limit for everything that another node may send and for everything that waits for
-//! one. The defaults suit nodes within one data centre.
+//! one. The defaults suit nodes within one datacentre, and leave room for longer round trips.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -32,6 +32,11 @@ pub(crate) trait Sink {
     /// Something has arrived from the peer.
     fn heard(&self) {}
 
+    /// The answer to a ping that was sent at this time, as the peer claims.
+    fn pong(&self, sent: Instant) {
+        let _ = sent;
+    }
+
     /// A frame of this sender was written.
     fn written(&self, sender: Sender) {
         let _ = sender;
@@ -76,7 +81,10 @@ impl Connection<'_> {
                     self.outbox.answer_ping(ping);
                     Ok(())
                 }
-                (Kind::Pong, Ok(_)) => Ok(()),
+                (Kind::Pong, Ok(ping)) => {
+                    sink.pong(Instant::from_nanos(u64::from_le_bytes(ping)));
+                    Ok(())
+                }
                 (Kind::Ping | Kind::Pong, Err(_)) => Err(FrameError::Body(kind)),
                 _ => sink.take(kind, body),
             };

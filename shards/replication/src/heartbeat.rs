@@ -91,6 +91,7 @@ impl HeartbeatConnection {
                     let open = net.stats.open();
                     let ended = connection.run(&PongSink { net: &net, peer: &peer }).await;
                     drop(open);
+                    net.round_trips.forget(node);
                     tracing::info!("the connection to node {node} was closed: {ended}");
                     net.update_liveness(&peer, Liveness::closed);
                     pause.worked_for(net.shard.now() - since);
@@ -225,6 +226,10 @@ impl Sink for PongSink<'_> {
 
     fn heard(&self) {
         self.net.heard(self.peer);
+    }
+
+    fn pong(&self, sent: Instant) {
+        self.net.round_trips.note(self.peer.node(), self.net.shard.now().saturating_since(sent));
     }
 }
 

@@ -22,6 +22,7 @@ use crate::hello::{is_name, VERSION_MAX, VERSION_MIN};
 use crate::ids::{ClusterId, Identity};
 use crate::inbound::InboundConnections;
 use crate::peers::{HeardTimes, Peer, PeerView, Reached};
+use crate::round_trips::{RoundTrip, RoundTrips};
 use crate::shard_messages::{ShardMessage, ShardQueues};
 use crate::stats::{Snapshot, Stats};
 use crate::wire::Wire;
@@ -49,6 +50,7 @@ pub(crate) struct Inner {
     served: Notify,
     pub(crate) peers: RefCell<std::collections::BTreeMap<NodeId, Rc<PeerView>>>,
     pub(crate) heard_times: HeardTimes,
+    pub(crate) round_trips: RoundTrips,
     pub(crate) inbound: InboundConnections,
     pub(crate) handshakes: Handshakes,
     pub(crate) shard_queues: Rc<ShardQueues>,
@@ -89,6 +91,7 @@ impl Network {
             served: Notify::new(),
             peers: RefCell::default(),
             heard_times: shard.common(HeardTimes::default),
+            round_trips: shard.common(RoundTrips::default),
             inbound: InboundConnections::default(),
             handshakes: Handshakes::default(),
             shard_queues: Rc::new(shard_queues),
@@ -167,6 +170,12 @@ impl Network {
     /// When something last arrived from a peer, on any shard of this node.
     pub fn last_heard(&self, node: NodeId) -> Option<Instant> {
         self.inner.peer(node)?.last_heard()
+    }
+
+    /// The round trips to the peers that are up, by id, as far as they have been connected for a second.
+    pub fn round_trips(&self) -> Vec<(NodeId, RoundTrip)> {
+        let up = self.peers().into_iter().filter(|node| self.is_up(*node));
+        up.filter_map(|node| Some((node, self.inner.round_trips.of(node)?))).collect()
     }
 
     /// Whether a peer is up, as far as this shard knows.

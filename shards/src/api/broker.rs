@@ -17,7 +17,7 @@ use wal::GroupId;
 use crate::api::groups::Groups;
 use crate::api::topics::packing::pack;
 use crate::api::{Admin, Host, Leadership, Quorum};
-use crate::config::Settings;
+use crate::config::{LeaderRacks, Settings};
 use crate::partition::epoch_of;
 use crate::shard::controller::quorum;
 use crate::shard::healing::replacement::{self, ReplaceError};
@@ -96,8 +96,11 @@ impl Admin for Broker {
         let has_majority = nodes.unreachable(&image).1;
         let located = image.partition_by_group(group).filter(|_| !has_majority)?;
         // The live replicas campaign in this order.
-        let mut replicas = located.partition.replicas.iter().map(|replica| replica.node);
-        replicas.find(|node| *node != self.node_id() && nodes.may_serve(&image, *node))
+        let replicas = LeaderRacks::of(&image, group).order(located.partition.replicas.clone());
+        replicas
+            .iter()
+            .map(|replica| replica.node)
+            .find(|node| *node != self.node_id() && nodes.may_serve(&image, *node))
     }
 
     async fn move_leaders(

@@ -43,6 +43,7 @@ impl From<ConfigError> for Refusal {
             | E::CompactionLags { .. }
             | E::TieredStorage
             | E::Tiering(_)
+            | E::NeedsLevel { .. }
             | E::GroupLimit { .. }
             | E::MetricsMatch(_) => ErrorCode::InvalidConfig,
             E::UnknownClientMetricsConfig(_)
@@ -52,6 +53,7 @@ impl From<ConfigError> for Refusal {
             | E::UnknownOperation(_)
             | E::Static(_)
             | E::PerBrokerOnly(_)
+            | E::AllBrokersOnly(_)
             | E::MetricsInterval(_) => ErrorCode::InvalidRequest,
         };
         Refusal::new(code, error.to_string())

@@ -172,8 +172,7 @@ impl Target<'_> {
         match self {
             Target::Topic { set, brokers } => {
                 topic::definition(name).filter(|d| is_list(d))?;
-                let described = topic::describe(set, brokers);
-                described.into_iter().find(|d| d.definition.name == name)?.value
+                topic::value(name, set, brokers)
             }
             Target::Broker { brokers, .. } => {
                 let definition = broker::definition(name).filter(|d| is_list(d))?;

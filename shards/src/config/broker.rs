@@ -19,6 +19,7 @@ use super::broker_table::{BrokerKey, Mode, BROKER_KEYS};
 use super::definition::{address_limits, elements, Definition};
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
+use super::leader_racks;
 use super::topic::Described;
 
 /// What the operator set for this node, under Kafka's names, in canonical form.
@@ -203,7 +204,7 @@ pub(super) fn key(name: &str) -> Option<&'static BrokerKey> {
         .map(|at| &BROKER_KEYS[at])
 }
 
-/// Describes every key of this broker.
+/// Describes every key of this broker; one that Kafka lacks only if it is set.
 pub fn describe(view: &BrokerView<'_>) -> Vec<Described> {
     BROKER_KEYS
         .iter()
@@ -219,6 +220,7 @@ pub fn describe(view: &BrokerView<'_>) -> Vec<Described> {
                 synonyms,
             }
         })
+        .filter(Described::is_shown)
         .collect()
 }
 
@@ -263,6 +265,9 @@ pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigEr
     };
     if let Some(names) = names_of(|mode| matches!(mode, Mode::ReadOnly | Mode::Fixed)) {
         return Err(ConfigError::Static(names));
+    }
+    if one_broker && changed.contains_key(leader_racks::KEY) {
+        return Err(ConfigError::AllBrokersOnly(leader_racks::KEY));
     }
     if !one_broker {
         if let Some(names) = names_of(|mode| mode == Mode::PerBroker) {

@@ -88,6 +88,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("group.min.session.timeout.ms", Int, Some("6000"), AtLeast(1), ReadOnly, "The shortest session timeout that a consumer may ask for."),
     row("group.share.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The shortest time between two assignments of a share group.").without(GROUPS),
     row("group.streams.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The shortest time between two assignments of a streams group.").without(GROUPS),
+    row("leader.racks", List, Some(""), Rule::Racks, ClusterWide, "Default of the topic's leader.racks, which also holds for internal topics and the metadata. It can only be set for all brokers together. Kafka has no such key."),
     row("leader.replication.throttled.rate", Long, MAX, AtLeast(0), PerBroker, "Bytes a second that leaders may send to throttled followers.").without(THROTTLE),
     row("listeners", List, Some("PLAINTEXT://:9092"), Any, Fixed, "The addresses on which this broker listens."),
     row("log.cleaner.backoff.ms", Long, Some("15000"), AtLeast(0), ClusterWide, "How long the cleaner pauses when there is nothing to clean."),

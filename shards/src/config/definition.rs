@@ -39,6 +39,8 @@ pub enum Rule {
     AddressLimits,
     /// `*` or `partition:broker` elements.
     ThrottledReplicas,
+    /// Different names of racks.
+    Racks,
 }
 
 /// Whether a configuration has an effect on this broker.
@@ -157,6 +159,10 @@ impl Definition {
                 );
                 return Err((format!("[{}]", elements.join(", ")), why));
             }
+        }
+        if let Rule::Racks = self.rule {
+            super::leader_racks::mistake(&elements)
+                .map_or(Ok(()), |why| Err((text.to_owned(), why)))?;
         }
         for element in &elements {
             self.rule.allows(element).map_err(|why| ((*element).to_owned(), why))?;

@@ -47,6 +47,12 @@ pub enum ConfigError {
     /// The settings of tiered storage contradict each other, or the cluster's level.
     #[error("{0}")]
     Tiering(&'static str),
+    /// An older node would not know the key.
+    #[error("{name} needs format level {level}: upgrade all nodes, and run `chronik-server cluster upgrade`.")]
+    NeedsLevel { name: &'static str, level: u16 },
+    /// A broker key on which all brokers must agree.
+    #[error("{0} must be the same on all brokers: set it as the default of the cluster, without a broker id.")]
+    AllBrokersOnly(&'static str),
     /// The node has no object store.
     #[error("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.")]
     TieredStorage,

@@ -21,8 +21,10 @@ mod file_option;
 pub mod group;
 mod kept;
 mod layers;
+pub mod leader_racks;
 pub mod options;
 mod security;
+pub mod timings;
 pub mod topic;
 mod topic_table;
 
@@ -37,10 +39,12 @@ pub use error::ConfigError;
 pub use file_option::{file_option, FileOption};
 pub use kept::KeptLimits;
 pub use layers::{BrokerView, Source, Synonym};
+pub use leader_racks::LeaderRacks;
 pub use options::{
     Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,
     HealingOptions, Method, Options, PeerOptions, ReplicationOptions,
 };
+pub use timings::Timings;
 pub use topic::{CleanupPolicy, Compression, TimestampType, TopicConfig};
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 use metadata::NodeId;
 use wal::{Flush, WalOptions};
 
-use crate::config::{BucketOptions, KeptLimits, SecurityOptions, Settings};
+use crate::config::{timings, BucketOptions, KeptLimits, SecurityOptions, Settings, Timings};
 
 /// How the write-ahead log makes a frame durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,17 +141,30 @@ pub struct ReplicationOptions {
     pub lag_max_entries: u64,
     /// How often the replicas of led partitions are looked at.
     pub lag_check_interval: Duration,
+    /// How fast this node sends what other replicas have missed, beyond what clients write. 0 is no limit.
+    pub catch_up_bytes_per_second: u64,
+    pub timings: Timings,
 }
 
 impl Default for ReplicationOptions {
     fn default() -> Self {
+        ReplicationOptions::for_round_trip(timings::NEAR)
+    }
+}
+
+impl ReplicationOptions {
+    /// The defaults for nodes with at most this round trip between them.
+    pub fn for_round_trip(round_trip: Duration) -> ReplicationOptions {
+        let timings = Timings::for_round_trip(round_trip);
         ReplicationOptions {
-            election_timeout: Duration::from_millis(1000),
+            election_timeout: timings.election_timeout(),
             heartbeat_interval: Duration::from_millis(200),
             snapshot_threshold: 512,
             lag_max: Duration::from_secs(10),
             lag_max_entries: 10_000,
             lag_check_interval: Duration::from_millis(500),
+            catch_up_bytes_per_second: 0,
+            timings,
         }
     }
 }

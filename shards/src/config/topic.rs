@@ -10,6 +10,7 @@ use super::bucket::{self, Tiering};
 use super::definition::Definition;
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
+use super::leader_racks;
 use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
 use super::Settings;
 
@@ -109,6 +110,7 @@ pub fn validate_on(
     brokers: &BrokerView<'_>,
 ) -> Result<Configs, ConfigError> {
     let checked = check_all(configs)?;
+    leader_racks::check_level(&checked, before, brokers.format_level())?;
     bucket::check(&checked, before, brokers).map(|()| checked)
 }
 
@@ -146,13 +148,26 @@ fn check_together(configs: &Configs) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Describes every key of a topic, by name. The one that Kafka lacks is shown only if it is set, because tools copy
+/// Describes every key of a topic, by name. Those that Kafka lacks are shown only if they are set, because tools copy
 /// the configurations of topics to other clusters.
 pub fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
-    let is_shown = |key: &&TopicKey| {
-        key.definition.name != "backup.enable" || configs.contains_key("backup.enable")
-    };
-    TOPIC_KEYS.iter().filter(is_shown).map(|key| describe_key(key, configs, brokers)).collect()
+    TOPIC_KEYS
+        .iter()
+        .map(|key| describe_key(key, configs, brokers))
+        .filter(Described::is_shown)
+        .collect()
+}
+
+/// The effective value of a key.
+pub(super) fn value(name: &str, configs: &Configs, brokers: &BrokerView<'_>) -> Option<String> {
+    describe_key(key(name)?, configs, brokers).value
+}
+
+impl Described {
+    pub(super) fn is_shown(&self) -> bool {
+        let is_ours = ["backup.enable", leader_racks::KEY].contains(&self.definition.name);
+        !is_ours || self.source != Source::Default
+    }
 }
 
 fn describe_key(key: &'static TopicKey, configs: &Configs, brokers: &BrokerView<'_>) -> Described {
@@ -181,6 +196,11 @@ fn in_topic_unit(synonym: &Synonym, chain: &[Synonymous]) -> String {
 }
 
 impl TopicConfig {
+    /// Only this field of [`TopicConfig::resolve`], which costs much more.
+    pub(crate) fn min_insync_replicas(configs: &Configs, brokers: &BrokerView<'_>) -> usize {
+        value("min.insync.replicas", configs, brokers).and_then(|it| it.parse().ok()).unwrap_or(1)
+    }
+
     /// Computes the effective configuration of a topic from its own values, those of the brokers,
     /// and the defaults. A stored value that is not valid comes from a newer release and is
     /// ignored.

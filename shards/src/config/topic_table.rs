@@ -1,4 +1,4 @@
-//! The topic configurations of Kafka, and `backup.enable`. Constant data.
+//! The topic configurations of Kafka, `backup.enable` and `leader.racks`. Constant data.
 
 use super::definition::{Definition, Effect, Rule, Type};
 
@@ -39,7 +39,7 @@ const FILES: Effect = Effect::None("segment files and indexes are laid out by th
 const MAX: Option<&str> = Some("9223372036854775807");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 38] = [
+pub static TOPIC_KEYS: [TopicKey; 39] = [
     row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],
         "Whether the records are copied to the bucket. With false, a restore gives an empty topic that goes on at the same offsets. Kafka has no such key."),
     row("cleanup.policy", Type::List, Some("delete"), Rule::OneOf(&["compact", "delete"]), &[same("log.cleanup.policy")],
@@ -66,6 +66,8 @@ pub static TOPIC_KEYS: [TopicKey; 38] = [
         "Replicas whose fetching as followers is limited: 'partition:broker' elements, or '*' for all.").without(THROTTLE),
     row("index.interval.bytes", Type::Int, Some("4096"), Rule::AtLeast(0), &[same("log.index.interval.bytes")],
         "Bytes of records between two entries of the offset index."),
+    row("leader.racks", Type::List, Some(""), Rule::Racks, &[same("leader.racks")],
+        "The racks in which the leaders should be, the best one first. If none of them has a replica in sync, another one leads. Kafka has no such key."),
     row("leader.replication.throttled.replicas", Type::List, Some(""), Rule::ThrottledReplicas, &[],
         "Replicas whose reading from the leader is limited: 'partition:broker' elements, or '*' for all.").without(THROTTLE),
     row("local.retention.bytes", Type::Long, Some("-2"), Rule::AtLeast(-2), &[same("log.local.retention.bytes")],

@@ -2,20 +2,55 @@
 
 use std::time::Duration;
 
-use metadata::{NodeId, META_GROUP};
+use metadata::{Image, NodeId, META_GROUP};
+use replication::RoundTrip;
 use serde_json::{json, Value};
 
 use super::leaving::Progress;
 use crate::api::Admin;
+use crate::config::leader_racks;
+use crate::shard::membership::survival::{self, RackLoss};
+use crate::shard::nodes::distances;
 use crate::shard::Broker;
 
 /// How long the answer waits for a node to name its release.
 const RELEASE_PATIENCE: Duration = Duration::from_millis(500);
+/// So many unknown racks get a warning.
+const UNKNOWN_RACKS_MAX: usize = 10;
 
 /// How far a node is with leaving the cluster.
 fn leaving(broker: &Broker, node: NodeId) -> Value {
     let Progress { partitions, blocked_by } = Progress::of(broker, node);
     json!({ "partitions": partitions, "blocked_by": blocked_by })
+}
+
+/// What the loss of each rack would do.
+fn racks(broker: &Broker, image: &Image) -> Value {
+    let rack = |loss: &RackLoss<'_>| {
+        json!({
+            "name": loss.rack,
+            "nodes": loss.nodes.iter().map(|node| node.0).collect::<Value>(),
+            "survives_loss": loss.is_survived(),
+            "metadata_survives": loss.metadata_survives,
+            "partitions_at_risk": loss.partitions_at_risk,
+        })
+    };
+    let in_sync = |group| broker.leadership(group).in_sync;
+    survival::losses(broker, image, in_sync).iter().map(rack).collect()
+}
+
+/// Settings that do not fit the cluster, each with what to do.
+fn warnings(broker: &Broker, image: &Image) -> Value {
+    let unknown = leader_racks::unknown(image).into_iter().take(UNKNOWN_RACKS_MAX).map(|name| {
+        format!("leader.racks names the rack {name:.100}, which no node has: correct it, or start a node with that --rack")
+    });
+    distances::advice(broker).into_iter().chain(unknown).collect()
+}
+
+/// The median round trip from this node to another one, in milliseconds.
+fn round_trip_ms(measured: &[(NodeId, RoundTrip)], node: NodeId) -> Option<f64> {
+    let (_, found) = measured.iter().find(|(peer, _)| *peer == node)?;
+    Some(found.median.as_micros() as f64 / 1e3)
 }
 
 /// The whole answer.
@@ -40,7 +75,7 @@ pub async fn status(broker: &Broker) -> Value {
         leads.extend(leader);
     }
     let led_by = |node: NodeId| leads.iter().filter(|leader| **leader == node).count();
-    let voters = broker.nodes().voters(&image);
+    let (voters, measured) = (broker.nodes().voters(&image), distances::measured(broker));
     let nodes = image.brokers().map(|node| {
         let address = node.endpoints.first().map(|it| format!("{}:{}", it.host, it.port));
         json!({
@@ -52,6 +87,7 @@ pub async fn status(broker: &Broker) -> Value {
             "format_level_max": releases.get(&node.id).map(|it| it.format_level_max),
             "leads": led_by(node.id),
             "rack": node.rack,
+            "round_trip_ms": round_trip_ms(&measured, node.id),
             "stands_by": image.stands_by(node.id),
             "votes": voters.contains(&node.id),
             "leaving": image.is_leaving(node.id).then(|| leaving(broker, node.id)),
@@ -78,6 +114,8 @@ pub async fn status(broker: &Broker) -> Value {
         "reachable": reachable,
         "has_quorum": voters_up > voters.len() / 2,
         "nodes": nodes,
+        "racks": racks(broker, &image),
+        "warnings": warnings(broker, &image),
         "partitions": {
             "count": count,
             "without_leader": without_leader,

@@ -18,6 +18,7 @@ use wal::GroupId;
 use super::json;
 use super::parameters;
 use crate::api::Admin;
+use crate::config::leader_racks::{preferred, LeaderRacks};
 use crate::shard::leaders::leader_moves::LeaderMove;
 use crate::shard::Broker;
 
@@ -39,7 +40,7 @@ struct Led {
     partition: i32,
     group: GroupId,
     leader: Option<NodeId>,
-    /// Nodes that could lead it, the first replica's first.
+    /// Nodes that could lead it, the preferred one first.
     able: Vec<NodeId>,
     replicas: Vec<NodeId>,
 }
@@ -69,7 +70,8 @@ pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     }
     let mut moves = Vec::new();
     for led in selected {
-        let choice = choose(&led, wanted.to, &leads);
+        let racks = LeaderRacks::of(&image, led.group);
+        let choice = choose(&led, wanted.to, |node| (racks.rank(node), leads.get(&node).copied()));
         if let Ok(to) = choice {
             if Some(to) == led.leader {
                 continue;
@@ -83,15 +85,15 @@ pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     json(status, &json!({ "moved": moved, "failed": failed }))
 }
 
-/// Returns every partition to its first replica. Gives those that have moved, and those that could not.
+/// Returns every partition to its preferred replica. Gives those that have moved, and those that could not.
 pub async fn return_leaders(broker: &Broker) -> (Vec<Value>, Vec<Value>) {
     let to_first = |led: Led| {
         let first = *led.replicas.first()?;
-        let choice = choose(&led, Some(first), &BTreeMap::new());
+        let choice = choose(&led, Some(first), |_| ());
         (led.group != META_GROUP && led.leader != Some(first)).then_some((led, choice))
     };
     let image = broker.image();
-    // A first replica that is still being filled takes over by itself.
+    // A preferred replica that is still being filled takes over by itself.
     let rests = |led: &Led| {
         image.partition_by_group(led.group).is_none_or(|it| it.partition.moving.is_none())
     };
@@ -144,7 +146,8 @@ fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
         (0..).zip(&topic.partitions).map(move |(number, partition)| (topic, number, partition))
     });
     let partitions = partitions.map(|(topic, number, partition)| {
-        let replicas = partition.wanted_nodes();
+        let replicas: Vec<NodeId> =
+            preferred(image, partition.group).iter().map(|it| it.node).collect();
         let in_sync = broker.leadership(partition.group).in_sync;
         let able = replicas.iter().filter(|node| in_sync.contains(node)).copied();
         Led {
@@ -159,11 +162,11 @@ fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
     std::iter::once(metadata).chain(partitions).collect()
 }
 
-/// The node that is to lead next: `to`, or the one of the able others that leads least.
-fn choose(led: &Led, to: Option<NodeId>, leads: &BTreeMap<NodeId, usize>) -> Choice {
+/// The node that is to lead next: `to`, or the one of the able others with the lowest rank.
+fn choose<R: Ord>(led: &Led, to: Option<NodeId>, rank: impl Fn(NodeId) -> R) -> Choice {
     let Some(to) = to else {
         let others = led.able.iter().filter(|node| Some(**node) != led.leader);
-        let heir = others.min_by_key(|node| leads.get(node).copied().unwrap_or_default());
+        let heir = others.min_by_key(|node| rank(**node));
         return heir.copied().ok_or_else(|| "no other replica is in sync".to_owned());
     };
     match led.replicas.contains(&to) {
@@ -254,11 +257,11 @@ mod tests {
             able: nodes[..2].to_vec(),
             replicas: nodes,
         };
-        let leads = [(NodeId(1), 0), (NodeId(2), 9)].into();
-        assert_eq!(choose(&led, None, &leads), Ok(NodeId(2)));
-        assert!(choose(&led, Some(NodeId(3)), &leads).unwrap_err().contains("not in sync"));
-        assert!(choose(&led, Some(NodeId(4)), &leads).unwrap_err().contains("no replica"));
+        let leads = |node: NodeId| [0, 9, 0][node.0 as usize - 1];
+        assert_eq!(choose(&led, None, leads), Ok(NodeId(2)));
+        assert!(choose(&led, Some(NodeId(3)), leads).unwrap_err().contains("not in sync"));
+        assert!(choose(&led, Some(NodeId(4)), leads).unwrap_err().contains("no replica"));
         let alone = Led { able: vec![NodeId(1)], ..led };
-        assert!(choose(&alone, None, &leads).is_err());
+        assert!(choose(&alone, None, leads).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `POST /admin/rebalance`: partitions return to their first replicas, and nodes without a replica get their share.
+//! `POST /admin/rebalance`: partitions return to their preferred replicas, and nodes without a replica get their share.
 //!
 //! ```text
 //! replicas=true          all nodes are balanced, by count and bytes

@@ -1,6 +1,7 @@
 //! Metrics in Prometheus' text format: collects the counters of every shard and prints them.
 
 mod backup;
+mod distances;
 pub(crate) mod io;
 pub(crate) mod node;
 pub(crate) mod partitions;

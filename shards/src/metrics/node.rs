@@ -7,6 +7,7 @@ use net::allowances::Allowance;
 use rt::{IoBackend, ProcessUsage, Space};
 
 use crate::config::Acknowledge;
+use crate::metrics::distances::Distances;
 use crate::metrics::{Kind, Labels, Samples};
 use crate::shard::membership::racks;
 use crate::shard::Broker;
@@ -27,6 +28,7 @@ pub struct Node {
     topics: usize,
     moving: usize,
     in_too_few_racks: usize,
+    distances: Distances,
     format_level: u16,
     acknowledge: Acknowledge,
     /// With the reason for it. A simulated node has none.
@@ -61,6 +63,7 @@ impl Node {
             topics: broker.image().topics().len(),
             moving: broker.image().tally().moving.len(),
             in_too_few_racks: racks::concentrated(&broker.image()).count(),
+            distances: Distances::gather(broker),
             format_level: broker.image().format_level(),
             acknowledge: broker.options().acknowledge,
             io_backend: broker
@@ -85,7 +88,7 @@ impl Node {
         gauge("chronik_topics", "Topics, internal ones included.", self.topics as f64);
         let help = "Partitions of the cluster whose replicas move or are refilled.";
         gauge("chronik_partitions_moving", help, self.moving as f64);
-        let help = "Partitions of the cluster whose replicas could be in more racks.";
+        let help = "Partitions of the cluster whose replicas could be in more racks, or are mostly in one of three racks or more.";
         gauge("chronik_partitions_in_too_few_racks", help, self.in_too_few_racks as f64);
         let help = "The format level of the cluster, as this node knows it.";
         gauge("chronik_format_level", help, self.format_level.into());
@@ -137,6 +140,7 @@ impl Node {
             let labels = Labels::of(&[("backend", backend.name()), ("reason", reason)]);
             samples.gauge("chronik_io_backend", help, &labels, 1.0);
         }
+        self.distances.add_to(samples);
         if let Some(usage) = &self.usage {
             process(samples, usage);
         }

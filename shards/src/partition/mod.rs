@@ -62,8 +62,7 @@ use transactions::Admissions;
 use unreadable::Unreadable;
 use waiters::Waiters;
 
-/// For how many partitions a request has [`confirm_leader`] ask at the same time.
-pub const CONFIRMED_AT_ONCE: usize = 64;
+pub use crate::config::timings::CONFIRMED_AT_ONCE;
 
 /// The longest segment of an internal topic. The active one is not compacted, and a new coordinator
 /// reads all of it before it answers.

@@ -125,7 +125,8 @@ impl Broker {
             stats: Stats::default(),
             network,
             coordinators: Coordinators::new(&parts.shard, groups_config(&config), Rc::new(topics)),
-            transactions: Transactions::new(&parts.shard, config.transactions),
+            transactions: Transactions::new(&parts.shard, config.transactions)
+                .with_markers_wait(parts.options.replication.timings.markers_wait),
             admissions: Queues::default(),
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
@@ -169,6 +170,10 @@ impl Broker {
 
     pub fn options(&self) -> &Arc<Options> {
         &self.inner.parts.options
+    }
+
+    pub(crate) fn timings(&self) -> &crate::config::Timings {
+        &self.options().replication.timings
     }
 
     pub fn node_id(&self) -> NodeId {

@@ -28,7 +28,7 @@ use crate::shard::membership::{
     draining, growth, members, pace, racks, reassignments, standing_by,
 };
 use crate::shard::node_requests::{tell_leaders, NodeRequests};
-use crate::shard::nodes::{Membership, Nodes};
+use crate::shard::nodes::{distances, Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
 use crate::shard::replicas::storage::FIRST_INDEX;
@@ -137,6 +137,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(growth::follow(broker.clone())).detach();
     shard.spawn(draining::follow(broker.clone())).detach();
     shard.spawn(reach::follow(broker.clone())).detach();
+    shard.spawn(distances::watch(broker.clone())).detach();
     shard.spawn(synced::watch(broker.clone())).detach();
     shard.spawn(standing_by::follow(broker.clone())).detach();
     shard.spawn(pace::lift_when_done(broker.clone())).detach();
@@ -153,6 +154,9 @@ fn groups_options(options: &ReplicationOptions) -> GroupsOptions {
         election_ticks: election_ticks as usize,
         rest_ticks: REST_TICKS,
         crc_from_bytes: Some(net::batch::CRC_START),
+        messages_in_flight_max: options.timings.messages_in_flight_max,
+        catch_up_window_bytes: options.timings.catch_up_window_bytes,
+        catch_up_bytes_per_second: options.catch_up_bytes_per_second,
         ..usual
     };
     GroupsOptions { driver, tick }

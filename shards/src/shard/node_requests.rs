@@ -184,7 +184,13 @@ impl Handlers for NodeRequests {
         // Groups rest only as long as the connections between their nodes last.
         self.wake_groups_with(event.node);
         let is_up = event.change == PeerChange::Up;
-        self.broker.nodes().departures().note(event.node, is_up, self.broker.shard().now());
+        let (nodes, now) = (self.broker.nodes(), self.broker.shard().now());
+        nodes.departures().note(event.node, is_up, now);
+        match event.change {
+            PeerChange::Up => nodes.relapses().note_up(event.node, now),
+            PeerChange::Refused | PeerChange::Silent => nodes.relapses().note_down(event.node, now),
+            PeerChange::Closed => {}
+        }
         match event.change {
             PeerChange::Up => {
                 // It may be another node with the same id, and tells what it cannot use.

@@ -27,7 +27,7 @@ pub fn transfer_command() -> Command {
         .long_about(
             "Have other nodes lead partitions, for example before work on a machine. Only replicas in \
              sync take over, and clients follow without an error. After five minutes, or at `cluster \
-             rebalance`, each partition returns to its first replica.",
+             rebalance`, each partition returns to its preferred replica.",
         )
         .arg(number("from", "NODE", "Move what this node leads, __meta included"))
         .arg(

@@ -30,9 +30,9 @@ pub fn command() -> Command {
         Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
     };
     Command::new("rebalance")
-        .about("Return each partition to its first replica, and give nodes that have no replica their share")
+        .about("Return each partition to its preferred replica, and give nodes that have no replica their share")
         .long_about(
-            "Return each partition to its first replica, and give nodes that have no replica their share. The command \
+            "Return each partition to its preferred replica, and give nodes that have no replica their share. The command \
              shows the plan and the progress. If it is interrupted, the moves go on, and the same command shows them \
              again.",
         )

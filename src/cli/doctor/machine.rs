@@ -58,7 +58,7 @@ pub fn file_system_warning(folder: &Path) -> Option<String> {
     (check.verdict != Verdict::Ok).then_some(text)
 }
 
-fn text_of(file: &str) -> String {
+pub(super) fn text_of(file: &str) -> String {
     std::fs::read_to_string(file).map(|text| text.trim().to_owned()).unwrap_or_default()
 }
 

@@ -8,6 +8,7 @@ mod check;
 mod health;
 pub(super) mod machine;
 mod ready;
+mod sockets;
 
 use std::path::{Path, PathBuf};
 
@@ -58,6 +59,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let text = format!("{} ({})", shards, sizing.shards.text);
     checks.extend([fit("shards", Fit { text, ..sizing.shards }), fit("memory", sizing.memory)]);
     checks.extend(machine::checks());
+    checks.extend(sockets::checks(&config.replication.timings));
     let longest = net::registry::FRAME_MAX_BYTES;
     checks.push(Check::ok("batches", format!("up to {longest} bytes, as far as topics allow it")));
     let can_run = checks.iter().all(|check| check.verdict != Verdict::Fail);

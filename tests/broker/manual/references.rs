@@ -123,6 +123,8 @@ fn metrics_are_current() {
          `chronik_certificate_expiry_time_seconds`: when the first of them expires, in seconds \
          since 1970. With OAUTHBEARER it has `chronik_oauth_keys`: how many keys of the issuer it \
          knows. A partition with an open transaction has `chronik_partition_transaction_age_seconds`. \
+         A node of a cluster has `chronik_peer_round_trip_seconds` for each `peer` that is up: the median of its last \
+         50 round trips. \
          {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
     );
     for line in read("tests/golden/metrics.txt").lines() {

@@ -26,7 +26,7 @@ use crate::Now;
 #[cfg(test)]
 mod tests;
 
-/// How long a request waits for the markers of the previous transaction. They usually take a
+/// How long a request waits for the markers of the previous transaction, by default. They usually take a
 /// millisecond, and a client that is refused pauses for 20 to 100.
 const MARKERS_WAIT: Duration = Duration::from_millis(100);
 /// The first and the longest pause before a marker is sent again.
@@ -97,6 +97,7 @@ pub struct Addition {
 pub struct Transactions {
     shard: Shard,
     config: TransactionsConfig,
+    markers_wait: Duration,
     led: Rc<Led<PartitionTransactions>>,
     /// Of the last decision. It outlives a coordinator that is loaded again in the same epoch.
     serial: Rc<Cell<u64>>,
@@ -118,10 +119,16 @@ impl Transactions {
         Transactions {
             shard: shard.clone(),
             config,
+            markers_wait: MARKERS_WAIT,
             led: Led::new(shard),
             serial: Rc::default(),
             pause,
         }
+    }
+
+    /// Sets how long a request waits for the markers of the previous transaction. They take up to three round trips.
+    pub fn with_markers_wait(self, markers_wait: Duration) -> Transactions {
+        Transactions { markers_wait, ..self }
     }
 
     /// This shard leads the partition in this leader epoch, and knows its high watermark.
@@ -133,7 +140,7 @@ impl Transactions {
         cluster: Rc<dyn Cluster>,
     ) {
         let (shard, config, serial) = (self.shard.clone(), self.config, self.serial.clone());
-        let pause = self.pause.clone();
+        let (pause, markers_wait) = (self.pause.clone(), self.markers_wait);
         self.led.lead(partition, log, async move |journal| {
             let coordinator = RefCell::new(load(&shard, journal.log()).await?);
             let running = Rc::new(PartitionTransactions {
@@ -144,6 +151,7 @@ impl Transactions {
                 cluster: cluster.clone(),
                 serial: serial.clone(),
                 completed: Notify::new(),
+                markers_wait,
                 pause: pause.clone(),
                 committing: RefCell::default(),
             });
@@ -283,6 +291,7 @@ struct PartitionTransactions {
     serial: Rc<Cell<u64>>,
     /// A transaction has got all its markers.
     completed: Notify,
+    markers_wait: Duration,
     pause: Rc<Pause>,
     /// The ids whose commits lack markers, and since when.
     committing: RefCell<BTreeMap<String, Instant>>,
@@ -318,7 +327,7 @@ impl PartitionTransactions {
         if self.journal.is_behind() {
             return Err(TransactionError::Unavailable);
         }
-        let until = self.shard.now() + MARKERS_WAIT;
+        let until = self.shard.now() + self.markers_wait;
         let is_ending = || {
             self.coordinator.borrow().transactions().get(id).is_some_and(|it| it.state.is_ending())
         };

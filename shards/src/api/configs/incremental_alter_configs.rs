@@ -21,7 +21,7 @@ use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::check_topic_name;
 use crate::config::alter::{self, Change, Target};
-use crate::config::{BrokerView, ConfigError};
+use crate::config::{leader_racks, BrokerView, ConfigError};
 
 pub async fn handle<A: Admin>(
     admin: &A,
@@ -112,7 +112,12 @@ fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredR
         Changes::Incremental(changes) => (alter::incremental(&target, changes), false),
         Changes::Replacing(configs) => (alter::replacing(&target, configs), true),
     };
-    Ok(AlteredResource { changes: changes?, resource, replace })
+    let changes = changes?;
+    if resource == ConfigResource::AllBrokers {
+        let values = changes.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
+        leader_racks::check_level(&values.collect(), set, image.format_level())?;
+    }
+    Ok(AlteredResource { changes, resource, replace })
 }
 
 /// The resource that a type and a name identify.

@@ -18,7 +18,7 @@ use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::fetch::epoch_error;
-use crate::partition::{confirm_leader, PartitionRef, Remote, CONFIRMED_AT_ONCE};
+use crate::partition::{confirm_leader, PartitionRef, Remote};
 use crate::shard::replicas::storage::Search;
 use crate::shard::Broker;
 
@@ -143,7 +143,7 @@ fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> 
 /// Runs on the shard that owns the partitions.
 async fn look_up(broker: Broker, asks: Vec<Ask<OffsetQuery>>) -> Vec<(usize, OffsetAnswer)> {
     let mut all = Vec::with_capacity(asks.len());
-    for some in asks.chunks(CONFIRMED_AT_ONCE) {
+    for some in asks.chunks(broker.timings().confirmed_at_once) {
         let confirmed = rt::join_all(some.iter().map(|ask| may_answer(&broker, ask))).await;
         for (ask, is_confirmed) in some.iter().zip(confirmed) {
             let found = match is_confirmed {

@@ -11,7 +11,7 @@ use net::{Answer, ErrorCode, Request};
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::fetch::epoch_error;
-use crate::partition::{confirm_leader, CONFIRMED_AT_ONCE};
+use crate::partition::confirm_leader;
 use crate::shard::Broker;
 
 #[derive(Clone, Copy)]
@@ -62,7 +62,7 @@ pub async fn handle(broker: Broker, _: Request, body: OffsetForLeaderEpochReques
 
 async fn look_up(broker: Broker, asks: Vec<Ask<EpochQuery>>) -> Vec<(usize, EpochAnswer)> {
     let mut all = Vec::with_capacity(asks.len());
-    for some in asks.chunks(CONFIRMED_AT_ONCE) {
+    for some in asks.chunks(broker.timings().confirmed_at_once) {
         let found = rt::join_all(some.iter().map(|ask| look_up_one(&broker, ask))).await;
         all.extend(some.iter().map(|ask| ask.slot).zip(found));
     }

@@ -1,6 +1,6 @@
 //! ElectLeaders (key 43), versions 0 to 2. KIP-183, KIP-460.
 //!
-//! A preferred election returns partitions to their first replicas. An unclean one has a partition without a
+//! A preferred election returns partitions to their first replicas in the order of `leader.racks`. An unclean one has a partition without a
 //! majority go on with the best replica that runs, which may lack acknowledged records
 //! (`shard/healing/revival.rs`). An unknown type of election is refused as Kafka
 //! does it: by the request's code and by that of each partition that is named, and not at all where
@@ -19,6 +19,7 @@ use net::ErrorCode;
 
 use crate::api::admin::{Admin, Leadership};
 use crate::api::names::{text, topic_name};
+use crate::config::leader_racks::preferred;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
 const PREFERRED: i8 = 0;
@@ -153,7 +154,7 @@ fn election<A: Admin>(admin: &A, image: &Image, topic: &str, number: i32, kind: 
     };
     let known = admin.leadership(partition.group);
     let leader = known.leader.filter(|node| admin.is_alive(*node));
-    let first = partition.wanted().first().map(|replica| replica.node);
+    let first = preferred(image, partition.group).first().map(|replica| replica.node);
     match (kind, leader, first) {
         // The last leader is shown while it has no majority.
         (UNCLEAN, ..)

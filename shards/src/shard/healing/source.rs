@@ -21,7 +21,7 @@ pub(crate) const VERIFY: u16 = 11;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// For so long the result holds.
 const VALID_FOR: Duration = Duration::from_secs(10);
-/// For so long after a question the leadership does not return to a first replica, which may be the damaged one.
+/// For so long after a question the leadership does not return to a preferred replica, which may be the damaged one.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// Whether a replica on another node has just read all its records. If not, it begins to.

@@ -1,15 +1,18 @@
 //! Gives leaderships to other nodes before this one stops, so that clients wait for no election.
 //!
-//! Each replica in sync may take over; the one whose log is the longest does, which lacks the least.
+//! A replica in sync takes over: one in the best of `leader.racks`, and of those the one that lacks the least.
 //! What nobody takes within the limit stays, and its group elects a leader when this node is gone.
 
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::META_GROUP;
+use metadata::{NodeId, META_GROUP};
+use raft::driver::Follower;
 use wal::{GroupId, ReplicaId};
 
+use crate::config::LeaderRacks;
 use crate::shard::{Broker, META_SHARD};
 
 /// For the transfers of all groups together; each needs a few round trips.
@@ -75,7 +78,17 @@ fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
         };
         let able =
             followers.iter().filter(|it| it.is_voter && it.is_active && can_lead(it.replica));
-        let heir = able.max_by_key(|it| it.matched)?.replica;
+        let racks = LeaderRacks::of(&image, group);
+        // One that lags has the last rank, wherever it is.
+        let rank = |it: &Follower| {
+            let node = broker.nodes().node_of(&image, group, it.replica);
+            let keeps_up = |node: &NodeId| {
+                group == META_GROUP || broker.nodes().in_sync(&image, group).contains(node)
+            };
+            node.filter(|node| !racks.is_empty() && keeps_up(node))
+                .map_or(usize::MAX, |node| racks.rank(node))
+        };
+        let heir = able.max_by_key(|it| (Reverse(rank(it)), it.matched))?.replica;
         Some((group, heir))
     };
     metadata.into_iter().chain(partitions).filter_map(heir).collect()

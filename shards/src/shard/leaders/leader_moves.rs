@@ -1,6 +1,6 @@
 //! Moves leaderships because somebody asks for it; any node can be asked.
 //!
-//! The node that was asked tells the leader, which hands over. A partition returns to its first replica by
+//! The node that was asked tells the leader, which hands over. A partition returns to its preferred replica by
 //! itself after a while (`leaderships.rs`): a node that is to keep it is told so before it leads.
 //!
 //! ```text
@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub struct LeaderMove {
     pub group: GroupId,
     pub to: NodeId,
-    /// Whether it stays there for [`KEPT_FOR`], although another replica is the first one.
+    /// Whether it stays there for [`KEPT_FOR`], although another replica is preferred.
     pub is_kept: bool,
 }
 

@@ -5,14 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use metadata::{Image, NodeId, Replica, META_GROUP};
-use wal::{GroupId, ReplicaId, Term};
+use metadata::{Image, NodeId, Replica, Topic, META_GROUP};
+use raft::driver::Follower;
+use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::progress::Progress;
+use crate::config::leader_racks::{preferred, LeaderRacks};
 use crate::partition::PartitionRef;
 use crate::shard::{Broker, META_SHARD};
 
-/// After this time the other nodes know too that a process has ended, and vote for another leader.
+/// After this time the other nodes know too that a process has ended, and vote for another leader. Distant ones
+/// learn it later, and are asked again.
 const NOTICE_TIME: Duration = Duration::from_millis(25);
 /// Between two attempts to reserve the terms of new leaders. Some fail at once, for example while the disk hangs.
 const RESERVATION_PAUSE: Duration = Duration::from_millis(50);
@@ -139,8 +142,21 @@ pub(crate) fn campaign_ticks(before: usize) -> usize {
     1 + CAMPAIGN_GAP_TICKS * before
 }
 
+/// Has the replica of a new partition campaign after those that are preferred to it. Without `leader.racks` the first
+/// replica leads if it can, so leaders are distributed as replicas are.
+pub(crate) fn campaign_in_turn(broker: &Broker, (topic, number): (&Topic, i32), owner: Owner) {
+    let (image, partition) = (broker.image(), &topic.partitions[number as usize]);
+    let (racks, mut voters) =
+        (LeaderRacks::of_topic(&image, Some(topic)), partition.first_voters.clone());
+    let replica = |voter: &ReplicaId| partition.replicas.iter().find(|it| it.id == *voter);
+    voters.sort_by_key(|voter| replica(voter).map_or(0, |it| racks.rank(it.node)));
+    if let Some(before) = voters.iter().position(|voter| *voter == owner.replica) {
+        broker.groups().campaign_after(owner.group, campaign_ticks(before));
+    }
+}
+
 /// A node has stopped or is silent. The groups that it led elect other leaders now, instead of waiting for
-/// their election timeouts. The live replicas campaign one after the other, so that one of them wins.
+/// their election timeouts. The live replicas campaign one after the other, the preferred one first, so that one of them wins.
 pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
     let image = broker.image();
     let is_led_by = |group: GroupId| {
@@ -149,8 +165,10 @@ pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
         node == Some(stopped)
     };
     let mut first = Vec::new();
-    let mut campaign = |group: GroupId, nodes: &mut dyn Iterator<Item = NodeId>| {
-        let before = nodes.take_while(|node| *node != broker.node_id());
+    let mut campaign = |group: GroupId, mut nodes: Vec<NodeId>| {
+        let racks = LeaderRacks::of(&image, group);
+        nodes.sort_by_key(|node| racks.rank(*node));
+        let before = nodes.into_iter().take_while(|node| *node != broker.node_id());
         let before = before.filter(|node| broker.nodes().is_alive(*node)).count();
         broker.groups().campaign_after(group, campaign_ticks(before));
         if before == 0 {
@@ -161,12 +179,11 @@ pub(crate) fn replace_leader(broker: &Broker, stopped: NodeId) {
         let group = group_of(&partition);
         let Some(located) = image.partition_by_group(group) else { continue };
         if is_led_by(group) {
-            let mut nodes = located.partition.replicas.iter().map(|replica| replica.node);
-            campaign(group, &mut nodes);
+            campaign(group, located.partition.replicas.iter().map(|it| it.node).collect());
         }
     }
     if broker.shard().id() == META_SHARD && is_led_by(META_GROUP) {
-        campaign(META_GROUP, &mut broker.nodes().voters(&image).into_iter());
+        campaign(META_GROUP, broker.nodes().voters(&image));
     }
     let (groups, shard) = (broker.groups().clone(), broker.shard().clone());
     let campaigning = async move {
@@ -197,8 +214,8 @@ pub(crate) fn leave_minorities(broker: &Broker) {
     }
 }
 
-/// The replica that is to lead a group in place of this node's: the first one of the partition, or any if
-/// the disk here is full. `in_sync` are the nodes that keep up.
+/// The replica that is to lead a group in place of this node's: the preferred one, else one in a better rack, or any
+/// if the disk here is full. `in_sync` are the nodes that keep up.
 fn successor(
     broker: &Broker,
     image: &Image,
@@ -206,16 +223,23 @@ fn successor(
     in_sync: &[NodeId],
     progress: &mut Progress,
 ) -> Option<ReplicaId> {
-    let own = broker.node_id();
-    let can_lead = |it: &&Replica| in_sync.contains(&it.node) && !broker.nodes().is_full(it.node);
-    let replicas = image.partition_by_group(group)?.partition.wanted();
+    let (own, now, racks) = (broker.node_id(), broker.shard().now(), LeaderRacks::of(image, group));
+    let can_lead = |it: &&Replica| {
+        it.node != own && in_sync.contains(&it.node) && !broker.nodes().is_full(it.node)
+    };
+    let replicas = preferred(image, group);
     let first = replicas.first()?;
-    let is_settled = progress.is_first_settled(can_lead(&first), broker.shard().now());
+    let is_better = |it: &&Replica| it.id == first.id || racks.rank(it.node) < racks.rank(own);
+    let better = replicas.iter().filter(can_lead).filter(is_better);
+    let probation = |node| match racks.is_empty() {
+        true => Duration::ZERO,
+        false => broker.nodes().relapses().probation(node, now),
+    };
+    let settled = progress.settled(better.map(|it| (it.id, probation(it.node))), now);
     if broker.is_disk_full() {
-        return replicas.iter().filter(|it| it.node != own).find(can_lead).map(|it| it.id);
+        return replicas.iter().find(can_lead).map(|it| it.id);
     }
-    let is_kept = broker.nodes().is_kept(group, broker.shard().now());
-    (first.node != own && is_settled && !is_kept).then_some(first.id)
+    settled.filter(|_| !broker.nodes().is_kept(group, now))
 }
 
 /// Has another replica lead a group, if it is able to.
@@ -230,7 +254,7 @@ pub(crate) fn hand_over(broker: &Broker, group: GroupId, to: ReplicaId) {
 }
 
 /// Finds out which replicas of the partitions that this shard leads are in sync, and returns each partition
-/// to the first of its replicas, for as long as the shard lives. So leaders are distributed over the nodes
+/// to its preferred replica, for as long as the shard lives. So leaders are distributed over the nodes
 /// again after a node was away.
 pub(crate) async fn watch_replicas(broker: Broker) {
     let (mut known, mut version) = (BTreeMap::new(), 0);
@@ -260,8 +284,7 @@ pub(crate) async fn watch_replicas(broker: Broker) {
             if Some(&nodes) != broker.nodes().known_in_sync(group).as_ref() {
                 changed.push((group, nodes));
             }
-            let replicas = image.partition_by_group(group).map(|it| it.partition.wanted());
-            let first = replicas.and_then(|replicas| replicas.first().map(|first| first.node));
+            let first = preferred(&image, group).first().map(|first| first.node);
             if first == Some(broker.node_id()) && broker.groups().rests(group) {
                 known.remove(&group);
             }
@@ -304,12 +327,21 @@ fn look_at(
     let (now, status) = (broker.shard().now(), broker.groups().status(group)?);
     let (term, end) = (status.term, status.last_index);
     let followers = broker.groups().followers(group);
-    let new = || Progress::new(term, (status.commit, end), &followers, now);
+    let node_of = |id| broker.nodes().node_of(image, group, id);
+    let new = || {
+        // The progress of a resting group is not kept. A replica that was missing then must catch up first.
+        let before =
+            broker.nodes().known_in_sync(group).filter(|_| broker.led_in(group) == Some(term));
+        let was_in_sync =
+            |id| before.as_ref().is_none_or(|all| node_of(id).is_some_and(|it| all.contains(&it)));
+        let trusted: Vec<Follower> =
+            followers.iter().copied().filter(|it| was_in_sync(it.replica)).collect();
+        Progress::new(term, (status.commit, end), &trusted, now)
+    };
     let progress = known.entry(group).or_insert_with(new);
     if progress.term != term {
         *progress = new();
     }
-    let node_of = |id| broker.nodes().node_of(image, group, id);
     let is_usable = |id| {
         node_of(id).is_some_and(|node| {
             broker.nodes().is_alive(node) && !broker.nodes().is_offline(node, group)

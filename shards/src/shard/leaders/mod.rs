@@ -6,3 +6,4 @@ pub(crate) mod leaderships;
 mod progress;
 pub(crate) mod pulse;
 pub(crate) mod reach;
+mod settling;

@@ -7,10 +7,8 @@ use raft::driver::Follower;
 use rt::Instant;
 use wal::{Index, ReplicaId, Term};
 
+use super::settling::Settling;
 use crate::config::ReplicationOptions;
-
-/// How long the replica that is to lead must have been in sync before it takes over.
-const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct Progress {
     pub term: Term,
@@ -20,8 +18,7 @@ pub(super) struct Progress {
     end: Index,
     /// When each replica had everything up to that end.
     complete: BTreeMap<ReplicaId, Instant>,
-    /// Since when the replica that is to lead has been in sync.
-    first_since: Option<Instant>,
+    settling: Settling,
 }
 
 impl Progress {
@@ -34,13 +31,17 @@ impl Progress {
         now: Instant,
     ) -> Progress {
         let complete = followers.iter().map(|follower| (follower.replica, now)).collect();
-        Progress { term, first: (commit, now), end, complete, first_since: None }
+        Progress { term, first: (commit, now), end, complete, settling: Settling::default() }
     }
 
-    /// Whether the replica that is to lead has been in sync for long enough to take over.
-    pub fn is_first_settled(&mut self, is_in_sync: bool, now: Instant) -> bool {
-        self.first_since = is_in_sync.then(|| self.first_since.unwrap_or(now));
-        self.first_since.is_some_and(|since| now.saturating_since(since) >= SETTLED_AFTER)
+    /// The first of these replicas that may take over ([`Settling::settled`]), if it has just had everything. A partition
+    /// takes no records while its next leader catches up.
+    pub fn settled(
+        &mut self,
+        in_sync: impl Iterator<Item = (ReplicaId, Duration)>,
+        now: Instant,
+    ) -> Option<ReplicaId> {
+        self.settling.settled(in_sync, now).filter(|it| self.complete.get(it) == Some(&now))
     }
 
     /// The replicas that are in sync now, out of `followers`. One that was not `usable`, however briefly, must

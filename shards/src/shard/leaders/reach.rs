@@ -1,9 +1,10 @@
-//! Has `__meta` led by a node that reaches the others.
+//! Has `__meta` led by a node that reaches the others, and of those by one in the best of `leader.racks`.
 //!
 //! If only the link between two nodes is cut, nobody replaces the leader of `__meta`, since a majority hears it.
 //! But the node at the other end of that link gets no metadata and can change none. So a leader that does not
 //! reach a node for a while asks the others whom they reach, and hands over to one that reaches more. A node is
-//! reached if it answers. Each move raises the number of reached nodes, so it cannot go back and forth. On shard 0.
+//! reached if it answers. A node in a better rack must reach as many. So each move raises the number of reached
+//! nodes or improves the rack, and cannot go back and forth. On shard 0.
 //!
 //! ```text
 //! call 5  reach: u8; 0: the empty answer proves that the node is reached
@@ -20,6 +21,8 @@ use replication::{CallError, Place};
 use wal::{FieldError, Fields};
 
 use super::leaderships::hand_over;
+use super::settling::Settling;
+use crate::config::LeaderRacks;
 use crate::shard::{Broker, META_SHARD};
 
 pub(crate) const REACH: u16 = 5;
@@ -30,17 +33,51 @@ const WHOM_DO_YOU_REACH: u8 = 1;
 const INTERVAL: Duration = Duration::from_millis(1500);
 /// For an answer that needs no other node.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// A voter that lacks more entries does not keep up.
+const LAG_MAX_ENTRIES: u64 = 64;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
-    let mut missing = BTreeSet::new();
+    let (mut missing, mut settling) = (BTreeSet::new(), Settling::default());
     loop {
         broker.shard().sleep(INTERVAL).await;
         let before = std::mem::replace(&mut missing, unheard(&broker));
         if missing.intersection(&before).next().is_some() {
             give_way(&broker).await;
         }
+        prefer_rack(&broker, &mut settling).await;
     }
+}
+
+/// Hands over to a voter in a better rack that has kept up for long enough, and reaches as many nodes as this one.
+async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
+    let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
+    let racks = LeaderRacks::of(&image, META_GROUP);
+    let commit = broker.groups().status(META_GROUP).map_or(0, |status| status.commit.0);
+    let followers = broker.groups().followers(META_GROUP).into_iter();
+    let voters = followers.filter(|it| it.is_voter && it.matched.0 + LAG_MAX_ENTRIES >= commit);
+    let voters =
+        voters.filter_map(|it| Some((broker.node_of(META_GROUP, it.replica)?, it.replica)));
+    let is_able = |node| nodes.is_alive(node) && !nodes.is_full(node) && !image.is_leaving(node);
+    let is_better = |node| racks.rank(node) < racks.rank(broker.node_id());
+    let mut better: Vec<_> =
+        voters.filter(|(node, _)| is_able(*node) && is_better(*node)).collect();
+    better.sort_by_key(|(node, _)| racks.rank(*node));
+    let probations =
+        better.iter().map(|(node, replica)| (*replica, nodes.relapses().probation(*node, now)));
+    let settled = settling.settled(probations, now).filter(|_| !nodes.is_kept(META_GROUP, now));
+    let Some((heir, replica)) = better.into_iter().find(|it| Some(it.1) == settled) else { return };
+    let count = reached(broker).await.len();
+    if reached_by(broker, heir).await.is_some_and(|theirs| theirs >= count) {
+        tracing::info!("node {heir} is to lead the metadata: leader.racks prefers its rack");
+        hand_over(broker, META_GROUP, replica);
+    }
+}
+
+/// How many nodes another one reaches. None if it does not answer.
+async fn reached_by(broker: &Broker, node: NodeId) -> Option<usize> {
+    let answer = ask(broker, node, WHOM_DO_YOU_REACH).await.ok()?;
+    Some(decode(&answer).ok()?.len())
 }
 
 /// The members that do not answer this leader of `__meta` as its followers, unless their processes have ended.
@@ -63,10 +100,7 @@ async fn give_way(broker: &Broker) {
     let able =
         own.iter().copied().filter(|node| *node != broker.node_id() && voters.contains(node));
     let able = able.filter(|node| !broker.nodes().is_full(*node) && !image.is_leaving(*node));
-    let asked = able.map(|node| async move {
-        let answer = ask(broker, node, WHOM_DO_YOU_REACH).await.ok()?;
-        Some((decode(&answer).ok()?.len(), node))
-    });
+    let asked = able.map(|node| async move { Some((reached_by(broker, node).await?, node)) });
     let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
     let Some((count, heir)) = found.max().filter(|(count, _)| *count > own.len()) else { return };
     let Some(replica) = image.member(heir).map(|member| member.replica) else { return };

@@ -10,6 +10,7 @@ pub(crate) mod reassignments;
 pub mod removal;
 pub(crate) mod spread;
 pub(crate) mod standing_by;
+pub(crate) mod survival;
 mod voters;
 
 use metadata::META_GROUP;

@@ -18,7 +18,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// For so long a node must have been up before it gets such a replica.
 const SETTLED_AFTER: Duration = Duration::from_secs(300);
 
-/// The partitions that could be in more racks.
+/// The partitions that could be in more racks. With three racks or more, also those with most replicas in one: a record
+/// that they acknowledge may be in that rack alone.
 pub(crate) fn concentrated(image: &Image) -> impl Iterator<Item = &Partition> {
     let racks = Racks::of(image);
     let all = racks.count(&image.staying().map(|broker| broker.id).collect::<Vec<_>>());
@@ -27,6 +28,7 @@ pub(crate) fn concentrated(image: &Image) -> impl Iterator<Item = &Partition> {
     partitions.filter(move |partition| {
         let nodes = partition.wanted_nodes();
         racks.count(&nodes) < nodes.len().min(all)
+            || nodes.len().min(all) >= 3 && racks.has_majority(&nodes)
     })
 }
 
@@ -46,7 +48,7 @@ pub(crate) async fn follow(broker: Broker) {
         let partitions = repairs(&image, &settled.map(|(node, _)| *node).collect::<Vec<_>>());
         let count = partitions.len();
         if count > 0 && broker.submit(Command::MoveReplicas { partitions }).await.is_ok() {
-            tracing::info!("{count} partitions get replicas in racks that have none of them");
+            tracing::info!("{count} partitions get replicas in racks that have too few of them");
         }
     }
 }

@@ -5,6 +5,7 @@
 //! that follows this leader in few partitions, and the next higher id. So the work of a node that fails is shared by
 //! all others. A node without a rack counts as a rack of its own.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use metadata::{Image, NodeId, Tally};
@@ -26,6 +27,11 @@ impl<'a> Racks<'a> {
     pub fn beside(&self, node: NodeId, nodes: &[NodeId]) -> usize {
         let rack = self.0.get(&node);
         nodes.iter().filter(|it| rack.is_some() && self.0.get(it) == rack).count()
+    }
+
+    /// Whether one rack has most of these nodes.
+    pub fn has_majority(&self, nodes: &[NodeId]) -> bool {
+        nodes.iter().any(|node| 2 * self.beside(*node, nodes) > nodes.len())
     }
 
     /// In how many racks these nodes are.
@@ -72,21 +78,30 @@ impl<'a> Spread<'a> {
         Some(chosen)
     }
 
-    /// Moves replicas that share their rack to nodes of `able` in racks that have none. Returns whether any has moved.
+    /// Moves replicas that share their rack to nodes of `able` in racks that have none, or at least two fewer if their rack
+    /// has a majority. Returns whether any has moved.
     pub fn widen(&mut self, nodes: &mut [NodeId], able: &[NodeId]) -> bool {
-        let before = self.racks.count(nodes);
-        for at in (1..nodes.len()).rev() {
-            if self.racks.beside(nodes[at], &nodes[..at]) == 0 {
+        let before = nodes.to_vec();
+        // The first replica stays, so that leaders remain balanced. Full nodes give theirs away first.
+        let mut places: Vec<usize> = (1..nodes.len()).collect();
+        places.sort_by_key(|at| Reverse((self.replicas.get(&nodes[*at]).copied(), *at)));
+        for at in places {
+            let shared = self.racks.beside(nodes[at], nodes);
+            if shared < 2 {
                 continue;
             }
-            let free: Vec<NodeId> =
-                able.iter().copied().filter(|it| self.racks.beside(*it, nodes) == 0).collect();
+            let others_max = if 2 * shared > nodes.len() { shared - 2 } else { 0 };
+            let free: Vec<NodeId> = able
+                .iter()
+                .copied()
+                .filter(|it| self.racks.beside(*it, nodes) <= others_max)
+                .collect();
             if let Some(new) = self.choose(nodes, &free) {
                 self.replicas.entry(nodes[at]).and_modify(|count| *count -= 1);
                 nodes[at] = new;
             }
         }
-        self.racks.count(nodes) > before
+        nodes != before
     }
 
     /// Counts a replica on `node`, after those on `before`.
@@ -146,6 +161,16 @@ mod tests {
                 "{placed:?}"
             );
         }
+    }
+
+    #[test]
+    fn no_rack_keeps_a_majority_of_five_replicas() {
+        let all: Vec<NodeId> = (0..9).map(NodeId).collect();
+        let racks = all.iter().map(|node| (*node, ["a", "b", "c"][node.0 as usize / 3]));
+        let mut spread = Spread { racks: Racks(racks.collect()), ..Spread::default() };
+        let mut nodes = [0, 1, 2, 3, 6].map(NodeId);
+        assert!(spread.racks.has_majority(&nodes) && spread.widen(&mut nodes, &all));
+        assert!(!spread.racks.has_majority(&nodes) && !spread.widen(&mut nodes, &all), "{nodes:?}");
     }
 
     #[test]

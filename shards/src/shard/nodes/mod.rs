@@ -6,7 +6,9 @@
 pub(crate) mod batch_limits;
 pub(crate) mod clocks;
 mod departures;
+pub(crate) mod distances;
 pub mod orders;
+mod relapses;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +24,7 @@ use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
 use super::nodes::departures::Departures;
 use super::nodes::orders::Orders;
+use super::nodes::relapses::Relapses;
 
 /// What makes a node a member of a cluster of several.
 #[derive(Clone)]
@@ -118,6 +121,7 @@ struct Inner {
     offline: RefCell<BTreeMap<NodeId, BTreeSet<GroupId>>>,
     clocks: Clocks,
     departures: Departures,
+    relapses: Relapses,
     batch_limits: BatchLimits,
     /// The replica of `__meta` from which something has come last, for each node. This node may have to
     /// answer one of which its metadata does not know yet.
@@ -153,6 +157,7 @@ impl Nodes {
             offline: RefCell::default(),
             clocks: Clocks::default(),
             departures: Departures::default(),
+            relapses: Relapses::default(),
             batch_limits: BatchLimits::default(),
             heard: RefCell::default(),
             in_sync: RefCell::default(),
@@ -357,6 +362,10 @@ impl Nodes {
         &self.inner.departures
     }
 
+    pub(crate) fn relapses(&self) -> &Relapses {
+        &self.inner.relapses
+    }
+
     pub fn batch_limits(&self) -> &BatchLimits {
         &self.inner.batch_limits
     }
@@ -443,7 +452,7 @@ impl Nodes {
         self.inner.in_sync.borrow_mut().insert(group, nodes);
     }
 
-    /// This node keeps a group until then, or returns it to its first replica.
+    /// This node keeps a group until then, or returns it to its preferred replica.
     pub fn keep(&self, group: GroupId, until: Option<Instant>) {
         let mut kept = self.inner.kept.borrow_mut();
         match until {

@@ -29,7 +29,7 @@ use crate::partition::log_staging::staged_entries;
 use crate::partition::producers::ProducerStates;
 use crate::partition::{Identity, Partition, PartitionRef};
 use crate::shard::controller::End;
-use crate::shard::leaders::leaderships::campaign_ticks;
+use crate::shard::leaders::leaderships::campaign_in_turn;
 use crate::shard::replicas::producer_calls::OtherReplicas;
 use crate::shard::start_error::StartError;
 use crate::shard::{nodes, Broker, META_SHARD};
@@ -546,10 +546,7 @@ impl PartitionTable {
                 let (voters, first_term) = (&placed.voters, placed.first_term);
                 let created = groups.create(owner, voters, FIRST_INDEX, first_term, partition);
                 let created = created.map_err(|error| error.to_string())?;
-                // The first replica leads if it can, so leaders are distributed as replicas are.
-                if let Some(place) = voters.iter().position(|voter| *voter == owner.replica) {
-                    groups.campaign_after(owner.group, campaign_ticks(place));
-                }
+                campaign_in_turn(broker, (&placed.topic, placed.number), owner);
                 Some(created)
             }
         };

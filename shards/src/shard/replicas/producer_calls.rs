@@ -34,6 +34,7 @@ pub(crate) const PRODUCERS: u16 = BULK_KINDS + 1;
 pub(crate) const BATCHES: u16 = BULK_KINDS + 2;
 /// The longest piece of the states in an answer.
 const PIECE_MAX_BYTES: usize = 1 << 20;
+/// For a piece of the usual size.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The replicas of this shard's partitions on other nodes. Partitions keep it, so it must not hold the
@@ -44,6 +45,8 @@ pub(super) struct OtherReplicas {
     config: Rc<RefCell<Rc<BrokerConfig>>>,
     shards: u64,
     disk_reserve_bytes: u64,
+    /// Longer pieces get more time, so that a slow link is enough for them too.
+    patience: Duration,
 }
 
 impl OtherReplicas {
@@ -54,6 +57,7 @@ impl OtherReplicas {
             config: broker.inner.config.clone(),
             shards: broker.shard().count().into(),
             disk_reserve_bytes: broker.options().disk_reserve_bytes,
+            patience: PATIENCE * broker.timings().piece_bytes.div_ceil(log::PIECE_BYTES) as u32,
         }
     }
 
@@ -64,12 +68,12 @@ impl OtherReplicas {
             .chain(numbers)
             .flat_map(|it| it.to_le_bytes())
             .collect();
-        let nodes = self.nodes.clone();
+        let (nodes, patience) = (self.nodes.clone(), self.patience);
         Box::pin(async move {
             let node = node.ok_or_else(|| format!("no node is known to have {of}"))?;
             let network = nodes.network().ok_or("this node has no peers")?;
             network
-                .call(node, Place::Group(of.group), kind, question, PATIENCE)
+                .call(node, Place::Group(of.group), kind, question, patience)
                 .await
                 .map_err(|error| error.to_string())
         })
@@ -123,7 +127,8 @@ pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Optio
         ));
     }
     let log = partition.borrow().log().clone();
-    let read = log.read_old(number()?, Offset(number()? as i64), number()? as usize).await;
+    let (swaps, from, skip) = (number()?, Offset(number()? as i64), number()? as usize);
+    let read = log.read_old_up_to(swaps, from, skip, broker.timings().piece_bytes).await;
     read.unwrap_or_else(|error| {
         partition.borrow_mut().note_unreadable(&error);
         let_another_send(broker, &partition);

@@ -18,6 +18,8 @@ pub fn of(status: &Status) -> Value {
         "reachable": status.members().filter(|node| node.is_up()).count(),
         "has_quorum": status.has_quorum(),
         "nodes": status.nodes.iter().map(node).collect::<Value>(),
+        "racks": status.http["racks"],
+        "warnings": status.http["warnings"],
         "partitions": {
             "count": partitions().count(),
             "without_leader": partitions().filter(|it| it.leader.is_none()).count(),
@@ -41,6 +43,7 @@ fn node(node: &Node) -> Value {
         "replicas": node.replicas,
         "in_sync": node.in_sync,
         "rack": http["rack"],
+        "round_trip_ms": http["round_trip_ms"],
         "stands_by": http["stands_by"],
         "votes": http["votes"],
         "leaving": http["leaving"],

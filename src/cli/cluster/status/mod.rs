@@ -4,6 +4,7 @@
 //! answers, so the command also works while others are down.
 
 mod json;
+mod racks;
 mod text;
 
 use clap::{ArgMatches, Command};
@@ -29,7 +30,7 @@ pub fn command() -> Command {
     Command::new("status")
         .about("Show the nodes, who leads what, and the partitions that lack replicas")
         .long_about(
-            "Show the nodes, who leads what, and the partitions that lack replicas. Exits with 1 if the \
+            "Show the nodes, who leads what, and the partitions that lack replicas. With several racks, it says for each whether the cluster would survive its loss. Exits with 1 if the \
              cluster has no majority or a partition has no leader: then some records are refused.",
         )
 }

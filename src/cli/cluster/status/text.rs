@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
-use super::{Node, Partition, Status};
+use super::{racks, Node, Partition, Status};
 use crate::cli::cluster::{progress, removal};
 use crate::cli::output::{list, or_dash, plain, Table};
+use crate::cli::report::items;
 
 /// Partitions that are named; the others are counted.
 const NAMED_MAX: usize = 20;
@@ -20,7 +21,10 @@ pub fn of(status: &Status) -> String {
         let progress = removal::describe(&node.http["leaving"]);
         let _ = write!(out, "\nnode {} is leaving: {progress}", node.id);
     }
-    out + &moves(status) + &lacking(&status.partitions)
+    out + &racks::of(&status.http)
+        + &moves(status)
+        + &lacking(&status.partitions)
+        + &warnings(status)
 }
 
 /// A paragraph if the voters have no majority, and one that names them if other nodes only follow.
@@ -84,6 +88,12 @@ fn level(status: &Status) -> String {
              raises it\n"
         ),
     }
+}
+
+/// A paragraph for each setting that does not fit the cluster.
+fn warnings(Status { http, .. }: &Status) -> String {
+    let line = |warning| format!("\nwarning of node {}: {}\n", http["node_id"], plain(warning));
+    items(&http["warnings"]).iter().map(line).collect()
 }
 
 /// A paragraph about the replicas that move.

@@ -1,0 +1,90 @@
+//! The racks in the status of a cluster, as text: what the loss of each would do. Column names are an interface.
+
+use serde_json::Value;
+
+use crate::cli::output::{list, plain, Table};
+use crate::cli::report::items;
+
+/// A table, from the answer of `GET /cluster/status`. Nothing if there are fewer than two racks.
+pub fn of(http: &Value) -> String {
+    let racks = items(&http["racks"]);
+    if racks.len() < 2 {
+        return String::new();
+    }
+    let mut table = Table::new(&["RACK", "NODES", "ROUND-TRIP", "SURVIVES-LOSS"]);
+    for rack in racks {
+        let nodes = items(&rack["nodes"]);
+        let in_rack = items(&http["nodes"]).iter().filter(|node| nodes.contains(&node["id"]));
+        let longest = in_rack.filter_map(|node| node["round_trip_ms"].as_f64()).reduce(f64::max);
+        let round_trip = longest.map_or("-".to_owned(), |ms| format!("{ms:.1} ms"));
+        table.row([plain(&rack["name"]), list(nodes), round_trip, verdict(rack)]);
+    }
+    let mut text = format!("\n{table}round trips are those from node {}\n", http["node_id"]);
+    if racks.iter().any(|rack| rack["survives_loss"] == false) {
+        text += remedy(http, racks.len());
+    }
+    text
+}
+
+fn verdict(rack: &Value) -> String {
+    let partitions = match rack["partitions_at_risk"].as_u64().unwrap_or_default() {
+        0 => None,
+        1 => Some("1 partition would refuse records".to_owned()),
+        count => Some(format!("{count} partitions would refuse records")),
+    };
+    let metadata = (rack["metadata_survives"] == false)
+        .then(|| "the metadata would have no majority".to_owned());
+    match metadata.into_iter().chain(partitions).collect::<Vec<_>>() {
+        reasons if reasons.is_empty() => "yes".to_owned(),
+        reasons => format!("no: {}", reasons.join(", and ")),
+    }
+}
+
+fn remedy(http: &Value, racks: usize) -> &'static str {
+    let is_whole = http["reachable"] == http["size"] && http["partitions"]["under_replicated"] == 0;
+    match is_whole {
+        _ if racks < 3 => "a cluster survives the loss of any rack only if it has three racks or more\n",
+        false => "nodes that are down and replicas that are not in sync do not count\n",
+        true => {
+            "a partition needs three replicas in three racks, and min.insync.replicas of 2 at most: `chronik-server cluster \
+             rebalance --replicas --replication-factor 3` adds and spreads replicas\n"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_rack_has_a_verdict_and_its_name_stays_text() {
+        let rack = |name: &str, node: i32, metadata: bool, partitions: u32| {
+            json!({
+                "name": name,
+                "nodes": [node],
+                "survives_loss": metadata && partitions == 0,
+                "metadata_survives": metadata,
+                "partitions_at_risk": partitions,
+            })
+        };
+        let http = json!({
+            "node_id": 1, "size": 3, "reachable": 2,
+            "nodes": [{ "id": 1 }, { "id": 2, "round_trip_ms": 30.42 }, { "id": 3 }],
+            "racks": [rack("ams", 2, false, 6), rack("fra", 1, true, 1), rack("lon", 3, true, 0)],
+        });
+        let expected = "
+RACK  NODES  ROUND-TRIP  SURVIVES-LOSS
+ams   2      30.4 ms     no: the metadata would have no majority, and 6 partitions would refuse records
+fra   1      -           no: 1 partition would refuse records
+lon   3      -           yes
+round trips are those from node 1
+nodes that are down and replicas that are not in sync do not count
+";
+        assert_eq!(of(&http), expected);
+        assert_eq!(of(&json!({ "racks": [rack("fra", 1, false, 1)] })), "");
+        let marked = json!({ "racks": [rack("a\x1b[2J", 1, true, 0), rack("b", 2, true, 0)] });
+        assert!(!of(&marked).contains('\x1b'));
+    }
+}
