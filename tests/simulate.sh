@@ -6,12 +6,14 @@
 #   tests/simulate.sh --parts [SEEDS, 30] [FIRST, 0]        log, segments and replicas by themselves, and damaged disks
 #   tests/simulate.sh --mutations                           the deliberate faults that take too long for `cargo test`
 #   tests/simulate.sh --large                               66 nodes, and 30 nodes with 100,000 partitions
+#   tests/simulate.sh --day                                 three sites for a day, with jitter and loss
 #   tests/simulate.sh --founding [STATES, 200000] [RUNS, 2000]   every order of events in the founding of a cluster, so many states in
 #                                                           each search, and random histories of 3, 5 and 7 nodes
 # `--seconds N` before SEEDS begins no seed after that time; SEEDS may be left out then, and FIRST is 1000.
 # Prints what fails with the command that replays it, and seeds per second; for one broker also what the seeds went through.
 # Fails if a test fails, if a program aborts, or if a pattern of the table below matches no test.
-# CHRONIK_THREADS limits the cores; CHRONIK_PROFILE names another cargo profile than dev.
+# CHRONIK_THREADS limits the cores; CHRONIK_PROFILE names another cargo profile than dev. With CHRONIK_ROUND_TRIP_MS,
+# all brokers of a cluster are so far apart.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -27,6 +29,7 @@ parts      chronik-log        --lib             -- ^tests::power::
 parts      chronik-simulated  --test simulated  -- ^disk::
 mutations  chronik-simulated  --test simulated  -- ^cluster::.*mutation_ ^simulation::.*mutation_ --ignored
 large      chronik-simulated  --test simulated  -- ^cluster::large:: --ignored
+day        chronik-simulated  --test simulated  -- ^cluster::sites::.*a_day_ --ignored
 founding   chronik-founding   --lib             -- ^tests::search:: ^tests::simulation::
 END
 }
@@ -45,7 +48,7 @@ case ${1:-} in
     mode=parts default=30
     export CHRONIK_DAMAGE=1 CHRONIK_POINTS=150 CHRONIK_REPAIRS=100
     ;;
---mutations | --founding | --large) mode=${1#--} ;;
+--mutations | --founding | --large | --day) mode=${1#--} ;;
 esac
 [ $mode = broker ] || shift
 export RUST_BACKTRACE=0 CHRONIK_THREADS="${CHRONIK_THREADS:-$(nproc)}"
@@ -57,7 +60,7 @@ fi
 if [ $mode = founding ]; then
     count CHRONIK_FOUNDING_STATES "${1:-200000}"
     count CHRONIK_FOUNDING_RUNS "${2:-2000}"
-elif [ $mode != mutations ] && [ $mode != large ]; then
+elif [ $mode != mutations ] && [ $mode != large ] && [ $mode != day ]; then
     count CHRONIK_SEEDS "${1:-$default}"
     export CHRONIK_SEED="${2:-$first}"
     [ "$CHRONIK_SEED" = 0 ] || count CHRONIK_SEED "$CHRONIK_SEED"

@@ -21,10 +21,11 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeQuorumRequest,
-    FetchRequest, FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest,
-    ListOffsetsRequest, MetadataRequest, MetadataResponse, OffsetCommitRequest, OffsetFetchRequest,
-    ProduceRequest, ProduceResponse, TopicName, UnregisterBrokerRequest,
+    describe_quorum_response, AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest,
+    DescribeQuorumRequest, FetchRequest, FindCoordinatorRequest, GroupId,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, ProduceResponse, TopicName,
+    UnregisterBrokerRequest,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 use net::batch::Batch;
@@ -104,17 +105,22 @@ impl ClusterClient {
 
     /// The nodes that vote on the metadata now, by id.
     pub async fn voting(&self, asked: usize) -> Vec<usize> {
+        let partitions = self.quorum(asked).await;
+        let voters = partitions.iter().flat_map(|partition| &partition.current_voters);
+        let mut nodes: Vec<usize> = voters.map(|voter| voter.replica_id.0 as usize).collect();
+        nodes.sort_unstable();
+        nodes
+    }
+
+    /// What DescribeQuorum says of the metadata.
+    pub async fn quorum(&self, asked: usize) -> Vec<describe_quorum_response::PartitionData> {
         let partition = PartitionData::default().with_partition_index(0);
         let topic = TopicData::default()
             .with_topic_name(name("__cluster_metadata"))
             .with_partitions(vec![partition]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         let answer = self.call(asked, &request, 2).await;
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        let voters = partitions.flat_map(|partition| &partition.current_voters);
-        let mut nodes: Vec<usize> = voters.map(|voter| voter.replica_id.0 as usize).collect();
-        nodes.sort_unstable();
-        nodes
+        answer.topics.into_iter().flat_map(|topic| topic.partitions).collect()
     }
 
     /// Removes a node that is dead from the cluster, as soon as `asked` sees that it is.
@@ -189,17 +195,28 @@ impl ClusterClient {
 
     /// Changes a setting of a topic through node `asked`.
     pub async fn set(&self, asked: usize, topic: &str, key: &str, value: &str) {
+        assert_eq!(self.alter(asked, (2, topic), key, value).await, 0);
+    }
+
+    /// Changes a setting of the resource with this type and name; gives the error code.
+    pub async fn alter(
+        &self,
+        asked: usize,
+        (kind, name): (i8, &str),
+        key: &str,
+        value: &str,
+    ) -> i16 {
         let text = |text: &str| StrBytes::from_string(text.to_owned());
         let config = AlterableConfig::default()
             .with_name(text(key))
             .with_config_operation(0)
             .with_value(Some(text(value)));
         let resource = AlterConfigsResource::default()
-            .with_resource_type(2)
-            .with_resource_name(text(topic))
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
             .with_configs(vec![config]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        assert_eq!(self.call(asked, &request, 1).await.responses[0].error_code, 0);
+        self.call(asked, &request, 1).await.responses[0].error_code
     }
 
     /// Has the replicas of a partition moved to these nodes; returns when that has begun.

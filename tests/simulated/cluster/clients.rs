@@ -40,7 +40,7 @@ const SEQUENCE_ERRORS: [i16; 4] = [45, 46, 47, 59];
 pub struct Broken;
 
 impl ClusterClient {
-    async fn connect(&self, node: usize) -> Result<Client, Broken> {
+    pub async fn connect(&self, node: usize) -> Result<Client, Broken> {
         let address = SocketAddr::new(self.addresses[node - 1], PORT);
         let connecting = Client::connect(&self.shard, address, "patient");
         self.shard.timeout(PATIENCE, connecting).await.map_err(|_| Broken)?.map_err(|_| Broken)

@@ -3,14 +3,14 @@
 //! Each test has one compacted partition with a replica on every node. `exactly_once.rs` has the
 //! tests with random faults.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
 use rt::sim::CrashKind;
 
-use crate::cluster::client::{produce_request, ClusterClient};
+use crate::cluster::client::produce_request;
 use crate::cluster::ground::{options, Cluster};
 
 const TABLE: &str = "table";
@@ -48,7 +48,7 @@ impl Table {
         });
         cluster.await_starts(1);
         let mut table = Table { cluster, nodes: (1..=nodes).collect(), lazy };
-        let leader = table.ask(async move |client| {
+        let leader = table.cluster.ask(async move |client| {
             client.acquainted(nodes).await;
             assert_eq!(client.create(1, TABLE, 1, nodes as i16).await, 0);
             client.leaders(1, TABLE).await;
@@ -59,26 +59,16 @@ impl Table {
         table
     }
 
-    fn ask<T: 'static>(&self, body: impl AsyncFn(ClusterClient) -> T + 'static) -> T {
-        let (body, answer) = (Rc::new(body), Rc::new(RefCell::new(None)));
-        let slot = answer.clone();
-        self.cluster.client(move |client| {
-            let (body, slot) = (body.clone(), slot.clone());
-            async move { drop(slot.replace(Some(body(client).await))) }
-        });
-        answer.take().unwrap()
-    }
-
     fn await_in_sync(&self) {
         let (asked, all) = (self.nodes[0], (1..=self.nodes.len() as i32).collect::<Vec<_>>());
-        self.ask(async move |client| client.in_sync(asked, TABLE, &all).await);
+        self.cluster.ask(async move |client| client.in_sync(asked, TABLE, &all).await);
     }
 
     /// Writes a record for each word, and a tombstone for one like `-key`. Then the record `end` closes
     /// their segment, and the cleaners have their time.
     fn write(&self, words: &str) {
         let (leader, words) = (self.nodes[0], format!("{words} end"));
-        self.ask(async move |client| {
+        self.cluster.ask(async move |client| {
             for word in words.split(' ') {
                 let value = (!word.starts_with('-')).then_some(&[b'v'; VALUE_BYTES][..]);
                 let key = Some(word.trim_start_matches('-').as_bytes());
@@ -105,7 +95,7 @@ impl Table {
 
     /// The records of a replica in the form of [`Table::write`], without `end`.
     fn read(&self, node: usize) -> String {
-        let read = self.ask(async move |client| {
+        let read = self.cluster.ask(async move |client| {
             for start in 0..10 {
                 // Retention may have deleted the first records.
                 if let Some(read) = client.read_committed(node, TABLE, start).await {
@@ -123,7 +113,8 @@ impl Table {
 
     /// The sum of all series of a metric.
     fn metric(&self, node: usize, name: &str) -> f64 {
-        let text = self.ask(async move |client| client.request(node, "GET", "/metrics").await);
+        let text =
+            self.cluster.ask(async move |client| client.request(node, "GET", "/metrics").await);
         let series = text.lines().filter(|line| line.starts_with(name));
         series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
     }
@@ -183,10 +174,10 @@ fn a_follower_keeps_the_entries_that_another_one_lacks() {
 #[test]
 fn compaction_continues_when_a_full_disk_has_space_again() {
     let table = Table::new(1);
-    table.ask(async |client| client.set(1, TABLE, "cleanup.policy", "delete").await);
+    table.cluster.ask(async |client| client.set(1, TABLE, "cleanup.policy", "delete").await);
     table.write("a b a");
     let disk = table.cluster.disk(1);
-    table.ask(async |client| client.set(1, TABLE, "cleanup.policy", "compact").await);
+    table.cluster.ask(async |client| client.set(1, TABLE, "cleanup.policy", "compact").await);
     let space = disk.space();
     disk.set_capacity(space.total_bytes - space.available_bytes + (64 << 10));
     table.settle();
@@ -199,12 +190,14 @@ fn compaction_continues_when_a_full_disk_has_space_again() {
 #[test]
 fn retention_deletes_compacted_segments() {
     let table = Table::new(3);
-    table.ask(async |client| client.set(1, TABLE, "cleanup.policy", "compact,delete").await);
+    table
+        .cluster
+        .ask(async |client| client.set(1, TABLE, "cleanup.policy", "compact,delete").await);
     table.write("a b a -b c");
     (1..=3).for_each(|node| assert_eq!(table.read(node), "a c"));
-    table.ask(async |client| client.set(1, TABLE, "retention.ms", "5000").await);
+    table.cluster.ask(async |client| client.set(1, TABLE, "retention.ms", "5000").await);
     table.settle();
-    table.ask(async |client| client.set(1, TABLE, "retention.ms", "3600000").await);
+    table.cluster.ask(async |client| client.set(1, TABLE, "retention.ms", "3600000").await);
     table.write("d e d -e");
     (1..=3).for_each(|node| assert_eq!(table.read(node), "d"));
 }
@@ -213,7 +206,7 @@ fn retention_deletes_compacted_segments() {
 fn a_clock_that_was_behind_removes_no_tombstone_early() {
     let table = Table::new(3);
     let (wrong, world) = (table.nodes[1], &table.cluster.world);
-    table.ask(async |client| client.set(1, TABLE, "delete.retention.ms", "600000").await);
+    table.cluster.ask(async |client| client.set(1, TABLE, "delete.retention.ms", "600000").await);
     world.set_wall_clock(table.cluster.node(wrong), -24 * 3_600_000);
     table.write("a b -a");
     world.set_wall_clock(table.cluster.node(wrong), 0);

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rt::sim::{CrashKind, Disk, DiskImage, NodeId, World, WorldOptions};
+use rt::sim::{CrashKind, Disk, DiskImage, Link, NodeId, World, WorldOptions};
 use rt::{Shard, ShardId};
 use shards::config::{
-    ClusterOptions, DiscoveryOptions, FlushMode, Method, Options, PeerOptions, Settings,
+    ClusterOptions, DiscoveryOptions, FlushMode, Method, Options, PeerOptions, Settings, Timings,
 };
 use shards::{lifecycle, metadata};
 
@@ -113,6 +113,20 @@ pub fn discovering(node: usize, nodes: usize) -> Options {
     options
 }
 
+/// With `CHRONIK_ROUND_TRIP_MS`, all brokers of every test are so far apart, and know it.
+fn distance() -> Option<Duration> {
+    let ms = std::env::var("CHRONIK_ROUND_TRIP_MS").ok()?;
+    Some(Duration::from_millis(ms.parse().expect("CHRONIK_ROUND_TRIP_MS is a number")))
+}
+
+fn at_distance(mut options: Options) -> Options {
+    if let Some(timings) = distance().map(Timings::for_round_trip) {
+        options.replication.timings = timings;
+        options.replication.election_timeout = timings.election_timeout();
+    }
+    options
+}
+
 impl Cluster {
     /// So many brokers, started at once; none serves yet.
     pub fn new(seed: u64, nodes: usize) -> Cluster {
@@ -150,7 +164,7 @@ impl Cluster {
             let (first, nodes) = (world.now() + *time, times.len());
             let options = options.clone();
             world.add_node(&host(node), SHARDS, move |shard| {
-                let (seen, options) = (seen.clone(), options(node, nodes));
+                let (seen, options) = (seen.clone(), at_distance(options(node, nodes)));
                 let survivor = survivor.clone();
                 async move {
                     shard.sleep_until(first).await;
@@ -163,7 +177,19 @@ impl Cluster {
         });
         let nodes: Vec<NodeId> = brokers.collect();
         let empty_disk = world.disk(nodes[0]).after(CrashKind::Kill, 0);
-        Cluster { world, nodes, refusals, serving, ids, stops, survivor, empty_disk }
+        let cluster = Cluster { world, nodes, refusals, serving, ids, stops, survivor, empty_disk };
+        cluster.link(|_, _| distance().map(Link::with_round_trip));
+        cluster
+    }
+
+    /// Puts links between the brokers, as far as `link` has one from the first to the second.
+    pub fn link(&self, link: impl Fn(usize, usize) -> Option<Link>) {
+        let all = || 1..=self.nodes.len();
+        for (from, to) in all().flat_map(|from| all().map(move |to| (from, to))) {
+            if let Some(link) = link(from, to).filter(|_| from != to) {
+                self.world.set_link(self.node(from), self.node(to), link);
+            }
+        }
     }
 
     /// Kills a broker and takes its data folder away; it does not run afterwards. Gives the disk.
@@ -334,6 +360,17 @@ impl Cluster {
     {
         let done = self.begin_client(body);
         assert!(self.world.run_until(|_| done.get(), LIMIT), "a client waits for ever");
+    }
+
+    /// The same for a client with a result.
+    pub fn ask<T: 'static>(&self, body: impl AsyncFn(ClusterClient) -> T + 'static) -> T {
+        let (body, answer) = (Rc::new(body), Rc::new(RefCell::new(None)));
+        let slot = answer.clone();
+        self.client(move |client| {
+            let (body, slot) = (body.clone(), slot.clone());
+            async move { drop(slot.replace(Some(body(client).await))) }
+        });
+        answer.take().unwrap()
     }
 
     /// Starts a client that runs beside everything else; the flag says when it has finished.

@@ -38,6 +38,7 @@ mod restores;
 mod retries;
 mod rolling;
 mod secured;
+mod sites;
 mod successions;
 mod transactional;
 mod workers;

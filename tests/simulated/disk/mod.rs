@@ -13,7 +13,7 @@ mod offline;
 mod pointers;
 mod reader;
 mod repair;
-mod said;
+pub mod said;
 mod wire;
 
 use std::time::Duration;

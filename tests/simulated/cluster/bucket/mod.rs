@@ -202,7 +202,7 @@ impl Site {
 }
 
 /// All points that the bucket has, oldest first.
-fn points(bucket: &Bucket) -> Vec<Summary> {
+pub fn points(bucket: &Bucket) -> Vec<Summary> {
     let objects = bucket.objects().into_iter().filter(|(key, _)| key.starts_with("points/"));
     objects.map(|(_, bytes)| Summary::decode(&bytes).expect("a point").0).collect()
 }

@@ -1,0 +1,81 @@
+//! `leader.racks`: who leads, when leaders return, and which values are refused.
+
+use rt::sim::CrashKind;
+
+use super::{seconds, Plan, ALL_BROKERS, TOPIC, TRIANGLE_MS};
+use crate::cluster::operators::OFFSETS;
+
+const INVALID_CONFIG: i16 = 40;
+const INVALID_REQUEST: i16 = 42;
+const KEY: &str = "leader.racks";
+
+#[test]
+fn the_default_holds_for_all_groups_unless_a_topic_has_a_list() {
+    let cluster = Plan::new(TRIANGLE_MS).with_topic("lon", 3);
+    assert_eq!((cluster.leaders(1), cluster.controller(1)), (vec![3; 3], 3));
+    cluster.ask(async |client| {
+        client.coordinator(1, "readers").await;
+        assert_eq!(client.leaders(1, OFFSETS).await, [3; 3], "new partitions begin there");
+        client.set(1, TOPIC, KEY, "nowhere, ams").await;
+        client.shows(1, "/cluster/status", "names the rack nowhere, which no node has").await;
+    });
+    cluster.world.run_for(seconds(7));
+    assert_eq!((cluster.leaders(1), cluster.controller(1)), (vec![2; 3], 3));
+    cluster.ask(async |client| {
+        client.set(1, TOPIC, KEY, "").await;
+        client.shard.sleep(seconds(7)).await;
+        assert_eq!(client.leaders(1, TOPIC).await, [1, 2, 3]);
+        assert_eq!(client.leaders(1, OFFSETS).await, [3; 3]);
+    });
+}
+
+#[test]
+fn a_site_gets_its_leaders_back_after_thirty_seconds_and_later_after_a_relapse() {
+    let cluster = Plan::new(TRIANGLE_MS).with_topic("fra,lon", 3);
+    for probation in [30, 60] {
+        cluster.stop(1);
+        assert_eq!(
+            (cluster.leaders(2), cluster.controller(2)),
+            (vec![3; 3], 3),
+            "it has handed over"
+        );
+        cluster.world.run_for(seconds(1));
+        cluster.revive(1);
+        cluster.world.run_for(seconds(probation - 2));
+        assert_eq!((cluster.leaders(2), cluster.controller(2)), (vec![3; 3], 3));
+        cluster.world.run_for(seconds(6));
+        assert_eq!((cluster.leaders(2), cluster.controller(2)), (vec![1; 3], 1));
+    }
+}
+
+#[test]
+fn an_operator_moves_leaders_by_the_same_order_and_at_once() {
+    let cluster = Plan::new(TRIANGLE_MS).with_topic("fra,lon", 3);
+    cluster.ask(async |client| {
+        assert!(client.post(1, "/admin/transfer-leader").await.contains(" 200 "));
+        client.shard.sleep(seconds(20)).await;
+        assert_eq!(client.leaders(1, TOPIC).await, [3; 3]);
+        assert_eq!(client.elect(2, 0).await, [0; 3]);
+        assert_eq!(client.leaders(2, TOPIC).await, [1; 3]);
+    });
+    assert_eq!(cluster.controller(1), 3, "it stays where the operator has put it");
+    cluster.crash(1, CrashKind::Kill);
+    cluster.world.run_for(seconds(2));
+    cluster.revive(1);
+    cluster.ask(async |client| {
+        client.in_sync(2, TOPIC, &[1, 2, 3]).await;
+        assert!(client.post(2, "/admin/rebalance").await.contains(" 200 "));
+        assert_eq!(client.leaders(2, TOPIC).await, [1; 3]);
+    });
+}
+
+#[test]
+fn a_list_on_which_nodes_could_disagree_is_refused() {
+    Plan::new([0; 3]).with_topic("", 1).ask(async |client| {
+        assert_eq!(client.alter(1, (4, "1"), KEY, "fra").await, INVALID_REQUEST);
+        for list in ["fra,,ams", "fra,ams,fra", "a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q"] {
+            assert_eq!(client.alter(1, (2, TOPIC), KEY, list).await, INVALID_CONFIG, "{list}");
+            assert_eq!(client.alter(1, ALL_BROKERS, KEY, list).await, INVALID_REQUEST, "{list}");
+        }
+    });
+}

@@ -1,0 +1,98 @@
+//! A producer that begins each transaction as soon as the previous one is committed, and whose markers cross the sites.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TransactionalId,
+};
+use rt::sim::Bucket;
+use shards::config::{BucketOptions, Timings};
+
+use super::{ms, near, seconds, Plan, FAR_MS, TOPIC};
+use crate::cluster::bucket::points;
+use crate::cluster::client::{name, ClusterClient};
+use crate::cluster::ground::Cluster;
+
+const CONCURRENT_TRANSACTIONS: i16 = 51;
+
+/// The answers to the first request of each transaction.
+type Codes = Rc<RefCell<Vec<i16>>>;
+
+fn begin_producer(cluster: &Cluster) -> Codes {
+    let codes = Codes::default();
+    let noted = codes.clone();
+    cluster.begin_client(move |client| commit_for_ever(client, noted.clone()));
+    codes
+}
+
+async fn commit_for_ever(client: ClusterClient, codes: Codes) {
+    let (node, id) = (client.transaction_coordinator("id").await, TransactionalId("id".into()));
+    client.shard.sleep(seconds(2)).await;
+    let init = InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
+    let producer = client.call(node, &init.with_transaction_timeout_ms(60_000), 2).await;
+    let topic =
+        AddPartitionsToTxnTopic::default().with_name(name(TOPIC)).with_partitions(vec![0, 1, 2]);
+    let add = AddPartitionsToTxnRequest::default()
+        .with_v3_and_below_transactional_id(id.clone())
+        .with_v3_and_below_producer_id(producer.producer_id)
+        .with_v3_and_below_producer_epoch(producer.producer_epoch)
+        .with_v3_and_below_topics(vec![topic]);
+    let end = EndTxnRequest::default()
+        .with_transactional_id(id)
+        .with_producer_id(producer.producer_id)
+        .with_producer_epoch(producer.producer_epoch)
+        .with_committed(true);
+    loop {
+        let answer = client.call(node, &add, 3).await;
+        let code =
+            answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code;
+        codes.borrow_mut().push(code);
+        if code == 0 {
+            client.shard.sleep(ms(client.shard.random() % 300)).await;
+            assert_eq!(client.call(node, &end, 3).await.error_code, 0);
+        }
+    }
+}
+
+#[test]
+fn the_next_transaction_meets_no_back_off() {
+    let codes = |plan: Plan| {
+        let cluster = plan.with_topic("", 3);
+        let codes = begin_producer(&cluster);
+        cluster.world.run_for(seconds(8));
+        codes.take()
+    };
+    let far = Plan::new(FAR_MS);
+    let without = codes(far.clone().without(|it| it.markers_wait = near().markers_wait));
+    assert!(without.contains(&CONCURRENT_TRANSACTIONS));
+    let with = codes(far);
+    assert!(with.len() > 5 && with.iter().all(|code| *code == 0), "{with:?}");
+}
+
+/// Up to about 120 ms, the times of one datacentre are enough.
+#[test]
+fn the_points_of_the_backup_are_consistent_at_200_ms() {
+    let are_consistent = |change: fn(&mut Timings)| {
+        let bucket = Bucket::default();
+        let objects = bucket.clone();
+        let plan = Plan::new([200; 3]).tuned(move |options| {
+            let backup = BucketOptions::new(Arc::new(objects.client()));
+            *options = options.clone().with_bucket(Some(backup));
+            change(&mut options.replication.timings);
+        });
+        let cluster = plan.with_topic("", 3);
+        begin_producer(&cluster);
+        cluster.world.run_for(seconds(10));
+        let before = points(&bucket).len();
+        cluster.world.run_for(seconds(60));
+        let later = &points(&bucket)[before..];
+        assert!(later.len() > 4);
+        later.iter().all(|point| point.consistent == point.number)
+    };
+    assert!(!are_consistent(|it| it.cut_markers_wait = near().cut_markers_wait));
+    assert!(!are_consistent(|it| it.cut_max = near().cut_max));
+    assert!(are_consistent(|_| {}));
+}
