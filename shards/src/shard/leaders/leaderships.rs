@@ -235,7 +235,7 @@ fn successor(
         true => Duration::ZERO,
         false => broker.nodes().relapses().probation(node, now),
     };
-    let settled = progress.settled(better.map(|it| (it.id, probation(it.node))), now);
+    let settled = progress.settled(better.map(|it| (it.id, probation(it.node))));
     if broker.is_disk_full() {
         return replicas.iter().find(can_lead).map(|it| it.id);
     }

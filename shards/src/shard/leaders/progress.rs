@@ -16,6 +16,8 @@ pub(super) struct Progress {
     first: (Index, Instant),
     /// The end of the log when it was looked at last.
     end: Index,
+    /// When that was.
+    looked_at: Instant,
     /// When each replica had everything up to that end.
     complete: BTreeMap<ReplicaId, Instant>,
     settling: Settling,
@@ -31,16 +33,23 @@ impl Progress {
         now: Instant,
     ) -> Progress {
         let complete = followers.iter().map(|follower| (follower.replica, now)).collect();
-        Progress { term, first: (commit, now), end, complete, settling: Settling::default() }
+        Progress {
+            term,
+            first: (commit, now),
+            end,
+            looked_at: now,
+            complete,
+            settling: Settling::default(),
+        }
     }
 
-    /// The first of these replicas that may take over ([`Settling::settled`]), if it has just had everything. A partition
+    /// The first of these replicas that may take over ([`Settling::settled`]), if it had everything at the last look. A partition
     /// takes no records while its next leader catches up.
     pub fn settled(
         &mut self,
         in_sync: impl Iterator<Item = (ReplicaId, Duration)>,
-        now: Instant,
     ) -> Option<ReplicaId> {
+        let now = self.looked_at;
         self.settling.settled(in_sync, now).filter(|it| self.complete.get(it) == Some(&now))
     }
 
@@ -68,7 +77,7 @@ impl Progress {
                 found.push(follower.replica);
             }
         }
-        self.end = end;
+        (self.end, self.looked_at) = (end, now);
         found
     }
 }
