@@ -3,9 +3,9 @@
 //! For what surrounds a measurement (topics, offsets) and for fetching. The producers of the load
 //! generator write frames of their own and share only the encoding of the header.
 
-use std::io::Write;
+use std::io::{self, ErrorKind, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_protocol::messages::ResponseHeader;
@@ -16,18 +16,26 @@ use crate::error::PerfError;
 use crate::frames::Frames;
 
 const CLIENT_ID: StrBytes = StrBytes::from_static_str("loadgen");
+/// How long a watched call waits before it first asks whether to go on, and between later questions.
+const PATIENCE: Duration = Duration::from_millis(250);
+const ASK_AGAIN: Duration = Duration::from_millis(10);
+
+/// Says whether an answer that is late is still wanted.
+type Watch = Box<dyn FnMut() -> bool + Send>;
 
 pub struct Connection {
     stream: TcpStream,
     frames: Frames,
     correlation_id: i32,
+    /// With the longest wait for an answer.
+    watch: Option<(Watch, Duration)>,
 }
 
 impl Connection {
     pub fn open(broker: &str) -> Result<Connection, PerfError> {
         let stream = connect(broker)?;
         let reading = stream.try_clone().map_err(PerfError::io(broker))?;
-        Ok(Connection { stream, frames: Frames::new(reading), correlation_id: 0 })
+        Ok(Connection { stream, frames: Frames::new(reading), correlation_id: 0, watch: None })
     }
 
     /// The same, to a broker that may stop answering: a call that waits longer fails, and with it
@@ -36,6 +44,16 @@ impl Connection {
         let connection = Connection::open(broker)?;
         connection.stream.set_read_timeout(Some(limit)).map_err(PerfError::io(broker))?;
         Ok(connection)
+    }
+
+    /// The same, but a call also fails as soon as its answer is late and no longer wanted.
+    pub fn open_watched(
+        broker: &str,
+        limit: Duration,
+        is_wanted: impl FnMut() -> bool + Send + 'static,
+    ) -> Result<Connection, PerfError> {
+        let connection = Connection::open(broker)?;
+        Ok(Connection { watch: Some((Box::new(is_wanted), limit)), ..connection })
     }
 
     /// Sends a request and waits for its answer.
@@ -56,12 +74,28 @@ impl Connection {
         let frame = encode_frame(&CLIENT_ID, self.correlation_id, request, version)
             .map_err(|error| PerfError::Codec(error.to_string()))?;
         self.stream.write_all(&frame).map_err(PerfError::io("sending a request"))?;
+        self.wait_while_wanted().map_err(PerfError::io("waiting for an answer"))?;
         let answer = self.frames.read().map_err(PerfError::io("reading an answer"))?;
         let answer = answer.ok_or(PerfError::Closed)?;
         match answer.first_chunk().map(|id| i32::from_be_bytes(*id)) {
             Some(id) if id == self.correlation_id => Ok(answer),
             _ => Err(PerfError::Malformed("a request: another one's answer")),
         }
+    }
+
+    /// Waits for the first byte of an answer, if the connection is watched.
+    fn wait_while_wanted(&mut self) -> io::Result<()> {
+        let Some((is_wanted, limit)) = &mut self.watch else { return Ok(()) };
+        let begin = Instant::now();
+        self.stream.set_read_timeout(Some(PATIENCE))?;
+        while let Err(error) = self.stream.peek(&mut [0]) {
+            let is_late = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted);
+            if !is_late || begin.elapsed() > *limit || !is_wanted() {
+                return Err(error);
+            }
+            self.stream.set_read_timeout(Some(ASK_AGAIN))?;
+        }
+        self.stream.set_read_timeout(Some(*limit))
     }
 }
 

@@ -34,6 +34,8 @@ struct Shared {
     routes: Routes,
     /// By partition: when its last acknowledged batch was sent.
     reached_ns: Vec<AtomicU64>,
+    /// By partition: when the first record is due that is not acknowledged.
+    next_due_ns: Vec<AtomicU64>,
     stop: AtomicBool,
 }
 
@@ -61,6 +63,7 @@ impl Stream {
             rate,
             routes: Routes::new(brokers, topic, partitions),
             reached_ns: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
+            next_due_ns: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
             stop: AtomicBool::new(false),
         });
         let writer = |(partition, id)| {
@@ -77,11 +80,21 @@ impl Stream {
 
     /// Waits until every partition has acknowledged a record that was sent from now on.
     pub fn wait_for_all(&self) -> Result<(), PerfError> {
+        self.wait_until_now(&self.shared.reached_ns)
+    }
+
+    /// Waits until every record is acknowledged that is due by now.
+    pub fn wait_for_backlog(&self) -> Result<(), PerfError> {
+        self.wait_until_now(&self.shared.next_due_ns)
+    }
+
+    /// Waits until the time of each partition has reached that of this call.
+    fn wait_until_now(&self, times_ns: &[AtomicU64]) -> Result<(), PerfError> {
         let (since_ns, deadline) = (self.now_ns(), Instant::now() + SILENCE_MAX);
         let is_new = |reached: &AtomicU64| reached.load(Ordering::Acquire) >= since_ns;
-        while !self.shared.reached_ns.iter().all(is_new) {
+        while !times_ns.iter().all(is_new) {
             if Instant::now() > deadline || self.writers.iter().any(JoinHandle::is_finished) {
-                let silent = self.shared.reached_ns.iter().filter(|it| !is_new(it)).count();
+                let silent = times_ns.iter().filter(|it| !is_new(it)).count();
                 let text = format!("{silent} partitions acknowledge nothing");
                 return Err(PerfError::Late(text));
             }
@@ -128,6 +141,15 @@ impl Acknowledged {
         });
         Duration::from_nanos(silences.map(|(last, next)| next - last).max().unwrap_or_default())
     }
+
+    /// The 99th percentile of the time from due to acknowledged, of the records that were due in a span.
+    pub fn p99(&self, from_ns: u64, until_ns: u64) -> Duration {
+        let all = self.written.iter().flat_map(|written| &written.waits_ns);
+        let within = all.filter(|(due_ns, _)| (from_ns..until_ns).contains(due_ns));
+        let mut waits_ns: Vec<u64> = within.map(|(due, end)| end.saturating_sub(*due)).collect();
+        waits_ns.sort_unstable();
+        Duration::from_nanos(waits_ns.get(waits_ns.len() * 99 / 100).copied().unwrap_or_default())
+    }
 }
 
 #[cfg(test)]
@@ -139,10 +161,18 @@ mod tests {
         let written = |acknowledged_ns: &[u64]| Written {
             records: acknowledged_ns.len() as u64,
             acknowledged_ns: acknowledged_ns.to_vec(),
+            ..Written::default()
         };
         let all = Acknowledged { written: vec![written(&[0, 10, 60, 70]), written(&[5, 30, 65])] };
         let silence = |from_ns, until_ns| all.silence(from_ns, until_ns).as_nanos();
         assert_eq!((silence(20, 25), silence(20, 60), silence(60, 70)), (0, 50, 35));
         assert_eq!(all.records(), 7);
+    }
+
+    #[test]
+    fn a_wait_counts_where_its_record_was_due() {
+        let waits_ns = (0..400).map(|due_ns| (due_ns, 2 * due_ns)).collect();
+        let all = Acknowledged { written: vec![Written { waits_ns, ..Written::default() }] };
+        assert_eq!((all.p99(0, 200).as_nanos(), all.p99(200, 400).as_nanos()), (198, 398));
     }
 }

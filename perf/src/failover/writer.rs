@@ -22,11 +22,14 @@ const TRY_AGAIN: Duration = Duration::from_millis(10);
 const ANSWER_LIMIT: Duration = Duration::from_secs(35);
 
 /// What one producer saw.
+#[derive(Default)]
 pub struct Written {
     /// Numbers 0 to this one were acknowledged.
     pub records: u64,
     /// When each batch was.
     pub acknowledged_ns: Vec<u64>,
+    /// For each record, when it was due and when it was acknowledged.
+    pub waits_ns: Vec<(u64, u64)>,
 }
 
 pub struct Writer {
@@ -42,7 +45,7 @@ pub struct Writer {
 
 impl Writer {
     pub fn new(shared: Arc<Shared>, partition: usize, producer: (i64, i16)) -> Writer {
-        let written = Written { records: 0, acknowledged_ns: Vec::new() };
+        let written = Written::default();
         Writer { shared, partition, producer, connection: None, failed_ns: 0, written }
     }
 
@@ -59,6 +62,9 @@ impl Writer {
                 continue;
             }
             self.write(next, due)?;
+            let now_ns = shared.clock.now_ns();
+            self.written.waits_ns.extend((next..due).map(|it| (schedule.due_ns(it), now_ns)));
+            shared.next_due_ns[self.partition].store(schedule.due_ns(due), Ordering::Release);
         }
         Ok(self.written)
     }
@@ -97,10 +103,20 @@ impl Writer {
         if self.connection.is_none() {
             let leader = shared.routes.leader(self.partition, self.failed_ns, &shared.clock);
             let Some(leader) = leader else { return Ok(ErrorCode::LeaderNotAvailable) };
-            self.connection = Some(Connection::open_for(&leader, ANSWER_LIMIT)?);
+            self.connection = Some(self.connect(leader)?);
         }
         let connection = self.connection.as_mut().expect("it was just opened");
         single::send(connection, &shared.topic, self.partition as i32, batch)
+    }
+
+    /// A leader that is cut off may not answer for long, so the producer leaves it once another is named.
+    fn connect(&self, leader: String) -> Result<Connection, PerfError> {
+        let (shared, partition, address) = (self.shared.clone(), self.partition, leader.clone());
+        let still_leads = move || {
+            let since_ns = shared.clock.now_ns().saturating_sub(TRY_AGAIN.as_nanos() as u64);
+            shared.routes.leader(partition, since_ns, &shared.clock).is_none_or(|it| it == leader)
+        };
+        Connection::open_watched(&address, ANSWER_LIMIT, still_leads)
     }
 
     fn batch(&self, first: u64, end: u64) -> Result<Bytes, PerfError> {
