@@ -22,10 +22,11 @@ pub struct Leaders {
     partitions: Vec<Partition>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Partition {
     /// None while there is no leader.
     leader: Option<i32>,
+    in_sync: Vec<i32>,
     all_in_sync: bool,
 }
 
@@ -46,7 +47,7 @@ impl Leaders {
         let address = |host: &str, port: i32| format!("{host}:{port}");
         let brokers =
             answer.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
-        let unknown = Partition { leader: None, all_in_sync: false };
+        let unknown = Partition { leader: None, in_sync: Vec::new(), all_in_sync: false };
         let mut found = vec![unknown; topics.len() * partitions];
         for topic in &answer.topics {
             let name = topic.name.as_ref().map(|name| name.0.as_str());
@@ -63,6 +64,7 @@ impl Leaders {
                 let leader = partition.leader_id.0;
                 found[nth * partitions + index] = Partition {
                     leader: (partition.error_code == 0 && leader >= 0).then_some(leader),
+                    in_sync: partition.isr_nodes.iter().map(|node| node.0).collect(),
                     all_in_sync: partition.isr_nodes.len() == partition.replica_nodes.len(),
                 };
             }
@@ -78,6 +80,16 @@ impl Leaders {
     /// Whether besides all replicas are in sync.
     pub fn are_whole(&self) -> bool {
         self.are_complete() && self.partitions.iter().all(|partition| partition.all_in_sync)
+    }
+
+    /// Whether this node leads every partition.
+    pub fn are_led_by(&self, node: i32) -> bool {
+        self.partitions.iter().all(|partition| partition.leader == Some(node))
+    }
+
+    /// Whether every partition has a leader, and this node is in sync in none.
+    pub fn all_lack(&self, node: i32) -> bool {
+        self.are_complete() && self.partitions.iter().all(|it| !it.in_sync.contains(&node))
     }
 
     /// Where the leader of a partition is.

@@ -35,13 +35,7 @@ impl Cluster {
         tools: [&Tools; NODES],
         extra: &[&str],
     ) -> Result<Cluster, PerfError> {
-        let mut cluster = Cluster::begun(subject, tools, extra)?;
-        for node in &mut cluster.nodes {
-            node.wait_until_ready()?;
-        }
-        cluster.wait_for("three brokers", &[], 0, |shown| shown.brokers.len() == NODES)?;
-        cluster.rest(REST_AFTER_START)?;
-        Ok(cluster)
+        Cluster::begun(subject, tools, extra)?.settle()
     }
 
     /// Starts three brokers with empty data folders, and returns at once.
@@ -50,10 +44,29 @@ impl Cluster {
         tools: [&Tools; NODES],
         extra: &[&str],
     ) -> Result<Cluster, PerfError> {
+        Cluster::begun_at(Seat::all(NODES)?, subject, tools, extra)
+    }
+
+    /// The same in these places.
+    pub fn begun_at(
+        seats: Vec<Seat>,
+        subject: Subject,
+        tools: [&Tools; NODES],
+        extra: &[&str],
+    ) -> Result<Cluster, PerfError> {
         let begin = |(seat, tools)| Running::begin(subject, tools, seat, extra);
-        let nodes =
-            Seat::all(NODES)?.into_iter().zip(tools).map(begin).collect::<Result<_, _>>()?;
+        let nodes = seats.into_iter().zip(tools).map(begin).collect::<Result<_, _>>()?;
         Ok(Cluster { nodes })
+    }
+
+    /// Waits until brokers that have begun are one cluster at rest.
+    pub fn settle(mut self) -> Result<Cluster, PerfError> {
+        for node in &mut self.nodes {
+            node.wait_until_ready()?;
+        }
+        self.wait_for("three brokers", &[], 0, |shown| shown.brokers.len() == NODES)?;
+        self.rest(REST_AFTER_START)?;
+        Ok(self)
     }
 
     /// Where clients reach each node.

@@ -13,6 +13,15 @@ use crate::error::PerfError;
 
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
+/// For a node in a site. With -1 the kernel sizes the socket buffers, as it does for ours. A follower
+/// has one Fetch under way, so only large ones fill a long link.
+const BETWEEN_SITES: &str = "socket.send.buffer.bytes=-1\n\
+                             socket.receive.buffer.bytes=-1\n\
+                             replica.socket.receive.buffer.bytes=-1\n\
+                             replica.fetch.max.bytes=8388608\n\
+                             replica.fetch.response.max.bytes=67108864\n\
+                             num.replica.fetchers=2\n";
+
 pub(super) fn java(tools: &Tools, flags: &[&str]) -> Result<Command, PerfError> {
     let lib = tools.kafka_lib.as_ref().ok_or_else(|| {
         PerfError::Unfit("Kafka's jars are needed (--kafka-lib): perf/run fetches them".to_owned())
@@ -26,14 +35,15 @@ pub(super) fn java(tools: &Tools, flags: &[&str]) -> Result<Command, PerfError> 
 /// The node removes the files of a deleted topic at once, and not during another subject's turn.
 pub fn format(tools: &Tools, folder: &Path, seat: &Seat, flush: bool) -> Result<(), PerfError> {
     let (port, controller, data) = (seat.port(), seat.peer_port(), folder.join("data"));
+    let host = seat.host();
     let replicas = seat.nodes().min(3);
     let in_sync = replicas / 2 + 1;
     let mut text = format!(
         "process.roles=broker,controller\n\
          node.id={}\n\
          controller.quorum.voters={}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
+         listeners=PLAINTEXT://{host}:{port},CONTROLLER://{host}:{controller}\n\
+         advertised.listeners=PLAINTEXT://{host}:{port}\n\
          controller.listener.names=CONTROLLER\n\
          log.dirs={}\n\
          default.replication.factor={replicas}\n\
@@ -49,6 +59,9 @@ pub fn format(tools: &Tools, folder: &Path, seat: &Seat, flush: bool) -> Result<
         seat.voters(),
         data.display()
     );
+    if let Some(site) = seat.site() {
+        text.push_str(&format!("broker.rack={}\n{BETWEEN_SITES}", site.rack));
+    }
     if flush {
         text.push_str("log.flush.interval.messages=1\n");
     }

@@ -18,6 +18,7 @@ pub mod plot;
 pub mod record;
 pub mod rows;
 pub mod seat;
+pub mod sites;
 pub mod stage;
 pub mod store;
 pub mod subject;

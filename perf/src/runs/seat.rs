@@ -2,7 +2,8 @@
 //!
 //! A node has two ports in a row: the first for clients, the next for the other nodes. They lie below
 //! those that the kernel gives to outgoing connections, so that a node that was killed finds its
-//! own ones free when it starts again.
+//! own ones free when it starts again. A node in a site has a network namespace and an address of
+//! its own.
 
 use std::net::TcpListener;
 use std::ops::Range;
@@ -12,12 +13,27 @@ use crate::error::PerfError;
 /// Linux takes the ports of outgoing connections from 32768 on, unless it is told otherwise.
 const PORTS: Range<u16> = 20_000..32_000;
 
+/// The sites of nodes 1, 2 and 3.
+pub const SITES: [Site; 3] = [
+    Site { rack: "fra", host: "10.77.0.1" },
+    Site { rack: "ams", host: "10.77.0.2" },
+    Site { rack: "lon", host: "10.77.0.3" },
+];
+
+#[derive(Debug, Clone, Copy)]
+pub struct Site {
+    pub rack: &'static str,
+    pub host: &'static str,
+}
+
 #[derive(Debug, Clone)]
 pub struct Seat {
     /// From 1.
     node: usize,
     /// The ports for clients, of nodes 1, 2, …
     ports: Vec<u16>,
+    /// The path of the network namespace of its site. Without one, all nodes are on loopback.
+    namespace: Option<String>,
 }
 
 impl Seat {
@@ -37,7 +53,29 @@ impl Seat {
         if ports.len() < nodes {
             return Err(PerfError::Unfit(format!("no free ports from {PORTS:?}")));
         }
-        Ok((1..=nodes).map(|node| Seat { node, ports: ports.clone() }).collect())
+        Ok((1..=nodes).map(|node| Seat { node, ports: ports.clone(), namespace: None }).collect())
+    }
+
+    /// The places of the nodes in [`SITES`], which have these namespaces.
+    pub fn in_sites(namespaces: &[String]) -> Vec<Seat> {
+        let seat = |(node, namespace): (usize, &String)| Seat {
+            node,
+            ports: vec![9092; SITES.len()],
+            namespace: Some(namespace.clone()),
+        };
+        (1..).zip(namespaces).map(seat).collect()
+    }
+
+    pub fn site(&self) -> Option<Site> {
+        self.namespace.as_ref().map(|_| SITES[self.node - 1])
+    }
+
+    pub fn namespace(&self) -> Option<&str> {
+        self.namespace.as_deref()
+    }
+
+    pub fn host(&self) -> &'static str {
+        self.host_of(self.node)
     }
 
     pub fn node(&self) -> usize {
@@ -59,7 +97,7 @@ impl Seat {
     }
 
     pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port())
+        format!("{}:{}", self.host(), self.port())
     }
 
     /// All nodes, as `--peers` takes them.
@@ -74,8 +112,13 @@ impl Seat {
 
     fn listed(&self, beside: u16) -> String {
         let nodes = (1..).zip(&self.ports);
-        let nodes = nodes.map(|(node, port)| format!("{node}@127.0.0.1:{}", port + beside));
+        let nodes =
+            nodes.map(|(node, port)| format!("{node}@{}:{}", self.host_of(node), port + beside));
         nodes.collect::<Vec<_>>().join(",")
+    }
+
+    fn host_of(&self, node: usize) -> &'static str {
+        self.namespace.as_ref().map_or("127.0.0.1", |_| SITES[node - 1].host)
     }
 }
 

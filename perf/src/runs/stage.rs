@@ -49,6 +49,11 @@ impl Stage {
         Stage { warm_up, ..Stage::default() }
     }
 
+    /// How long a JVM must have worked before it is measured.
+    pub fn warm_up(&self) -> Duration {
+        self.warm_up
+    }
+
     /// Stops the brokers that the next row does not use.
     pub fn begin_row(&mut self, setup: Setup) {
         if setup != self.setup {

@@ -13,7 +13,7 @@ use rustix::process::{kill_process, Pid, Signal};
 
 use super::kafka;
 use super::lab::Tools;
-use super::seat::Seat;
+use super::seat::{Seat, SITES};
 use crate::connection::Connection;
 use crate::error::PerfError;
 use crate::process::{self, Usage};
@@ -204,6 +204,27 @@ impl Running {
         Ok(())
     }
 
+    /// Ends the process at once, unless it has ended.
+    pub fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    /// Replaces the further flags, for the next start.
+    pub fn set_flags(&mut self, extra: &[&str]) {
+        self.extra = extra.iter().map(|text| text.to_string()).collect();
+    }
+
+    /// The file with all that its processes have printed.
+    pub fn log_path(&self) -> PathBuf {
+        self.folder.join("log")
+    }
+
+    /// Deletes the log of a broker that has ended.
+    pub fn forget_log(&self) -> Result<(), PerfError> {
+        fs::remove_file(self.log_path()).map_err(PerfError::io("the broker's log"))
+    }
+
     /// Deletes the data folder of a Chronik broker that has ended.
     pub fn lose_disk(&self) -> Result<(), PerfError> {
         remove(&self.folder.join("data"))
@@ -244,7 +265,7 @@ impl Brokers for Running {
     }
 
     fn fault(&self, what: &str) -> PerfError {
-        let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
+        let log = fs::read_to_string(self.log_path()).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(20)..].join("\n");
         PerfError::Late(format!("{}: {what}\n{tail}", self.subject))
@@ -253,13 +274,15 @@ impl Brokers for Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
+        // The id of a process that has ended may be another one's by now.
+        if matches!(self.child.try_wait(), Ok(None)) {
+            let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
+        }
         let deadline = Instant::now() + STOP_LIMIT;
         while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
             thread::sleep(Duration::from_millis(20));
         }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.kill();
         if let Err(error) = remove(&self.folder) {
             eprintln!("warning: {error}");
         }
@@ -294,14 +317,12 @@ fn spawn(
             if !extra.iter().any(|flag| flag == "--listeners") {
                 command.args([
                     "--bind-addr",
-                    "127.0.0.1",
+                    seat.host(),
                     "--kafka-port",
                     &seat.port().to_string(),
                 ]);
             }
-            if seat.nodes() > 1 {
-                command.args(["--node-id", &seat.node().to_string(), "--peers", &seat.peers()]);
-            }
+            join(&mut command, seat);
             if subject == Subject::ChronikRelaxed {
                 command.args(["--flush", "relaxed"]);
             }
@@ -313,12 +334,37 @@ fn spawn(
         }
         Subject::Kafka | Subject::KafkaFlush => kafka::broker(tools, folder)?,
     };
+    if let Some(namespace) = seat.namespace() {
+        command = inside(namespace, &command);
+    }
     let log_path = folder.join("log");
     let log = File::options().create(true).append(true).open(&log_path);
     let log = log.map_err(PerfError::io(log_path.display().to_string()))?;
     let errors = log.try_clone().map_err(PerfError::io("the broker's log"))?;
     command.stdin(Stdio::null()).stdout(log).stderr(errors);
     command.spawn().map_err(PerfError::io(format!("starting {subject}: {command:?}")))
+}
+
+/// Adds the flags with which one of our nodes finds the others: gossip between sites, or else a list.
+fn join(command: &mut Command, seat: &Seat) {
+    let (node, nodes) = (seat.node().to_string(), seat.nodes().to_string());
+    if let Some(site) = seat.site() {
+        let seeds = format!("{},{}", SITES[0].host, SITES[1].host);
+        command.args(["--node-id", &node, "--rack", site.rack, "--advertised-addr", site.host]);
+        command.args(["--gossip-join", &seeds, "--bootstrap-expect", &nodes]);
+    } else if seat.nodes() > 1 {
+        command.args(["--node-id", &node, "--peers", &seat.peers()]);
+    }
+}
+
+/// The same command in a network namespace. Its process ends with the thread that starts it, because
+/// it would keep the namespace alive where nobody can reach it.
+fn inside(namespace: &str, command: &Command) -> Command {
+    let mut inside = Command::new("setpriv");
+    inside.args(["--pdeathsig", "KILL", "nsenter"]).arg(format!("--net={namespace}"));
+    inside.arg(command.get_program()).args(command.get_args());
+    inside.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    inside
 }
 
 fn remove(folder: &Path) -> Result<(), PerfError> {

@@ -13,6 +13,7 @@ mod reading;
 mod recovery;
 mod remote;
 mod secured;
+mod sites;
 mod steady;
 
 use super::lab::Turn;
@@ -444,6 +445,42 @@ pub static ROWS: &[Row] = &[
         subjects: BESIDE,
         figures: cluster::FAILOVER_FIGURES,
         run: cluster::failover,
+    },
+    Row {
+        name: "sites-latency",
+        alias: None,
+        title: "produce latency over three sites",
+        how: "round trips of 30, 50 and 80 ms with reno, the leaders 30 ms from the next site; loadgen, 500 \
+              records/s of 1 KB, acks=all, 6 partitions, by 100 producers and by one",
+        target: "with 100 producers, p50 <= 5 ms and p99 <= 25 ms above the round trip",
+        setup: Setup::Fresh,
+        subjects: BESIDE,
+        figures: sites::LATENCY_FIGURES,
+        run: sites::latency,
+    },
+    Row {
+        name: "sites-loss",
+        alias: None,
+        title: "the site of the leaders is lost",
+        how: "the links of sites-latency, 1,000 records/s; the site is cut off, returns, and gets SIGKILL; the gap \
+              is the longest time in which one of 6 partitions acknowledged nothing",
+        target: "gap <= 1 s after the kill and <= 3 s after the cut; nothing lost, doubled or out of order",
+        setup: Setup::Fresh,
+        subjects: BESIDE,
+        figures: sites::LOSS_FIGURES,
+        run: sites::loss,
+    },
+    Row {
+        name: "sites-catch-up",
+        alias: None,
+        title: "a site returns after 2 GB",
+        how: "the site 80 ms from the leaders is cut off, and healed under 2,000 records/s of 1 KB; the links of \
+              sites-latency, with and without their delays",
+        target: "copies >= 80% as fast as without delay; p99 <= 1.2 x",
+        setup: Setup::Fresh,
+        subjects: BESIDE,
+        figures: sites::CATCH_UP_FIGURES,
+        run: sites::catch_up,
     },
     Row {
         name: "restart",

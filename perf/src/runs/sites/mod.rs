@@ -1,0 +1,235 @@
+//! A cluster with one node in each of three sites, between which links delay every packet.
+//!
+//! Ours is founded by gossip and prefers its leaders in fra, then in ams. Apache Kafka has the same
+//! racks, links and socket buffers. Nodes and sites have the same numbers.
+
+pub mod links;
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::{
+    BrokerId, CreateTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+use net::ErrorCode;
+
+use super::cluster::{Cluster, NODES};
+use super::lab::{number, Turn};
+use super::seat::{Seat, SITES};
+use super::subject::{Brokers, Subject};
+use crate::connection::Connection;
+use crate::error::PerfError;
+use crate::failover::Stream;
+use crate::load::leaders::Leaders;
+use crate::load::topics::{self, code_of, topic_name};
+use links::Links;
+
+pub const FRA: i32 = 1;
+pub const AMS: i32 = 2;
+pub const LON: i32 = 3;
+/// From fra to the nearest other site.
+pub const NEAREST_MS: u32 = 30;
+pub const FARTHEST_MS: u32 = 80;
+pub const ROUND_TRIPS_MS: [(i32, i32, u32); 3] =
+    [(FRA, AMS, NEAREST_MS), (AMS, LON, 50), (FRA, LON, FARTHEST_MS)];
+/// Of every topic.
+pub const PARTITIONS: usize = 6;
+
+const ALTER_CONFIGS_VERSION: i16 = 1;
+const CREATE_TOPICS_VERSION: i16 = 5;
+const ELECT_LEADERS_VERSION: i16 = 2;
+const BROKER_RESOURCE: i8 = 4;
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+/// In which a cluster must have done what it does by itself.
+const LIMIT: Duration = Duration::from_secs(300);
+const FILLS_MAX: usize = 10;
+
+pub struct Sites {
+    pub cluster: Cluster,
+    /// Dropped after the brokers.
+    pub links: Links,
+    subject: Subject,
+}
+
+impl Sites {
+    /// Starts the links and three brokers, and waits until they are one cluster at rest. Ours gets
+    /// the flags.
+    pub fn settled(turn: &Turn<'_>, flags: &[&str]) -> Result<Sites, PerfError> {
+        let mut links = Links::start(&SITES.map(|site| site.host))?;
+        set_delays(&mut links, true)?;
+        let round_trip_ms = FARTHEST_MS.to_string();
+        let flags = [flags, &["--network-round-trip-ms", &round_trip_ms]].concat();
+        let seats = Seat::in_sites(links.namespaces());
+        let cluster = Cluster::begun_at(seats, turn.subject, [turn.tools; NODES], &flags)?;
+        let sites = Sites { cluster: cluster.settle()?, links, subject: turn.subject };
+        if !turn.subject.is_kafka() {
+            sites.set_default("leader.racks", "fra,ams")?;
+        }
+        Ok(sites)
+    }
+
+    /// Where clients reach a node.
+    pub fn address(&self, node: i32) -> String {
+        self.cluster.addresses().swap_remove(node as usize - 1)
+    }
+
+    /// Gives the links their round trips, or none at all.
+    pub fn set_delays(&mut self, are_on: bool) -> Result<(), PerfError> {
+        set_delays(&mut self.links, are_on)
+    }
+
+    /// Cuts the links of a site to the others. Clients still reach it.
+    pub fn cut_off(&mut self, site: i32) -> Result<(), PerfError> {
+        others(site).try_for_each(|other| self.links.cut(site, other))
+    }
+
+    pub fn heal(&mut self, site: i32) -> Result<(), PerfError> {
+        others(site).try_for_each(|other| self.links.heal(site, other))
+    }
+
+    /// The bytes that a site has got from the others.
+    pub fn received_bytes(&mut self, site: i32) -> Result<u64, PerfError> {
+        others(site).map(|other| self.links.passed_bytes(other, site)).sum()
+    }
+
+    /// Creates a topic whose first replicas are in fra, and waits until they lead.
+    pub fn create_in_fra(&self, name: &str) -> Result<(), PerfError> {
+        let assignment = |index| {
+            CreatableReplicaAssignment::default()
+                .with_partition_index(index)
+                .with_broker_ids([FRA, AMS, LON].map(BrokerId).to_vec())
+        };
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(-1)
+            .with_replication_factor(-1)
+            .with_assignments((0..PARTITIONS as i32).map(assignment).collect());
+        let request =
+            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+        let answer = Connection::open(&self.address(FRA))?.call(&request, CREATE_TOPICS_VERSION)?;
+        answer.topics.iter().try_for_each(|it| accepted(it.error_code, "creating a topic"))?;
+        self.wait_until_fra_leads(name)?;
+        // The topic exists, so this only waits until its leaders answer.
+        topics::create(&self.address(FRA), &[name.to_owned()], PARTITIONS, 3, &[]).map(drop)
+    }
+
+    /// Waits until all replicas of a topic are in sync, and those in fra lead. Kafka is asked for
+    /// that, because by itself it looks at its leaders only every five minutes.
+    pub fn wait_until_fra_leads(&self, topic: &str) -> Result<(), PerfError> {
+        self.cluster.wait_until_whole(topic, PARTITIONS)?;
+        self.wait_until(&format!("fra leads {topic}"), || {
+            let leads = self.shown_by(FRA, topic)?.are_led_by(FRA);
+            if !leads && self.subject.is_kafka() {
+                let all = ElectLeadersRequest::default().with_topic_partitions(None);
+                Connection::open(&self.address(FRA))?.call(&all, ELECT_LEADERS_VERSION)?;
+            }
+            Ok(leads)
+        })
+    }
+
+    /// Starts a stream of numbered records. It never asks for leaders in the site that will be lost,
+    /// where the answer could be stale.
+    pub fn stream(&self, topic: &str, rate: f64, lost: i32) -> Result<Stream, PerfError> {
+        let asked = others(lost).map(|node| self.address(node)).collect();
+        let stream = Stream::start(asked, topic, PARTITIONS, rate)?;
+        stream.wait_for_all()?;
+        Ok(stream)
+    }
+
+    /// Writes records of 1 KiB to the leaders that a node names, until so many are acknowledged.
+    pub fn fill(
+        &self,
+        turn: &mut Turn<'_>,
+        node: i32,
+        topic: &str,
+        records: u64,
+    ) -> Result<(), PerfError> {
+        let mut left = records;
+        // The records for a leader that has moved are refused.
+        for _ in 0..FILLS_MAX {
+            // Kafka works on one request of a connection at a time, which takes a round trip or two.
+            let flags = format!(
+                "--topic {topic} --producers 12 --in-flight 2 --batch-size 1000000 --warm-up 0 \
+                 --duration 3600 --records {left}"
+            );
+            let flags: Vec<&str> = flags.split(' ').collect();
+            let report = turn.loadgen(&self.address(node), &flags)?;
+            let written = number(&report, "/produced/records_total");
+            left = left.saturating_sub(written.ok_or(PerfError::Malformed("loadgen"))? as u64);
+            if left == 0 {
+                return Ok(());
+            }
+        }
+        Err(self.cluster.fault(&format!("{left} of {records} records were refused")))
+    }
+
+    /// What a node says of a topic.
+    pub fn shown_by(&self, node: i32, topic: &str) -> Result<Leaders, PerfError> {
+        let mut connection = Connection::open_for(&self.address(node), LIMIT)?;
+        Leaders::ask(&mut connection, &[topic.to_owned()], PARTITIONS)
+    }
+
+    /// Waits until a condition holds. One that fails does not hold yet.
+    pub fn wait_until(
+        &self,
+        what: &str,
+        mut holds: impl FnMut() -> Result<bool, PerfError>,
+    ) -> Result<(), PerfError> {
+        let deadline = Instant::now() + LIMIT;
+        loop {
+            match holds() {
+                Ok(true) => return Ok(()),
+                _ if Instant::now() < deadline => thread::sleep(ASK_AGAIN),
+                last => {
+                    let why = last.err().map(|error| format!(": {error}")).unwrap_or_default();
+                    return Err(self.cluster.fault(&format!("not within {LIMIT:?}: {what}{why}")));
+                }
+            }
+        }
+    }
+
+    /// Sets a configuration for the whole cluster.
+    fn set_default(&self, name: &'static str, value: &'static str) -> Result<(), PerfError> {
+        let config = AlterableConfig::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_value(Some(StrBytes::from_static_str(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(BROKER_RESOURCE)
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let answer = Connection::open(&self.address(FRA))?.call(&request, ALTER_CONFIGS_VERSION)?;
+        let what = format!("setting {name} for the cluster");
+        answer.responses.iter().try_for_each(|it| accepted(it.error_code, &what))
+    }
+}
+
+impl Drop for Sites {
+    /// An orderly stop could wait for a site that is gone.
+    fn drop(&mut self) {
+        for node in [FRA, AMS, LON] {
+            self.cluster.node(node).kill();
+        }
+    }
+}
+
+/// The two sites beside this one.
+pub fn others(site: i32) -> impl Iterator<Item = i32> {
+    [FRA, AMS, LON].into_iter().filter(move |other| *other != site)
+}
+
+fn set_delays(links: &mut Links, are_on: bool) -> Result<(), PerfError> {
+    let set = |(a, b, ms)| links.set_round_trip(a, b, if are_on { ms } else { 0 });
+    ROUND_TRIPS_MS.into_iter().try_for_each(set)
+}
+
+fn accepted(error_code: i16, what: &str) -> Result<(), PerfError> {
+    match code_of(error_code) {
+        ErrorCode::None => Ok(()),
+        code => Err(PerfError::Refused { what: what.to_owned(), code }),
+    }
+}
