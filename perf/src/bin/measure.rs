@@ -10,11 +10,15 @@ use chronik_perf::runs::lab::{Tools, Turn};
 use chronik_perf::runs::machine::{commit, Machine};
 use chronik_perf::runs::record::{self, Record};
 use chronik_perf::runs::rows::{self, Row, ELSEWHERE, ROWS};
+use chronik_perf::runs::sites::{check, links::Links};
 use chronik_perf::runs::stage::{Setup, Stage};
 use chronik_perf::runs::subject::Subject;
 use chronik_perf::runs::table;
 use chronik_perf::{figures, PerfError};
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
+
+/// The exit code with which a step of `.ci/run` says that this machine cannot run it.
+const NOT_CHECKED: u8 = 77;
 
 fn main() -> ExitCode {
     let matches = command().get_matches();
@@ -25,6 +29,13 @@ fn main() -> ExitCode {
             let _congestion = steady()?;
             figures::print(&tools, scale(matches))
         }),
+        Some(("check-sites", matches)) => {
+            if let Err(error) = Links::check_machine() {
+                println!("NOT CHECKED: a cluster over three sites: {error}");
+                return ExitCode::from(NOT_CHECKED);
+            }
+            tools(matches).and_then(|tools| check::run_all(&tools))
+        }
         _ => {
             for Row { name, alias, title, how, target, .. } in ROWS {
                 let alias = alias.map(|alias| format!(" (also {alias})")).unwrap_or_default();
@@ -99,6 +110,11 @@ fn command() -> Command {
             Command::new("table")
                 .about("Writes the page and the plots of a folder of results")
                 .arg(folder("out", "The folder").required(true)),
+        )
+        .subcommand(
+            Command::new("check-sites")
+                .about("Tests a cluster over three sites, one of which is killed and cut off")
+                .args(places.clone()),
         )
         .subcommand(
             Command::new("figures")
