@@ -12,7 +12,9 @@ use rt::{Instant, Shard};
 use super::Backlog;
 
 /// The most free bytes that a shard saves up.
-const FREE_MAX_BYTES: u64 = 4 << 20;
+const FREE_MAX_BYTES: i64 = 4 << 20;
+/// The most that it owes. A read returns at least one batch, however few bytes are free.
+const OWED_MAX_BYTES: i64 = 128 << 20;
 /// Older debts are forgiven. Groups whose clients wait are not limited, and may run up any amount.
 const DEBT_MAX: Duration = Duration::from_secs(10);
 
@@ -23,7 +25,10 @@ struct UsedUntil(Arc<AtomicU64>);
 pub(super) struct Limit {
     bytes_per_second: u64,
     used_until: UsedUntil,
-    free_bytes: u64,
+    /// What clients have written, less what was read for it.
+    free_bytes: i64,
+    /// The last read was allowed for its free bytes, while the rate was used up.
+    is_read_free: bool,
     /// The backlog at the last look.
     seen: Backlog,
     waits_until: Option<Instant>,
@@ -36,6 +41,7 @@ impl Limit {
             bytes_per_second,
             used_until: shard.common(|| UsedUntil(Arc::default())),
             free_bytes: 0,
+            is_read_free: false,
             seen: Backlog::default(),
             waits_until: None,
         })
@@ -44,17 +50,24 @@ impl Limit {
     /// Pays for what was read since the last call, and says whether another read may begin.
     pub fn allows(&mut self, now: Instant, backlog: Backlog) -> bool {
         let seen = std::mem::replace(&mut self.seen, backlog);
-        let free_bytes = self.free_bytes + (backlog.written_bytes - seen.written_bytes);
-        let read_bytes = backlog.read_bytes - seen.read_bytes;
-        self.free_bytes = free_bytes.saturating_sub(read_bytes).min(FREE_MAX_BYTES);
-        if read_bytes > free_bytes {
-            self.pay(now, read_bytes - free_bytes);
+        let free_bytes = self.free_bytes + (backlog.written_bytes - seen.written_bytes) as i64;
+        let read_bytes = (backlog.read_bytes - seen.read_bytes) as i64;
+        let paid_bytes =
+            if self.is_read_free { 0 } else { (read_bytes - free_bytes.max(0)).max(0) };
+        self.free_bytes =
+            (free_bytes + paid_bytes - read_bytes).clamp(-OWED_MAX_BYTES, FREE_MAX_BYTES);
+        if paid_bytes > 0 {
+            self.pay(now, paid_bytes.unsigned_abs());
         }
         let used_until = Instant::from_nanos(self.used_until.0.load(Ordering::Relaxed));
-        let is_used_up = now < used_until && self.free_bytes < super::SHARE_BYTES;
+        let is_used_up = now < used_until && self.free_bytes < super::SHARE_BYTES as i64;
         self.waits_until = is_used_up.then_some(used_until);
         // The size of a read is known only when it returns.
-        !is_used_up && !backlog.is_reading
+        let allows = !is_used_up && !backlog.is_reading;
+        if allows {
+            self.is_read_free = now < used_until;
+        }
+        allows
     }
 
     /// When the rate allows another read, if it has refused the last one.
@@ -68,5 +81,28 @@ impl Limit {
             |until| Some((Instant::from_nanos(until).clamp(now, now + DEBT_MAX) + time).as_nanos());
         // The update never declines.
         let _ = self.used_until.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, later);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_holds_whatever_the_size_of_batches() {
+        for batch_bytes in [256 << 10, 950_000] {
+            rt::sim::run(1, move |shard| async move {
+                let (mut limit, mut backlog) =
+                    (Limit::new(&shard, 100_000).unwrap(), Backlog::default());
+                // Clients write 1 MB/s for 100 seconds.
+                for tick in 0..10_000 {
+                    backlog.written_bytes += 10_000;
+                    if limit.allows(shard.now() + Duration::from_millis(10 * tick), backlog) {
+                        backlog.read_bytes += batch_bytes;
+                    }
+                }
+                assert!((108_000_000..112_000_000).contains(&backlog.read_bytes), "{backlog:?}");
+            });
+        }
     }
 }

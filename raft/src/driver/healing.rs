@@ -1,6 +1,6 @@
 //! What the driver offers for groups whose replicas were restored, damaged or lost.
 
-use wal::{GroupId, Owner, Term};
+use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::{Driver, Group};
 
@@ -18,6 +18,11 @@ impl Driver {
         if group.owner() == owner && group.rule_alone(term) {
             self.wake(key);
         }
+    }
+
+    /// Whether a follower of a group that this replica leads has all that was committed a moment ago.
+    pub fn is_current(&self, group: GroupId, follower: ReplicaId) -> bool {
+        self.group(group).is_some_and(|group| group.has_caught_up(follower))
     }
 
     /// The term of a running replica's last entry, and why it refuses the entries of its leader, if it does.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use wal::{GroupId, Owner, Term};
+use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::Groups;
 
@@ -16,6 +16,11 @@ impl Groups {
     pub fn rule_alone(&self, owner: Owner, term: Term) {
         self.inner.driver.borrow_mut().rule_alone(owner, term);
         self.wake();
+    }
+
+    /// See [`crate::driver::Driver::is_current`].
+    pub fn is_current(&self, group: GroupId, follower: ReplicaId) -> bool {
+        self.inner.driver.borrow().is_current(group, follower)
     }
 
     /// See [`crate::driver::Driver::standing`].

@@ -133,7 +133,7 @@ impl Group {
 
     /// Whether a replica can acknowledge new entries soon after it becomes a voter. After a lost message
     /// raft-rs probes it until it acknowledges another entry, which in an idle group is this change.
-    fn has_caught_up(&self, replica: ReplicaId) -> bool {
+    pub fn has_caught_up(&self, replica: ReplicaId) -> bool {
         let raft = &self.raw.raft;
         raft.prs().get(replica.0).is_some_and(|progress| {
             progress.state != ProgressState::Snapshot

@@ -66,7 +66,7 @@ pub(crate) enum NoUpload {
 
 pub(crate) async fn step(broker: &Broker, node: NodeId, cut: u64, step: Step) -> bool {
     let question = [&cut.to_le_bytes()[..], &[step as u8]].concat();
-    ask(broker, node, STEP, question, broker.timings().cut_max).await.is_some()
+    ask(broker, node, STEP, question, cut::PAUSE_MAX).await.is_some()
 }
 
 pub(crate) async fn follow(broker: &Broker, node: NodeId, failure: Option<&str>) {

@@ -5,6 +5,7 @@
 //! are: a note counts only if no other leader can have been elected before it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::transactions::TRANSACTIONS_TOPIC;
@@ -12,10 +13,13 @@ use rt::Instant;
 use wal::{GroupId, Term};
 
 use super::Bucket;
-use crate::config::Timings;
 use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::Broker;
 
+/// Commits go on after this time, whatever has become of the cut.
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A commit whose markers take longer than this is not waited for.
+const MARKERS_PATIENCE: Duration = Duration::from_millis(400);
 /// The replicas that are looked at before other tasks run.
 const REPLICAS_AT_ONCE: usize = 1024;
 
@@ -56,8 +60,7 @@ pub(crate) struct Standing {
 
 /// False if this shard has not taken the earlier steps of this cut.
 pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) -> bool {
-    let (now, Timings { cut_max, cut_markers_wait, .. }) =
-        (broker.shard().now(), *broker.timings());
+    let now = broker.shard().now();
     let mut coordinators = Vec::new();
     if step == Step::Pause {
         bucket.cut.replace(Some(Cut {
@@ -66,7 +69,7 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             coordinators: Vec::new(),
             notes: BTreeMap::new(),
         }));
-        coordinators = broker.transactions().pause(now + cut_max, cut_markers_wait).await;
+        coordinators = broker.transactions().pause(now + PAUSE_MAX, MARKERS_PATIENCE).await;
     }
     let mut cut = bucket.cut.borrow_mut();
     let Some(cut) = cut.as_mut().filter(|cut| cut.id == id) else { return false };
@@ -83,7 +86,7 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             cut.note(all.filter(|partition| !partition.borrow().identity().is_internal()));
         }
         Step::Resume => {
-            bucket.paused.set(bucket.paused.get() + cut_max.min(now.saturating_since(cut.began)));
+            bucket.paused.set(bucket.paused.get() + PAUSE_MAX.min(now.saturating_since(cut.began)));
             let groups: Vec<GroupId> = groups_of(TRANSACTIONS_TOPIC).collect();
             let has_lasted = broker.transactions().resume();
             for (number, epoch) in cut.coordinators.iter().filter(|_| has_lasted) {
