@@ -242,6 +242,9 @@ pub enum Mistake {
 }
 
 fn hint(name: &str, nearest: &Option<&'static str>) -> String {
+    if name.replace('_', ".") == shards::config::leader_racks::KEY {
+        return "\n  hint: all nodes must agree on it: run `chronik-server broker config set leader.racks=LIST`".into();
+    }
     let Some(nearest) = nearest else {
         return "\n  hint: `chronik-server config reference` lists every option".into();
     };

@@ -54,11 +54,11 @@ fn entry(key: &Key) -> String {
         }
         Default::Is(_) => {
             let value = key.default_value().map(|value| spelled(&key.kind, &value));
-            out += &format!("# {} = {}\n", key.name, value.unwrap_or_default());
+            out += &format!("# {} = {}\n", key.in_toml(), value.unwrap_or_default());
         }
         Default::Unset(meaning) => {
             out += &filled(&format!("Unset by default: {meaning}."));
-            out += &format!("# {} =\n", key.name);
+            out += &format!("# {} =\n", key.in_toml());
         }
     }
     out

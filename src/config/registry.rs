@@ -84,6 +84,14 @@ impl Key {
         self.name.replace(['_', '.'], "-")
     }
 
+    /// The name as a file must write it. Without quotes, `rack.repair` would make a table of the option `rack`.
+    pub fn in_toml(&self) -> String {
+        match self.name.split_once('.').and_then(|(table, _)| find(table)) {
+            Some(_) => format!("\"{}\"", self.name),
+            None => self.name.to_owned(),
+        }
+    }
+
     /// Every environment variable that sets this option, the strongest first.
     pub fn variables(&self) -> Vec<String> {
         let twins = std::iter::once(&self.name).chain(self.aliases).map(|name| twin(name));

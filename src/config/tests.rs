@@ -271,6 +271,13 @@ fn the_reference_is_the_golden_file() {
 }
 
 #[test]
+fn the_reference_writes_rack_repair_so_that_it_can_stand_beside_rack() {
+    let line = reference().lines().find(|it| it.contains("rack.repair")).unwrap().replace("# ", "");
+    let (_folder, sources) = with_file(&format!("rack = \"fra\"\n{line}\n"), Sources::default());
+    resolve(&sources).unwrap();
+}
+
+#[test]
 fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
     let (_folder, as_is) = with_file(&reference(), Sources::default());
     let expected = resolve(&Sources::default()).unwrap().config;
@@ -280,7 +287,7 @@ fn the_reference_changes_nothing_and_uncommented_sets_every_default() {
         .filter_map(|line| line.strip_prefix("# "))
         .filter(|line| {
             let (name, value) = line.split_once(" = ").unwrap_or_default();
-            registry::find(name).is_some() && !value.is_empty()
+            registry::find(name.trim_matches('"')).is_some() && !value.is_empty()
         })
         .map(|line| format!("{line}\n"))
         .collect();

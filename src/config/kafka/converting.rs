@@ -63,7 +63,7 @@ pub fn convert(
             _ => false,
         };
         if let Some((value, _)) = resolver.chosen.get(key.name).filter(|_| !is_overruled) {
-            toml += &format!("{} = {}\n", key.name, spelled(&key.kind, value));
+            toml += &format!("{} = {}\n", key.in_toml(), spelled(&key.kind, value));
         }
     }
     toml.extend(notes.iter().map(|note| format!("# {}\n", net::text::line(note))));
