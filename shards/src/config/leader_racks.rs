@@ -3,7 +3,7 @@
 //! Everything that chooses a leader asks here. The order follows from the metadata alone, so all nodes agree on it, and
 //! none hands a leadership back. That is why a single broker cannot have a value of its own. Pure; any shard.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use metadata::{ConfigResource, Configs, GroupId, Image, NodeId, Replica, Topic, SITES_LEVEL};
 
@@ -59,15 +59,15 @@ pub fn preferred(image: &Image, group: GroupId) -> Vec<Replica> {
     LeaderRacks::of(image, group).order(wanted.unwrap_or_default())
 }
 
-/// The names in any list that are the rack of no node.
-pub fn unknown(image: &Image) -> BTreeSet<&str> {
-    let all = image
-        .topics()
-        .map(|topic| &topic.configs)
-        .chain(image.configs(&ConfigResource::AllBrokers));
-    let names = all.filter_map(|configs| configs.get(KEY)).flat_map(|list| elements(list));
-    let mut names: BTreeSet<&str> = names.collect();
-    names.retain(|name| image.brokers().all(|node| node.rack.as_deref() != Some(name)));
+/// The names in any list that are the rack of no node. Each has a topic with that list, or none for the cluster's.
+pub fn unknown(image: &Image) -> BTreeMap<&str, Option<&str>> {
+    let of_topics = image.topics().map(|topic| (&topic.configs, Some(&*topic.name)));
+    let all = of_topics.chain(image.configs(&ConfigResource::AllBrokers).map(|it| (it, None)));
+    let lists = all.filter_map(|(configs, topic)| Some((configs.get(KEY)?, topic)));
+    let names =
+        lists.flat_map(|(list, topic)| elements(list).into_iter().map(move |name| (name, topic)));
+    let mut names: BTreeMap<_, _> = names.collect();
+    names.retain(|name, _| image.brokers().all(|node| node.rack.as_deref() != Some(name)));
     names
 }
 

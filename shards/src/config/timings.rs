@@ -36,10 +36,7 @@ pub struct Timings {
     pub piece_bytes: u64,
     /// How long a request waits for the markers of its producer's previous transaction.
     pub markers_wait: Duration,
-    /// For a point of the backup, commits of transactions wait at most so long. The steps of a cut take four round trips,
-    /// after the markers of earlier commits.
-    pub cut_max: Duration,
-    /// A cut does not wait for a commit whose markers take longer than this.
+    /// A point of the backup does not wait for a commit whose markers take longer than this.
     pub cut_markers_wait: Duration,
     /// For how many partitions a request has a majority confirm the leader at the same time.
     pub confirmed_at_once: usize,
@@ -61,7 +58,6 @@ impl Timings {
             piece_bytes: bytes_in(round_trip, 100_000_000)
                 .clamp(log::PIECE_BYTES, log::PIECE_MAX_BYTES),
             markers_wait: at_least(100, 5),
-            cut_max: at_least(1000, 10),
             cut_markers_wait: at_least(400, 5),
             confirmed_at_once: (CONFIRMED_AT_ONCE * ms).clamp(CONFIRMED_AT_ONCE, 1024),
         }
@@ -95,10 +91,9 @@ mod tests {
             near.probe_period,
             near.answer_wait,
             near.markers_wait,
-            near.cut_max,
             near.cut_markers_wait,
             near.election_timeout(),
         ];
-        assert_eq!(times.map(|time| time.as_millis()), [70, 200, 50, 100, 1000, 400, 1000]);
+        assert_eq!(times.map(|time| time.as_millis()), [70, 200, 50, 100, 400, 1000]);
     }
 }

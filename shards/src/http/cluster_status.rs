@@ -9,7 +9,7 @@ use serde_json::{json, Value};
 use super::leaving::Progress;
 use crate::api::Admin;
 use crate::config::leader_racks;
-use crate::shard::membership::survival::{self, RackLoss};
+use crate::shard::membership::survival::{self, Links, RackLoss};
 use crate::shard::nodes::distances;
 use crate::shard::Broker;
 
@@ -25,7 +25,7 @@ fn leaving(broker: &Broker, node: NodeId) -> Value {
 }
 
 /// What the loss of each rack would do.
-fn racks(broker: &Broker, image: &Image) -> Value {
+fn racks(broker: &Broker, image: &Image, links: &Links) -> Value {
     let rack = |loss: &RackLoss<'_>| {
         json!({
             "name": loss.rack,
@@ -33,18 +33,30 @@ fn racks(broker: &Broker, image: &Image) -> Value {
             "survives_loss": loss.is_survived(),
             "metadata_survives": loss.metadata_survives,
             "partitions_at_risk": loss.partitions_at_risk,
+            "topics_at_risk": loss.topics_at_risk,
         })
     };
     let in_sync = |group| broker.leadership(group).in_sync;
-    survival::losses(broker, image, in_sync).iter().map(rack).collect()
+    survival::losses(broker, image, links, in_sync).iter().map(rack).collect()
 }
 
 /// Settings that do not fit the cluster, each with what to do.
 fn warnings(broker: &Broker, image: &Image) -> Value {
-    let unknown = leader_racks::unknown(image).into_iter().take(UNKNOWN_RACKS_MAX).map(|name| {
-        format!("leader.racks names the rack {name:.100}, which no node has: correct it, or start a node with that --rack")
+    let unknown = leader_racks::unknown(image).into_iter().take(UNKNOWN_RACKS_MAX);
+    let unknown = unknown.map(|(name, topic)| {
+        let of = topic.map_or("the cluster".to_owned(), |topic| format!("topic {topic}"));
+        format!("leader.racks of {of} names the rack {name:.100}, which no node has: correct it, or start a node with that --rack")
     });
-    distances::advice(broker).into_iter().chain(unknown).collect()
+    distances::advice(broker).into_iter().chain(without_rack(image)).chain(unknown).collect()
+}
+
+/// Such nodes would survive the loss of any rack, wherever they stand.
+fn without_rack(image: &Image) -> Option<String> {
+    let nodes = image.brokers().filter(|node| node.rack.is_none());
+    let ids: Vec<String> = nodes.map(|node| node.id.to_string()).collect();
+    (!ids.is_empty() && ids.len() < image.brokers().len()).then(|| {
+        format!("these nodes have no rack, so each counts as a site of its own: {}; start them with --rack", ids.join(", "))
+    })
 }
 
 /// The median round trip from this node to another one, in milliseconds.
@@ -62,13 +74,14 @@ pub async fn status(broker: &Broker) -> Value {
         .filter(|it| broker.nodes().is_alive(*it))
         .collect();
     let releases = broker.releases(alive, RELEASE_PATIENCE).await;
+    let links = Links::ask(broker).await;
     let image = broker.image();
     let (mut leads, mut without_leader, mut under_replicated) = (Vec::new(), 0, 0);
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     let mut count = 0;
     for partition in partitions {
         let found = broker.leadership(partition.group);
-        let leader = found.leader.filter(|node| broker.nodes().is_alive(*node));
+        let leader = found.leader.filter(|node| broker.nodes().is_heard_of(*node));
         count += 1;
         without_leader += usize::from(leader.is_none());
         under_replicated += usize::from(found.in_sync.len() < partition.replicas.len());
@@ -114,7 +127,7 @@ pub async fn status(broker: &Broker) -> Value {
         "reachable": reachable,
         "has_quorum": voters_up > voters.len() / 2,
         "nodes": nodes,
-        "racks": racks(broker, &image),
+        "racks": racks(broker, &image, &links),
         "warnings": warnings(broker, &image),
         "partitions": {
             "count": count,

@@ -23,7 +23,7 @@ use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{Controller, MetaArchive};
 use crate::shard::healing::{refill, scan};
 use crate::shard::leaders::hand_over::hand_over;
-use crate::shard::leaders::{leaderships, pulse, reach};
+use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
 use crate::shard::membership::{
     draining, growth, members, pace, racks, reassignments, standing_by,
 };
@@ -137,6 +137,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(growth::follow(broker.clone())).detach();
     shard.spawn(draining::follow(broker.clone())).detach();
     shard.spawn(reach::follow(broker.clone())).detach();
+    shard.spawn(hearsay::follow(broker.clone())).detach();
     shard.spawn(distances::watch(broker.clone())).detach();
     shard.spawn(synced::watch(broker.clone())).detach();
     shard.spawn(standing_by::follow(broker.clone())).detach();

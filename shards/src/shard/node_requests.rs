@@ -20,6 +20,7 @@
 //! call 11       whether a replica can read all its records (`source.rs`)
 //! call 12       how far the replicas of `__meta` are (`quorum.rs`)
 //! call 13, 14 and 0x8003 to 0x8005  for the backup (`bucket/calls.rs`)
+//! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -44,7 +45,7 @@ use super::controller::submission::{encode_placed, propose_here, PROPOSE};
 use super::coordination::leader_calls;
 use super::healing::{source, survey};
 use super::leaders::pulse::HANGS;
-use super::leaders::{leader_moves, leaderships, reach};
+use super::leaders::{hearsay, leader_moves, leaderships, reach};
 use super::nodes::RemoteLeader;
 use super::replicas::{compaction, producer_calls};
 use super::{Broker, META_SHARD};
@@ -147,6 +148,7 @@ impl Handlers for NodeRequests {
                 _ if bucket::calls::KINDS.contains(&kind) => {
                     bucket::calls::answer(&broker, kind, &body).await
                 }
+                hearsay::HEARSAY => hearsay::answer(&broker, &body),
                 survey::SURVEY => survey::answer(&broker, &body).await,
                 source::VERIFY => source::answer(&broker, &body),
                 RELEASE => Some(Release::own().encode()),
@@ -213,9 +215,9 @@ impl Handlers for NodeRequests {
 }
 
 /// A group that a node leads, its term, and the nodes with in-sync replicas.
-type Led = (GroupId, Term, Vec<NodeId>);
+pub(super) type Led = (GroupId, Term, Vec<NodeId>);
 
-fn encode_leaders(led: &[Led]) -> Bytes {
+pub(super) fn encode_leaders(led: &[Led]) -> Bytes {
     let mut out = BytesMut::with_capacity(4 + 32 * led.len());
     out.put_u32_le(led.len() as u32);
     for (group, term, in_sync) in led {
@@ -228,7 +230,11 @@ fn encode_leaders(led: &[Led]) -> Bytes {
 }
 
 fn decode_leaders(bytes: &[u8]) -> Result<Vec<Led>, FieldError> {
-    Fields::new(bytes).list(|fields| {
+    read_leaders(&mut Fields::new(bytes))
+}
+
+pub(super) fn read_leaders(fields: &mut Fields<'_>) -> Result<Vec<Led>, FieldError> {
+    fields.list(|fields| {
         let (group, term) = (GroupId(fields.u64()?), Term(fields.u64()?));
         Ok::<_, FieldError>((group, term, fields.list(|fields| fields.i32().map(NodeId))?))
     })

@@ -18,8 +18,6 @@ use crate::shard::Broker;
 
 /// Commits go on after this time, whatever has become of the cut.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A commit whose markers take longer than this is not waited for.
-const MARKERS_PATIENCE: Duration = Duration::from_millis(400);
 /// The replicas that are looked at before other tasks run.
 const REPLICAS_AT_ONCE: usize = 1024;
 
@@ -69,7 +67,8 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             coordinators: Vec::new(),
             notes: BTreeMap::new(),
         }));
-        coordinators = broker.transactions().pause(now + PAUSE_MAX, MARKERS_PATIENCE).await;
+        let patience = broker.timings().cut_markers_wait;
+        coordinators = broker.transactions().pause(now + PAUSE_MAX, patience).await;
     }
     let mut cut = bucket.cut.borrow_mut();
     let Some(cut) = cut.as_mut().filter(|cut| cut.id == id) else { return false };

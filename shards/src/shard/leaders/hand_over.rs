@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{NodeId, META_GROUP};
+use metadata::META_GROUP;
 use raft::driver::Follower;
 use wal::{GroupId, ReplicaId};
 
@@ -79,14 +79,11 @@ fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
         let able =
             followers.iter().filter(|it| it.is_voter && it.is_active && can_lead(it.replica));
         let racks = LeaderRacks::of(&image, group);
-        // One that lags has the last rank, wherever it is.
         let rank = |it: &Follower| {
             let node = broker.nodes().node_of(&image, group, it.replica);
-            let keeps_up = |node: &NodeId| {
-                group == META_GROUP || broker.nodes().in_sync(&image, group).contains(node)
-            };
-            node.filter(|node| !racks.is_empty() && keeps_up(node))
-                .map_or(usize::MAX, |node| racks.rank(node))
+            // One that lags has the last rank, wherever it is: nobody could write while it catches up.
+            let node = node.filter(|_| !racks.is_empty() && groups.is_current(group, it.replica));
+            node.map_or(usize::MAX, |node| racks.rank(node))
         };
         let heir = able.max_by_key(|it| (Reverse(rank(it)), it.matched))?.replica;
         Some((group, heir))

@@ -316,7 +316,9 @@ fn look_at(
         judge_isolated(broker, &partition);
     }
     if !partition.borrow().is_replicated() || !partition.borrow().is_leader() {
-        broker.groups().hurry(group, false);
+        // A new leader serves when it has committed an entry, and for that it may need a follower that lags.
+        let is_elected = broker.groups().status(group).is_some_and(|status| status.is_leader);
+        broker.groups().hurry(group, is_elected && !partition.borrow().is_leader());
         // Without a majority, it may still be shown as the leader.
         let mut nodes =
             broker.nodes().known_in_sync(group).filter(|_| partition.borrow().is_isolated())?;

@@ -1,6 +1,7 @@
 //! Who leads a partition or `__meta`, and how leaderships move between nodes.
 
 pub(crate) mod hand_over;
+pub(crate) mod hearsay;
 pub mod leader_moves;
 pub(crate) mod leaderships;
 mod progress;

@@ -43,14 +43,17 @@ impl Progress {
         }
     }
 
-    /// The first of these replicas that may take over ([`Settling::settled`]), if it had everything at the last look. A partition
+    /// The first of these replicas that may take over ([`Settling::settled`]), and had everything at the last look. A partition
     /// takes no records while its next leader catches up.
     pub fn settled(
         &mut self,
         in_sync: impl Iterator<Item = (ReplicaId, Duration)>,
     ) -> Option<ReplicaId> {
         let now = self.looked_at;
-        self.settling.settled(in_sync, now).filter(|it| self.complete.get(it) == Some(&now))
+        self.settling
+            .settled(in_sync, now)
+            .into_iter()
+            .find(|it| self.complete.get(it) == Some(&now))
     }
 
     /// The replicas that are in sync now, out of `followers`. One that was not `usable`, however briefly, must

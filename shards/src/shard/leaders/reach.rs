@@ -33,8 +33,6 @@ const WHOM_DO_YOU_REACH: u8 = 1;
 const INTERVAL: Duration = Duration::from_millis(1500);
 /// For an answer that needs no other node.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// A voter that lacks more entries does not keep up.
-const LAG_MAX_ENTRIES: u64 = 64;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -53,9 +51,9 @@ pub(crate) async fn follow(broker: Broker) {
 async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
     let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
     let racks = LeaderRacks::of(&image, META_GROUP);
-    let commit = broker.groups().status(META_GROUP).map_or(0, |status| status.commit.0);
     let followers = broker.groups().followers(META_GROUP).into_iter();
-    let voters = followers.filter(|it| it.is_voter && it.matched.0 + LAG_MAX_ENTRIES >= commit);
+    let voters =
+        followers.filter(|it| it.is_voter && broker.groups().is_current(META_GROUP, it.replica));
     let voters =
         voters.filter_map(|it| Some((broker.node_of(META_GROUP, it.replica)?, it.replica)));
     let is_able = |node| nodes.is_alive(node) && !nodes.is_full(node) && !image.is_leaving(node);
@@ -65,19 +63,26 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
     better.sort_by_key(|(node, _)| racks.rank(*node));
     let probations =
         better.iter().map(|(node, replica)| (*replica, nodes.relapses().probation(*node, now)));
-    let settled = settling.settled(probations, now).filter(|_| !nodes.is_kept(META_GROUP, now));
+    let settled = settling
+        .settled(probations, now)
+        .first()
+        .copied()
+        .filter(|_| !nodes.is_kept(META_GROUP, now));
     let Some((heir, replica)) = better.into_iter().find(|it| Some(it.1) == settled) else { return };
     let count = reached(broker).await.len();
-    if reached_by(broker, heir).await.is_some_and(|theirs| theirs >= count) {
+    if reached_by(broker, heir).await.is_some_and(|theirs| theirs.len() >= count) {
         tracing::info!("node {heir} is to lead the metadata: leader.racks prefers its rack");
         hand_over(broker, META_GROUP, replica);
     }
 }
 
-/// How many nodes another one reaches. None if it does not answer.
-async fn reached_by(broker: &Broker, node: NodeId) -> Option<usize> {
+/// The members that a node reaches, itself included. None if it does not answer.
+pub(crate) async fn reached_by(broker: &Broker, node: NodeId) -> Option<BTreeSet<NodeId>> {
+    if node == broker.node_id() {
+        return Some(reached(broker).await);
+    }
     let answer = ask(broker, node, WHOM_DO_YOU_REACH).await.ok()?;
-    Some(decode(&answer).ok()?.len())
+    decode(&answer).ok()
 }
 
 /// The members that do not answer this leader of `__meta` as its followers, unless their processes have ended.
@@ -100,7 +105,7 @@ async fn give_way(broker: &Broker) {
     let able =
         own.iter().copied().filter(|node| *node != broker.node_id() && voters.contains(node));
     let able = able.filter(|node| !broker.nodes().is_full(*node) && !image.is_leaving(*node));
-    let asked = able.map(|node| async move { Some((reached_by(broker, node).await?, node)) });
+    let asked = able.map(|node| async move { Some((reached_by(broker, node).await?.len(), node)) });
     let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
     let Some((count, heir)) = found.max().filter(|(count, _)| *count > own.len()) else { return };
     let Some(replica) = image.member(heir).map(|member| member.replica) else { return };

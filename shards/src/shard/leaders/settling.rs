@@ -13,21 +13,21 @@ const SETTLED_AFTER: Duration = Duration::from_secs(5);
 pub(super) struct Settling(Vec<(ReplicaId, Instant)>);
 
 impl Settling {
-    /// Takes the replicas that are in sync now, each with the probation of its node. Returns the first that has been in
-    /// sync for long enough.
+    /// Takes the replicas that are in sync now, each with the probation of its node. Returns those that have been in
+    /// sync for long enough, in the same order.
     pub fn settled(
         &mut self,
         in_sync: impl Iterator<Item = (ReplicaId, Duration)>,
         now: Instant,
-    ) -> Option<ReplicaId> {
-        let (before, mut first) = (std::mem::take(&mut self.0), None);
+    ) -> Vec<ReplicaId> {
+        let (before, mut settled) = (std::mem::take(&mut self.0), Vec::new());
         for (replica, probation) in in_sync {
             let since = before.iter().find(|it| it.0 == replica).map_or(now, |it| it.1);
             self.0.push((replica, since));
             if now.saturating_since(since) >= probation.max(SETTLED_AFTER) {
-                first = first.or(Some(replica));
+                settled.push(replica);
             }
         }
-        first
+        settled
     }
 }

@@ -1,28 +1,66 @@
 //! Whether the cluster would go on if a rack were lost now, as this node sees it. Any shard.
 //!
-//! Only nodes that are up and replicas that are in sync count. So the answer for the other racks is no while one is down,
+//! Only replicas count that are in sync, on nodes that are up and have room. So the answer for the other racks is no while one is down,
 //! and until it has caught up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{GroupId, Image, NodeId};
+use metadata::{GroupId, Image, Move, NodeId, Partition};
 
+use super::spread::Racks;
 use crate::config::{BrokerView, TopicConfig};
+use crate::shard::leaders::reach::reached_by;
 use crate::shard::Broker;
+
+/// The topics that are named for each rack.
+const TOPICS_MAX: usize = 10;
 
 /// What the loss of a rack would do.
 pub(crate) struct RackLoss<'a> {
     pub rack: &'a str,
     pub nodes: BTreeSet<NodeId>,
-    /// Whether most voters of the metadata would be left.
+    /// Whether most voters of the metadata would be left, and reach each other.
     pub metadata_survives: bool,
     /// Partitions that would refuse records with acks=all.
     pub partitions_at_risk: usize,
+    /// The first of their topics.
+    pub topics_at_risk: Vec<&'a str>,
 }
 
-impl RackLoss<'_> {
+impl<'a> RackLoss<'a> {
     pub fn is_survived(&self) -> bool {
         self.metadata_survives && self.partitions_at_risk == 0
+    }
+
+    /// Counts a partition. Those of one topic follow each other.
+    fn note_risk(&mut self, topic: &'a str) {
+        self.partitions_at_risk += 1;
+        if self.topics_at_risk.len() < TOPICS_MAX && self.topics_at_risk.last() != Some(&topic) {
+            self.topics_at_risk.push(topic);
+        }
+    }
+}
+
+/// Whom each voter of the metadata reaches. It is asked only if there is a rack to lose.
+pub(crate) struct Links(BTreeMap<NodeId, BTreeSet<NodeId>>);
+
+impl Links {
+    pub async fn ask(broker: &Broker) -> Links {
+        let (image, nodes) = (broker.image(), broker.nodes());
+        let has_racks = nodes.network().is_some() && !Racks::of(&image).is_empty();
+        let asked = nodes.voters(&image).into_iter().filter(|it| has_racks && nodes.is_alive(*it));
+        let asking = asked.map(|node| async move { Some((node, reached_by(broker, node).await?)) });
+        Links(rt::join_all(asking.collect::<Vec<_>>()).await.into_iter().flatten().collect())
+    }
+
+    /// Whether a voter that is not lost could be elected by the others.
+    fn elect_without(&self, voters: &[NodeId], lost: &BTreeSet<NodeId>) -> bool {
+        let votes = |reached: &BTreeSet<NodeId>| {
+            reached.difference(lost).filter(|it| voters.contains(it)).count()
+        };
+        self.0
+            .iter()
+            .any(|(node, reached)| !lost.contains(node) && votes(reached) > voters.len() / 2)
     }
 }
 
@@ -30,6 +68,7 @@ impl RackLoss<'_> {
 pub(crate) fn losses<'a>(
     broker: &Broker,
     image: &'a Image,
+    links: &Links,
     in_sync: impl Fn(GroupId) -> Vec<NodeId>,
 ) -> Vec<RackLoss<'a>> {
     let mut racks = BTreeMap::<&str, BTreeSet<NodeId>>::new();
@@ -38,13 +77,16 @@ pub(crate) fn losses<'a>(
             racks.entry(rack).or_default().insert(node.id);
         }
     }
-    let left = |of: &[NodeId], lost: &BTreeSet<NodeId>| {
-        of.iter().filter(|node| !lost.contains(node) && broker.nodes().is_alive(**node)).count()
-    };
     let voters = broker.nodes().voters(image);
     let loss = |(rack, nodes)| {
-        let metadata_survives = left(&voters, &nodes) > voters.len() / 2;
-        RackLoss { rack, nodes, metadata_survives, partitions_at_risk: 0 }
+        let metadata_survives = links.elect_without(&voters, &nodes);
+        RackLoss {
+            rack,
+            nodes,
+            metadata_survives,
+            partitions_at_risk: 0,
+            topics_at_risk: Vec::new(),
+        }
     };
     let mut losses: Vec<RackLoss<'a>> = racks.into_iter().map(loss).collect();
     if losses.is_empty() {
@@ -54,11 +96,53 @@ pub(crate) fn losses<'a>(
     for topic in image.topics() {
         let minimum = TopicConfig::min_insync_replicas(&topic.configs, &view);
         for partition in &topic.partitions {
-            let (in_sync, needed) = (in_sync(partition.group), partition.needed_in_sync(minimum));
+            let mut able = in_sync(partition.group);
+            let needed = needed(partition, &able, minimum);
+            able.retain(|node| takes_records(broker, *node));
             for loss in &mut losses {
-                loss.partitions_at_risk += usize::from(left(&in_sync, &loss.nodes) < needed);
+                let left = able.iter().filter(|node| !loss.nodes.contains(node)).count();
+                if left < needed {
+                    loss.note_risk(&topic.name);
+                }
             }
         }
     }
     losses
+}
+
+/// How many replicas a write needs. In a move, new replicas that are in sync vote beside the old ones.
+fn needed(partition: &Partition, in_sync: &[NodeId], minimum: usize) -> usize {
+    let voters = |moving: &Move| moving.from.iter().chain(in_sync).collect::<BTreeSet<_>>().len();
+    let majority = partition.moving.as_ref().map_or(0, |moving| voters(moving) / 2 + 1);
+    partition.needed_in_sync(minimum).max(majority)
+}
+
+fn takes_records(broker: &Broker, node: NodeId) -> bool {
+    match node == broker.node_id() {
+        true => !broker.is_disk_full(),
+        false => broker.nodes().is_alive(node) && !broker.nodes().is_full(node),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::Replica;
+    use wal::{ReplicaId, Term};
+
+    use super::*;
+
+    #[test]
+    fn a_move_needs_a_majority_of_old_and_new_voters() {
+        let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
+        let replica = |id: i32| Replica { id: ReplicaId(id as u64), node: NodeId(id) };
+        let partition = Partition {
+            group: GroupId(7),
+            first_term: Term(1),
+            replicas: [3, 1, 2, 4, 5].map(replica).to_vec(),
+            first_voters: Vec::new(),
+            moving: Some(Move { began: 9, from: nodes(&[3, 1, 2]), to: nodes(&[3, 4, 5]) }),
+        };
+        assert_eq!(needed(&partition, &nodes(&[1, 2, 3]), 1), 2);
+        assert_eq!(needed(&partition, &nodes(&[1, 2, 3, 4]), 1), 3);
+    }
 }

@@ -115,6 +115,8 @@ struct Inner {
     membership: Option<Membership>,
     /// Of groups that another node leads.
     leaders: RefCell<BTreeMap<GroupId, RemoteLeader>>,
+    /// Nodes that this one does not hear, but the leader of `__meta` does.
+    heard_of: RefCell<BTreeSet<NodeId>>,
     /// Nodes whose disk is full.
     full: RefCell<BTreeSet<NodeId>>,
     /// Groups of which other nodes cannot use their replicas.
@@ -153,6 +155,7 @@ impl Nodes {
             own,
             membership,
             leaders: RefCell::default(),
+            heard_of: RefCell::default(),
             full: RefCell::default(),
             offline: RefCell::default(),
             clocks: Clocks::default(),
@@ -251,6 +254,15 @@ impl Nodes {
         node == self.inner.own || self.network().is_some_and(|net| net.is_up(node))
     }
 
+    pub(crate) fn note_heard_of(&self, nodes: BTreeSet<NodeId>) {
+        self.inner.heard_of.replace(nodes);
+    }
+
+    /// Whether a node runs, although its link to this one may be cut.
+    pub(crate) fn is_heard_of(&self, node: NodeId) -> bool {
+        self.is_alive(node) || self.inner.heard_of.borrow().contains(&node)
+    }
+
     /// For how long nothing has come from a member, as far as this process has run.
     pub fn silent_for(&self, node: NodeId, now: Instant) -> Duration {
         let heard = self.network().and_then(|network| network.last_heard(node));
@@ -304,7 +316,7 @@ impl Nodes {
     pub fn may_serve(&self, image: &Image, node: NodeId) -> bool {
         let is_stopped = || self.network().is_some_and(|network| network.is_stopped(node));
         let is_cut_off = || !self.unreachable(image).1;
-        self.is_alive(node) || (self.network().is_some() && !is_stopped() && is_cut_off())
+        self.is_heard_of(node) || (self.network().is_some() && !is_stopped() && is_cut_off())
     }
 
     /// Whether some of `nodes`, other than this one, may run and be a majority of them all. Then they
@@ -322,6 +334,13 @@ impl Nodes {
     /// The node that leads a group, if that is another one.
     pub fn leader_of(&self, group: GroupId) -> Option<RemoteLeader> {
         self.inner.leaders.borrow().get(&group).cloned()
+    }
+
+    /// The groups that another node leads.
+    pub(crate) fn led_by(&self, node: NodeId) -> Vec<(GroupId, RemoteLeader)> {
+        let leaders = self.inner.leaders.borrow();
+        let led = leaders.iter().filter(|(_, leader)| leader.node == node);
+        led.map(|(group, leader)| (*group, leader.clone())).collect()
     }
 
     /// Takes note of a leader on another node; an older one than is known changes nothing.

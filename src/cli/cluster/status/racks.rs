@@ -1,5 +1,7 @@
 //! The racks in the status of a cluster, as text: what the loss of each would do. Column names are an interface.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use crate::cli::output::{list, plain, Table};
@@ -21,7 +23,7 @@ pub fn of(http: &Value) -> String {
     }
     let mut text = format!("\n{table}round trips are those from node {}\n", http["node_id"]);
     if racks.iter().any(|rack| rack["survives_loss"] == false) {
-        text += remedy(http, racks.len());
+        text += &remedy(http, racks);
     }
     text
 }
@@ -40,16 +42,28 @@ fn verdict(rack: &Value) -> String {
     }
 }
 
-fn remedy(http: &Value, racks: usize) -> &'static str {
+fn remedy(http: &Value, racks: &[Value]) -> String {
     let is_whole = http["reachable"] == http["size"] && http["partitions"]["under_replicated"] == 0;
-    match is_whole {
-        _ if racks < 3 => "a cluster survives the loss of any rack only if it has three racks or more\n",
-        false => "nodes that are down and replicas that are not in sync do not count\n",
-        true => {
-            "a partition needs three replicas in three racks, and min.insync.replicas of 2 at most: `chronik-server cluster \
-             rebalance --replicas --replication-factor 3` adds and spreads replicas\n"
-        }
+    let topics = racks.iter().flat_map(|rack| items(&rack["topics_at_risk"])).map(plain);
+    let topics: BTreeSet<String> = topics.collect();
+    if !is_whole {
+        return "nodes that are down and replicas that are not in sync do not count\n".to_owned();
     }
+    if racks.len() < 3 {
+        return "a cluster survives the loss of any rack only if it has three racks or more\n"
+            .to_owned();
+    }
+    if topics.is_empty() {
+        return "the other racks need most voters of the metadata, and links between them\n"
+            .to_owned();
+    }
+    format!(
+        "among the topics at risk: {}\n  \
+         for replicas in three racks, run `chronik-server cluster rebalance --replicas --replication-factor 3`\n  \
+         if a topic needs all of its replicas, run `chronik-server topic alter TOPIC --config min.insync.replicas=2`\n  \
+         replicas that move or whose disk is full do not count\n",
+        list(topics)
+    )
 }
 
 #[cfg(test)]
@@ -83,6 +97,9 @@ round trips are those from node 1
 nodes that are down and replicas that are not in sync do not count
 ";
         assert_eq!(of(&http), expected);
+        let mut whole = json!({ "size": 3, "reachable": 3, "partitions": { "under_replicated": 0 }, "racks": http["racks"] });
+        whole["racks"][0]["topics_at_risk"] = json!(["orders"]);
+        assert!(of(&whole).contains("at risk: orders\n"));
         assert_eq!(of(&json!({ "racks": [rack("fra", 1, false, 1)] })), "");
         let marked = json!({ "racks": [rack("a\x1b[2J", 1, true, 0), rack("b", 2, true, 0)] });
         assert!(!of(&marked).contains('\x1b'));

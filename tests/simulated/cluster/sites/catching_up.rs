@@ -122,6 +122,17 @@ fn the_limit_holds_and_a_site_still_gains_on_clients_that_write_faster() {
 }
 
 #[test]
+fn the_limit_does_not_hold_for_a_follower_that_a_new_leader_needs() {
+    let plan = Plan::new(FAR_MS).tuned(|it| it.replication.catch_up_bytes_per_second = 100_000);
+    let cluster = with_gap(plan, 20, &[]);
+    cluster.revive(3);
+    cluster.crash(1, CrashKind::Kill);
+    let since = cluster.world.now();
+    cluster.ask(async |client| client.leaders_but(2, TOPIC, 1).await);
+    assert!(cluster.world.now() - since < seconds(5));
+}
+
+#[test]
 fn compacted_batches_are_copied_in_large_pieces() {
     const BATCHES: usize = 80;
     const COMPACTED: [(&str, &str); 3] = [

@@ -1,7 +1,8 @@
 //! `leader.racks`: who leads, when leaders return, and which values are refused.
 
-use rt::sim::CrashKind;
+use rt::sim::{CrashKind, Link};
 
+use super::load::{Load, Rate};
 use super::{seconds, Plan, ALL_BROKERS, TOPIC, TRIANGLE_MS};
 use crate::cluster::operators::OFFSETS;
 
@@ -46,6 +47,38 @@ fn a_site_gets_its_leaders_back_after_thirty_seconds_and_later_after_a_relapse()
         cluster.world.run_for(seconds(6));
         assert_eq!((cluster.leaders(2), cluster.controller(2)), (vec![1; 3], 1));
     }
+}
+
+#[test]
+fn a_stopping_node_passes_over_a_preferred_site_that_lags() {
+    let plan = Plan::new(TRIANGLE_MS);
+    let cluster = plan.with_topic("fra,ams", 1);
+    let slow = Link { bytes_per_second: Some(200_000), ..plan.link(1, 2).unwrap() };
+    cluster.world.set_link(cluster.node(1), cluster.node(2), slow);
+    let load = Load::start(&cluster, Rate { batch_bytes: 80_000, ..Rate::trickle(1) });
+    cluster.world.run_for(seconds(3));
+    let since = cluster.world.now();
+    cluster.stop(1);
+    cluster.world.run_for(seconds(2));
+    assert!(load.pause(since, cluster.world.now()) < seconds(1));
+}
+
+#[test]
+fn a_node_names_the_leaders_at_the_other_end_of_a_cut_link() {
+    let cluster = Plan::new(TRIANGLE_MS).with_topic("lon,ams", 3);
+    cluster.block(1, 3);
+    cluster.block(3, 1);
+    cluster.world.run_for(seconds(15));
+    cluster.ask(async |client| {
+        assert_eq!(client.create(2, "meanwhile", 3, 3).await, 0);
+        for topic in [TOPIC, "meanwhile"] {
+            assert_eq!(client.leaders(1, topic).await, [3; 3]);
+        }
+        assert_eq!(client.metadata(1).await.brokers.len(), 3);
+    });
+    cluster.crash(3, CrashKind::PowerCut);
+    cluster.world.run_for(seconds(6));
+    assert_eq!(cluster.ask(async |client| client.metadata(1).await.brokers.len()), 2);
 }
 
 #[test]

@@ -30,7 +30,7 @@ fn assert_risks(cluster: &Cluster, risks: [(bool, usize); 3]) {
         let (nodes, survives) =
             (format!("[{first},{},{}]", first + 3, first + 6), metadata && partitions == 0);
         let rack = format!(
-            r#"{{"metadata_survives":{metadata},"name":"{name}","nodes":{nodes},"partitions_at_risk":{partitions},"survives_loss":{survives}}}"#
+            r#"{{"metadata_survives":{metadata},"name":"{name}","nodes":{nodes},"partitions_at_risk":{partitions},"survives_loss":{survives},"#
         );
         assert!(status.contains(&rack), "no {rack} in {status}");
     }
@@ -60,4 +60,26 @@ fn replicas_end_up_in_three_sites_also_if_one_was_down() {
     assert_eq!(cluster.metric(1, TOO_FEW_RACKS), 0.0);
     assert_balanced(&cluster, 9);
     assert_risks(&cluster, [(true, 0); 3]);
+}
+
+#[test]
+fn a_site_is_needed_while_the_others_do_not_reach_each_other_or_have_a_full_disk() {
+    let cluster = Plan::new(TRIANGLE_MS).with_topic("fra", 1);
+    let verdicts = || {
+        let status = cluster.get(1, "/cluster/status");
+        status
+            .split(r#""survives_loss":"#)
+            .skip(1)
+            .map(|it| it.starts_with("true"))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(verdicts(), [true; 3]);
+    cluster.block(2, 3);
+    cluster.world.run_for(seconds(3));
+    assert_eq!(verdicts(), [true, false, true], "ams, fra, lon");
+    cluster.world.heal_all();
+    let space = cluster.disk(3).space();
+    cluster.disk(3).set_capacity(space.total_bytes - space.available_bytes + (300 << 10));
+    cluster.world.run_for(seconds(5));
+    assert_eq!(verdicts(), [false, false, true]);
 }

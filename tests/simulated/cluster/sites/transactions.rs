@@ -72,7 +72,7 @@ fn the_next_transaction_meets_no_back_off() {
     assert!(with.len() > 5 && with.iter().all(|code| *code == 0), "{with:?}");
 }
 
-/// Up to about 120 ms, the times of one datacentre are enough.
+/// Markers take up to three round trips, so at 80 ms the wait of one datacentre is enough.
 #[test]
 fn the_points_of_the_backup_are_consistent_at_200_ms() {
     let are_consistent = |change: fn(&mut Timings)| {
@@ -93,6 +93,5 @@ fn the_points_of_the_backup_are_consistent_at_200_ms() {
         later.iter().all(|point| point.consistent == point.number)
     };
     assert!(!are_consistent(|it| it.cut_markers_wait = near().cut_markers_wait));
-    assert!(!are_consistent(|it| it.cut_max = near().cut_max));
     assert!(are_consistent(|_| {}));
 }
