@@ -41,7 +41,11 @@ pub(crate) async fn follow(broker: Broker) {
         if !std::mem::replace(&mut had_heard, !heard.is_empty()) && heard.is_empty() {
             continue;
         }
-        broker.call_all(move |broker| std::future::ready(note(&broker, &heard))).await;
+        let noting = move |broker: Broker| {
+            note(&broker, &heard);
+            std::future::ready(())
+        };
+        broker.call_all(noting).await;
     }
 }
 
