@@ -70,11 +70,12 @@ fn status(site: &Site) {
         status["reachable"] == 2 && status["nodes"][1]["version"].is_string()
     });
     let of_route =
-        "cluster_id node_id controller_id format_level size reachable has_quorum nodes partitions";
+        "cluster_id node_id controller_id format_level size reachable has_quorum nodes racks \
+         warnings partitions";
     assert_fields(&status, &format!("{of_route} lacking moves"));
     let of_node =
         "id address raft_address joined reachable leads rack stands_by votes leaving version \
-                   format_level_max state replicas in_sync";
+                   format_level_max round_trip_ms state replicas in_sync";
     assert_fields(&status["nodes"][0], of_node);
     assert_fields(&status["moves"], "partitions bytes_left bytes_per_second_max moves");
     let port = site.kafka_port;
