@@ -15,7 +15,7 @@ use crate::shard::Broker;
 
 /// How long the answer waits for a node to name its release.
 const RELEASE_PATIENCE: Duration = Duration::from_millis(500);
-/// So many unknown racks get a warning.
+/// The maximum number of warnings about unknown racks.
 const UNKNOWN_RACKS_MAX: usize = 10;
 
 /// How far a node is with leaving the cluster.

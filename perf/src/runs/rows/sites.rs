@@ -150,7 +150,7 @@ fn span(
     Ok((from_ns, stream.now_ns()))
 }
 
-/// Cuts lon off while the others get so many records, and heals it under 2,000 records a second.
+/// Cuts lon off while the others get `records` records, and heals it under 2,000 records a second.
 fn miss_and_return(
     turn: &mut Turn<'_>,
     sites: &mut Sites,

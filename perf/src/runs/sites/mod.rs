@@ -143,7 +143,7 @@ impl Sites {
         Ok(stream)
     }
 
-    /// Writes records of 1 KiB to the leaders that a node names, until so many are acknowledged.
+    /// Writes records of 1 KiB to the leaders that a node names, until `records` are acknowledged.
     pub fn fill(
         &self,
         turn: &mut Turn<'_>,

@@ -2,7 +2,7 @@
 //!
 //! If only the link between two nodes is cut, each still leads partitions. Clients that ask the other one must be sent
 //! there, because some of them ask nobody else. `reach.rs` sees to it that the leader of `__meta` hears both.
-//! Only answers to clients and operators use this; nothing is decided by it.
+//! Such a node also gets replicas of new topics, and cannot be replaced or unregistered. Raft does not use this.
 //!
 //! ```text
 //! call 15  hearsay: list of node i32

@@ -18,7 +18,7 @@ const WRITES: Rate = Rate {
     batch_bytes: 10_000,
 };
 
-/// A cluster whose node 3 is down, and lacks so many batches that are in the segments of the others.
+/// A cluster whose node 3 is down, and lacks `batches` batches, which are in the segments of the others.
 fn with_gap(plan: Plan, batches: usize, settings: &'static [(&str, &str)]) -> Cluster {
     let cluster = plan.with_topic("fra", 1);
     cluster.crash(3, CrashKind::Kill);

@@ -17,7 +17,7 @@ use crate::cluster::ground::Cluster;
 
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// So many producers write to each of the partitions from 0 on, each one batch in every interval.
+/// Each of the first `partitions` partitions has `producers` producers, which send one batch in every interval.
 #[derive(Clone, Copy)]
 pub struct Rate {
     pub partitions: usize,

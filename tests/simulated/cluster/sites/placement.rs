@@ -9,7 +9,7 @@ use crate::cluster::ground::Cluster;
 
 const TOO_FEW_RACKS: &str = "chronik_partitions_in_too_few_racks";
 
-/// Every partition is in three sites, and every node has so many replicas.
+/// Every partition is in three sites, and every node has about `each` replicas.
 fn assert_balanced(cluster: &Cluster, each: usize) {
     let topics = cluster.ask(async |client| client.metadata(1).await.topics);
     let mut replicas = [0; 9];
