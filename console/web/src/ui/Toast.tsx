@@ -1,0 +1,22 @@
+// A short message at the bottom of the window, which screen readers announce too.
+import { visible } from "../lib/content";
+import { Store, useStore } from "../lib/store";
+
+const SHOWN_MS = 8000;
+const message = new Store("");
+let timer = 0;
+
+export function toast(text: string) {
+  message.set(text);
+  clearTimeout(timer);
+  timer = window.setTimeout(() => message.set(""), SHOWN_MS);
+}
+
+export function Toast() {
+  const text = useStore(message);
+  return (
+    <div class="toast" role="status">
+      {text && <p>{visible(text)}</p>}
+    </div>
+  );
+}
