@@ -1,0 +1,8 @@
+// The state of a group under Kafka's name. Every state that is not listed here is a rebalance.
+import { Badge, type Tone } from "../../ui/marks";
+
+const TONES: Record<string, Tone> = { Stable: "healthy", Empty: "neutral", Dead: "neutral" };
+
+export function GroupState({ state }: { state: string }) {
+  return <Badge tone={TONES[state] ?? "warning"}>{state}</Badge>;
+}

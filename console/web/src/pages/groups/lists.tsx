@@ -1,0 +1,88 @@
+// The offsets and the members of a group.
+import { useResource } from "../../api/resource";
+import type { Group, GroupOffset, Member } from "../../api/types";
+import { pathTo, queryString } from "../../lib/address";
+import { count, seconds, UNKNOWN } from "../../lib/format";
+import { Card } from "../../ui/layout";
+import { Link, PartitionLinks, TopicLink } from "../../ui/Link";
+import { List, usePage } from "../../ui/List";
+import { Empty } from "../../ui/states";
+import type { Column } from "../../ui/Table";
+import { Text } from "../../ui/Text";
+
+const OFFSETS: Column<GroupOffset>[] = [
+  { title: "Topic", kind: "name", cell: (row) => <TopicLink name={row.topic} /> },
+  { title: "Partition", cell: (row) => row.partition },
+  { title: "Client", cell: (row) => <Text of={row.client_id ?? UNKNOWN} /> },
+  { title: "Committed", kind: "number", cell: committed },
+  { title: "End offset", kind: "number", cell: (row) => row.end_offset ?? UNKNOWN },
+  { title: "Lag in records", kind: "number", cell: (row) => count(row.lag_records) },
+  { title: "Lag in time", kind: "number", cell: (row) => seconds(row.lag_seconds) },
+];
+
+const MEMBERS: Column<Member>[] = [
+  {
+    title: "Client",
+    kind: "name",
+    cell: (member) => (
+      <>
+        <Text of={member.client_id} />
+        <small>
+          <Text of={member.member_id} />
+        </small>
+      </>
+    ),
+  },
+  { title: "Host", cell: (member) => <Text of={member.host} /> },
+  { title: "Instance", cell: (member) => <Text of={member.instance_id ?? UNKNOWN} /> },
+  {
+    title: "Partitions",
+    kind: "long",
+    cell: (member) => <PartitionLinks of={member.assignment} />,
+  },
+];
+
+export function Offsets({ group }: { group: Group }) {
+  const offsets = useResource("/groups/{name}/offsets", { name: group.id, query: usePage() });
+  return (
+    <Card>
+      <List
+        label="offsets"
+        resource={offsets}
+        shownNotes={group.notes}
+        columns={OFFSETS}
+        rowKey={(row) => `${row.topic} ${row.partition}`}
+        empty={<Empty title="No offsets">The group has committed nothing.</Empty>}
+      />
+    </Card>
+  );
+}
+
+export function Members({ group }: { group: Group }) {
+  const members = useResource("/groups/{name}/members", { name: group.id, query: usePage() });
+  return (
+    <Card>
+      <List
+        label="members"
+        resource={members}
+        shownNotes={group.notes}
+        columns={MEMBERS}
+        rowKey={(member) => member.member_id}
+        empty={
+          <Empty title="No members">No consumer has joined this group, or all have left.</Empty>
+        }
+      />
+    </Card>
+  );
+}
+
+/** Leads to the records that the group reads next, which is where a stuck consumer fails. */
+function committed({ topic, partition, offset }: GroupOffset) {
+  if (offset === null) return UNKNOWN;
+  const query = queryString({ from: "offset", offset, partitions: partition });
+  return (
+    <Link to={pathTo("topics", topic, "records") + query} label={`Records from offset ${offset}`}>
+      {offset}
+    </Link>
+  );
+}
