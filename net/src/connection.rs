@@ -200,7 +200,11 @@ impl Connection {
     async fn sniff(&self, frames: &mut FrameReader) -> Result<Speaks, Ended> {
         let first = frames.first_bytes(self).await?;
         Ok(match &first {
-            b"GET " | b"POST" | b"HEAD" if self.network.limits.http_sniffing => Speaks::Http,
+            b"GET " | b"POST" | b"HEAD" | b"PUT " | b"PATC" | b"DELE"
+                if self.network.limits.http_sniffing =>
+            {
+                Speaks::Http
+            }
             [0x16, 0x03, 0x00..=0x04, _] => Speaks::Tls,
             _ => Speaks::Kafka,
         })

@@ -37,6 +37,7 @@ pub use http::http_client;
 pub use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 pub use kafka_protocol::protocol::StrBytes;
 pub use limits::{Limits, Network};
+pub use login::log_in;
 pub use moving::Moving;
 pub use security::tls;
 pub use service::{

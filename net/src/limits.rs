@@ -40,7 +40,7 @@ pub struct Limits {
     pub linger: Duration,
     /// The time for a TLS handshake, and again for the first SASL login.
     pub login: Duration,
-    /// Whether GET, POST and HEAD on the Kafka port are answered as HTTP.
+    /// Whether GET, HEAD, POST, PUT, PATCH and DELETE on the Kafka port are answered as HTTP.
     pub http_sniffing: bool,
     pub http_body_max_bytes: usize,
     /// An HTTP connection without a completed request for this long is closed.

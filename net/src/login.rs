@@ -317,6 +317,23 @@ impl Login {
     }
 }
 
+/// A whole login with PLAIN or OAUTHBEARER, for a client that has come over HTTP. If it succeeds,
+/// `context` has the user. A failure is delayed, counted and logged as on a Kafka listener.
+pub async fn log_in(
+    shard: &rt::Shard,
+    network: &Network,
+    context: &Rc<ConnectionContext>,
+    sasl: Rc<Sasl>,
+    mechanism: Mechanism,
+    token: &str,
+) {
+    let mut login = Login::new(shard, network, context, sasl);
+    login.step = Step::FirstToken(mechanism);
+    if login.exchange(token.as_bytes()).await.is_ok() && !login.is_authenticated() {
+        shard.sleep(FAILURE_DELAY).await;
+    }
+}
+
 pub(crate) fn nonce(shard: &rt::Shard) -> String {
     format!("{:032x}", u128::from_le_bytes(shard.entropy()))
 }

@@ -69,6 +69,11 @@ pub trait Service {
     /// Answers one HTTP request that arrived on the Kafka port or on the admin listener.
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer>;
 
+    /// What answers the HTTP requests for this path, if [`Service::http`] does not.
+    fn site(&self, _path: &str) -> Option<crate::http::site::Site> {
+        None
+    }
+
     /// Whether the connection may move to this shard now; see [`crate::Moving`].
     fn allows_move(&self, _to: ShardId) -> bool {
         false
@@ -187,7 +192,7 @@ impl ConnectionContext {
     }
 
     /// The first user of a connection stays.
-    pub(crate) fn set_user(&self, user: &str) {
+    pub fn set_user(&self, user: &str) {
         self.principal.get_or_init(|| format!("User:{user}"));
     }
 }

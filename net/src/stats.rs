@@ -91,6 +91,11 @@ impl Stats {
         }
     }
 
+    /// The latencies of one API in microseconds; none before its first request.
+    pub fn latency_us(&self, key: ApiKey) -> Option<Histogram<u64>> {
+        self.apis[APIS.iter().position(|api| api.key == key)?].borrow().latency.clone()
+    }
+
     /// A copy of the counters, which can be sent to another shard. Leaves out APIs that were never
     /// called.
     pub fn snapshot(&self) -> Snapshot {

@@ -1,11 +1,12 @@
 //! HTTP on the Kafka port or the admin port: metrics, health, admin.
 //!
 //! Owns the limits: the body size, and the time for each complete request. The [`Service`] gets complete
-//! requests. Runs in the task of its connection.
+//! requests, unless it has a [`site`] for the path. Runs in the task of its connection.
 
 pub mod document;
 pub mod http_client;
 mod http_stream;
+pub mod site;
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -14,15 +15,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header;
+use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 use hyper::service::service_fn;
 
 use crate::http::http_stream::HttpStream;
-use crate::limits::Network;
+use crate::http::site::{Body, BodyError, Page, Site, Visit};
+use crate::limits::{Charge, Network};
 use crate::listener::Listener;
 use crate::service::{HttpAnswer, HttpRequest, LocalFuture, Service};
 use crate::stats::add;
@@ -68,13 +70,20 @@ async fn serve_over(
     service: Rc<dyn Service>,
 ) {
     let (activity, stream) = (Rc::new(Activity::default()), transport.socket());
+    let is_admin_port = first.is_empty();
     let io = HttpStream::new(transport.clone(), first);
     let writing = io.writing();
     let peer = stream.peer_addr();
-    let answering = service_fn(|request| {
+    let answering = service_fn(|request: hyper::Request<Incoming>| {
         let (service, network) = (Rc::clone(&service), network.clone());
         let activity = Rc::clone(&activity);
         async move {
+            add(&network.stats.http_requests, 1);
+            if let Some(site) = service.site(request.uri().path()) {
+                let (head, body) = request.map(Body).into_parts();
+                let asked = Visit { host: host(&head), head, peer, is_admin_port, body };
+                return Ok(visit(site, asked, &activity).await);
+            }
             let answer = answer(request, peer, service, &network, &activity).await;
             Ok::<_, Infallible>(into_response(answer))
         }
@@ -117,6 +126,18 @@ struct Activity {
     running: Cell<u64>,
     /// Whether a request was refused before all of it was read.
     refused: Cell<bool>,
+    /// Of the last answer.
+    charge: Cell<Option<Charge>>,
+}
+
+impl Activity {
+    async fn during<T>(&self, answering: LocalFuture<T>) -> T {
+        self.running.set(self.running.get() + 1);
+        let answer = answering.await;
+        self.running.set(self.running.get() - 1);
+        self.completed.set(self.completed.get() + 1);
+        answer
+    }
 }
 
 /// Ends when no request was completed within the idle time and none is in progress.
@@ -137,15 +158,14 @@ async fn answer(
     network: &Network,
     activity: &Activity,
 ) -> HttpAnswer {
-    add(&network.stats.http_requests, 1);
     let (head, body) = request.into_parts();
-    let body = match read_body(body, network.limits.http_body_max_bytes).await {
+    let body = match Body(body).read(network.limits.http_body_max_bytes).await {
         Ok(body) => body,
-        Err(error) if error.is::<http_body_util::LengthLimitError>() => {
+        Err(BodyError::TooLarge) => {
             activity.refused.set(true);
             return HttpAnswer::text(413, "the body is too large\n");
         }
-        Err(_) => return HttpAnswer::text(400, "the body could not be read\n"),
+        Err(BodyError::Broken) => return HttpAnswer::text(400, "the body could not be read\n"),
     };
     let request = HttpRequest {
         method: head.method.as_str().to_owned(),
@@ -157,23 +177,18 @@ async fn answer(
         has_origin: head.headers.contains_key(header::ORIGIN),
         token: token(&head),
     };
-    activity.running.set(activity.running.get() + 1);
-    let answer = service.http(request).await;
-    activity.running.set(activity.running.get() - 1);
-    activity.completed.set(activity.completed.get() + 1);
-    answer
+    activity.during(service.http(request)).await
 }
 
-/// Copies each piece, since one byte of a chunked body would keep a whole buffer in memory.
-async fn read_body(
-    body: Incoming,
-    max_bytes: usize,
-) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
-    let (mut body, mut all) = (Limited::new(body, max_bytes), BytesMut::new());
-    while let Some(frame) = body.frame().await {
-        all.extend_from_slice(&frame?.into_data().unwrap_or_default());
+async fn visit(site: Site, visit: Visit, activity: &Activity) -> hyper::Response<Full<Bytes>> {
+    let has_body = visit.body.length() != Some(0);
+    let Page { mut response, charge } = activity.during(site(visit)).await;
+    activity.refused.set(has_body && !response.status().is_success());
+    if charge.is_some() {
+        activity.charge.set(charge);
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
-    Ok(all.freeze())
+    response.map(Full::new)
 }
 
 fn token(head: &Parts) -> Option<security::Secret> {
@@ -196,7 +211,7 @@ fn into_response(answer: HttpAnswer) -> hyper::Response<Full<Bytes>> {
     let mut response = hyper::Response::new(Full::new(body));
     *response.status_mut() =
         hyper::StatusCode::from_u16(status).unwrap_or(hyper::StatusCode::INTERNAL_SERVER_ERROR);
-    let content_type = hyper::header::HeaderValue::from_static(content_type);
+    let content_type = HeaderValue::from_static(content_type);
     response.headers_mut().insert(hyper::header::CONTENT_TYPE, content_type);
     response
 }
