@@ -20,7 +20,7 @@ pub enum Spread {
 }
 
 impl Spread {
-    pub(crate) fn partition(self, key: Option<&[u8]>) -> i32 {
+    pub fn partition(self, key: Option<&[u8]>) -> i32 {
         match (self, key) {
             (Spread::Only(partition), _) | (Spread::ByKey { keyless: partition, .. }, None) => {
                 partition

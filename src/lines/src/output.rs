@@ -5,8 +5,9 @@
 use std::io::{self, BufWriter, Write};
 
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
-use net::batch::{BatchError, Batches};
+use net::batch::{Batch, BatchError, Batches};
 use net::compress::DECOMPRESSED_MAX_BYTES;
+use net::decompress::decompressed_max_bytes;
 use net::records::{DecompressedRecords, Record};
 
 use crate::json;
@@ -57,12 +58,13 @@ impl Printer {
     ) -> Result<Result<(), Enough>, Problem> {
         let mut out = BufWriter::with_capacity(256 * 1024, out);
         let origin = Origin { topic, partition: fetched.partition };
-        let write = |record: &Record<'_>| match &self.style {
+        let mut write = |record: &Record<'_>| match &self.style {
             Style::Text(template) => template.write(&mut out, origin, record, self.is_terminal),
             Style::Json => json::write(&mut out, origin, record, self.is_terminal),
         };
         let mut reached = *place;
-        let printed = each_record(fetched, self.period, &mut reached, left, write);
+        let print = |record: &Record<'_>| write(record).map(Ok);
+        let printed = each_record(fetched, self.period, any_size, &mut reached, left, print);
         if !matches!(printed, Err(Problem::Output(_))) {
             out.flush()?;
             *place = reached;
@@ -77,7 +79,23 @@ pub fn pass(
     place: &mut Place,
     left: &mut Option<u64>,
 ) -> Result<Result<(), Enough>, Problem> {
-    each_record(fetched, Period::default(), place, left, |_| Ok(()))
+    each_record(fetched, Period::default(), any_size, place, left, |_| Ok(Ok(())))
+}
+
+/// Gives the records from `place` on to `take`, and advances it up to the one that is refused. This
+/// runs in a broker, so the broker's limit of decompression holds.
+pub fn visit(
+    fetched: Fetched,
+    place: &mut Place,
+    take: &mut dyn FnMut(&Record<'_>) -> Result<(), Enough>,
+) -> Result<(), Problem> {
+    let take = |record: &Record<'_>| Ok(take(record));
+    each_record(fetched, Period::default(), decompressed_max_bytes, place, &mut None, take)
+        .map(drop)
+}
+
+fn any_size(_: &Batch) -> usize {
+    DECOMPRESSED_MAX_BYTES
 }
 
 /// The partition that a record comes from.
@@ -128,9 +146,10 @@ pub enum Problem {
 fn each_record(
     Fetched { records, mut aborted, .. }: Fetched,
     period: Period,
+    max_bytes: fn(&Batch) -> usize,
     place: &mut Place,
     left: &mut Option<u64>,
-    mut print: impl FnMut(&Record<'_>) -> Result<(), Problem>,
+    mut print: impl FnMut(&Record<'_>) -> Result<Result<(), Enough>, Problem>,
 ) -> Result<Result<(), Enough>, Problem> {
     for batch in Batches::new(records) {
         let batch = match batch {
@@ -148,7 +167,7 @@ fn each_record(
         if header.is_control() {
             aborted.retain(|it| !has_batch(it));
         } else if !aborted.iter().any(has_batch) {
-            for record in &DecompressedRecords::new(&batch, DECOMPRESSED_MAX_BYTES)? {
+            for record in &DecompressedRecords::new(&batch, max_bytes(&batch))? {
                 let record = record?;
                 let wanted =
                     record.offset >= place.next && place.end.is_none_or(|end| record.offset < end);
@@ -162,7 +181,9 @@ fn each_record(
                 if period.from_ms.is_some_and(|from_ms| record.timestamp < from_ms) {
                     continue;
                 }
-                print(&record)?;
+                if print(&record)?.is_err() {
+                    return Ok(Err(Enough));
+                }
                 place.next = record.offset + 1;
                 if let Some(left) = left {
                     *left -= 1;
