@@ -30,7 +30,8 @@ use uuid::Uuid;
 
 use super::alarms::{AlarmKey, Alarms};
 use super::consumer_protocol::{Catalog, ConsumerConfig};
-use super::group::{Group, CONSUMER};
+use super::group::Group;
+use super::history::{History, Why};
 use super::records::{GroupValue, OffsetKey, Record};
 use super::types::*;
 use crate::journal::BATCH_OVERHEAD_BYTES;
@@ -105,6 +106,7 @@ pub struct Coordinator {
     pub(super) allowance: Allowance,
     /// The groups whose memory must be counted again, and whether their members may have changed.
     pub(super) touched: BTreeMap<Rc<str>, bool>,
+    pub(super) history: History,
     new_uuid: UuidSource,
     batch_max_bytes: usize,
 }
@@ -114,6 +116,7 @@ pub(super) struct Turn<'a> {
     pub(super) group: &'a mut Group,
     pub(super) alarms: &'a mut Alarms,
     pub(super) out: &'a mut Output,
+    pub(super) history: &'a mut History,
     pub(super) config: &'a GroupsConfig,
     pub(super) new_uuid: &'a mut UuidSource,
     pub(super) catalog: &'a dyn Catalog,
@@ -139,6 +142,7 @@ impl Coordinator {
             batch_max_bytes: usize::MAX,
             allowance: Allowance::default(),
             touched: BTreeMap::new(),
+            history: History::default(),
         }
     }
 
@@ -193,6 +197,7 @@ impl Coordinator {
                 turn.heard_from(&member_id);
             }
             if turn.group.members().len() > turn.config.max_size {
+                turn.because(Why::TooLarge, None);
                 turn.rebalance();
             }
         }
@@ -219,8 +224,14 @@ impl Coordinator {
         }
     }
 
+    /// Notes the reason that the client of the next event has given (KIP-800).
+    pub fn explain(&mut self, reason: &str) {
+        self.history.set_client_reason(Some(reason));
+    }
+
     /// Returns the records to append and the answers to send since the last call.
     pub fn take_output(&mut self) -> Output {
+        self.history.set_client_reason(None);
         self.count();
         std::mem::take(&mut self.out)
     }
@@ -315,18 +326,7 @@ impl Coordinator {
 
     /// All groups by id; those that only keep offsets too.
     pub fn list(&self) -> Vec<Listing> {
-        let listing = |group: &Group| {
-            let (kind, protocol_type, state) = match &group.consumers {
-                Some(consumers) => (CONSUMER, CONSUMER.to_owned(), consumers.state()),
-                None => (
-                    "classic",
-                    group.protocol_type.clone().unwrap_or_default(),
-                    group.state().name(),
-                ),
-            };
-            Listing { group: group.id.to_string(), kind, protocol_type, state }
-        };
-        self.groups.values().map(listing).collect()
+        self.groups.values().map(Group::listing).collect()
     }
 
     /// How many groups and how many members there are, for metrics.
@@ -358,6 +358,7 @@ impl Coordinator {
             group,
             alarms: &mut self.alarms,
             out: &mut self.out,
+            history: &mut self.history,
             config: &self.config,
             new_uuid: &mut self.new_uuid,
             catalog: &*self.catalog,

@@ -13,10 +13,11 @@ use net::allowances::Share;
 
 use super::alarms::Alarm;
 use super::consumer_protocol::ConsumerGroup;
+use super::history::Trace;
 use super::memory::Sizes;
 use super::records::{GroupValue, MemberValue, OffsetValue};
 use super::subscription;
-use super::types::{GroupError, JoinedMember, Token};
+use super::types::{GroupError, JoinedMember, Listing, Token};
 
 /// The protocol type whose members subscribe to topics in a form that the broker can read.
 pub(super) const CONSUMER: &str = "consumer";
@@ -113,6 +114,7 @@ pub(super) struct Group {
     pub(super) consumers: Option<Box<ConsumerGroup>>,
     /// The group's last record in the log.
     pub(super) stored: Option<GroupValue>,
+    pub(super) trace: Trace,
     pub(super) sizes: Sizes,
     /// None until it is counted.
     pub(super) share: Option<Share>,
@@ -141,6 +143,7 @@ impl Group {
             pending_offsets: BTreeMap::new(),
             consumers: None,
             stored: None,
+            trace: Trace::default(),
             sizes: Sizes::default(),
             share: None,
         }
@@ -151,7 +154,15 @@ impl Group {
         let old = std::mem::replace(self, Group::new(self.id.clone()));
         (self.offsets, self.pending_offsets, self.consumers) =
             (old.offsets, old.pending_offsets, old.consumers);
-        (self.sizes, self.share) = (old.sizes, old.share);
+        (self.trace, self.sizes, self.share) = (old.trace, old.sizes, old.share);
+    }
+
+    pub(super) fn listing(&self) -> Listing {
+        let (kind, protocol_type, state) = match &self.consumers {
+            Some(consumers) => (CONSUMER, CONSUMER.to_owned(), consumers.state()),
+            None => ("classic", self.protocol_type.clone().unwrap_or_default(), self.state.name()),
+        };
+        Listing { group: self.id.to_string(), kind, protocol_type, state }
     }
 
     /// Whether the group has no members of either protocol.

@@ -296,7 +296,7 @@ pub(super) fn checked_offset(
 
 impl OffsetValue {
     /// Whether the offset belongs to the topic that has this name now.
-    fn is_of(&self, topic: Option<Uuid>) -> bool {
+    pub(super) fn is_of(&self, topic: Option<Uuid>) -> bool {
         topic == Some(self.topic_id)
     }
 }

@@ -8,6 +8,7 @@
 //! the protocols that a group keeps of its members is limited, and a member that exceeds it is
 //! refused with GROUP_MAX_SIZE_REACHED (Kafka accepts it, and fails when it stores the group).
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ use bytes::Bytes;
 use super::alarms::{Alarm, AlarmKey};
 use super::coordinator::{Turn, PENDING_MAX};
 use super::group::{duration, InitialDelay, Member, State};
+use super::history::Why;
+use super::subscription;
 use super::types::*;
 
 /// `-` and a UUID.
@@ -82,7 +85,7 @@ impl Turn<'_> {
         }
         match self.group.members().contains_key(member_id) {
             true => {
-                self.remove_member(member_id);
+                self.drop_member(member_id, Why::TooLarge);
                 self.rebalance();
             }
             false => self.complete_if_all_joined(),
@@ -139,10 +142,26 @@ impl Turn<'_> {
                 self.join_again(token, &member_id)
             }
             _ => {
+                self.note_rejoin(&request);
                 self.update_member(token, request, &member_id);
                 self.rebalance();
             }
         }
+    }
+
+    /// During a rebalance all members join again, which is no cause of it.
+    fn note_rejoin(&mut self, request: &Join) {
+        if matches!(self.group.state(), State::Preparing { .. }) {
+            return;
+        }
+        let topics = |protocols: &[(String, Bytes)]| {
+            let (_, metadata) = protocols.first().filter(|_| self.group.is_consumer_group())?;
+            subscription::topics(metadata).ok().map(BTreeSet::from_iter)
+        };
+        let before = &self.group.members()[request.member_id.as_str()].protocols;
+        let is_same = topics(before) == topics(&request.protocols);
+        let why = if is_same { Why::Rejoined } else { Why::SubscriptionChanged };
+        self.because(why, Some(&request.member_id));
     }
 
     /// Answers with the current generation again.
@@ -172,6 +191,7 @@ impl Turn<'_> {
         self.group.insert(member_id.clone(), &request.protocol_type, member);
         self.group.await_join(&member_id, token);
         self.set_session(&member_id, self.now.mono + self.config.new_member_timeout);
+        self.because(Why::Joined, Some(&member_id));
         self.rebalance();
     }
 
@@ -225,7 +245,10 @@ impl Turn<'_> {
                 self.out.answers.push(Answer::Join(token, answer));
             }
             // The leader is computing an assignment, which would contain the old id.
-            _ => self.rebalance(),
+            _ => {
+                self.because(Why::Returned, Some(&new_id));
+                self.rebalance();
+            }
         }
     }
 
@@ -301,7 +324,7 @@ impl Turn<'_> {
         for member_id in self.group.member_ids() {
             let member = &self.group.members()[&member_id];
             if member.waiting().0.is_none() && member.instance_id.is_none() {
-                self.remove_member(&member_id);
+                self.drop_member(&member_id, Why::RebalanceTimeout);
             }
         }
         if !self.group.elect_joined_leader() && !self.group.members().is_empty() {
@@ -311,6 +334,7 @@ impl Turn<'_> {
         }
         self.group.next_generation(self.now.wall_ms);
         if self.group.state() == State::Empty {
+            self.note_progress();
             return self.store();
         }
         for member_id in self.group.member_ids() {
@@ -348,12 +372,12 @@ impl Turn<'_> {
 
 /// A protocol named twice counts once.
 fn keep_first_of_each_name(protocols: &mut Vec<(String, Bytes)>) {
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = BTreeSet::new();
     protocols.retain(|(name, _)| seen.insert(name.clone()));
 }
 
 /// The first `max_bytes` of the text, cut between two characters.
-fn cut(text: &str, max_bytes: usize) -> &str {
+pub(super) fn cut(text: &str, max_bytes: usize) -> &str {
     let mut end = text.len().min(max_bytes);
     while !text.is_char_boundary(end) {
         end -= 1;

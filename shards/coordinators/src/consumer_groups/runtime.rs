@@ -23,6 +23,7 @@ use rt::Shard;
 
 use super::consumer_protocol::{Catalog, ConsumerAnswer, ConsumerDescription, ConsumerHeartbeat};
 use super::coordinator::{Coordinator, GroupsConfig};
+use super::overview::{Overview, Portrait};
 use super::types::*;
 pub use crate::journal::{AppendError, Committing, CoordinatorLog};
 use crate::led::{Absent, Led};
@@ -131,6 +132,28 @@ impl Coordinators {
             in_all += count;
         }
         (first, in_all)
+    }
+
+    /// See [`Coordinator::overviews`].
+    pub fn overviews(
+        &self,
+        partition: i32,
+        after: Option<&str>,
+        count: usize,
+        with_offsets: bool,
+    ) -> Result<Vec<Overview>, GroupError> {
+        Ok(self.groups_of(partition)?.look(|it| it.overviews(after, count, with_offsets)))
+    }
+
+    pub fn portrait(&self, partition: i32, group: &str) -> Result<Option<Portrait>, GroupError> {
+        Ok(self.groups_of(partition)?.look(|it| it.portrait(group)))
+    }
+
+    /// Passes on a client's reason for the join or leave that follows without a wait.
+    pub fn explain(&self, partition: i32, reason: Option<String>) {
+        if let Some((groups, reason)) = self.groups_of(partition).ok().zip(reason) {
+            groups.coordinator_mut().explain(&reason);
+        }
     }
 
     pub async fn join(&self, partition: i32, request: Join) -> JoinAnswer {

@@ -7,7 +7,7 @@ use crate::wire::{Reader, Writer};
 const VERSION_MAX: i16 = 3;
 
 /// Numbers of partitions, by the name of their topic.
-pub(super) type NamedPartitions = Vec<(String, Vec<i32>)>;
+pub type NamedPartitions = Vec<(String, Vec<i32>)>;
 
 /// The topics of a subscription.
 pub fn topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
@@ -48,6 +48,13 @@ pub(super) fn assigned(assignment: &[u8]) -> Option<NamedPartitions> {
     reader.i16("assignment version").ok()?;
     let assigned = partitions(&mut reader).ok()?;
     reader.bytes_or_none("user data").ok()?.is_empty().then_some(assigned)
+}
+
+/// The partitions of an assignment, whatever follows them.
+pub fn assigned_partitions(assignment: &[u8]) -> Result<NamedPartitions, RecordError> {
+    let mut reader = Reader::new(assignment);
+    reader.i16("assignment version")?;
+    partitions(&mut reader)
 }
 
 /// An assignment in the version of the member's subscription. All versions have the same fields.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::coordinator::Turn;
 use super::group::State;
+use super::history::Why;
 use super::types::*;
 
 impl Turn<'_> {
@@ -80,9 +81,11 @@ impl Turn<'_> {
         if !self.fits(&self.group.value()) {
             // As in Kafka, no member gets an assignment, and all must join again.
             self.interrupt_sync(GroupError::GroupTooLarge);
+            self.because(Why::TooLarge, None);
             return self.prepare();
         }
         self.group.set_state(State::Stable, self.now.wall_ms);
+        self.note_progress();
         self.store();
         for member_id in self.group.member_ids() {
             if let Some(token) = self.group.end_sync(&member_id) {
@@ -111,7 +114,7 @@ impl Turn<'_> {
             return;
         }
         for member_id in late {
-            self.remove_member(&member_id);
+            self.drop_member(&member_id, Why::RebalanceTimeout);
         }
         self.rebalance();
     }
@@ -143,7 +146,7 @@ impl Turn<'_> {
         let instance_id = leaving.instance_id.as_deref();
         if leaving.member_id.is_empty() {
             let member_id = instance_id.and_then(|id| self.group.static_member(id));
-            self.remove_member(&member_id.ok_or(GroupError::UnknownMemberId)?);
+            self.drop_member(&member_id.ok_or(GroupError::UnknownMemberId)?, Why::Removed);
             return Ok(());
         }
         if let Some(mut alarm) = self.group.pending.remove(leaving.member_id.as_str()) {
@@ -151,7 +154,7 @@ impl Turn<'_> {
             return Ok(());
         }
         self.group.validate(&leaving.member_id, instance_id)?;
-        self.remove_member(&leaving.member_id);
+        self.drop_member(&leaving.member_id, Why::Left);
         Ok(())
     }
 
@@ -166,8 +169,14 @@ impl Turn<'_> {
         if member.is_waiting() && !member.is_new {
             return;
         }
-        self.remove_member(member_id);
+        self.drop_member(member_id, Why::SessionTimeout);
         self.rebalance();
+    }
+
+    /// Removes a member, and notes that as a cause of the rebalance.
+    pub(super) fn drop_member(&mut self, member_id: &str, why: Why) {
+        self.because(why, Some(member_id));
+        self.remove_member(member_id);
     }
 
     /// Removes a member and answers its waiting requests. The caller continues the rebalance.

@@ -1,5 +1,5 @@
 //! JoinGroup (key 11), versions 0 to 9. KIP-62 (rebalance timeout, 1), KIP-394 (member id, 4),
-//! KIP-345 (static members, 5), KIP-559 (protocol type, 7), KIP-800 (reason, 8; not kept), KIP-814
+//! KIP-345 (static members, 5), KIP-559 (protocol type, 7), KIP-800 (reason, 8), KIP-814
 //! (skip the assignment, 9).
 
 use coordinators::consumer_groups::coordinator::check_group_and_session;
@@ -46,7 +46,9 @@ pub async fn handle<G: Groups>(
     }
     let answer = match home(groups, &join.group) {
         Ok((shard_group, partition)) => {
+            let reason = owned_option(&request.reason);
             let call = move |coordinators: coordinators::consumer_groups::runtime::Coordinators| async move {
+                coordinators.explain(partition, reason);
                 coordinators.join(partition, join).await
             };
             groups.on_coordinator(shard_group, call).await

@@ -1,5 +1,5 @@
 //! LeaveGroup (key 13), versions 0 to 5. KIP-345 (several members, each with its error, 3), KIP-800
-//! (reason, 5; not kept).
+//! (reason, 5; that of the first member counts for all).
 
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::consumer_groups::types::{GroupError, Leaving};
@@ -50,7 +50,9 @@ async fn leave<G: Groups>(
     };
     let leaving: Vec<Leaving> = members.iter().map(leaving).collect();
     let (shard_group, partition) = home_of_members(groups, &group)?;
+    let reason = members.first().and_then(|member| owned_option(&member.reason));
     let call = move |coordinators: Coordinators| async move {
+        coordinators.explain(partition, reason);
         coordinators.leave(partition, group, leaving).await
     };
     groups.on_coordinator(shard_group, call).await

@@ -11,6 +11,7 @@ use super::records::{Classic, Subscriber};
 use super::Partitions;
 use crate::consumer_groups::coordinator::Turn;
 use crate::consumer_groups::group::CONSUMER;
+use crate::consumer_groups::history::Why;
 use crate::consumer_groups::subscription::{self, NamedPartitions};
 use crate::consumer_groups::types::*;
 use crate::wire::by_topic;
@@ -145,7 +146,9 @@ impl Turn<'_> {
             id => self.consumers().member(id, instance_id.as_deref()).map(|_| id.into()),
         };
         let found: Vec<_> = members.iter().map(find).collect();
-        found.into_iter().map(|id| id.map(|id| self.remove_consumer(&id))).collect()
+        let why = |it: &Leaving| if it.member_id.is_empty() { Why::Removed } else { Why::Left };
+        let found = found.into_iter().zip(members.iter().map(why));
+        found.map(|(id, why)| id.map(|id| self.remove_consumer(&id, why))).collect()
     }
 
     fn classic_member(

@@ -119,6 +119,15 @@ impl ConsumerGroup {
         self.members.values().all(|member| member.progress.is_stable_in(self.epoch))
     }
 
+    /// The group epoch, if all members have reached it.
+    pub fn stable_epoch(&self) -> Option<i32> {
+        self.is_stable().then_some(self.epoch)
+    }
+
+    pub fn subscriber(&self, id: &str) -> Option<&Subscriber> {
+        self.members.get(id).map(|member| &member.subscriber)
+    }
+
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         self.members.values().any(|member| {
             let matches = self.matches.get(&member.subscriber.regex);
@@ -213,7 +222,7 @@ impl ConsumerGroup {
     }
 
     /// The one that most members name, or else the first of `offered`.
-    pub(super) fn assignor(&self, offered: &[Assignor]) -> Assignor {
+    pub fn assignor(&self, offered: &[Assignor]) -> Assignor {
         let named = || self.members.values().filter_map(|it| it.subscriber.assignor.as_deref());
         let votes = |assignor: &Assignor| named().filter(|name| *name == assignor.name()).count();
         offered.iter().copied().rev().max_by_key(votes).unwrap_or(Assignor::Uniform)

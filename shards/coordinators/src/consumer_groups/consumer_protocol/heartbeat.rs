@@ -7,6 +7,7 @@ use super::group::ConsumerGroup;
 use super::records::{ConsumerRecord, Holdings, Progress, Subscriber};
 use super::{ConsumerAnswer, ConsumerConfig, ConsumerHeartbeat, AWAY, JOIN, LEAVE};
 use crate::consumer_groups::coordinator::{Coordinator, Turn};
+use crate::consumer_groups::history::Why;
 use crate::consumer_groups::types::*;
 use crate::pattern::Pattern;
 
@@ -174,7 +175,7 @@ impl Turn<'_> {
             self.write(ConsumerRecord::Progress(id.clone(), Some(progress)));
             self.time_rebalance(id, false);
         } else {
-            self.remove_consumer(id);
+            self.remove_consumer(id, Why::Left);
         }
         Ok(ConsumerAnswer { epoch: request.epoch, heartbeat_interval_ms: 0, assignment: None })
     }

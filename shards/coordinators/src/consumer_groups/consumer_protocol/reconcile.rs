@@ -12,6 +12,7 @@ use super::{Partitions, TopicFilter, JOIN};
 use crate::consumer_groups::alarms::AlarmKey;
 use crate::consumer_groups::coordinator::Turn;
 use crate::consumer_groups::group::duration;
+use crate::consumer_groups::history::Why;
 use crate::consumer_groups::records::Record;
 use crate::consumer_groups::types::*;
 use crate::journal::max_bytes;
@@ -65,6 +66,10 @@ impl Turn<'_> {
         let (catalog, group) = (self.catalog, self.consumers_mut());
         group.resolve(catalog);
         let has_news = group.set_filter(id, visible) || has_news;
+        if has_news || has_new_assignor {
+            let change = if has_news { Why::SubscriptionChanged } else { Why::AssignorChanged };
+            self.because(if is_known { change } else { Why::Joined }, Some(id));
+        }
         self.refresh(has_news || has_new_assignor);
         // A member must not keep a topic that it has left until the next assignment is due.
         let is_urgent = has_news && is_known;
@@ -137,6 +142,9 @@ impl Turn<'_> {
         if members_have_changed || hash != group.topics_hash {
             let epoch = group.epoch.saturating_add(1);
             self.write(ConsumerRecord::Epoch(Some((epoch, hash))));
+            if !members_have_changed {
+                self.because(Why::TopicsChanged, None);
+            }
         }
     }
 
@@ -203,6 +211,7 @@ impl Turn<'_> {
         if next != *progress {
             self.write(ConsumerRecord::Progress(id.to_owned(), Some(next)));
             self.time_rebalance(id, revokes);
+            self.note_progress();
         }
         has_changed
     }
@@ -253,18 +262,19 @@ impl Turn<'_> {
         else {
             return;
         };
-        let alarm = if matches!(key, AlarmKey::Session(..)) {
-            &mut member.session
+        let (alarm, why) = if matches!(key, AlarmKey::Session(..)) {
+            (&mut member.session, Why::SessionTimeout)
         } else {
-            &mut member.rebalance
+            (&mut member.rebalance, Why::RebalanceTimeout)
         };
         if self.alarms.rings(alarm, self.now.mono, key) {
-            self.remove_consumer(id);
+            self.remove_consumer(id, why);
         }
     }
 
     /// A member has left or has timed out. The group may use the classic protocol afterwards.
-    pub(super) fn remove_consumer(&mut self, id: &str) {
+    pub(super) fn remove_consumer(&mut self, id: &str, why: Why) {
+        self.because(why, Some(id));
         if self.group.consumers.is_none() || self.downgrade(Some(id)) {
             self.remove_member(id);
             return self.rebalance();
@@ -274,6 +284,7 @@ impl Turn<'_> {
         if self.consumers().members.is_empty() {
             let epoch = self.consumers().epoch;
             self.write(ConsumerRecord::AssignmentEpoch(Some(epoch)));
+            self.note_progress();
         }
     }
 

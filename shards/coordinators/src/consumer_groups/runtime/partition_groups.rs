@@ -99,6 +99,10 @@ impl PartitionGroups {
         self.alarm_moved.notify_one();
     }
 
+    pub(super) fn look<T>(&self, getter: impl FnOnce(&Coordinator) -> T) -> T {
+        getter(&self.coordinator.borrow())
+    }
+
     pub(super) fn sizes(&self) -> (usize, usize) {
         self.coordinator.borrow().sizes()
     }
@@ -191,7 +195,7 @@ impl PartitionGroups {
 
     /// The coordinator for an event that may write records. The longest batch is updated first,
     /// since it depends on a setting of the topic.
-    fn coordinator_mut(&self) -> RefMut<'_, Coordinator> {
+    pub(super) fn coordinator_mut(&self) -> RefMut<'_, Coordinator> {
         let mut coordinator = self.coordinator.borrow_mut();
         coordinator.set_batch_max_bytes(self.journal.batch_max_bytes());
         coordinator

@@ -1,0 +1,66 @@
+//! Groups as the console shows them. Getters of the coordinator; pure.
+//!
+//! Like the metrics, they do not wait for the log. So they may show a commit that is then lost, and
+//! no consumer is ever told them.
+
+use std::ops::Bound;
+
+use super::coordinator::Coordinator;
+use super::group::Group;
+use super::history::Rebalance;
+use super::types::Listing;
+
+#[derive(Clone, Debug)]
+pub struct Overview {
+    pub listing: Listing,
+    pub members: usize,
+    pub last_rebalance_ms: Option<i64>,
+    /// Topics, each with its partitions and their offsets.
+    pub offsets: Vec<(String, Vec<(i32, i64)>)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Portrait {
+    pub overview: Overview,
+    pub assignor: Option<String>,
+    /// The newest comes first.
+    pub rebalances: Vec<Rebalance>,
+}
+
+impl Coordinator {
+    /// The first `count` groups whose ids follow `after`.
+    pub fn overviews(
+        &self,
+        after: Option<&str>,
+        count: usize,
+        with_offsets: bool,
+    ) -> Vec<Overview> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let groups = self.groups.range::<str, _>(range).take(count);
+        groups.map(|(_, group)| self.overview(group, with_offsets)).collect()
+    }
+
+    pub fn portrait(&self, id: &str) -> Option<Portrait> {
+        let group = self.groups.get(id)?;
+        let assignor = match &group.consumers {
+            Some(it) => Some(it.assignor(&self.config.consumer.assignors).name().to_owned()),
+            None => group.protocol.clone(),
+        };
+        let (overview, rebalances) = (self.overview(group, true), self.history.of(group.trace));
+        Some(Portrait { overview, assignor, rebalances })
+    }
+
+    fn overview(&self, group: &Group, with_offsets: bool) -> Overview {
+        let topics = group.offsets.iter().take_while(|_| with_offsets).map(|(topic, offsets)| {
+            let id = self.catalog.topic(topic).map(|(id, _)| id);
+            let live = offsets.iter().filter(|(_, value)| value.is_of(id));
+            (topic.clone(), Vec::from_iter(live.map(|(number, value)| (*number, value.offset))))
+        });
+        Overview {
+            listing: group.listing(),
+            members: group.size(),
+            last_rebalance_ms: group.trace.last_ms,
+            offsets: topics.filter(|(_, offsets)| !offsets.is_empty()).collect(),
+        }
+    }
+}
