@@ -42,6 +42,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "backup",
         ],
     ),
+    ("console", &["rt", "security", "net", "replication", "shards", "lines"]),
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
     ("bootstrap/migration", &["rt", "wal", "raft", "shards"]),
@@ -58,6 +59,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "shards",
             "founding",
             "gossip",
+            "console",
             "migration",
             "registries",
         ],
@@ -177,7 +179,11 @@ fn holds_sources(folder: &Path) -> bool {
     let name = folder.file_name().unwrap().to_string_lossy();
     let is_ignored =
         ["data", "bucket", "certs"].iter().any(|ignored| folder == root().join(ignored));
-    !(is_ignored || name == "target" || name.starts_with('.') || is_cache(folder))
+    !(is_ignored
+        || name == "target"
+        || name == "node_modules"
+        || name.starts_with('.')
+        || is_cache(folder))
 }
 
 /// Cargo leaves this mark in a target folder of any name.

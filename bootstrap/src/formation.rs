@@ -30,9 +30,9 @@ use wal::NodeId;
 use crate::admission::{self, Admitted, Taken, Wish};
 use crate::census::{Census, Reading};
 pub use crate::formation_error::FormationError;
-use crate::growth;
 use crate::places::Places;
 use crate::signs::Signs;
+use crate::{findings, growth};
 
 /// Name of the file within the data folder that holds what the node has promised.
 pub const FILE: &str = "founding";
@@ -414,14 +414,7 @@ impl Driver {
                     tick_at = self.shard.now() + TICK;
                     self.note_members(&mut machine);
                     if self.decided.is_some() {
-                        let status = format!("{}{}", machine.status(), self.places.summary());
-                        let may_found = !machine.status().joins;
-                        let signs = self
-                            .signs
-                            .summary(self.shard.now())
-                            .filter(|_| may_found)
-                            .unwrap_or_default();
-                        self.reason.set(format!("{}{signs}", status.trim_end()));
+                        self.tell_reason(&machine);
                     }
                     self.tell_address(&machine);
                     self.look_for_members(&machine);
@@ -430,6 +423,15 @@ impl Driver {
                 }
             };
         }
+    }
+
+    fn tell_reason(&self, machine: &Founding) {
+        let (status, now) = (machine.status(), self.shard.now());
+        let signs = self.signs.summary(now).filter(|_| !status.joins).unwrap_or_default();
+        let is_listed = |node| self.listed.contains_key(&node);
+        let findings = findings::of_founding(&status, &self.places, is_listed, &signs, now);
+        let text = format!("{status}{}", self.places.summary());
+        self.reason.set_with(format!("{}{signs}", text.trim_end()), findings);
     }
 
     fn give_up(&mut self, error: FormationError) {

@@ -13,6 +13,7 @@ mod aside;
 mod census;
 mod discovery;
 mod faults;
+mod findings;
 mod formation;
 mod formation_error;
 mod growth;
@@ -181,6 +182,10 @@ async fn start_in_steps(
             let orders = Rc::new(channel.0.clone());
             let room = WaitingRoom::open(shard, options, reason.clone(), orders);
             waiting_room = room.map_err(StartError::Port)?;
+            waiting_room
+                .iter()
+                .filter(|_| options.console)
+                .for_each(|it| it.serve(console::waiting_site));
         }
         let (mut prepared, cost) = Box::pin(prepare(shard, &data, options)).await?;
         let joining = membership::join(shard, &data, options, &mut prepared, &reason, channel);
@@ -447,7 +452,7 @@ async fn report_waiting(broker: &Broker, reason: &Reason) -> Infallible {
             report_at = broker.shard().now() + REPORT_INTERVAL;
             tracing::warn!("this node serves no clients yet: it waits for {text}");
         }
-        reason.set(format!("it waits for {text}"));
+        reason.set_with(format!("it waits for {text}"), findings::of_member(broker));
         broker.shard().sleep(LOOK_INTERVAL).await;
     }
 }
@@ -506,6 +511,9 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
 /// Opens the Kafka port on every shard, and the admin port on this one, if it is configured, and
 /// returns its number. This node leads all of its partitions by now.
 async fn open_ports(broker: &Broker) -> Result<Option<u16>, StartError> {
+    if broker.options().console {
+        console::install(broker).await;
+    }
     let admin_port = match broker.options().admin_port {
         Some(port) => Some(open_admin_port(broker, port).await?),
         None => None,

@@ -235,13 +235,19 @@ impl Places {
         found.map(line).collect()
     }
 
+    pub fn searches(&self) -> impl Iterator<Item = (&'static str, &Search)> {
+        self.searches.iter().map(|(method, search)| (*method, search))
+    }
+
+    /// Whether nobody is at an address.
+    pub fn is_silent(&self, address: &str, now: Instant) -> bool {
+        let heard = self.heard.get(address);
+        address != self.own && heard.is_none_or(|at| now.saturating_since(*at) >= SILENCE)
+    }
+
     /// Why there may be nodes that this one has not heard of.
     pub fn gaps(&self, now: Instant) -> Gaps {
-        let heard = |address: &String| self.heard.get(address).copied();
-        let is_silent = |address: &&String| {
-            **address != self.own
-                && heard(address).is_none_or(|at| now.saturating_since(at) >= SILENCE)
-        };
+        let is_silent = |address: &&String| self.is_silent(address, now);
         let is_own = |address: &String| *address == self.own || self.of_this.contains(address);
         let (mut gaps, mut faults) = (Gaps::default(), self.faults.texts());
         for (method, search) in &self.searches {

@@ -125,8 +125,17 @@ const BROKER: &[Key] = &[
         "http_on_kafka_port",
         Kind::Bool,
         Default::Is("true"),
-        "Whether the Kafka port answers HTTP requests for metrics and health too.",
+        "Whether the Kafka port answers HTTP requests for metrics, health and the console too.",
         |config, value| config.http_on_kafka_port = value.flag(),
+    ),
+    key(
+        Section::Node,
+        "console",
+        Kind::Bool,
+        Default::Is("true"),
+        "Whether the ports that answer HTTP serve the console and its JSON interface, which can \
+         read and write records. Set it alike on all nodes.",
+        |config, value| config.console = value.flag(),
     ),
     key(
         Section::Node,

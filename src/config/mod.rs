@@ -74,6 +74,7 @@ pub struct Config {
     pub admin_port: Option<u16>,
     pub admin_addr: Option<IpAddr>,
     pub http_on_kafka_port: bool,
+    pub console: bool,
     /// Host names that HTTP requests may use, besides those that the broker knows.
     pub http_hosts: Vec<String>,
     /// `None`: whether there are peers decides.
@@ -499,6 +500,7 @@ impl Config {
             admin_port: None,
             admin_addr: None,
             http_on_kafka_port: false,
+            console: false,
             http_hosts: Vec::new(),
             enabled: None,
             cluster_name: String::new(),

@@ -135,18 +135,24 @@ impl fmt::Display for Status {
             Phase::Member(cluster) => writeln!(f, "node {node} belongs to cluster {}", cluster.id)?,
         }
         for (node, address, state) in &self.peers {
-            let state = match state {
-                PeerState::This => "this node",
-                PeerState::Reachable => "found",
-                PeerState::Missing => "cannot be reached: start it, or correct its address",
-                PeerState::Member(_) => "belongs to a cluster",
-                PeerState::OtherList(_) => "has another list of peers",
-                PeerState::Looking(_) => "has not found the same nodes yet",
-                PeerState::OtherUuid(_) => "has another data folder than before",
-                PeerState::Twice => "presents itself from two places",
-            };
-            writeln!(f, "  node {node} at {}: {state}", raft_address(address))?;
+            writeln!(f, "  node {node} at {}: {}", raft_address(address), state.text())?;
         }
         self.troubles.iter().try_for_each(|trouble| writeln!(f, "  {trouble}"))
+    }
+}
+
+impl PeerState {
+    /// What the status says of a peer in this state.
+    pub fn text(&self) -> &'static str {
+        match self {
+            PeerState::This => "this node",
+            PeerState::Reachable => "found",
+            PeerState::Missing => "cannot be reached: start it, or correct its address",
+            PeerState::Member(_) => "belongs to a cluster",
+            PeerState::OtherList(_) => "has another list of peers",
+            PeerState::Looking(_) => "has not found the same nodes yet",
+            PeerState::OtherUuid(_) => "has another data folder than before",
+            PeerState::Twice => "presents itself from two places",
+        }
     }
 }

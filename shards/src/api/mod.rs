@@ -28,7 +28,7 @@ pub mod topics;
 pub mod transactions;
 
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
-pub use authorization::answer;
+pub use authorization::{answer, Caller};
 
 #[cfg(test)]
 mod tests;

@@ -219,6 +219,8 @@ pub struct Options {
     pub admin_addr: Option<IpAddr>,
     /// Whether metrics and health are answered on the Kafka port too.
     pub http_on_kafka_port: bool,
+    /// Whether the ports that answer HTTP serve the console and `/api/v1`.
+    pub console: bool,
     /// Host names that HTTP requests may use; IP addresses are always allowed.
     pub http_hosts: Vec<String>,
     /// Whether metrics and health need one of these names too.
@@ -312,6 +314,7 @@ impl Options {
             admin_port: None,
             admin_addr: None,
             http_on_kafka_port: true,
+            console: false,
             http_hosts: vec!["localhost".to_owned()],
             http_hosts_apply_to_all: false,
             advertised_addr: None,

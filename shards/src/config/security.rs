@@ -70,8 +70,13 @@ impl SecurityOptions {
 
     /// Whether it matters who a client is: there are ACLs, or a listener authenticates.
     pub fn is_restricted(&self) -> bool {
+        self.has_acls || self.authenticates()
+    }
+
+    /// Whether a listener asks its clients for a login or a certificate.
+    pub fn authenticates(&self) -> bool {
         let asks = |tls: &Reloadable<Acceptor>| tls.current().asks_for_certificates;
-        self.has_acls || self.listeners.iter().any(|it| it.has_sasl || it.tls.iter().any(asks))
+        self.listeners.iter().any(|it| it.has_sasl || it.tls.iter().any(asks))
     }
 }
 

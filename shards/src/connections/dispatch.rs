@@ -27,19 +27,33 @@ impl Service {
 
 impl net::Service for Service {
     fn call(&self, request: Request) -> LocalFuture<Answer> {
-        match is_closed(&self.broker) {
-            false => api::answer(self.broker.clone(), request),
-            true => Box::pin(when_open(self.broker.clone(), request)),
-        }
+        answer(&self.broker, request)
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        Box::pin(crate::http::handle(self.broker.clone(), request))
+        answer_http(&self.broker, request)
+    }
+
+    fn site(&self, path: &str) -> Option<net::http::site::Site> {
+        self.broker.console()?.site(&self.broker, path)
     }
 
     fn allows_move(&self, to: rt::ShardId) -> bool {
         ConnectionCounts::of(&self.broker).allows_move(self.broker.shard().id(), to)
     }
+}
+
+/// Starts to handle a Kafka request of a connection, or of the console.
+pub fn answer(broker: &Broker, request: Request) -> LocalFuture<Answer> {
+    match is_closed(broker) {
+        false => api::answer(broker.clone(), request),
+        true => Box::pin(when_open(broker.clone(), request)),
+    }
+}
+
+/// The same for the broker's own HTTP paths.
+pub fn answer_http(broker: &Broker, request: HttpRequest) -> LocalFuture<HttpAnswer> {
+    Box::pin(crate::http::handle(broker.clone(), request))
 }
 
 fn is_closed(broker: &Broker) -> bool {

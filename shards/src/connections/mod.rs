@@ -4,7 +4,9 @@ pub(crate) mod dispatch;
 pub(crate) mod keys;
 pub mod limits;
 pub mod listener;
+mod reason;
 pub mod users;
 pub mod waiting;
 
 pub use crate::http::{self, orders};
+pub use dispatch::{answer, answer_http};

@@ -14,19 +14,24 @@ use crate::shard::Broker;
 /// What a listener demands of the clients of this shard.
 pub(super) fn demands(broker: &Broker, listener: &ListenerOptions) -> Rc<Listener> {
     let security = &broker.options().security;
-    let sasl = || Sasl {
+    Rc::new(Listener {
+        name: listener.name.as_str().into(),
+        tls: listener.tls.clone(),
+        principal_rules: security.principal_rules.clone(),
+        sasl: listener.has_sasl.then(|| Rc::new(sasl(broker))),
+    })
+}
+
+/// How clients of this shard log in.
+pub fn sasl(broker: &Broker) -> Sasl {
+    let security = &broker.options().security;
+    Sasl {
         mechanisms: security.mechanisms.clone(),
         session_max: security.session_max,
         users: Rc::new(broker.clone()),
         issuer: security.issuer.clone(),
         refresh_keys: super::keys::refresher(broker),
-    };
-    Rc::new(Listener {
-        name: listener.name.as_str().into(),
-        tls: listener.tls.clone(),
-        principal_rules: security.principal_rules.clone(),
-        sasl: listener.has_sasl.then(sasl).map(Rc::new),
-    })
+    }
 }
 
 /// What the metadata lacks before this node accepts logins.

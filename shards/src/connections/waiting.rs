@@ -4,17 +4,19 @@
 //! (or the admin port, if that is the only one for HTTP) answers HTTP requests. Kafka clients are
 //! disconnected, so that they try another node.
 
-use std::cell::RefCell;
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use net::http::site::Site;
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
 use rt::{ListenOptions, Listener, Notify, Shard, Task};
 use serde_json::json;
 
+pub use super::reason::{Findings, Method, Reason, Sought};
 use crate::config::Options;
 use crate::http;
 use crate::http::orders::{self, Order};
@@ -24,24 +26,14 @@ use crate::shard::nodes::orders::Orders;
 const CONNECTIONS_MAX: usize = 64;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What the node waits for, as one sentence.
-#[derive(Clone, Default)]
-pub struct Reason(Rc<RefCell<String>>);
-
-impl Reason {
-    pub fn set(&self, text: impl Into<String>) {
-        *self.0.borrow_mut() = text.into();
-    }
-
-    pub fn text(&self) -> String {
-        self.0.borrow().clone()
-    }
-}
+/// Finds the site of a path: see [`net::Service::site`].
+pub type Sites = fn(&Options, &Reason, &str) -> Option<Site>;
 
 /// The open port.
 pub struct WaitingRoom {
     accepting: Task<()>,
     closing: Notify,
+    answers: Rc<Answers>,
 }
 
 impl WaitingRoom {
@@ -65,21 +57,27 @@ impl WaitingRoom {
         // Nobody has logged in here, and no Kafka request is served.
         let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
         let network = net::Network::new(limits, 1 << 20);
-        let answers = Answers {
+        let answers = Rc::new(Answers {
             shard: shard.clone(),
             network,
             admin,
             options: options.clone(),
             reason,
             orders,
-        };
+            sites: Cell::new(None),
+        });
         let closing = Notify::new();
-        let accepting = accept(shard.clone(), listener, Rc::new(answers));
+        let accepting = accept(shard.clone(), listener, answers.clone());
         let (closed, closing) = (closing.clone(), closing);
         let accepting = async move {
             let _ = rt::either(accepting, closed.notified()).await;
         };
-        Ok(Some(WaitingRoom { accepting: shard.spawn(accepting), closing }))
+        Ok(Some(WaitingRoom { accepting: shard.spawn(accepting), closing, answers }))
+    }
+
+    /// Adds the console's paths.
+    pub fn serve(&self, sites: Sites) {
+        self.answers.sites.set(Some(sites));
     }
 
     /// The port is free when this returns, and all connections are closed.
@@ -124,6 +122,7 @@ struct Answers {
     options: Options,
     reason: Reason,
     orders: Rc<dyn Orders>,
+    sites: Cell<Option<Sites>>,
 }
 
 impl Answers {
@@ -132,11 +131,11 @@ impl Answers {
         if let Some(refusal) = http::refusal(request, hosts, &self.options.security) {
             return refusal;
         }
-        let reason = self.reason.0.borrow();
+        let reason = self.reason.text();
         match request.path.as_str() {
             "/health/live" => HttpAnswer::text(200, "live\n"),
             "/health" | "/cluster/status" => {
-                let body = json!({ "status": "waiting", "node_id": node, "problems": [*reason] });
+                let body = json!({ "status": "waiting", "node_id": node, "problems": [reason] });
                 http::json(503, &body)
             }
             _ => HttpAnswer::text(503, format!("this node does not serve yet: {reason}\n")),
@@ -148,6 +147,10 @@ impl net::Service for Answers {
     fn call(&self, _: Request) -> LocalFuture<Answer> {
         let reason = "this node waits for its cluster";
         Box::pin(std::future::ready(Answer::Close { reason }))
+    }
+
+    fn site(&self, path: &str) -> Option<Site> {
+        self.sites.get()?(&self.options, &self.reason, path)
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {

@@ -41,7 +41,7 @@ fn racks(broker: &Broker, image: &Image, links: &Links) -> Value {
 }
 
 /// Settings that do not fit the cluster, each with what to do.
-fn warnings(broker: &Broker, image: &Image) -> Value {
+pub fn warnings(broker: &Broker, image: &Image) -> Vec<String> {
     let unknown = leader_racks::unknown(image).into_iter().take(UNKNOWN_RACKS_MAX);
     let unknown = unknown.map(|(name, topic)| {
         let of = topic.map_or("the cluster".to_owned(), |topic| format!("topic {topic}"));

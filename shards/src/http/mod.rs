@@ -38,6 +38,7 @@ use crate::config::{Options, SecurityOptions};
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::replicas::synced::lagging;
 use crate::shard::{Broker, META_SHARD};
+pub use cluster_status::warnings;
 use orders::Order;
 
 const METRICS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -172,6 +173,19 @@ impl Hosts<'_> {
     pub(super) fn of(options: &Options) -> Hosts<'_> {
         Hosts { names: &options.http_hosts, apply_to_all: options.http_hosts_apply_to_all }
     }
+
+    fn refusal(self, host: Option<&str>) -> Option<String> {
+        let host = host.filter(|host| !is_known(host, self.names))?;
+        Some(format!(
+            "this broker does not know the host name `{host}`: use its IP address, or add the name \
+             to http_hosts\n"
+        ))
+    }
+}
+
+/// Why requests must not use this host name, if that is so.
+pub fn unknown_host(options: &Options, host: Option<&str>) -> Option<String> {
+    Hosts::of(options).refusal(host)
 }
 
 pub(super) fn refusal(
@@ -180,12 +194,7 @@ pub(super) fn refusal(
     security: &SecurityOptions,
 ) -> Option<HttpAnswer> {
     let is_checked = hosts.apply_to_all || !MONITORED.contains(&request.path.as_str());
-    let host = request.host.as_deref().filter(|host| is_checked && !is_known(host, hosts.names));
-    if let Some(host) = host {
-        let text = format!(
-            "this broker does not know the host name `{host}`: use its IP address, or add the name \
-             to http_hosts\n"
-        );
+    if let Some(text) = hosts.refusal(request.host.as_deref()).filter(|_| is_checked) {
         return Some(HttpAnswer::text(421, text));
     }
     let reads = ["GET", "HEAD"].contains(&request.method.as_str());

@@ -15,7 +15,8 @@ const SHOWN_MAX: usize = 100;
 
 struct Progress<'a> {
     of: AddressedPartition<'a>,
-    /// What all its new replicas still lack.
+    /// What all its new replicas need, and what they still lack.
+    bytes: u64,
     bytes_left: u64,
     waits_for: Option<String>,
 }
@@ -37,6 +38,7 @@ pub async fn moves(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     all.sort_by_key(|it| it.waits_for.is_none());
     let body = json!({
         "partitions": all.len(),
+        "bytes": all.iter().map(|it| it.bytes).sum::<u64>(),
         "bytes_left": all.iter().map(|it| it.bytes_left).sum::<u64>(),
         "bytes_per_second_max": image.move_bytes_per_second(),
         "moves": all.iter().take(SHOWN_MAX).map(Progress::describe).collect::<Vec<_>>(),
@@ -56,6 +58,7 @@ impl<'a> Progress<'a> {
             let advice = "a leader: start the nodes that have its replicas, or run `chronik-server partition recover`";
             return Progress {
                 of,
+                bytes: 0,
                 bytes_left: 0,
                 waits_for: (!survey.is_refused).then(|| advice.to_owned()),
             };
@@ -86,6 +89,7 @@ impl<'a> Progress<'a> {
         });
         Progress {
             of,
+            bytes: leader.bytes * new.clone().count() as u64,
             bytes_left: new.clone().map(lacks).sum(),
             waits_for: damage.or_else(|| new.into_iter().find_map(obstacle)),
         }
@@ -99,6 +103,7 @@ impl<'a> Progress<'a> {
             "partition": self.of.number,
             "from": moving.map(|it| ids(&it.from)),
             "to": moving.map(|it| ids(&it.to)),
+            "bytes": self.bytes,
             "bytes_left": self.bytes_left,
             "waits_for": self.waits_for,
         })

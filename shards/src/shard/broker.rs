@@ -7,7 +7,7 @@
 //! The group of a partition determines its shard ([`wal::shard_of`]). `__meta` is group 0, so it
 //! belongs to shard 0.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
@@ -32,6 +32,7 @@ use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
 use crate::partition::PartitionRef;
 use crate::shard::bucket::Bucket;
+use crate::shard::console::Hooks;
 use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
 use crate::shard::coordination::admission::Queues;
@@ -90,6 +91,7 @@ pub(super) struct Inner {
     port: Cell<u16>,
     /// Set when that port is opened.
     administration: Cell<Option<Administration>>,
+    console: OnceCell<Rc<dyn Hooks>>,
     /// Set while the disk has too little space left for more records.
     allowances: Allowances,
     /// The sizes of the last image that was measured.
@@ -136,6 +138,7 @@ impl Broker {
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
             administration: Cell::new(None),
+            console: OnceCell::new(),
             disk_full: Cell::new(false),
             stopping: Cell::new(false),
             stopped: Notify::new(),
@@ -154,6 +157,16 @@ impl Broker {
             Some(handler) => handler(self.clone(), request, body).await,
             None => Answer::Close { reason: "the Kafka port is not open yet" },
         }
+    }
+
+    /// The first hooks stay.
+    pub fn set_console(&self, hooks: Rc<dyn Hooks>) {
+        self.inner.console.get_or_init(|| hooks);
+    }
+
+    /// None while the node starts, and if the console is off.
+    pub fn console(&self) -> Option<Rc<dyn Hooks>> {
+        self.inner.console.get().cloned()
     }
 
     /// Waits until the format level of the cluster is above this one, and returns it.

@@ -6,6 +6,7 @@
 
 pub mod broker;
 pub(crate) mod bucket;
+pub mod console;
 pub mod controller;
 pub(crate) mod coordination;
 pub mod disk_failure;

@@ -21,6 +21,7 @@
 //! call 12       how far the replicas of `__meta` are (`quorum.rs`)
 //! call 13, 14 and 0x8003 to 0x8005  for the backup (`bucket/calls.rs`)
 //! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
+//! call 16 and 0x8006  for the console (`console.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -37,6 +38,7 @@ use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 
 use super::bucket;
+use super::console;
 use super::controller;
 use super::controller::decided::DECIDED;
 use super::controller::levels::{Release, RELEASE};
@@ -147,6 +149,9 @@ impl Handlers for NodeRequests {
                 }
                 _ if bucket::calls::KINDS.contains(&kind) => {
                     bucket::calls::answer(&broker, kind, &body).await
+                }
+                console::CALL | console::BULK_CALL if broker.shard().id() == META_SHARD => {
+                    broker.console()?.call(broker, body).await
                 }
                 hearsay::HEARSAY => hearsay::answer(&broker, &body),
                 survey::SURVEY => survey::answer(&broker, &body).await,

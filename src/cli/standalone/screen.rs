@@ -37,6 +37,7 @@ pub struct Screen {
     /// The service records give the number of founding members.
     pub counts_records: bool,
     pub http_on_kafka_port: bool,
+    pub console: bool,
     /// Empty unless `listeners` is set.
     pub listeners: String,
     /// Who can do what.
@@ -93,7 +94,10 @@ impl Screen {
         line("advertised", told.unwrap_or("the address to which each client connected".into()));
         line("access", self.access.clone());
         line("connections", format!("at most {} (limit of open files)", self.connections_max));
-        line("metrics", self.metrics(ready));
+        let open = " (anybody may read it and the status, which name topics and groups)";
+        let open = if self.is_restricted { open } else { "" };
+        line("metrics", self.address(ready, &format!("/metrics{open}")));
+        line("console", if self.console { self.address(ready, "/") } else { "off".into() });
         out
     }
 
@@ -121,15 +125,14 @@ impl Screen {
         }
     }
 
-    fn metrics(&self, ready: &Ready) -> String {
+    /// Where a path is served, or why there is no HTTP.
+    fn address(&self, ready: &Ready, path: &str) -> String {
         let kafka = self.http_on_kafka_port.then_some(self.bind.port());
         let admin = ready.admin_port.map(|port| (self.admin_ip, port, self.has_admin_tls));
         match admin.or(kafka.map(|port| (self.bind.ip(), port, false))) {
             Some((ip, port, has_tls)) => {
                 let scheme = if has_tls { "https" } else { "http" };
-                let open = " (anybody may read it and the status, which name topics and groups)";
-                let open = if self.is_restricted { open } else { "" };
-                format!("{scheme}://{}/metrics{open}", local(ip, port))
+                format!("{scheme}://{}{path}", local(ip, port))
             }
             None if !self.listeners.is_empty() => "off: set admin_port".into(),
             None => "off: http_on_kafka_port is false and admin_port is not set".into(),

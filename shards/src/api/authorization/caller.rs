@@ -69,7 +69,7 @@ impl Caller {
     }
 
     /// The same caller, if it sent a request of another API.
-    pub(super) fn asking(&self, api: ApiKey) -> Caller {
+    pub fn asking(&self, api: ApiKey) -> Caller {
         Caller { api, ..self.clone() }
     }
 

@@ -259,7 +259,7 @@ impl Nodes {
     }
 
     /// Whether a node runs, although its link to this one may be cut.
-    pub(crate) fn is_heard_of(&self, node: NodeId) -> bool {
+    pub fn is_heard_of(&self, node: NodeId) -> bool {
         self.is_alive(node) || self.inner.heard_of.borrow().contains(&node)
     }
 

@@ -1,0 +1,120 @@
+//! The sessions of people who have signed in. On shard 0.
+//!
+//! A session is a random token in the memory of one node, so no copy of the metadata can forge one.
+//! The token names that node, and the others ask it: a load balancer may choose any of them.
+//! A session ends with its time, its node, a sign-out, or a change of its user's password.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use rt::Instant;
+use security::sasl::Users;
+use security::Secret;
+use shards::metadata::NodeId;
+use shards::Broker;
+
+use super::{Identity, Login, Visitor};
+use crate::error::{Error, Result};
+use crate::nodes::{self, Kind, Question};
+use crate::Console;
+
+const LIFETIME: Duration = Duration::from_secs(12 * 3600);
+/// One more ends the oldest session of the node, or of its user.
+const SESSIONS_MAX: usize = 1000;
+const SESSIONS_OF_USER_MAX: usize = 50;
+
+/// The oldest comes first.
+#[derive(Default)]
+pub struct Sessions(RefCell<Vec<Session>>);
+
+struct Session {
+    token: Secret,
+    login: Login,
+    ends: Instant,
+}
+
+impl Sessions {
+    /// Returns the token.
+    pub fn begin(&self, broker: &Broker, login: Login) -> Secret {
+        let (shard, mut all) = (broker.shard(), self.0.borrow_mut());
+        all.retain(|session| session.is_valid(broker));
+        let own =
+            Vec::from_iter((0..all.len()).filter(|at| all[*at].login.identity == login.identity));
+        if own.len() >= SESSIONS_OF_USER_MAX {
+            all.remove(own[0]);
+        } else if all.len() >= SESSIONS_MAX {
+            all.remove(0);
+        }
+        let random = u128::from_le_bytes(shard.entropy());
+        let token = Secret::new(format!("{}.{random:032x}", broker.node_id()));
+        let ends = login.ends.unwrap_or(Instant::FAR).min(shard.now() + LIFETIME);
+        all.push(Session { token: token.clone(), login, ends });
+        token
+    }
+}
+
+impl Session {
+    fn is_valid(&self, broker: &Broker) -> bool {
+        let Login { identity, credential, .. } = &self.login;
+        let present = || broker.newest_credential(identity.user.as_ref()?);
+        broker.shard().now() < self.ends && (credential.is_none() || present() == *credential)
+    }
+}
+
+pub(super) async fn find(console: &Console, visitor: &Visitor) -> Option<Identity> {
+    let identity = ask(console, visitor, false).await.ok()?;
+    // While authentication is being switched on, another node may still admit anonymous users.
+    let needs_user = console.broker.options().security.authenticates();
+    (identity.user.is_some() || !needs_user).then_some(identity)
+}
+
+/// If the node of the session cannot be reached, the browser only forgets its cookie.
+pub async fn sign_out(console: &Console, visitor: &Visitor) {
+    let _ = ask(console, visitor, true).await;
+}
+
+async fn ask(console: &Console, visitor: &Visitor, ends: bool) -> Result<Identity> {
+    let token = visitor.session.as_ref().map_or("", Secret::reveal).to_owned();
+    let node = token.split_once('.').and_then(|(node, _)| node.parse().ok()).ok_or_else(ended)?;
+    nodes::ask(console, NodeId(node), AboutSession { token, ends }).await
+}
+
+fn ended() -> Error {
+    super::refused("The session has ended. Sign in again.")
+}
+
+/// Browsers send a cookie to all ports of a host, where other clusters may run.
+pub(super) fn cookie_name(broker: &Broker) -> String {
+    format!("chronik-{}", broker.image().cluster_id())
+}
+
+/// The value of `Set-Cookie`. Without a token it removes the cookie.
+pub fn cookie(broker: &Broker, visitor: &Visitor, token: Option<&Secret>) -> String {
+    let value = token.map_or("; Max-Age=0", Secret::reveal);
+    let secure = if visitor.is_https { "; Secure" } else { "" };
+    format!("{}={value}; Path=/api/v1; HttpOnly; SameSite=Strict{secure}", cookie_name(broker))
+}
+
+#[derive(Clone, prost::Message)]
+pub struct AboutSession {
+    #[prost(string, tag = 1)]
+    token: String,
+    #[prost(bool, tag = 2)]
+    ends: bool,
+}
+
+impl Question for AboutSession {
+    const KIND: Kind = Kind::Session;
+    type Answer = Identity;
+
+    fn is_bulky(&self) -> bool {
+        false
+    }
+
+    async fn answer(self, console: &Console) -> Result<Identity> {
+        let (token, mut all) = (Secret::new(self.token), console.sessions.0.borrow_mut());
+        let at = all.iter().position(|it| it.token == token && it.is_valid(&console.broker));
+        let at = at.ok_or_else(ended)?;
+        Ok(if self.ends { all.remove(at).login.identity } else { all[at].login.identity.clone() })
+    }
+}

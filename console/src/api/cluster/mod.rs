@@ -1,0 +1,118 @@
+//! `/cluster`: health, nodes, moves, the backup, and traffic over time.
+//!
+//! It needs what DescribeLogDirs needs, which also names all topics and their sizes.
+
+mod problems;
+mod progress;
+
+use std::time::Duration;
+
+use net::ApiKey;
+use serde::Serialize;
+use serde_json::{json, Value};
+use shards::metadata::access::{Resource, CLUSTER_NAME};
+use shards::metadata::{self, META_GROUP};
+
+use super::{counted, Call};
+use crate::error::Result;
+use crate::http::reply::Reply;
+use crate::observe::survey::Survey;
+use crate::observe::traffic::{self, Point, INTERVAL_MS};
+use crate::{nodes, Console};
+use problems::Problem;
+
+/// For how long all callers get the same answer.
+const SHARED_FOR: Duration = Duration::from_secs(2);
+
+pub async fn describe(call: Call) -> Result<Reply> {
+    call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
+    let (console, survey) = (&call.console, Survey::of(&call.console).await);
+    let reply = survey.overview.or_else(console.shard(), SHARED_FOR, overview(console, &survey));
+    Ok(Reply::clone(&*reply.await))
+}
+
+async fn overview(console: &Console, survey: &Survey) -> Reply {
+    let (broker, image) = (&console.broker, &survey.image);
+    let moves = progress::moves(broker, survey).await;
+    let backup = progress::backup(broker).await;
+    let problems = problems::find(broker, survey, &moves, &backup);
+    Reply::json(&json!({
+        "cluster_id": image.cluster_id(),
+        "controller_id": nodes::leader(broker, META_GROUP).map(|node| node.0),
+        "format_level": image.format_level(),
+        "health": problems.first().map_or("healthy", |worst| worst.severity),
+        "summary": summary(survey, &problems),
+        "problems": problems,
+        "nodes": image.brokers().map(|it| node(survey, it)).collect::<Value>(),
+        "topics": survey.topics.iter().filter(|it| !it.topic.is_internal()).count(),
+        "partitions": survey.partitions.all,
+        "without_leader": survey.partitions.without_leader,
+        "under_replicated": survey.partitions.under_replicated,
+        "groups": survey.reports.by_node.values().map(|it| it.groups.len()).sum::<usize>(),
+        "moves": moves,
+        "backup": backup,
+        "notes": survey.reports.notes(),
+    }))
+}
+
+fn summary(survey: &Survey, problems: &[Problem]) -> String {
+    match (problems, survey.nodes.len()) {
+        ([], 1) => "The broker is healthy, and serves all its partitions.".into(),
+        ([], nodes) => format!("The cluster is healthy: all {nodes} nodes are up and in sync."),
+        ([only], _) => only.text.clone(),
+        ([worst, others @ ..], _) => {
+            format!(
+                "{} ({}).",
+                worst.text.trim_end_matches('.'),
+                counted(others.len(), "more problem")
+            )
+        }
+    }
+}
+
+fn node(survey: &Survey, node: &metadata::Broker) -> Value {
+    let (row, report) = (&survey.nodes[&node.id], survey.reports.by_node.get(&node.id));
+    let state = match row.is_alive {
+        _ if survey.image.stands_by(node.id) && row.replicas == 0 => "standby",
+        false => "down",
+        true if survey.image.is_leaving(node.id) => "leaving",
+        true if !row.behind.is_empty() => "lagging",
+        true => "up",
+    };
+    let endpoint = node.endpoints.first().filter(|it| !it.host.is_empty());
+    let traffic = report.and_then(|it| it.traffic);
+    json!({
+        "id": node.id.0,
+        "address": endpoint.map(|it| shards::nodes::raft_address(&it.host, it.port)),
+        "rack": node.rack,
+        "state": state,
+        "version": report.map(|it| &it.version),
+        "leaders": row.leaders,
+        "replicas": row.replicas,
+        "replicas_behind": row.behind.len(),
+        "records_behind": row.records_behind,
+        "disk_size_bytes": report.and_then(|it| it.disk_size_bytes),
+        "disk_available_bytes": report.and_then(|it| it.disk_available_bytes),
+        "stored_bytes": report.map(|it| it.topics.iter().map(|it| it.disk_bytes).sum::<u64>()),
+        "shard_loads": report.map_or(&[][..], |it| &it.shard_loads),
+        "bytes_in_per_second": traffic.map(|it| it.bytes_in_per_second),
+        "bytes_out_per_second": traffic.map(|it| it.bytes_out_per_second),
+        "produce_p99_ms": traffic.and_then(|it| it.produce_p99_ms),
+    })
+}
+
+#[derive(Serialize)]
+struct Traffic {
+    interval_ms: i64,
+    points: Vec<Point>,
+    notes: Vec<String>,
+}
+
+pub async fn traffic(call: Call) -> Result<Reply> {
+    call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
+    let chart = call.console.observed.chart.or_else(call.console.shard(), SHARED_FOR, async {
+        let (points, notes) = traffic::of_cluster(&call.console).await;
+        Reply::json(&Traffic { interval_ms: INTERVAL_MS, points, notes })
+    });
+    Ok(Reply::clone(&*chart.await))
+}

@@ -1,0 +1,81 @@
+//! The committed offsets of a group, with the lag of each partition.
+//!
+//! Only the partitions of the asked page get their lag in seconds, which may need the disk.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::OffsetFetchRequest;
+use net::{ApiKey, ErrorCode};
+use serde_json::json;
+
+use super::members;
+use crate::api::paging::{page, Paging};
+use crate::api::Call;
+use crate::error::{checked, Result};
+use crate::http::reply::Reply;
+use crate::kafka::text;
+use crate::observe::groups::about;
+use crate::observe::positions::{self, Asked};
+use crate::observe::survey::missing;
+
+/// By topic and partition.
+pub type Committed = BTreeMap<String, BTreeMap<i32, i64>>;
+
+pub async fn committed(call: &Call, group: &str) -> Result<Committed> {
+    let node = super::or_empty(super::coordinator(call, ApiKey::OffsetFetch, group).map(Some))?;
+    let Some(node) = node else { return Ok(Committed::new()) };
+    let request = OffsetFetchRequest::default().with_group_id(text(group)).with_topics(None);
+    let (answer, mut all) = (call.send_to(node, request).await?, Committed::new());
+    checked(answer.error_code, &None)?;
+    for topic in answer.topics {
+        topic.partitions.iter().try_for_each(|it| checked(it.error_code, &None))?;
+        let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
+        all.insert(topic.name.to_string(), offsets.filter(|(_, offset)| *offset >= 0).collect());
+    }
+    Ok(all)
+}
+
+pub async fn list(call: Call) -> Result<Reply> {
+    let (paging, console) = (Paging::of(&call.query)?, &call.console);
+    let members = match members::of(&call).await {
+        // ConsumerGroupDescribe shows no member if one of them has a hidden topic.
+        Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
+        found => found?,
+    };
+    let (committed, image) = (committed(&call, &call.name).await?, console.broker.image());
+    let mut owners = BTreeMap::new();
+    for (topic, offsets) in &committed {
+        owners.extend(offsets.keys().map(|number| ((topic, *number), None)));
+    }
+    for member in &members {
+        let owned =
+            member.assignment.iter().flat_map(|it| it.partitions.iter().map(|n| (&it.topic, *n)));
+        owners.extend(owned.map(|key| (key, Some(&member.client_id))));
+    }
+    let known = Vec::from_iter(owners.keys().filter_map(|&(topic, number)| {
+        let offset = committed.get(topic).and_then(|it| it.get(&number)).copied();
+        Some(((topic, number), about(&image, topic, number, offset.unwrap_or(-1))?))
+    }));
+    let ends = Vec::from_iter(known.iter().map(|(_, asked)| Asked { offset: None, ..*asked }));
+    let (ends, failures) = positions::at_leaders(console, &ends).await;
+    let rows = known.iter().zip(ends).map(|((key, asked), position)| {
+        let lag = position.zip(asked.offset).map(|(it, offset)| it.lag(offset));
+        ((Reverse(lag), key), (key, Asked { reads_disk: true, ..*asked }, position, lag))
+    });
+    let shown = Vec::from_iter(paging.sorted(rows.collect()));
+    let (ages, _) =
+        positions::at_leaders(console, &Vec::from_iter(shown.iter().map(|it| it.1))).await;
+    let items = shown.into_iter().zip(ages).map(|((key, asked, position, lag), aged)| {
+        json!({
+            "topic": key.0,
+            "partition": key.1,
+            "offset": asked.offset,
+            "end_offset": position.map(|it| it.high_watermark),
+            "lag_records": lag,
+            "lag_seconds": aged.and_then(|it| it.age_ms).map(|ms| ms as f64 / 1e3),
+            "client_id": owners[key],
+        })
+    });
+    Ok(page(known.len(), items, failures.iter().map(missing).collect()))
+}

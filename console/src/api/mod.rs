@@ -1,0 +1,83 @@
+//! The operations of `/api/v1`, a file or folder for each page of the console. On shard 0.
+//!
+//! An operation has no state: it reads its call, asks the broker or the survey, and writes JSON.
+
+mod cluster;
+mod groups;
+mod paging;
+mod records;
+pub mod routes;
+mod security;
+mod session;
+mod topic_changes;
+mod topics;
+mod transactions;
+
+use std::ops::Deref;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+
+use crate::access::{Identity, Visitor};
+use crate::error::{Error, Result};
+use crate::http::query::Query;
+use crate::kafka::Client;
+
+/// A request that has been read.
+pub struct Input {
+    pub visitor: Visitor,
+    /// None only on the paths that need no sign-in.
+    pub identity: Option<Identity>,
+    /// From the path.
+    pub name: String,
+    pub query: Query,
+    pub body: Bytes,
+}
+
+/// A request of somebody who may use the interface.
+pub struct Call {
+    client: Client,
+    name: String,
+    query: Query,
+    body: Bytes,
+}
+
+impl Deref for Call {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
+}
+
+impl Call {
+    /// A long body would block the shard, so another thread reads it.
+    async fn json<T: DeserializeOwned + Send + 'static>(&self) -> Result<T> {
+        let body = self.body.clone();
+        self.console.aside(move || parse(&body)).await?
+    }
+
+    /// A deletion asks for the name.
+    fn confirm(&self) -> Result<()> {
+        match self.query.text("confirm") == Some(&self.name) {
+            true => Ok(()),
+            false => Err(Error::invalid("Nothing was changed. Repeat the name as ?confirm=NAME.")),
+        }
+    }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    // serde would take an array for the fields in their order.
+    if !body.trim_ascii_start().starts_with(b"{") || str::from_utf8(body).is_err() {
+        return Err(Error::invalid("The body must be a JSON object in UTF-8."));
+    }
+    let mistake =
+        |error: serde_json::Error| format!("The body is not valid: {:.500}.", error.to_string());
+    serde_json::from_slice(body).map_err(|error| Error::invalid(mistake(error)))
+}
+
+/// A number with its noun.
+fn counted(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}

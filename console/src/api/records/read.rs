@@ -1,0 +1,275 @@
+//! Reads one page of records: waits for them, fetches in rounds, and stops at its limits.
+//!
+//! A waiting request looks at the ends of its partitions, and holds no Fetch open: that would
+//! occupy a link between nodes. A partition that cannot be read keeps its place in the cursor.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::FetchRequest;
+use lines::output::Fetched;
+use net::{ApiKey, ErrorCode};
+use serde_json::json;
+use shards::metadata::{NodeId, Topic};
+
+use super::lane::{Lane, Merge};
+use super::scan::Scan;
+use super::start::{cursor, Start};
+use super::{check_partition, leader_of, LATEST};
+use crate::api::{counted, Call};
+use crate::error::{checked, Error, Result};
+use crate::http::reply::Reply;
+use crate::observe::positions::{self, Asked, Position};
+
+const LIMIT: i64 = 50;
+const LIMIT_MAX: i64 = 1000;
+const WAIT_MAX_MS: i64 = 10_000;
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// No round begins after this time. The newest records get more, because no request continues them.
+const READING_TIME: Duration = Duration::from_secs(1);
+const NEWEST_TIME: Duration = Duration::from_secs(5);
+const TURN_PATIENCE: Duration = Duration::from_secs(10);
+/// Of one Fetch, and what a partition first gets of it if nothing is searched.
+const FETCH_MAX_BYTES: usize = 2 << 20;
+const PARTITION_BYTES: usize = 32 << 10;
+/// Records that only the bucket has need a moment.
+const FETCH_WAIT_MS: i32 = 500;
+const NOTES_MAX: usize = 10;
+
+struct Reading {
+    start: Start,
+    is_committed_only: bool,
+    scan: Scan,
+    merge: Merge,
+    lanes: Vec<Lane>,
+    notes: BTreeSet<String>,
+    failure: Option<Error>,
+}
+
+pub async fn read(call: Call) -> Result<Reply> {
+    let (query, console, shard) = (&call.query, &call.console, call.console.shard());
+    let (topic, scan) = (call.topic(ApiKey::Fetch, &call.name)?, Scan::of(query)?);
+    let wait_ms = query.number("wait_ms", 0..=WAIT_MAX_MS)?.unwrap_or(0);
+    let isolation = query.choice("isolation", &["read_committed", "read_uncommitted"])?;
+    let mut reading = Reading {
+        merge: Merge::of(query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize),
+        start: Start::of(&call, &topic, scan.searches()).await?,
+        is_committed_only: isolation == "read_committed",
+        scan,
+        lanes: Vec::new(),
+        notes: BTreeSet::new(),
+        failure: None,
+    };
+    reading.wait(&call, &topic, Duration::from_millis(wait_ms as u64)).await?;
+    if !reading.is_hungry() {
+        return reading.answer();
+    }
+    // If the limits end every request early, each partition is still the first one at times.
+    let first = u128::from_le_bytes(shard.entropy()) as usize % reading.lanes.len();
+    reading.lanes.rotate_left(first);
+    let turn = shard.timeout(TURN_PATIENCE, console.budgets.reads.acquire(1)).await;
+    let _turn = turn.map_err(|_| Error::busy())?;
+    let until = shard.now() + if reading.start.is_newest { NEWEST_TIME } else { READING_TIME };
+    while reading.is_hungry() && !reading.scan.is_exhausted() && shard.now() < until {
+        let fetched = reading.fetch(&call, &topic).await;
+        reading = console.aside(move || reading.digest(fetched)).await?;
+    }
+    console.aside(move || reading.answer()).await?
+}
+
+impl Reading {
+    fn is_hungry(&self) -> bool {
+        self.merge.wanted() > 0 && self.lanes.iter().any(Lane::is_hungry)
+    }
+
+    /// Opens the lanes, again and again until one has records or the time is over.
+    async fn wait(&mut self, call: &Call, topic: &Topic, patience: Duration) -> Result<()> {
+        let (shard, numbers) =
+            (call.console.shard(), Vec::from_iter(self.start.offsets.keys().copied()));
+        let asked = numbers.iter().map(|number| check_partition(topic, *number).map(Asked::from));
+        let (asked, until) = (asked.collect::<Result<Vec<_>>>()?, shard.now() + patience);
+        loop {
+            let (found, failures) = positions::at_leaders(&call.console, &asked).await;
+            let opened =
+                numbers.iter().zip(found).filter_map(|(it, found)| Some(self.open(*it, found?)));
+            self.lanes = opened.collect();
+            if !self.is_hungry() && shard.now() < until {
+                // All records from now on are new, however many they are.
+                self.start.is_newest = false;
+                shard.sleep_until(until.min(shard.now() + LOOK_INTERVAL)).await;
+                continue;
+            }
+            let failure =
+                failures.into_iter().next().unwrap_or(ErrorCode::LeaderNotAvailable.into());
+            match numbers.len() - self.lanes.len() {
+                0 => {}
+                _ if self.lanes.is_empty() => return Err(failure),
+                count => self.note(format!(
+                    "{} cannot be read. {}",
+                    counted(count, "partition"),
+                    failure.message
+                )),
+            }
+            return Ok(());
+        }
+    }
+
+    fn open(&mut self, number: i32, position: Position) -> Lane {
+        let Position { start, high_watermark, last_stable_offset, .. } = position;
+        let end =
+            if self.is_committed_only { last_stable_offset.max(start) } else { high_watermark };
+        if end < high_watermark {
+            self.note("An open transaction holds newer records back.".into());
+        }
+        let next = match self.start.offsets[&number] {
+            LATEST => end,
+            asked if !self.start.is_progress => asked.min(high_watermark).max(start),
+            asked => {
+                if (0..start).contains(&asked) {
+                    self.note(format!(
+                        "Offsets {asked} to {} of partition {number} are deleted.",
+                        start - 1
+                    ));
+                } else if asked > high_watermark {
+                    self.note(format!("Offset {asked} lies beyond the end of partition {number}."));
+                }
+                asked.max(start)
+            }
+        };
+        self.start.offsets.insert(number, next);
+        match self.start.is_newest {
+            true => Lane::backwards(number, start..end),
+            false => Lane::forwards(number, next..end),
+        }
+    }
+
+    /// One Fetch at each leader of hungry lanes. Returns these lanes' places in `lanes`.
+    async fn fetch(&mut self, call: &Call, topic: &Topic) -> Vec<(usize, Result<PartitionData>)> {
+        // Only the first partition of a Fetch is sure to get a batch.
+        self.lanes.sort_by_key(|lane| lane.fetches);
+        let (mut by_leader, mut all) = (BTreeMap::<NodeId, Vec<usize>>::new(), Vec::new());
+        for (at, lane) in self.lanes.iter().enumerate().filter(|(_, lane)| lane.is_hungry()) {
+            match leader_of(call, topic, lane.partition) {
+                Ok(node) => by_leader.entry(node).or_default().push(at),
+                Err(error) => all.push((at, Err(error))),
+            }
+        }
+        let sending =
+            by_leader.iter().map(|(node, lanes)| call.send_to(*node, self.request(topic, lanes)));
+        for (lanes, answer) in by_leader.values().zip(rt::join_all(sending).await) {
+            match answer.and_then(|it| checked(it.error_code, &None).map(|()| it.responses)) {
+                Err(error) => all.extend(lanes.iter().map(|at| (*at, Err(error.clone())))),
+                Ok(topics) => {
+                    all.extend(topics.into_iter().flat_map(|it| it.partitions).filter_map(|data| {
+                        let at = lanes
+                            .iter()
+                            .find(|at| self.lanes[**at].partition == data.partition_index)?;
+                        Some((*at, checked(data.error_code, &None).map(|()| data)))
+                    }))
+                }
+            }
+        }
+        all.sort_by_key(|(at, _)| *at);
+        all
+    }
+
+    fn request(&self, topic: &Topic, lanes: &[usize]) -> FetchRequest {
+        let partitions = lanes.iter().map(|at| &self.lanes[*at]).map(|lane| {
+            let share = (FETCH_MAX_BYTES / lanes.len()).max(PARTITION_BYTES);
+            let max_bytes = match (lane.is_starved, self.scan.searches()) {
+                (true, _) => FETCH_MAX_BYTES,
+                (false, true) => share,
+                (false, false) => share.min(PARTITION_BYTES << lane.fetches.min(6)),
+            };
+            FetchPartition::default()
+                .with_partition(lane.partition)
+                .with_fetch_offset(lane.place.next)
+                .with_partition_max_bytes(max_bytes as i32)
+        });
+        let topic =
+            FetchTopic::default().with_topic_id(topic.id.0).with_partitions(partitions.collect());
+        FetchRequest::default()
+            .with_max_wait_ms(FETCH_WAIT_MS)
+            .with_min_bytes(1)
+            .with_max_bytes(FETCH_MAX_BYTES as i32)
+            .with_isolation_level(self.is_committed_only.into())
+            .with_topics(vec![topic])
+    }
+
+    fn digest(mut self, fetched: Vec<(usize, Result<PartitionData>)>) -> Reading {
+        let wanted = self.merge.wanted();
+        let share = (4 * wanted).div_ceil(fetched.len().max(4));
+        for (at, data) in fetched {
+            if self.scan.is_exhausted() {
+                break;
+            }
+            let (partition, lane) = (self.lanes[at].partition, &mut self.lanes[at]);
+            let outcome = data.and_then(|data| {
+                let records = data.records.unwrap_or_default();
+                lane.is_starved |= records.is_empty();
+                lane.fetches += usize::from(!records.is_empty());
+                let aborted = data.aborted_transactions.unwrap_or_default();
+                let fed =
+                    self.scan.feed(lane, Fetched { partition, records, aborted }, (share, wanted));
+                fed.map_err(|problem| {
+                    let text = format!(
+                        "At offset {}, {problem}. Read on from a later one.",
+                        lane.place.next
+                    );
+                    Error::new(409, ErrorCode::CorruptMessage.name(), text)
+                })
+            });
+            if let Err(error) = outcome {
+                lane.has_failed = true;
+                self.note(format!("Partition {partition} cannot be read. {}", error.message));
+                self.failure = Some(error);
+            }
+        }
+        self.merge.take(&mut self.lanes, false);
+        self
+    }
+
+    fn answer(mut self) -> Result<Reply> {
+        // Without any progress, a caller that just asks again would spin.
+        if let Some(failure) = self.failure.take().filter(|_| self.scan.records == 0) {
+            return Err(failure);
+        }
+        if self.start.is_newest && self.is_hungry() {
+            self.note(
+                "Some of the newest records may be missing. Choose fewer records or partitions."
+                    .into(),
+            );
+        }
+        if self.scan.lacks_headers {
+            self.note("Malformed headers, and those after the first 10,000, are left out.".into());
+        }
+        self.merge.take(&mut self.lanes, true);
+        let mut remaining = 0;
+        for lane in self.lanes.iter().filter(|lane| !lane.is_backwards()) {
+            self.start.offsets.insert(lane.partition, lane.next_offset());
+            remaining += lane.place.end.map_or(0, |end| (end - lane.next_offset()).max(0));
+        }
+        if self.start.is_newest {
+            self.merge.records.reverse();
+        }
+        let rest = json!({
+            "cursor": cursor(&self.start.offsets),
+            "remaining": remaining,
+            "scanned_records": self.scan.records,
+            "scanned_bytes": self.scan.bytes,
+            "notes": self.notes,
+        });
+        // The records are JSON already, and become the first field.
+        let (records, rest) = (self.merge.records.join(&b','), rest.to_string());
+        let body = [&b"{\"records\":["[..], &records, b"],", &rest.as_bytes()[1..], b"\n"].concat();
+        Ok(Reply::of("application/json", body.into()))
+    }
+
+    fn note(&mut self, text: String) {
+        if self.notes.len() < NOTES_MAX {
+            self.notes.insert(text);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Where a read begins: the parameters `from`, `partitions` and `cursor`.
+//!
+//! A cursor has an offset for each partition. One whose leader was not reached yet still has
+//! [`EARLIEST`] or [`LATEST`], so no partition drops out of a cursor.
+
+use std::collections::BTreeMap;
+
+use shards::metadata::Topic;
+
+use super::{check_partition, list_offsets, EARLIEST, LATEST};
+use crate::api::groups::offsets::committed;
+use crate::api::Call;
+use crate::error::{Error, Result};
+
+/// The cursor must fit into the address of a request.
+const PARTITIONS_MAX: usize = 500;
+
+pub struct Start {
+    pub offsets: BTreeMap<i32, i64>,
+    /// The read goes backwards from the ends.
+    pub is_newest: bool,
+    /// The offsets are somebody's progress, so records that were deleted before them are worth a note.
+    pub is_progress: bool,
+}
+
+impl Start {
+    pub async fn of(call: &Call, topic: &Topic, searches: bool) -> Result<Start> {
+        let query = &call.query;
+        if let Some(cursor) = query.text("cursor") {
+            return Ok(Start {
+                offsets: parse_cursor(cursor, topic)?,
+                is_newest: false,
+                is_progress: true,
+            });
+        }
+        let from = query.choice(
+            "from",
+            &["newest", "oldest", "end", "offset", "time", "group"][usize::from(searches)..],
+        )?;
+        for (way, name) in [("offset", "offset"), ("time", "time_ms"), ("group", "group")] {
+            if (from == way) != query.text(name).is_some() {
+                return Err(Error::invalid(format!("Give from={way} and {name} together.")));
+            }
+        }
+        let numbers = parse_range(query.text("partitions"), topic)?;
+        let offsets = if let Some(time_ms) = query.number("time_ms", 0..=i64::MAX)? {
+            // The ends come first, so that a record between the two is not passed.
+            let ends = list_offsets(call, topic, &numbers, LATEST).await?;
+            let timed = list_offsets(call, topic, &numbers, time_ms).await?;
+            timed
+                .into_iter()
+                .zip(ends)
+                .map(|(timed, end)| timed.or(end).unwrap_or(LATEST))
+                .collect()
+        } else if let Some(group) = query.text("group") {
+            let own = committed(call, group).await?.remove(&*topic.name).unwrap_or_default();
+            numbers.iter().map(|number| own.get(number).copied().unwrap_or(EARLIEST)).collect()
+        } else {
+            let end = if from == "oldest" { EARLIEST } else { LATEST };
+            vec![query.number("offset", 0..=i64::MAX)?.unwrap_or(end); numbers.len()]
+        };
+        let offsets = numbers.into_iter().zip(offsets).collect();
+        Ok(Start { offsets, is_newest: from == "newest", is_progress: from == "group" })
+    }
+}
+
+pub fn cursor(offsets: &BTreeMap<i32, i64>) -> String {
+    Vec::from_iter(offsets.iter().map(|(number, offset)| format!("{number}:{offset}"))).join(",")
+}
+
+fn parse_cursor(text: &str, topic: &Topic) -> Result<BTreeMap<i32, i64>> {
+    let mistake = || {
+        Error::invalid("A cursor has PARTITION:OFFSET once for each partition, such as 0:15,1:7.")
+    };
+    let mut offsets = BTreeMap::new();
+    for pair in text.split(',') {
+        let pair = pair.split_once(':').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+        let Some((number, offset @ EARLIEST..)) = pair else { return Err(mistake()) };
+        check_partition(topic, number)?;
+        if offsets.insert(number, offset).is_some() {
+            return Err(mistake());
+        }
+    }
+    check_count(offsets.len()).map(|()| offsets)
+}
+
+fn parse_range(text: Option<&str>, topic: &Topic) -> Result<Vec<i32>> {
+    let highest = topic.partitions.len() as i32 - 1;
+    let (first, last) = match text.map(|text| text.split_once('-').unwrap_or((text, text))) {
+        None => (0, highest),
+        Some((first, last)) => {
+            let range = first.trim().parse().ok().zip(last.trim().parse().ok());
+            let mistake = || Error::invalid("partitions takes a number or a range, such as 0-499.");
+            range.filter(|(first, last)| first <= last).ok_or_else(mistake)?
+        }
+    };
+    check_partition(topic, first)?;
+    let numbers = Vec::from_iter(first..=last.min(highest));
+    check_count(numbers.len()).map(|()| numbers)
+}
+
+fn check_count(count: usize) -> Result<()> {
+    let text = "A request reads at most 500 partitions. Choose some, such as partitions=0-499.";
+    (count <= PARTITIONS_MAX).then_some(()).ok_or_else(|| Error::invalid(text))
+}

@@ -1,0 +1,161 @@
+//! The one table of paths: which operation answers, and which parameters it takes.
+//!
+//! To add an operation, add a line here and describe it in `openapi.yaml`. A test compares the two.
+
+use net::LocalFuture;
+
+use super::security::{acls, quotas, users};
+use super::{cluster, groups, records, session, topic_changes, topics, transactions, Call, Input};
+use crate::error::{Error, Result};
+use crate::http::query::decoded;
+use crate::http::reply::Reply;
+use crate::kafka::Client;
+use crate::Console;
+
+pub struct Route {
+    method: &'static str,
+    path: &'static str,
+    /// With spaces between them.
+    pub parameters: &'static str,
+    handler: Handler,
+}
+
+enum Handler {
+    /// It needs no sign-in.
+    Public(fn(Console, Input) -> LocalFuture<Result<Reply>>),
+    Private(fn(Call) -> LocalFuture<Result<Reply>>),
+}
+
+macro_rules! routes {
+    (public { $($verb:ident $open:literal $greeter:path;)* }
+     $($method:ident $path:literal $parameters:literal $handler:path;)*) => {
+        const ROUTES: &[Route] = &[
+            $(Route {
+                method: stringify!($verb),
+                path: $open,
+                parameters: "",
+                handler: Handler::Public(|console, input| Box::pin($greeter(console, input))),
+            },)*
+            $(Route {
+                method: stringify!($method),
+                path: $path,
+                parameters: $parameters,
+                handler: Handler::Private(|call| Box::pin($handler(call))),
+            },)*
+        ];
+    };
+}
+
+routes! {
+    public {
+        GET "/session" session::describe;
+        POST "/session" session::sign_in;
+        DELETE "/session" session::sign_out;
+        GET "/waiting" session::waiting;
+    }
+    GET "/cluster" "" cluster::describe;
+    GET "/cluster/traffic" "" cluster::traffic;
+    GET "/topics" "page per_page filter sort internal" topics::list;
+    POST "/topics" "" topic_changes::create;
+    GET "/topics/{name}" "" topics::describe;
+    PATCH "/topics/{name}" "" topic_changes::change;
+    DELETE "/topics/{name}" "confirm id" topic_changes::delete;
+    GET "/topics/{name}/partitions" "page per_page" topics::partitions;
+    GET "/topics/{name}/records" "from offset time_ms group partitions cursor limit wait_ms \
+                                  search search_in isolation max_field_bytes" records::read;
+    POST "/topics/{name}/records" "" records::write;
+    GET "/groups" "page per_page filter sort topic" groups::list;
+    GET "/groups/{name}" "" groups::describe;
+    DELETE "/groups/{name}" "confirm" groups::delete;
+    GET "/groups/{name}/members" "page per_page" groups::members::list;
+    GET "/groups/{name}/offsets" "page per_page" groups::offsets::list;
+    PUT "/groups/{name}/offsets" "" groups::reset::commit;
+    POST "/groups/{name}/offsets/preview" "" groups::reset::preview;
+    GET "/transactions" "page per_page filter" transactions::list;
+    DELETE "/transactions/{name}" "confirm" transactions::abort;
+    GET "/users" "page per_page filter" users::list;
+    PUT "/users/{name}" "" users::set_password;
+    DELETE "/users/{name}" "confirm" users::delete;
+    GET "/acls" "page per_page filter" acls::list;
+    POST "/acls" "" acls::create;
+    POST "/acls/delete" "" acls::delete;
+    GET "/quotas" "page per_page filter" quotas::list;
+    PATCH "/quotas" "" quotas::change;
+}
+
+/// The route of a path below `/api/v1`, and the name in that path.
+pub fn find(method: &str, path: &str) -> Result<(&'static Route, String)> {
+    let matching = ROUTES.iter().filter_map(|route| Some((route, route.name_in(path)?)));
+    let methods = Vec::from_iter(matching.clone().map(|(route, _)| route.method));
+    match matching.clone().find(|(route, _)| route.method == method) {
+        // Browsers would remove these three from a path.
+        Some((route, name @ ("=" | "=." | "=.."))) => Ok((route, name[1..].to_owned())),
+        Some((route, name)) => Ok((route, decoded(name)?)),
+        None if methods.is_empty() => {
+            Err(Error::new(404, "UNKNOWN_PATH", "There is no such path. See /api/v1/openapi.yaml."))
+        }
+        None => Err(Error::new(405, "WRONG_METHOD", format!("Use {} here.", methods.join(" or ")))),
+    }
+}
+
+impl Route {
+    pub fn is_public(&self) -> bool {
+        matches!(self.handler, Handler::Public(_))
+    }
+
+    pub fn answer(&self, console: Console, input: Input) -> LocalFuture<Result<Reply>> {
+        match self.handler {
+            Handler::Public(handler) => handler(console, input),
+            Handler::Private(handler) => {
+                let Input { visitor, identity, name, query, body } = input;
+                let identity = identity.expect("strangers reach only public routes");
+                let client = Client::new(console, identity, visitor.peer);
+                handler(Call { client, name, query, body })
+            }
+        }
+    }
+
+    /// None if the path is not this route's.
+    fn name_in<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let Some((before, after)) = self.path.split_once("{name}") else {
+            return (path == self.path).then_some("");
+        };
+        let name = path.strip_prefix(before)?.strip_suffix(after)?;
+        (!name.is_empty() && !name.contains('/')).then_some(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_openapi_file_has_the_same_operations_and_parameters() {
+        let (_, paths) = include_str!("../../openapi.yaml").split_once("\npaths:\n").unwrap();
+        let (mut described, mut path) = (Vec::<String>::new(), "");
+        for line in paths.lines().take_while(|line| line.starts_with(' ')) {
+            let key = line.trim().trim_end_matches(':');
+            let parameter = key.strip_prefix("- {name: ");
+            let parameter = parameter.or(key.strip_prefix("- {$ref: '#/components/parameters/"));
+            let parameter = parameter.and_then(|rest| rest.split([',', '\'']).next());
+            match (line.len() - line.trim_start().len(), parameter) {
+                (2, _) => path = key,
+                (4, _) => described.push(format!("{} {path}", key.to_uppercase())),
+                (_, None | Some("name")) => {}
+                (_, Some(name)) => *described.last_mut().unwrap() += &format!(" {name}"),
+            }
+        }
+        let line = |it: &Route| format!("{} {} {}", it.method, it.path, it.parameters);
+        assert_eq!(described, Vec::from_iter(ROUTES.iter().map(|it| line(it).trim().to_owned())));
+    }
+
+    #[test]
+    fn a_path_holds_any_name() {
+        for (written, name) in
+            [("a%2Foffsets", "a/offsets"), ("=..", ".."), ("%3D", "="), ("a+b", "a+b")]
+        {
+            let (route, found) = find("GET", &format!("/groups/{written}")).unwrap();
+            assert_eq!((route.path, found.as_str()), ("/groups/{name}", name));
+        }
+    }
+}

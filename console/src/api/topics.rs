@@ -1,0 +1,139 @@
+//! `/topics`: the list, one topic with its settings, and its partitions.
+//!
+//! A user who may describe a topic sees its size and rates, which `/metrics` shows to everybody.
+
+use std::cmp::Reverse;
+
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use kafka_protocol::messages::DescribeConfigsRequest;
+use net::{ApiKey, ErrorCode};
+use serde_json::{json, Value};
+use shards::metadata::access::{Operation, Resource};
+
+use super::paging::{page, Paging};
+use super::Call;
+use crate::error::{checked, only, Result};
+use crate::http::reply::Reply;
+use crate::kafka::text;
+use crate::observe::survey::{missing, standing, Survey, TopicRow};
+use crate::observe::{positions, rounded};
+use crate::pace::Pace;
+
+/// Kafka's numbers for the type of a resource, and for two sources of a setting.
+pub const TOPIC_RESOURCE: i8 = 2;
+const SET_ON_TOPIC: i8 = 1;
+const DEFAULT: i8 = 5;
+
+pub async fn list(call: Call) -> Result<Reply> {
+    let paging = Paging::of(&call.query)?;
+    let orders = ["name", "size", "partitions", "bytes_in", "bytes_out", "problems"];
+    let weight: fn(&TopicRow) -> u64 = match call.query.choice("sort", &orders)? {
+        "size" => |it| it.figures.disk_bytes,
+        "partitions" => |it| it.partitions.all as u64,
+        "bytes_in" => |it| it.figures.bytes_in_per_second as u64,
+        "bytes_out" => |it| it.figures.bytes_out_per_second as u64,
+        "problems" => |it| {
+            ((it.partitions.without_leader as u64) << 32) + it.partitions.under_replicated as u64
+        },
+        _ => |_| 0,
+    };
+    let with_internal = call.query.choice("internal", &["false", "true"])? == "true";
+    let (survey, mut pace) = (Survey::of(&call.console).await, Pace::on(call.console.shard()));
+    let mut rows = Vec::new();
+    for row in &survey.topics {
+        let is_wanted =
+            (with_internal || !row.topic.is_internal()) && paging.matches(&row.topic.name);
+        if is_wanted && call.sees_topic(&row.topic.name) {
+            rows.push(((Reverse(weight(row)), rows.len()), row));
+        }
+        pace.step().await;
+    }
+    Ok(page(rows.len(), paging.sorted(rows).map(summary), survey.reports.notes()))
+}
+
+fn summary(TopicRow { topic, figures, partitions }: &TopicRow) -> Value {
+    json!({
+        "name": &*topic.name,
+        "internal": topic.is_internal(),
+        "partitions": partitions.all,
+        "replication_factor": topic.replication_factor(),
+        "without_leader": partitions.without_leader,
+        "under_replicated": partitions.under_replicated,
+        "size_bytes": figures.size_bytes,
+        "disk_bytes": figures.disk_bytes,
+        "records": figures.records,
+        "bytes_in_per_second": figures.bytes_in_per_second.round(),
+        "bytes_out_per_second": figures.bytes_out_per_second.round(),
+        "records_in_per_second": rounded(figures.records_in_per_second),
+    })
+}
+
+pub async fn describe(call: Call) -> Result<Reply> {
+    use Operation::*;
+    call.topic(ApiKey::Metadata, &call.name)?;
+    let survey = Survey::of(&call.console).await;
+    let row = survey.topic(&call.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let operations = [Read, Write, Alter, AlterConfigs, Delete];
+    let mut topic = summary(row);
+    topic["id"] = row.topic.id.to_string().into();
+    topic["operations"] = call.operations(&operations, Resource::Topic, &call.name).into();
+    topic["notes"] = survey.reports.notes().into();
+    topic["settings"] = match call.has(DescribeConfigs, Resource::Topic, &call.name) {
+        true => settings(&call).await?,
+        false => Value::Null,
+    };
+    Ok(Reply::json(&topic))
+}
+
+async fn settings(call: &Call) -> Result<Value> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(text(&call.name))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_include_documentation(true);
+    let mut result = only(call.send(request).await?.results)?;
+    checked(result.error_code, &result.error_message)?;
+    result.configs.sort_by(|a, b| a.name.cmp(&b.name));
+    let (broker, image) = (&call.console.broker, call.console.broker.image());
+    let view = shards::config::BrokerView::new(&broker.options().settings, &image);
+    let defaults = shards::config::topic::describe(&Default::default(), &view);
+    let setting = |it: &DescribeConfigsResourceResult| {
+        let default = defaults.iter().find(|default| default.definition.name == it.name.as_str());
+        json!({
+            "name": it.name.as_str(),
+            "value": it.value.as_deref(),
+            "source": match it.config_source {
+                SET_ON_TOPIC => "topic",
+                DEFAULT => "default",
+                _ => "broker",
+            },
+            "default": default.map(|default| &default.value),
+            "documentation": it.documentation.as_deref(),
+        })
+    };
+    Ok(result.configs.iter().map(setting).collect())
+}
+
+pub async fn partitions(call: Call) -> Result<Reply> {
+    let (paging, topic) = (Paging::of(&call.query)?, call.topic(ApiKey::Metadata, &call.name)?);
+    let shown = Vec::from_iter(paging.cut(topic.partitions.iter().enumerate()));
+    let asked = Vec::from_iter(shown.iter().map(|(_, partition)| partition.group.into()));
+    let (found, failures) = positions::at_leaders(&call.console, &asked).await;
+    let items = shown.into_iter().zip(found).map(|((number, partition), position)| {
+        let (leader, in_sync) = standing(&call.console.broker, partition);
+        json!({
+            "partition": number,
+            "leader": leader.map(|node| node.0),
+            "replicas": partition.replicas.iter().map(|it| it.node.0).collect::<Value>(),
+            "in_sync": in_sync.iter().map(|node| node.0).collect::<Value>(),
+            "moving": partition.moving.is_some(),
+            "start_offset": position.map(|it| it.start),
+            "end_offset": position.map(|it| it.high_watermark),
+            "size_bytes": position.map(|it| it.size_bytes),
+        })
+    });
+    Ok(page(topic.partitions.len(), items, failures.iter().map(missing).collect()))
+}

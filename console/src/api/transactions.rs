@@ -1,0 +1,174 @@
+//! `/transactions`: those that are open or hang, and aborting one.
+//!
+//! Coordinators describe their transactions. The survey adds those that only a partition knows.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
+};
+use net::{ApiKey, ErrorCode};
+use serde_json::{json, Value};
+use shards::coordinators::transactions::TRANSACTIONS_TOPIC;
+use shards::metadata::access::{Operation, Resource};
+use shards::metadata::{AddressedPartition, GroupId, NodeId};
+
+use super::paging::{page, Paging};
+use super::Call;
+use crate::error::{checked, only, Error, Result};
+use crate::http::reply::Reply;
+use crate::kafka::text;
+use crate::observe::replicas::Held;
+use crate::observe::survey::Survey;
+
+const ONGOING: &str = "Ongoing";
+/// Of one node. The oldest are preferred.
+const DESCRIBED_MAX: usize = 2000;
+/// A coordinator needs a moment to end a transaction after its timeout.
+const GRACE_MS: i64 = 15_000;
+/// An abort is complete when its markers are written.
+const ABORT_ATTEMPTS: usize = 30;
+const ABORT_PAUSE: Duration = Duration::from_millis(100);
+
+enum Row<'a> {
+    Known(NodeId, TransactionState),
+    Orphan(AddressedPartition<'a>, &'a Held),
+}
+
+pub fn is_overdue(age_ms: i64, timeout_ms: i32) -> bool {
+    age_ms > i64::from(timeout_ms) + GRACE_MS
+}
+
+pub async fn list(call: Call) -> Result<Reply> {
+    let (paging, survey) = (Paging::of(&call.query)?, Survey::of(&call.console).await);
+    let ask = async |node| (node, open_at(&call, node, &paging, &survey).await);
+    let answers = rt::join_all(survey.nodes.keys().map(|node| ask(*node))).await;
+    let (now_ms, mut rows, mut notes) = (call.console.shard().wall_ms(), Vec::new(), Vec::new());
+    for (node, answer) in answers {
+        let note =
+            |it: &Error| format!("The transactions of node {node} are missing. {}", it.message);
+        let (open, is_cut) = answer.inspect_err(|it| notes.push(note(it))).unwrap_or_default();
+        notes.extend(is_cut.then(|| format!("Node {node} has more transactions. Use the filter.")));
+        for it in open {
+            let age_ms = now_ms - it.transaction_start_time_ms;
+            let urgency = Reverse((is_overdue(age_ms, it.transaction_timeout_ms), age_ms));
+            rows.push(((urgency, rows.len()), Row::Known(node, it)));
+        }
+    }
+    for held in &survey.orphans {
+        let Some(at) = survey.image.partition_by_group(GroupId(held.group)) else { continue };
+        // As in DescribeProducers.
+        if paging.matches(&at.topic.name)
+            && call.has(Operation::Read, Resource::Topic, &at.topic.name)
+        {
+            rows.push(((Reverse((true, held.age_ms)), rows.len()), Row::Orphan(at, held)));
+        }
+    }
+    let shown = |row| match row {
+        Row::Known(node, it) => known(node, &it, now_ms),
+        Row::Orphan(at, held) => orphan(&at, held),
+    };
+    Ok(page(rows.len(), paging.sorted(rows).map(shown), notes))
+}
+
+/// Also says whether there are more.
+async fn open_at(
+    call: &Call,
+    node: NodeId,
+    paging: &Paging,
+    survey: &Survey,
+) -> Result<(Vec<TransactionState>, bool)> {
+    let states = [ONGOING, "PrepareCommit", "PrepareAbort"].map(text);
+    let request = ListTransactionsRequest::default().with_state_filters(states.into());
+    let answer = call.send_to(node, request).await?;
+    checked(answer.error_code, &None)?;
+    let mut listed = answer.transaction_states;
+    listed.retain(|it| paging.matches(&it.transactional_id));
+    let ages = survey.reports.transaction_ages();
+    listed.sort_by_key(|it| Reverse(ages.get(&it.producer_id.0)));
+    let ids = listed.iter().take(DESCRIBED_MAX).map(|it| it.transactional_id.clone());
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(ids.collect());
+    let mut open = call.send_to(node, request).await?.transaction_states;
+    open.retain(|it| {
+        it.transaction_state.as_str() == ONGOING || it.transaction_state.starts_with("Prepare")
+    });
+    Ok((open, listed.len() > DESCRIBED_MAX))
+}
+
+fn known(node: NodeId, it: &TransactionState, now_ms: i64) -> Value {
+    let age_ms = (now_ms - it.transaction_start_time_ms).max(0);
+    let hangs = is_overdue(age_ms, it.transaction_timeout_ms);
+    let remedy = match it.transaction_state.as_str() {
+        ONGOING => "Its coordinator has not ended it in time. Abort it, and read that node's log.",
+        _ => "A partition cannot take its marker. Start the nodes that have its replicas.",
+    };
+    let topics = it
+        .topics
+        .iter()
+        .map(|it| json!({ "topic": it.topic.as_str(), "partitions": it.partitions }));
+    json!({
+        "transactional_id": it.transactional_id.as_str(),
+        "state": it.transaction_state.as_str(),
+        "producer_id": it.producer_id.0,
+        "coordinator": node.0,
+        "age_ms": age_ms,
+        "timeout_ms": it.transaction_timeout_ms,
+        "hangs": hangs,
+        "remedy": hangs.then_some(remedy),
+        "partitions": topics.collect::<Value>(),
+    })
+}
+
+fn orphan(at: &AddressedPartition<'_>, held: &Held) -> Value {
+    let (topic, partition, offset) = (&*at.topic.name, at.number, held.offset);
+    let remedy = format!(
+        "No coordinator knows it, so it never times out. Check with `kafka-transactions.sh \
+         --bootstrap-server HOST:PORT find-hanging --topic {topic}`, and then run the same tool with \
+         `abort --topic {topic} --partition {partition} --start-offset {offset}`."
+    );
+    json!({
+        "transactional_id": null,
+        "state": "Unknown",
+        "producer_id": held.producer_id,
+        "coordinator": null,
+        "age_ms": held.age_ms,
+        "timeout_ms": null,
+        "hangs": true,
+        "remedy": remedy,
+        "partitions": [{ "topic": topic, "partitions": [partition] }],
+    })
+}
+
+pub async fn abort(call: Call) -> Result<Reply> {
+    call.confirm()?;
+    call.require(ApiKey::InitProducerId, Resource::TransactionalId, &call.name)?;
+    let node = call.coordinator(TRANSACTIONS_TOPIC, &call.name)?;
+    let node = node.ok_or(ErrorCode::TransactionalIdNotFound)?;
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(&call.name)]);
+    let found = only(call.send_to(node, request).await?.transaction_states)?;
+    checked(found.error_code, &None)?;
+    if found.transaction_state.as_str() != ONGOING {
+        let text =
+            format!("It cannot be aborted, because its state is {}.", found.transaction_state);
+        return Err(Error::new(409, ErrorCode::InvalidTxnState.name(), text));
+    }
+    // Every producer sends this request, so its handler does not audit it.
+    let (peer, principal) = (call.context.peer, call.context.principal());
+    tracing::info!(target: "audit", %peer, principal, "the console aborts the transaction {:?}", call.name);
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(text(&call.name)))
+        .with_transaction_timeout_ms(found.transaction_timeout_ms);
+    for _ in 0..ABORT_ATTEMPTS {
+        let code = call.send_to(node, request.clone()).await?.error_code;
+        if code != ErrorCode::ConcurrentTransactions.code() {
+            return checked(code, &None).map(|()| Reply::done());
+        }
+        call.console.shard().sleep(ABORT_PAUSE).await;
+    }
+    Err(Error::unavailable(
+        "The transaction is ending, but a partition has not taken its marker yet.",
+    ))
+}

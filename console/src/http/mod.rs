@@ -1,0 +1,180 @@
+//! From a visit to its answer: the checks against other web pages, the limits, and the headers.
+//!
+//! The host name must be known, as for all HTTP of the broker. A browser may call the interface
+//! only from the console's own origin. A body is read only after its sender has been identified.
+//! The budgets are the console's own, so that HTTP never makes Kafka's clients wait for memory.
+
+mod files;
+pub mod query;
+pub mod reply;
+pub mod waiting;
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::{HOST, ORIGIN};
+use hyper::Method;
+use net::http::site::{Body, BodyError, Page, Visit};
+use net::limits::{Charge, MemoryBudget};
+use rt::Semaphore;
+use shards::config::Options;
+use shards::META_SHARD;
+
+use crate::access::{self, Visitor};
+use crate::api::{self, routes};
+use crate::error::{Error, Result};
+use crate::Console;
+use query::Query;
+use reply::Reply;
+
+const API: &str = "/api/v1";
+const BODY_MAX_BYTES: usize = 4 << 20;
+/// Shorter bodies and answers are not counted. Only such a body may come before the sign-in.
+const SMALL_BYTES: usize = 64 << 10;
+/// For all longer ones of a shard.
+const BUDGET_BYTES: usize = 16 << 20;
+const BODY_PATIENCE: Duration = Duration::from_secs(30);
+/// Requests of a shard's connections that are being answered.
+const REQUESTS_MAX: usize = 256;
+/// Requests of a node that hold records in memory. Further ones wait.
+const READS_MAX: u64 = 4;
+const THREADS_MAX: u64 = 2;
+
+pub struct Budgets {
+    memory: MemoryBudget,
+    requests: Cell<usize>,
+    pub reads: Semaphore,
+    pub threads: Semaphore,
+}
+
+impl Default for Budgets {
+    fn default() -> Budgets {
+        let (memory, reads) = (MemoryBudget::new(BUDGET_BYTES), Semaphore::new(READS_MAX));
+        Budgets { memory, requests: Cell::new(0), reads, threads: Semaphore::new(THREADS_MAX) }
+    }
+}
+
+pub fn serves(path: &str) -> bool {
+    path.starts_with("/api/") || files::serves(path)
+}
+
+pub async fn answer(console: Console, visit: Visit) -> Page {
+    if let Some(reply) = without_broker(console.broker.options(), &visit) {
+        if reply.is_refusal() {
+            note_refusal(&console, &visit);
+        }
+        return reply.page(None);
+    }
+    let Budgets { memory, requests, .. } = &console.budgets;
+    if requests.get() >= REQUESTS_MAX {
+        return Reply::from(Error::busy()).page(None);
+    }
+    requests.update(|count| count + 1);
+    let (only_reads, own) = (visit.head.method.is_safe(), console.clone());
+    // A request runs to its end, and counts until then, even if its client goes away.
+    let (sender, receiver) = rt::oneshot();
+    let answering = async move {
+        let _ = sender.send(call(&own, visit).await);
+        own.budgets.requests.update(|count| count - 1);
+    };
+    console.shard().spawn(answering).detach();
+    let reply = receiver.await.unwrap_or_else(|_| Err(Error::busy())).unwrap_or_else(Reply::from);
+    match reply.size_bytes() {
+        ..=SMALL_BYTES => reply.page(None),
+        _ if only_reads && memory.used_bytes() > BUDGET_BYTES => {
+            Reply::from(Error::busy()).page(None)
+        }
+        bytes => reply.page(Some(memory.charge(bytes))),
+    }
+}
+
+/// Answers with a refusal or a file. None for an allowed call of the interface.
+fn without_broker(options: &Options, visit: &Visit) -> Option<Reply> {
+    if let Some(text) = shards::http::unknown_host(options, visit.host.as_deref()) {
+        return Some(Error::new(421, "UNKNOWN_HOST", text.trim_end()).into());
+    }
+    if files::serves(visit.head.uri.path()) {
+        return Some(files::answer(visit));
+    }
+    let text = "Only the console's own pages may call this. A proxy must pass the Host header on.";
+    let (origin, host) = (visit.header(ORIGIN.as_str()), visit.header(HOST.as_str()));
+    is_foreign(origin, host, visit.header("sec-fetch-site"))
+        .then(|| Error::new(403, "FOREIGN_ORIGIN", text).into())
+}
+
+/// Whether a page of another origin has sent the request. Another port is another origin.
+fn is_foreign(origin: Option<&str>, host: Option<&str>, fetch_site: Option<&str>) -> bool {
+    let is_own = |origin: &str| {
+        let named = origin.strip_prefix("http://").or(origin.strip_prefix("https://"));
+        named.zip(host).is_some_and(|(named, host)| named.eq_ignore_ascii_case(host))
+    };
+    !origin.is_none_or(is_own) || !matches!(fetch_site, None | Some("same-origin" | "none"))
+}
+
+fn note_refusal(console: &Console, visit: &Visit) {
+    let network = console.broker.network();
+    network.stats.denials.update(|count| count + 1);
+    if network.refusal_lines.allows(console.shard().now()) {
+        let (method, path) = (visit.head.method.as_str(), visit.head.uri.path());
+        let what = format!("HTTP {method:.20} {path:.200}");
+        tracing::warn!(target: "audit", peer = %visit.peer, "{what:?} is refused: its Host or Origin is foreign");
+    }
+}
+
+async fn call(console: &Console, visit: Visit) -> Result<Reply> {
+    let (broker, head) = (&console.broker, &visit.head);
+    let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
+    let (route, name) = routes::find(method, head.uri.path().strip_prefix(API).unwrap_or(""))?;
+    let query = Query::parse(head.uri.query().unwrap_or_default(), route.parameters)?;
+    let visitor = Visitor::of(broker, &visit);
+    let identifying = broker.call(META_SHARD, async move |broker| {
+        (access::identify(&Console::of(broker), &visitor).await, visitor)
+    });
+    let (identity, visitor) = identifying.await;
+    let identity = if route.is_public() { identity.ok() } else { Some(identity?) };
+    let max_bytes = if route.is_public() { SMALL_BYTES } else { BODY_MAX_BYTES };
+    let (body, _charge) = read(console, visit.body, max_bytes).await?;
+    let input = api::Input { visitor, identity, name, query, body };
+    broker.call(META_SHARD, move |broker| route.answer(Console::of(broker), input)).await
+}
+
+async fn read(console: &Console, body: Body, max_bytes: usize) -> Result<(Bytes, Option<Charge>)> {
+    let reading = async {
+        let charge = match body.length().unwrap_or(max_bytes).min(max_bytes) {
+            ..=SMALL_BYTES => None,
+            bytes => {
+                let mut charge = console.budgets.memory.grant(bytes).await;
+                charge.set(bytes);
+                Some(charge)
+            }
+        };
+        body.read(max_bytes).await.map(|bytes| (bytes, charge))
+    };
+    match console.shard().timeout(BODY_PATIENCE, reading).await {
+        Ok(Ok(read)) => Ok(read),
+        Ok(Err(BodyError::TooLarge)) => {
+            let text = format!("The body has more than {max_bytes} bytes. Send less at once.");
+            Err(Error::new(413, "BODY_TOO_LARGE", text))
+        }
+        Ok(Err(BodyError::Broken)) => Err(Error::invalid("The body could not be read.")),
+        Err(_) => Err(Error::unavailable("The body was not read within 30 seconds. Try again.")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_host_and_port_are_the_own_origin() {
+        let host = Some("localhost:9092");
+        assert!(!is_foreign(None, host, None));
+        assert!(!is_foreign(Some("https://LocalHost:9092"), host, Some("same-origin")));
+        for origin in ["null", "", "http://localhost", "http://localhost:90921", "localhost:9092"] {
+            assert!(is_foreign(Some(origin), host, None), "{origin}");
+        }
+        assert!(is_foreign(Some("http://"), None, None));
+        assert!(is_foreign(None, host, Some("same-site")));
+    }
+}

@@ -1,0 +1,167 @@
+//! The caller of the JSON interface as a Kafka client. On shard 0.
+//!
+//! It sends each request to the node that a Kafka client would choose, and never repeats one.
+//! For figures that no request gives, it asks the broker's authorizer what the caller may see.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::Request;
+use net::{ConnectionContext, ErrorCode, StrBytes};
+use shards::api::Caller;
+use shards::metadata::access::{Operation, Resource};
+use shards::metadata::{NodeId, Topic};
+use shards::shard::leader_calls::home_of;
+
+use crate::access::Identity;
+use crate::error::{Error, Result};
+use crate::nodes::execute::{self, Execute};
+use crate::{nodes, Console};
+
+/// For requests that have a timeout. It is shorter than the patience of a call.
+pub const TIMEOUT_MS: i32 = 10_000;
+
+pub struct Client {
+    pub console: Console,
+    pub context: Rc<ConnectionContext>,
+    identity: Identity,
+    /// None without ACLs.
+    caller: Option<Caller>,
+}
+
+impl Client {
+    pub fn new(console: Console, identity: Identity, peer: std::net::SocketAddr) -> Client {
+        let context = execute::context(&console.broker, identity.user.as_deref(), peer);
+        let caller =
+            Caller::of(&console.broker, &execute::blank_request(&context, ApiKey::Metadata));
+        Client { console, context, identity, caller }
+    }
+
+    /// Sends a request that any node answers.
+    pub async fn send<R: Sent>(&self, request: R) -> Result<R::Response> {
+        self.send_to(self.console.broker.node_id(), request).await
+    }
+
+    pub async fn send_to<R: Sent>(&self, node: NodeId, request: R) -> Result<R::Response> {
+        let response = Box::pin(self.exchange(node, R::API, R::VERSION, request.into())).await?;
+        R::response(response).ok_or_else(Error::malformed_answer)
+    }
+
+    async fn exchange(
+        &self,
+        node: NodeId,
+        api: ApiKey,
+        version: i16,
+        request: RequestKind,
+    ) -> Result<ResponseKind> {
+        let mut body = BytesMut::new();
+        request.encode(&mut body, version).map_err(|error| Error::invalid(error.to_string()))?;
+        let question = Execute {
+            user: self.identity.user.clone(),
+            peer: self.context.peer.to_string(),
+            api_key: api as i32,
+            version: version.into(),
+            body: body.freeze(),
+        };
+        let mut answer = nodes::ask(&self.console, node, question).await?;
+        ResponseKind::decode(api, &mut answer, version).map_err(|_| Error::malformed_answer())
+    }
+
+    /// The coordinator of a name in an internal topic. None if that topic does not exist yet.
+    pub fn coordinator(&self, topic: &str, name: &str) -> Result<Option<NodeId>> {
+        let broker = &self.console.broker;
+        let Some((group, _)) = home_of(&broker.image(), topic, name) else { return Ok(None) };
+        Ok(Some(nodes::leader(broker, group).ok_or(ErrorCode::CoordinatorNotAvailable)?))
+    }
+
+    /// A topic on which the caller may use an API. A denial does not reveal whether it exists.
+    pub fn topic(&self, api: ApiKey, name: &str) -> Result<Arc<Topic>> {
+        self.require(api, Resource::Topic, name)?;
+        self.console.broker.image().topic(name).cloned().ok_or_else(|| {
+            let text = format!("There is no topic {name:.255}.");
+            Error::from(ErrorCode::UnknownTopicOrPartition).saying(text)
+        })
+    }
+
+    /// Demands what an API needs on a resource. A denial is logged.
+    pub fn require(&self, api: ApiKey, resource: Resource, name: &str) -> Result<()> {
+        if self.caller.as_ref().is_none_or(|caller| caller.asking(api).may(resource, name)) {
+            return Ok(());
+        }
+        Err(Error::from(match resource {
+            Resource::Topic => ErrorCode::TopicAuthorizationFailed,
+            Resource::Group => ErrorCode::GroupAuthorizationFailed,
+            Resource::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+            _ => ErrorCode::ClusterAuthorizationFailed,
+        }))
+    }
+
+    pub fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
+        self.caller.as_ref().is_none_or(|caller| caller.has(operation, resource, name))
+    }
+
+    pub fn sees_topic(&self, name: &str) -> bool {
+        self.has(Operation::Describe, Resource::Topic, name)
+    }
+
+    /// The names of those of the operations that the caller may perform.
+    pub fn operations(&self, of: &[Operation], resource: Resource, name: &str) -> Vec<String> {
+        of.iter().filter(|it| self.has(**it, resource, name)).map(|it| format!("{it:?}")).collect()
+    }
+}
+
+/// Any of the string types of Kafka's messages.
+pub fn text<T: From<StrBytes>>(text: &str) -> T {
+    StrBytes::from_string(text.to_owned()).into()
+}
+
+/// A request that the console sends. It goes through the enums, whose codecs are compiled already.
+pub trait Sent: Request + Into<RequestKind> {
+    const API: ApiKey;
+    const VERSION: i16;
+
+    fn response(response: ResponseKind) -> Option<Self::Response>;
+}
+
+macro_rules! sent {
+    ($($api:ident $request:ident $version:literal;)*) => {$(
+        impl Sent for $request {
+            const API: ApiKey = ApiKey::$api;
+            const VERSION: i16 = $version;
+
+            fn response(response: ResponseKind) -> Option<Self::Response> {
+                let ResponseKind::$api(response) = response else { return None };
+                Some(response)
+            }
+        }
+    )*};
+}
+
+sent! {
+    Produce ProduceRequest 13;
+    Fetch FetchRequest 13;
+    ListOffsets ListOffsetsRequest 7;
+    CreateTopics CreateTopicsRequest 7;
+    DeleteTopics DeleteTopicsRequest 6;
+    CreatePartitions CreatePartitionsRequest 3;
+    DescribeConfigs DescribeConfigsRequest 4;
+    IncrementalAlterConfigs IncrementalAlterConfigsRequest 1;
+    FindCoordinator FindCoordinatorRequest 3;
+    DescribeGroups DescribeGroupsRequest 6;
+    ConsumerGroupDescribe ConsumerGroupDescribeRequest 1;
+    DeleteGroups DeleteGroupsRequest 2;
+    OffsetFetch OffsetFetchRequest 7;
+    OffsetCommit OffsetCommitRequest 9;
+    ListTransactions ListTransactionsRequest 0;
+    DescribeTransactions DescribeTransactionsRequest 0;
+    InitProducerId InitProducerIdRequest 4;
+    DescribeUserScramCredentials DescribeUserScramCredentialsRequest 0;
+    AlterUserScramCredentials AlterUserScramCredentialsRequest 0;
+    DescribeAcls DescribeAclsRequest 3;
+    CreateAcls CreateAclsRequest 3;
+    DeleteAcls DeleteAclsRequest 3;
+    DescribeClientQuotas DescribeClientQuotasRequest 1;
+    AlterClientQuotas AlterClientQuotasRequest 1;
+}

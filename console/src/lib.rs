@@ -1,0 +1,100 @@
+//! The console: its pages, and the JSON interface under `/api/v1` that `openapi.yaml` describes.
+//!
+//! It changes nothing by itself. Changes and records are Kafka requests, which pass the broker's
+//! handlers, ACLs, quotas and audit log in the name of the caller (`kafka.rs`). Figures for which
+//! Kafka has no request come from `observe`, and the same ACLs filter them.
+//!
+//! The shard of a connection reads the request, and shard 0 answers it. Nothing is stored on disk.
+
+mod access;
+mod api;
+mod error;
+mod http;
+mod kafka;
+mod nodes;
+mod observe;
+mod pace;
+
+use std::any::Any;
+use std::ops::Deref;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use net::http::site::Site;
+use net::LocalFuture;
+use rt::Shard;
+use shards::shard::console::Hooks;
+use shards::{Broker, META_SHARD};
+
+pub use http::waiting::site as waiting_site;
+
+/// Switches the console on. To be called on shard 0, before the ports open.
+pub async fn install(broker: &Broker) {
+    let plug_in = |broker: &Broker| broker.set_console(Rc::new(State::default()));
+    // Shard 0 comes last: from then on, other nodes can ask it about all shards.
+    let on_others = move |broker: Broker| async move {
+        if broker.shard().id() != META_SHARD {
+            plug_in(&broker);
+        }
+    };
+    broker.call_all(on_others).await;
+    plug_in(broker);
+    observe::start(&Console::of(broker.clone()));
+}
+
+/// The console on one shard.
+#[derive(Clone)]
+struct Console {
+    broker: Broker,
+    state: Rc<State>,
+}
+
+/// Other shards than shard 0 use only `budgets` and `times`.
+#[derive(Default)]
+struct State {
+    budgets: http::Budgets,
+    times: observe::positions::Times,
+    sessions: access::Sessions,
+    throttles: nodes::execute::Throttles,
+    slots: nodes::Slots,
+    observed: observe::Observed,
+}
+
+impl Console {
+    fn of(broker: Broker) -> Console {
+        let hooks: Rc<dyn Any> = broker.console().expect("every shard has the console");
+        Console { state: hooks.downcast().expect("only this crate sets the hooks"), broker }
+    }
+
+    fn shard(&self) -> &Shard {
+        self.broker.shard()
+    }
+
+    /// Runs long work on a plain thread. Few run at once, because files need the same threads.
+    async fn aside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> error::Result<T> {
+        let _turn = self.budgets.threads.acquire(1).await;
+        Ok(self.shard().blocking(work).await?)
+    }
+}
+
+impl Deref for Console {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
+}
+
+impl Hooks for State {
+    fn site(&self, broker: &Broker, path: &str) -> Option<Site> {
+        let console = http::serves(path).then(|| Console::of(broker.clone()))?;
+        Some(Box::new(move |visit| Box::pin(http::answer(console, visit))))
+    }
+
+    fn call(&self, broker: Broker, question: Bytes) -> LocalFuture<Option<Bytes>> {
+        Box::pin(nodes::answer(Console::of(broker), question))
+    }
+}

@@ -1,0 +1,166 @@
+//! What the consoles of two nodes ask each other, from shard 0 to shard 0.
+//!
+//! ```text
+//! call 16, 0x8006  question: kind u8, then a protobuf message
+//!                  answer:   0, then a protobuf message | 1, then an error
+//! ```
+//! A node of an older release refuses these calls, and so does one whose console is off. Then
+//! answers say what they lack, so no format level is needed. Fields may be added, but never changed.
+
+pub mod execute;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use prost::Message;
+use replication::{CallError, Place};
+use rt::Semaphore;
+use shards::api::Admin;
+use shards::metadata::{GroupId, NodeId};
+use shards::shard::console::{BULK_CALL, CALL};
+use shards::{Broker, META_SHARD};
+
+use crate::access::AboutSession;
+use crate::error::{Error, Result};
+use crate::observe::{groups::AboutGroup, positions::AboutOffsets};
+use crate::observe::{report::AboutNode, traffic::AboutTraffic};
+use crate::Console;
+
+/// Calls to one node at a time. Most slots of a link stay free for replicas and transactions.
+const CALLS_MAX: u64 = 64;
+const BULK_CALLS_MAX: u64 = 4;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    Node = 1,
+    Traffic = 2,
+    Offsets = 3,
+    Group = 4,
+    Session = 5,
+    Kafka = 6,
+}
+
+pub trait Question: Message + Default {
+    const KIND: Kind;
+    const PATIENCE: Duration = Duration::from_secs(3);
+    type Answer: Message + Default;
+
+    /// Whether it or its answer may be too long for an ordinary call.
+    fn is_bulky(&self) -> bool {
+        true
+    }
+
+    async fn answer(self, console: &Console) -> Result<Self::Answer>;
+}
+
+/// By node and kind of call.
+#[derive(Default)]
+pub struct Slots(RefCell<BTreeMap<(NodeId, u16), Rc<Semaphore>>>);
+
+/// The node that leads a partition, unless it is down.
+pub fn leader(broker: &Broker, group: GroupId) -> Option<NodeId> {
+    broker.leadership(group).leader.filter(|node| broker.nodes().is_heard_of(*node))
+}
+
+/// Asks a node, which may be this one.
+pub async fn ask<Q: Question>(console: &Console, node: NodeId, question: Q) -> Result<Q::Answer> {
+    if node == console.broker.node_id() {
+        return Box::pin(question.answer(console)).await;
+    }
+    check_trust(console, Q::KIND)?;
+    let body = tagged(Q::KIND as u8, &question);
+    let mut answer = call(console, node, body, question.is_bulky(), Q::PATIENCE).await?;
+    let decoded = match answer.try_get_u8() {
+        Ok(0) => Q::Answer::decode(answer).map(Ok),
+        _ => Error::decode(answer).map(Err),
+    };
+    decoded.unwrap_or_else(|_| Err(Error::malformed_answer()))
+}
+
+/// Asks all nodes at once.
+pub async fn ask_all<Q: Question + Clone>(
+    console: &Console,
+    question: Q,
+) -> Vec<(NodeId, Result<Q::Answer>)> {
+    let image = console.broker.image();
+    let one = async |node| (node, ask(console, node, question.clone()).await);
+    rt::join_all(image.brokers().map(|it| one(it.id)).collect::<Vec<_>>()).await
+}
+
+async fn call(
+    console: &Console,
+    node: NodeId,
+    body: Bytes,
+    is_bulky: bool,
+    patience: Duration,
+) -> Result<Bytes> {
+    let nodes = console.broker.nodes();
+    let network = nodes.network().filter(|_| nodes.is_alive(node));
+    let network = network.ok_or_else(|| failure(node, CallError::Unreachable(node)))?;
+    let (kind, max) = if is_bulky { (BULK_CALL, BULK_CALLS_MAX) } else { (CALL, CALLS_MAX) };
+    let new = || Rc::new(Semaphore::new(max));
+    let slots = console.slots.0.borrow_mut().entry((node, kind)).or_insert_with(new).clone();
+    let slot = console.shard().timeout(patience, slots.acquire(1)).await;
+    let _slot = slot.map_err(|_| Error::busy())?;
+    let answer = network.call(node, Place::Shard(META_SHARD), kind, body, patience).await;
+    answer.map_err(|error| failure(node, error))
+}
+
+fn failure(node: NodeId, error: CallError) -> Error {
+    let text = match error {
+        CallError::Refused(_) => {
+            format!("Node {node} is starting, runs an older release, or has its console off.")
+        }
+        CallError::Long(..) | CallError::LongAnswer(_) => {
+            format!("Nodes pass at most 16 MiB to each other at once. Ask node {node} directly.")
+        }
+        CallError::NoPeer(_) | CallError::Unreachable(_) => {
+            format!("Node {node} cannot be reached.")
+        }
+        CallError::Lost(_) | CallError::Timeout { .. } => format!("Node {node} has not answered."),
+    };
+    Error { is_uncertain: !error.is_unsent(), ..Error::unavailable(text) }
+}
+
+/// On an unprotected Raft port, anybody could claim to act for a user. So it carries only figures
+/// such as `/metrics` shows to everybody.
+fn check_trust(console: &Console, kind: Kind) -> Result<()> {
+    let is_public = matches!(kind, Kind::Node | Kind::Traffic | Kind::Offsets);
+    if is_public || !console.broker.options().security.distrusts_peers() {
+        return Ok(());
+    }
+    let text = "Another node has this, and the Raft port is not protected. Give all nodes \
+                raft.ssl_keystore_location, or raft.trusted_network behind a firewall.";
+    Err(Error::new(409, "UNPROTECTED_RAFT_PORT", text))
+}
+
+/// Answers another node. None refuses the question.
+pub async fn answer(console: Console, mut question: Bytes) -> Option<Bytes> {
+    let kind = question.try_get_u8().ok()?;
+    macro_rules! one_of {
+        ($($question:ty),*) => {$(
+            if kind == <$question>::KIND as u8 {
+                return answer_as::<$question>(&console, question).await;
+            }
+        )*};
+    }
+    one_of!(AboutNode, AboutTraffic, AboutOffsets, AboutGroup, AboutSession, execute::Execute);
+    None
+}
+
+async fn answer_as<Q: Question>(console: &Console, question: Bytes) -> Option<Bytes> {
+    let answer = match check_trust(console, Q::KIND) {
+        Ok(()) => Q::decode(question).ok()?.answer(console).await,
+        Err(error) => Err(error),
+    };
+    Some(answer.map_or_else(|error| tagged(1, &error), |answer| tagged(0, &answer)))
+}
+
+fn tagged(tag: u8, message: &impl Message) -> Bytes {
+    let mut bytes = vec![tag];
+    message.encode(&mut bytes).expect("a vector grows");
+    bytes.into()
+}

@@ -1,0 +1,312 @@
+//! The consumer groups that this node coordinates: their lag, its history, and their rebalances.
+//!
+//! The lag in seconds is the age of the first record that a group has not committed. If that is not
+//! in memory, each round reads one for each group and topic: where most records wait. On shard 0.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use net::ErrorCode;
+use shards::coordinators::consumer_groups::overview::Overview;
+use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
+use shards::metadata::Image;
+use shards::shard::leader_calls::home_of;
+use shards::Broker;
+
+use super::positions::{self, Asked, Position};
+use crate::error::Result;
+use crate::nodes::{Kind, Question};
+use crate::pace::Pace;
+use crate::Console;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Half an hour.
+const POINTS_MAX: usize = 180;
+/// Of a node. Further groups have their lag only on their own pages.
+const WATCHED_GROUPS_MAX: usize = 5_000;
+const WATCHED_OFFSETS_MAX: usize = 100_000;
+/// Of a node's list of groups.
+const LISTED_MAX_BYTES: usize = 4 << 20;
+const GROUPS_AT_ONCE: usize = 16;
+/// Offsets whose age one round may read from segments.
+const READS_MAX: usize = 500;
+
+#[derive(Default)]
+pub struct Lags {
+    groups: RefCell<BTreeMap<String, Watched>>,
+    is_incomplete: Cell<bool>,
+}
+
+#[derive(Default)]
+struct Watched {
+    topics: Vec<TopicLag>,
+    history: VecDeque<LagPoint>,
+    round: u64,
+}
+
+#[derive(Clone, prost::Message)]
+pub struct Summary {
+    #[prost(string, tag = 1)]
+    pub id: String,
+    #[prost(string, tag = 2)]
+    pub protocol: String,
+    #[prost(string, tag = 3)]
+    pub state: String,
+    #[prost(uint64, tag = 4)]
+    pub members: u64,
+    #[prost(int64, optional, tag = 5)]
+    pub last_rebalance_ms: Option<i64>,
+    #[prost(message, repeated, tag = 6)]
+    pub topics: Vec<TopicLag>,
+}
+
+#[derive(Clone, prost::Message)]
+pub struct TopicLag {
+    #[prost(string, tag = 1)]
+    pub topic: String,
+    #[prost(int64, optional, tag = 2)]
+    pub records: Option<i64>,
+    #[prost(int64, optional, tag = 3)]
+    pub age_ms: Option<i64>,
+}
+
+#[derive(Clone, Copy, prost::Message, serde::Serialize)]
+pub struct LagPoint {
+    #[prost(int64, tag = 1)]
+    time_ms: i64,
+    #[prost(int64, tag = 2)]
+    records: i64,
+    #[prost(double, tag = 3)]
+    seconds: f64,
+}
+
+/// Records and their age, as far as they are known.
+pub type Lag = (Option<i64>, Option<i64>);
+
+/// The sum of records, and the highest age. Parts without lag say nothing of the others' age.
+pub fn total(parts: impl Iterator<Item = Lag>) -> Lag {
+    let (mut sum, mut oldest, mut lacks_age) = (None, None, false);
+    for (records, age_ms) in parts {
+        sum = records.into_iter().chain(sum).reduce(i64::saturating_add);
+        oldest = oldest.max(age_ms);
+        lacks_age |= age_ms.is_none();
+    }
+    (sum, oldest.filter(|age_ms| *age_ms > 0 || !lacks_age))
+}
+
+impl TopicLag {
+    pub fn lag(&self) -> Lag {
+        (self.records, self.age_ms)
+    }
+}
+
+impl LagPoint {
+    fn of(time_ms: i64, topics: &[TopicLag]) -> Option<LagPoint> {
+        let (records, age_ms) = total(topics.iter().map(TopicLag::lag));
+        Some(LagPoint { time_ms, records: records?, seconds: age_ms? as f64 / 1e3 })
+    }
+}
+
+impl Summary {
+    fn of(group: Overview, topics: Vec<TopicLag>) -> Summary {
+        Summary {
+            id: group.listing.group,
+            protocol: group.listing.kind.to_owned(),
+            state: group.listing.state.to_owned(),
+            members: group.members as u64,
+            last_rebalance_ms: group.last_rebalance_ms,
+            topics,
+        }
+    }
+}
+
+/// The groups as they are now, with the lag of the last round, and notes on what is missing.
+pub(super) async fn summaries(console: &Console) -> (Vec<Summary>, Vec<String>) {
+    let ((groups, is_whole), lags) = (list(&console.broker, false).await, &console.observed.lags);
+    let (mut all, mut pace) = (Vec::new(), Pace::on(console.shard()));
+    for group in groups {
+        let topics = lags.groups.borrow().get(&group.listing.group).map(|it| it.topics.clone());
+        all.push(Summary::of(group, topics.unwrap_or_default()));
+        pace.steps(2).await;
+    }
+    let node = console.broker.node_id();
+    let notes = [
+        (!is_whole)
+            .then(|| format!("Node {node} still loads groups, or has too many to list all.")),
+        lags.is_incomplete.get().then(|| {
+            format!("Node {node} has so many groups that some show their lag only on their pages.")
+        }),
+    ];
+    (all, notes.into_iter().flatten().collect())
+}
+
+/// Also says whether these are all.
+async fn list(broker: &Broker, with_offsets: bool) -> (Vec<Overview>, bool) {
+    let (mut all, mut is_whole) = (Vec::new(), true);
+    let (mut bytes, mut offsets) = (0, 0);
+    let led = broker.call_all(async |it: Broker| (it.shard().id(), it.coordinators().partitions()));
+    let mut pace = Pace::on(broker.shard());
+    for (shard, partitions) in led.await {
+        for partition in partitions {
+            let mut after: Option<String> = None;
+            loop {
+                let some = broker.call(shard, async move |it| {
+                    let groups = it.coordinators();
+                    groups.overviews(partition, after.as_deref(), GROUPS_AT_ONCE, with_offsets)
+                });
+                let some = some.await.inspect_err(|_| is_whole = false).unwrap_or_default();
+                after = some.get(GROUPS_AT_ONCE - 1).map(|it| it.listing.group.clone());
+                for group in some {
+                    if bytes > LISTED_MAX_BYTES || offsets > WATCHED_OFFSETS_MAX {
+                        return (all, false);
+                    }
+                    bytes += size_of::<Summary>() + group.listing.group.len();
+                    offsets += group.offsets.iter().map(|(_, it)| it.len()).sum::<usize>();
+                    all.push(group);
+                    pace.steps(4).await;
+                }
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+    }
+    (all, is_whole)
+}
+
+/// Measures the lag of all groups, round after round.
+pub(super) async fn record(console: Console) {
+    let lags = &console.observed.lags;
+    for round in 0.. {
+        console.shard().sleep(INTERVAL).await;
+        let (mut groups, _) = list(&console.broker, true).await;
+        groups.retain(|group| !group.offsets.is_empty());
+        let offsets: usize = groups.iter().flat_map(|it| &it.offsets).map(|(_, it)| it.len()).sum();
+        lags.is_incomplete.set(groups.len() > WATCHED_GROUPS_MAX || offsets > WATCHED_OFFSETS_MAX);
+        groups.truncate(WATCHED_GROUPS_MAX);
+        let measured = measure(&console, &groups).await;
+        let (time_ms, mut pace) = (console.shard().wall_ms(), Pace::on(console.shard()));
+        for (group, topics) in groups.into_iter().zip(measured) {
+            pace.steps(2).await;
+            let mut all = lags.groups.borrow_mut();
+            let watched = all.entry(group.listing.group).or_default();
+            if watched.history.len() >= POINTS_MAX {
+                watched.history.pop_front();
+            }
+            watched.history.extend(LagPoint::of(time_ms, &topics));
+            (watched.topics, watched.round) = (topics, round);
+        }
+        lags.groups.borrow_mut().retain(|_, watched| watched.round == round);
+    }
+}
+
+/// The lag of each group, by topic.
+async fn measure(console: &Console, groups: &[Overview]) -> Vec<Vec<TopicLag>> {
+    let (image, mut pace) = (console.broker.image(), Pace::on(console.shard()));
+    let (mut asked, mut spans) = (Vec::new(), Vec::<Range<usize>>::new());
+    for (topic, offsets) in groups.iter().flat_map(|group| &group.offsets) {
+        let first = asked.len();
+        asked.extend(offsets.iter().filter_map(|(number, it)| about(&image, topic, *number, *it)));
+        spans.push(first..asked.len());
+        pace.steps(offsets.len()).await;
+    }
+    let (mut found, _) = positions::at_leaders(console, &asked).await;
+    let lag = |found: &[Option<Position>], slot: usize| -> Lag {
+        let records = found[slot].zip(asked[slot].offset).map(|(it, offset)| it.lag(offset));
+        (records, found[slot].and_then(|it| it.age_ms))
+    };
+    let worst = spans.iter().filter_map(|span| {
+        let ageless = span.clone().filter(|slot| matches!(lag(&found, *slot), (Some(_), None)));
+        ageless.max_by_key(|slot| lag(&found, *slot))
+    });
+    let mut worst = Vec::from_iter(worst);
+    // The reads may not suffice for all, so each round begins elsewhere.
+    let first = console.shard().wall_ms() as usize % worst.len().max(1);
+    worst.rotate_left(first);
+    worst.truncate(READS_MAX);
+    let again = Vec::from_iter(worst.iter().map(|slot| Asked { reads_disk: true, ..asked[*slot] }));
+    for (slot, position) in worst.into_iter().zip(positions::at_leaders(console, &again).await.0) {
+        found[slot] = position.or(found[slot]);
+    }
+    let (mut spans, mut all) = (spans.into_iter(), Vec::new());
+    for group in groups {
+        let topics = group.offsets.iter().zip(&mut spans).map(|((topic, _), span)| {
+            let (records, age_ms) = total(span.map(|slot| lag(&found, slot)));
+            TopicLag { topic: topic.clone(), records, age_ms }
+        });
+        all.push(topics.collect());
+        pace.steps(2).await;
+    }
+    all
+}
+
+/// The question about a committed offset.
+pub fn about(image: &Image, topic: &str, partition: i32, offset: i64) -> Option<Asked> {
+    let group = image.topic(topic)?.partition(partition)?.group;
+    Some(Asked { offset: (offset >= 0).then_some(offset), ..group.into() })
+}
+
+#[derive(Clone, prost::Message)]
+pub struct AboutGroup {
+    #[prost(string, tag = 1)]
+    pub id: String,
+}
+
+#[derive(Clone, prost::Message)]
+pub struct Details {
+    #[prost(message, required, tag = 1)]
+    pub summary: Summary,
+    #[prost(message, repeated, tag = 2)]
+    pub lag_history: Vec<LagPoint>,
+    /// As JSON, so that an older node passes on causes that it does not know.
+    #[prost(string, tag = 3)]
+    pub rebalances: String,
+    #[prost(string, optional, tag = 4)]
+    pub assignor: Option<String>,
+}
+
+impl Question for AboutGroup {
+    const KIND: Kind = Kind::Group;
+    type Answer = Details;
+
+    async fn answer(self, console: &Console) -> Result<Details> {
+        let (broker, id) = (&console.broker, self.id.clone());
+        let home = home_of(&broker.image(), OFFSETS_TOPIC, &id);
+        let (group, partition) = home.ok_or(ErrorCode::NotCoordinator)?;
+        let found = broker.call(broker.shard_of(group), async move |broker| {
+            broker.coordinators().portrait(partition, &id)
+        });
+        let found = found.await.map_err(|_| ErrorCode::NotCoordinator)?;
+        let found = found.ok_or(ErrorCode::GroupIdNotFound)?;
+        let topics = measure(console, std::slice::from_ref(&found.overview)).await.concat();
+        let mut lag_history = Vec::new();
+        if let Some(watched) = console.observed.lags.groups.borrow_mut().get_mut(&self.id) {
+            // The list then agrees with the page.
+            watched.topics.clone_from(&topics);
+            lag_history.extend(&watched.history);
+        }
+        lag_history.extend(LagPoint::of(console.shard().wall_ms(), &topics));
+        Ok(Details {
+            lag_history,
+            rebalances: super::rebalances::described(&found.rebalances).to_string(),
+            summary: Summary::of(found.overview, topics),
+            assignor: found.assignor,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_age_is_not_shown_as_zero() {
+        let (idle, old, unread) = ((Some(0), Some(0)), (Some(5), Some(9)), (Some(7), None));
+        assert_eq!(total([idle, idle].into_iter()), idle);
+        assert_eq!(total([idle, unread].into_iter()), unread);
+        assert_eq!(total([old, unread, (None, None)].into_iter()), (Some(12), Some(9)));
+        assert_eq!(total([].into_iter()), (None, None));
+    }
+}

@@ -1,0 +1,71 @@
+//! The figures that Kafka's requests do not give: rates, lag in seconds, and their history.
+//!
+//! Each node watches itself, also while no console is open, so that the charts have a past. It only
+//! reads counters, in small steps behind all other tasks, and wakes no resting Raft group. The node
+//! that a console asks collects the reports of all nodes into a survey. On shard 0.
+
+pub mod groups;
+pub mod positions;
+mod rebalances;
+pub mod replicas;
+pub mod report;
+pub mod survey;
+pub mod traffic;
+
+use std::future::Future;
+use std::time::Duration;
+
+use crate::http::reply::Reply;
+use crate::pace::Cached;
+use crate::Console;
+
+/// How often replicas are counted while nobody asks, so that a first answer has rates.
+const UNASKED_INTERVAL: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub struct Observed {
+    traffic: traffic::Recorded,
+    lags: groups::Lags,
+    replicas: Cached<replicas::Counted>,
+    reports: Cached<survey::Reports>,
+    survey: Cached<survey::Survey>,
+    pub chart: Cached<Reply>,
+}
+
+impl Observed {
+    /// The next answer must show a change that was made through this node.
+    pub fn outdate(&self) {
+        self.reports.outdate();
+        self.survey.outdate();
+    }
+}
+
+pub fn start(console: &Console) {
+    until_stopped(console, traffic::record(console.clone()));
+    until_stopped(console, groups::record(console.clone()));
+    let own = console.clone();
+    until_stopped(console, async move {
+        loop {
+            replicas::counted(&own).await;
+            own.shard().sleep(UNASKED_INTERVAL).await;
+        }
+    });
+}
+
+fn until_stopped(console: &Console, task: impl Future<Output = ()> + 'static) {
+    let broker = console.broker.clone();
+    let running = async move {
+        let _ = rt::either(task, broker.stopped()).await;
+    };
+    console.shard().spawn(running).detach();
+}
+
+/// Three decimals, which keep answers short.
+pub fn rounded(number: f64) -> f64 {
+    (number * 1e3).round() / 1e3
+}
+
+/// How fast a counter has grown.
+fn rate(now: u64, before: u64, elapsed: Duration) -> f64 {
+    now.saturating_sub(before) as f64 / elapsed.as_secs_f64().max(1e-3)
+}

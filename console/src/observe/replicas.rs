@@ -1,0 +1,190 @@
+//! Counts what the replicas of this node hold and carry, by topic.
+//!
+//! Each shard counts its own, and shard 0 adds them up. A rate is the difference of two counts.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rt::Instant;
+use shards::metadata::Topic;
+use shards::partition::Partition;
+use shards::Broker;
+
+use super::rate;
+use crate::pace::Pace;
+use crate::Console;
+
+const AGE_MAX: Duration = Duration::from_secs(4);
+/// A transaction is reported when it has held a partition back for this long.
+pub const HELD_MIN: Duration = Duration::from_secs(20);
+/// Damaged partitions, and held ones, that a shard reports.
+const TROUBLED_MAX: usize = 100;
+
+#[derive(Clone, Copy, prost::Message)]
+pub struct TopicFigures {
+    /// See [`key_of`].
+    #[prost(uint64, tag = 1)]
+    pub key: u64,
+    #[prost(uint64, tag = 2)]
+    pub disk_bytes: u64,
+    /// This and `records` count only leaders.
+    #[prost(uint64, tag = 3)]
+    pub size_bytes: u64,
+    #[prost(uint64, tag = 4)]
+    pub records: u64,
+    #[prost(double, tag = 5)]
+    pub bytes_in_per_second: f64,
+    #[prost(double, tag = 6)]
+    pub bytes_out_per_second: f64,
+    #[prost(double, tag = 7)]
+    pub records_in_per_second: f64,
+}
+
+impl TopicFigures {
+    pub fn add(&mut self, other: &TopicFigures) {
+        self.disk_bytes += other.disk_bytes;
+        self.size_bytes += other.size_bytes;
+        self.records += other.records;
+        self.bytes_in_per_second += other.bytes_in_per_second;
+        self.bytes_out_per_second += other.bytes_out_per_second;
+        self.records_in_per_second += other.records_in_per_second;
+    }
+}
+
+/// The Raft group of its first partition, which no other topic ever has.
+pub fn key_of(topic: &Topic) -> u64 {
+    topic.partitions.first().map_or(0, |partition| partition.group.0)
+}
+
+/// The oldest open transaction of a partition.
+#[derive(Clone, Copy, prost::Message)]
+pub struct Held {
+    #[prost(uint64, tag = 1)]
+    pub group: u64,
+    #[prost(int64, tag = 2)]
+    pub producer_id: i64,
+    #[prost(int64, tag = 3)]
+    pub offset: i64,
+    #[prost(int64, tag = 4)]
+    pub age_ms: i64,
+}
+
+#[derive(Clone, prost::Message)]
+pub struct Damaged {
+    #[prost(uint64, tag = 1)]
+    pub group: u64,
+    #[prost(string, tag = 2)]
+    pub reason: String,
+}
+
+#[derive(Default)]
+pub struct Counted {
+    at: Option<Instant>,
+    topics: BTreeMap<u64, Count>,
+    pub held: Vec<Held>,
+    pub damaged: Vec<Damaged>,
+    pub is_disk_full: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Count {
+    figures: TopicFigures,
+    bytes_in: u64,
+    bytes_out: u64,
+    records_in: u64,
+}
+
+impl Count {
+    fn of(partition: &Partition) -> Count {
+        let (disk_bytes, traffic) = (partition.log().size_bytes(), partition.traffic());
+        let mut figures = TopicFigures { disk_bytes, ..TopicFigures::default() };
+        if partition.is_leader() {
+            figures.size_bytes = disk_bytes;
+            figures.records = (partition.high_watermark() - partition.log_start()).max(0) as u64;
+        }
+        Count {
+            figures,
+            bytes_in: traffic.bytes_in.get(),
+            bytes_out: traffic.bytes_out.get(),
+            records_in: traffic.records_in.get(),
+        }
+    }
+
+    fn add(&mut self, other: &Count) {
+        self.figures.add(&other.figures);
+        self.bytes_in += other.bytes_in;
+        self.bytes_out += other.bytes_out;
+        self.records_in += other.records_in;
+    }
+}
+
+impl Counted {
+    pub fn topics(&self) -> Vec<TopicFigures> {
+        self.topics.iter().map(|(key, it)| TopicFigures { key: *key, ..it.figures }).collect()
+    }
+}
+
+pub async fn counted(console: &Console) -> Rc<Counted> {
+    console.observed.replicas.or_else(console.shard(), AGE_MAX, count(console)).await
+}
+
+async fn count(console: &Console) -> Counted {
+    let (now, mut pace) = (console.shard().now(), Pace::on(console.shard()));
+    let mut all = Counted { at: Some(now), ..Counted::default() };
+    for shard in console.broker.call_all(count_shard).await {
+        all.held.extend(shard.held);
+        all.damaged.extend(shard.damaged);
+        all.is_disk_full |= shard.is_disk_full;
+        for (key, count) in shard.topics {
+            all.topics.entry(key).or_default().add(&count);
+            pace.step().await;
+        }
+    }
+    let Some(earlier) = console.observed.replicas.last() else { return all };
+    let elapsed = now.saturating_since(earlier.at.unwrap_or(now));
+    for (key, count) in &mut all.topics {
+        let before = earlier.topics.get(key).copied().unwrap_or_default();
+        count.figures.bytes_in_per_second = rate(count.bytes_in, before.bytes_in, elapsed);
+        count.figures.bytes_out_per_second = rate(count.bytes_out, before.bytes_out, elapsed);
+        count.figures.records_in_per_second = rate(count.records_in, before.records_in, elapsed);
+        pace.step().await;
+    }
+    all
+}
+
+async fn count_shard(broker: Broker) -> Counted {
+    let (table, image, mut pace) =
+        (broker.partition_table(), broker.image(), Pace::on(broker.shard()));
+    let damaged = |group: u64, reason: &str| Damaged { group, reason: format!("{reason:.300}") };
+    let mut all = Counted {
+        is_disk_full: broker.is_disk_full() || table.storage().context().stats().disk_full,
+        damaged: table.offline().iter().map(|(group, reason)| damaged(group.0, reason)).collect(),
+        ..Counted::default()
+    };
+    for topic in image.topics() {
+        for group in topic.partitions.iter().map(|partition| partition.group) {
+            pace.step().await;
+            let is_own = broker.shard_of(group) == broker.shard().id();
+            let Some(partition) = is_own.then(|| table.partition(group)).flatten() else {
+                continue;
+            };
+            let partition = partition.borrow();
+            all.topics.entry(key_of(topic)).or_default().add(&Count::of(&partition));
+            all.damaged.extend(partition.unreadable().map(|reason| damaged(group.0, reason)));
+            all.held.extend(held(&partition));
+        }
+    }
+    all.damaged.truncate(TROUBLED_MAX);
+    all.held.sort_by_key(|it| -it.age_ms);
+    all.held.truncate(TROUBLED_MAX);
+    all
+}
+
+fn held(partition: &Partition) -> Option<Held> {
+    let age = partition.oldest_transaction_age().filter(|age| *age >= HELD_MIN)?;
+    let offset = partition.producers().first_open_offset().filter(|_| partition.is_leader())?;
+    let producer = partition.producers().active().find(|it| it.txn_start_offset == offset)?;
+    let group = partition.identity().owner.group.0;
+    Some(Held { group, producer_id: producer.producer_id, offset, age_ms: age.as_millis() as i64 })
+}
