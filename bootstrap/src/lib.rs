@@ -178,14 +178,7 @@ async fn start_in_steps(
     let (prepared, flush_cost) = if shard.id() == ShardId(0) {
         let channel = formation::inbox();
         if options.cluster.is_some() {
-            reason.set("the start is under way");
-            let orders = Rc::new(channel.0.clone());
-            let room = WaitingRoom::open(shard, options, reason.clone(), orders);
-            waiting_room = room.map_err(StartError::Port)?;
-            waiting_room
-                .iter()
-                .filter(|_| options.console)
-                .for_each(|it| it.serve(console::waiting_site));
+            waiting_room = open_waiting_room(shard, options, &reason, &channel.0)?;
         }
         let (mut prepared, cost) = Box::pin(prepare(shard, &data, options)).await?;
         let joining = membership::join(shard, &data, options, &mut prepared, &reason, channel);
@@ -236,6 +229,21 @@ async fn start_in_steps(
         });
     }
     Ok(broker)
+}
+
+fn open_waiting_room(
+    shard: &Shard,
+    options: &Options,
+    reason: &Reason,
+    inbox: &formation::Inbox,
+) -> Result<Option<WaitingRoom>, StartError> {
+    reason.set("the start is under way");
+    let room = WaitingRoom::open(shard, options, reason.clone(), Rc::new(inbox.clone()));
+    let room = room.map_err(StartError::Port)?;
+    if let Some(room) = room.as_ref().filter(|_| options.console) {
+        room.serve(console::waiting_site);
+    }
+    Ok(room)
 }
 
 /// The part of a start that shard 0 does for the whole node, before any shard opens its log.

@@ -35,10 +35,11 @@ async fn overview(console: &Console, survey: &Survey) -> Reply {
     let (broker, image) = (&console.broker, &survey.image);
     let moves = progress::moves(broker, survey).await;
     let backup = progress::backup(broker).await;
+    let alone = broker.nodes().network().is_none().then(|| broker.node_id());
     let problems = problems::find(broker, survey, &moves, &backup);
     Reply::json(&json!({
         "cluster_id": image.cluster_id(),
-        "controller_id": nodes::leader(broker, META_GROUP).map(|node| node.0),
+        "controller_id": nodes::leader(broker, META_GROUP).or(alone).map(|node| node.0),
         "format_level": image.format_level(),
         "health": problems.first().map_or("healthy", |worst| worst.severity),
         "summary": summary(survey, &problems),
