@@ -9,6 +9,7 @@ mod cli;
 mod clients;
 mod cluster;
 mod commands;
+mod console;
 mod costs;
 mod disks;
 mod folders;

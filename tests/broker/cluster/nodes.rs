@@ -103,7 +103,8 @@ impl Cluster {
     pub fn begin_at(&mut self, node: usize, host: Host, folder: tempfile::TempDir, flags: &[&str]) {
         let file = self.folder.path().join(format!("{node}.toml")).display().to_string();
         let port = self.port(node).to_string();
-        let arguments = [&["--cluster-config", &file, "--kafka-port", &port], flags].concat();
+        let port = if flags.contains(&"--listeners") { &[][..] } else { &["--kafka-port", &port] };
+        let arguments = [&["--cluster-config", &file], port, flags].concat();
         self.nodes[node - 1] = Some(Broker::begin_at(host, folder, &arguments));
     }
 

@@ -18,10 +18,15 @@ pub fn request(port: u16, method: &str, path: &str) -> Answer {
 
 /// As [`request`], with these headers; each ends its line.
 pub fn request_with(port: u16, method: &str, path: &str, headers: &str) -> Answer {
+    send(port, method, path, headers, "")
+}
+
+/// As [`request_with`], with a body.
+pub fn send(port: u16, method: &str, path: &str, headers: &str, body: &str) -> Answer {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let text = format!(
-        "{method} {path} HTTP/1.1\r\n{headers}Content-Length: 0\r\nConnection: close\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\n{headers}Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len()
     );
     stream.write_all(text.as_bytes()).unwrap();
     let mut answer = String::new();

@@ -124,4 +124,6 @@ fn check(events: &[(i32, usize)]) {
     let mut sizes: Vec<usize> = clients.iter().map(|client| client.owned.len()).collect();
     sizes.sort_unstable();
     assert_eq!((sizes, world.coordinator.list()[0].state), (vec![1, 2, 2, 2], "Stable"));
+    let rebalances = world.coordinator.portrait("g").unwrap().rebalances;
+    assert!(rebalances.iter().all(|it| it.end.is_some()), "{rebalances:?}");
 }

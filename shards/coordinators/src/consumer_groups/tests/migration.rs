@@ -13,7 +13,7 @@ use crate::wire::Writer;
 const ALL: [i32; 7] = [0, 1, 2, 3, 4, 5, 6];
 
 /// The JoinGroup of a cooperative member of `g` that reads `t` and owns these partitions of it.
-fn join(member_id: &str, owned: &[i32]) -> Join {
+pub(super) fn join(member_id: &str, owned: &[i32]) -> Join {
     let mut out = Writer::new();
     out.i16(1);
     out.raw(&subscription::encode(&["t"])[2..]);
@@ -42,7 +42,7 @@ fn assignment(numbers: &[i32]) -> Bytes {
 
 impl World {
     /// Sends a JoinGroup that is answered at once.
-    fn join(&mut self, request: Join) -> JoinAnswer {
+    pub(super) fn join(&mut self, request: Join) -> JoinAnswer {
         self.coordinator.join(self.now(), Token(0), request);
         match self.settle().answers.pop() {
             Some(Answer::Join(_, answer)) => answer,

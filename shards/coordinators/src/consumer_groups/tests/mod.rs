@@ -2,6 +2,7 @@
 
 pub(super) mod consumers;
 mod expressions;
+mod history;
 mod migration;
 mod properties;
 mod scenarios;
