@@ -68,7 +68,10 @@ export async function request<M extends Method, P extends Path<M>>(
   } catch (error) {
     if (error instanceof ApiError) throw error;
     const doubt = method === "get" ? "" : " The request may or may not have been carried out.";
-    throw new ApiError(0, { error: "NO_ANSWER", message: `The node does not answer.${doubt}` });
+    throw new ApiError(0, {
+      error: "NO_ANSWER",
+      message: `The console's node does not answer.${doubt}`,
+    });
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener("abort", abort);

@@ -4,7 +4,6 @@ import { useResource } from "../api/resource";
 import { SessionContext } from "../api/session";
 import { useStore } from "../lib/store";
 import { Loaded } from "../ui/states";
-import { Toast } from "../ui/Toast";
 import { Pages } from "./Pages";
 import { SignIn } from "./SignIn";
 import { TopBar } from "./TopBar";
@@ -28,7 +27,6 @@ export function App() {
     <SessionContext.Provider value={session}>
       <TopBar hasPages={!isWaiting && !isSignedOut} />
       {isWaiting ? <Waiting /> : isSignedOut ? <SignIn /> : <Pages key={session.principal} />}
-      <Toast />
     </SessionContext.Provider>
   );
 }

@@ -12,6 +12,7 @@ import { DialogHost } from "../ui/Dialog";
 import { PageHeader } from "../ui/layout";
 import { Link } from "../ui/Link";
 import { Empty } from "../ui/states";
+import { Toast } from "../ui/Toast";
 
 export function Pages() {
   const { pathname } = useAddress();
@@ -34,6 +35,7 @@ export function Pages() {
     <main ref={main} tabIndex={-1}>
       <Page key={identity} names={names} />
       <DialogHost key={pathname} />
+      <Toast />
     </main>
   );
 }

@@ -38,7 +38,11 @@ export function SignIn() {
       <form class="card stack" onSubmit={onSubmit}>
         <div>
           <PageHeader title="Sign in" />
-          <p class="muted">You will see what your ACLs allow.</p>
+          <p class="muted">
+            {way === "admin_token"
+              ? "The token is in the file that admin_token_file names."
+              : "You will see what your ACLs allow."}
+          </p>
         </div>
         {isExposed && (
           <Notice

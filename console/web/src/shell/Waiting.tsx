@@ -59,9 +59,7 @@ export function Waiting() {
               <div class="health warning" role="status">
                 <span class="spinner" />
                 <div>
-                  <strong>
-                    <Text of={reason} />
-                  </strong>
+                  <Text of={reason.charAt(0).toUpperCase() + reason.slice(1)} block />
                   <small>The console opens by itself as soon as this node serves.</small>
                 </div>
               </div>

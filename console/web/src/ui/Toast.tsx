@@ -1,4 +1,5 @@
 // A short message at the bottom of the window, which screen readers announce too.
+import { useLayoutEffect } from "preact/hooks";
 import { visible } from "../lib/content";
 import { Store, useStore } from "../lib/store";
 
@@ -14,6 +15,8 @@ export function toast(text: string) {
 
 export function Toast() {
   const text = useStore(message);
+  // The next person who signs in must not see it.
+  useLayoutEffect(() => () => message.set(""), []);
   return (
     <div class="toast" role="status">
       {text && <p>{visible(text)}</p>}

@@ -56,6 +56,7 @@ export function Acls() {
     { title: "Resource type", cell: (acl) => acl.resource_type },
     {
       title: "Resource name",
+      kind: "long",
       cell: (acl) => (
         <>
           <Text of={acl.resource_name} /> {acl.pattern === "Prefixed" && <Badge>Prefix</Badge>}

@@ -24,7 +24,7 @@ export function Health({ cluster }: { cluster: Cluster }) {
                 <Badge tone={severity}>{severity === "critical" ? "Critical" : "Warning"}</Badge>
               </div>
               <div>
-                <Text of={text} />
+                {text !== cluster.summary && <Text of={text} />}
                 <Advice of={remedy} />
               </div>
             </li>

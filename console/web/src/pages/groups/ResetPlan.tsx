@@ -26,6 +26,7 @@ const COLUMNS: Column<PlannedOffset>[] = [
 export function ResetPlan({ plan: { offsets, blocked_by } }: { plan: ResetPreview }) {
   const [page, setPage] = useState(1);
   if (offsets.length === 0) return <Notice text="The group has no offsets. Name a topic." />;
+  const unset = offsets.filter((row) => row.current === null).length;
   const sum = (sign: number) =>
     offsets.reduce((total, row) => total + Math.max(0, sign * shiftOf(row)), 0);
   return (
@@ -34,6 +35,8 @@ export function ResetPlan({ plan: { offsets, blocked_by } }: { plan: ResetPrevie
       <p role="status">
         The group would skip <strong>{plural(sum(1), "record")}</strong>, and read{" "}
         <strong>{plural(sum(-1), "record")}</strong> again.
+        {unset > 0 &&
+          ` This leaves out ${plural(unset, "partition")} in which it has no offset yet.`}
       </p>
       <div class="card">
         <Table
