@@ -1,0 +1,41 @@
+// The order of the tests. run.sh starts this file. Only one cluster runs at a time, and the tests
+// of a cluster share it and one browser tab.
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+import { unansweredOperations } from "./harness/contract.js";
+import { stage } from "./harness/stage.js";
+import { access, restrictedUser } from "./suites/access.js";
+import { firstPage, lostNode, startingCluster } from "./suites/cluster.js";
+import { groups, transactions } from "./suites/groups.js";
+import { keyboard } from "./suites/keyboard.js";
+import { records } from "./suites/records.js";
+import { adminToken, signingIn } from "./suites/session.js";
+import { rareStates } from "./suites/states.js";
+import { topics } from "./suites/topics.js";
+
+describe("an open cluster", () => {
+  const open = stage({ isSecured: false });
+  startingCluster(open);
+  topics(open);
+  records(open);
+  keyboard(open);
+  firstPage(open);
+  groups(open);
+  transactions(open);
+  rareStates(open);
+  adminToken(open);
+  lostNode(open);
+});
+
+describe("a secured cluster", () => {
+  const secured = stage({ isSecured: true });
+  signingIn(secured);
+  access(secured);
+  restrictedUser(secured);
+});
+
+describe("the OpenAPI file", () => {
+  it("has no operation without a successful answer", () => {
+    assert.deepEqual(unansweredOperations(), []);
+  });
+});
