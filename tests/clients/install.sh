@@ -10,9 +10,9 @@ tries() {
     "$@"
 }
 
-# As root; waits while another program installs something.
+# As root; waits while another program installs something. By itself, apt-get does not wait for its lists and downloads.
 apt_get() {
-    DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 -o Acquire::Retries=3 -qy "$@"
+    DEBIAN_FRONTEND=noninteractive flock --close "$cache/apt.lock" apt-get -o DPkg::Lock::Timeout=300 -o Acquire::Retries=3 -qy "$@"
 }
 
 update_and_install() {
@@ -29,6 +29,8 @@ install_package() {
 
 # need PROGRAM PACKAGE: ends the script, loudly, if a program is missing and cannot be installed.
 need() {
+    # A program is on the PATH before its installation is complete, and another script may be installing it.
+    flock "$cache/apt.lock" true
     command -v "$1" >/dev/null && return 0
     install_package "$2"
     command -v "$1" >/dev/null && return 0
@@ -45,6 +47,11 @@ mkdir -p "$cache"
 need_python() {
     venv=$cache/$1
     shift
+    # Two scripts may need the same environment at the same time.
+    { flock 9 && make_venv "$@"; } 9>"$venv.lock"
+}
+
+make_venv() {
     [ ! -f "$venv/.complete" ] || return 0
     need python3 python3
     # Debian packs this apart from python3.
