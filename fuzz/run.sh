@@ -4,6 +4,7 @@
 #   fuzz/run.sh [SECONDS [TARGET…]]      20 s each; without targets all of them, two at once
 #   fuzz/run.sh --short                  all of them for at most 5 s each, from a build with little optimisation; always with the
 #                                        same inputs, and not for more of them: CI judges changes, not luck
+#   fuzz/run.sh --build-short            only the build of --short
 #   fuzz/run.sh --in SECONDS             the same inputs; all targets and their build within this time, each for an equal part of it
 #
 # A target is one line of `DECODERS` in tests/decoders/entries.rs, which `cargo test --test decoders` drives with
@@ -15,15 +16,15 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 . ../tests/clients/install.sh
-limit=""
+mode=${1:-} limit=""
 # libFuzzer's options for new inputs in every run, and without end.
 inputs=(-seed=0 -runs=-1)
 same_inputs=(-seed=1 -runs=100000)
-if [ "${1:-}" = --in ]; then
+if [ "$mode" = --in ]; then
     limit=${2:?--in needs a number of seconds}
     inputs=("${same_inputs[@]}")
     shift
-elif [ "${1:-}" = --short ]; then
+elif [ "$mode" = --short ] || [ "$mode" = --build-short ]; then
     inputs=("${same_inputs[@]}")
     export CARGO_PROFILE_RELEASE_OPT_LEVEL=1
     set -- 5 "${@:2}"
@@ -44,6 +45,8 @@ if ! cargo fuzz --version >/dev/null 2>&1; then
 fi
 # The stable toolchain has all that libFuzzer needs, behind this switch.
 export RUSTC_BOOTSTRAP=1
+# Cargo.toml says what this is for.
+export CARGO_UNSTABLE_PROFILE_HINT_MOSTLY_UNUSED=true
 mapfile -t targets < <(cargo fuzz list)
 listed=$(grep -c '^    ("' ../tests/decoders/entries.rs)
 if [ "${#targets[@]}" -ne "$listed" ]; then
@@ -52,6 +55,7 @@ if [ "${#targets[@]}" -ne "$listed" ]; then
 fi
 [ $# -gt 0 ] && targets=("$@")
 cargo fuzz build
+[ "$mode" != --build-short ] || exit 0
 if [ -n "$limit" ]; then
     # Two at once; a tenth is left for their starts and ends.
     seconds=$(((limit - SECONDS) * 9 / 5 / ${#targets[@]}))
