@@ -3,22 +3,46 @@
 #
 # A step passes only if its command exits with 0 before its limit. Exit code 77 means that this machine cannot do all of the
 # step; the run goes on, and its summary says so. Everything else ends the run.
+#
+# There are three lanes, and each runs one step at a time. A step begins when the steps above it have ended, both in its own lane
+# and in the main lane. The output of the main lane appears at once, and that of the others between two of its steps.
 
-names=() chosen=()
-declare -A limits=() kinds=() commands=() results=() durations=()
-# The session of the running step.
-session=""
+names=()
+declare -A lanes=() limits=() kinds=() commands=() predecessors=() last_of_lane=()
+# A step has a session while it runs. Its limit applies to the seconds in `charged`.
+declare -A sessions=() ended=() results=() begins=() durations=() charged=()
+# The steps whose output is still in a file, and the step that has ended the run.
+unprinted=() culprit=""
 
-# step NAME quick|full LIMIT_SECONDS COMMAND…
-step() {
+# step|side|idle NAME quick|full LIMIT_SECONDS COMMAND…
+step() { declare_step main "$@"; }
+side() { declare_step side "$@"; }
+# Such a step gets only the processor time that the others leave. So its limit counts only the time in which it runs alone.
+idle() { declare_step idle "$@"; }
+
+declare_step() {
+    local lane=$1
+    shift
     if [ $# -lt 4 ] || [ -n "${kinds[$1]:-}" ] || [[ ! "$2 $3" =~ ^(quick|full)\ [1-9][0-9]*$ ]]; then
         echo "error: expected 'step NEW_NAME quick|full SECONDS COMMAND', but found 'step $*'" >&2
         exit 2
     fi
     names+=("$1")
+    lanes[$1]=$lane
     kinds[$1]=$2
     limits[$1]=$3
     commands[$1]=$(printf ' %q' "${@:4}")
+    predecessors[$1]="${last_of_lane[main]:-} ${last_of_lane[$lane]:-}"
+    last_of_lane[$lane]=$1
+}
+
+# await STEP: the steps below begin only when the lane of this step has got past it.
+await() {
+    if [ $# != 1 ] || [ -z "${kinds[$1]:-}" ]; then
+        echo "error: expected 'await EARLIER_STEP', but found 'await $*'" >&2
+        exit 2
+    fi
+    last_of_lane[main]+=" $1"
 }
 
 # run_steps RUN_LIMIT_SECONDS [--list | quick | STEP…]
@@ -27,17 +51,23 @@ run_steps() {
     shift
     if [ "${1:-}" = --list ]; then
         for name in "${names[@]}"; do
-            printf '%-20s %-5s %5d%s\n' "$name" "${kinds[$name]}" "${limits[$name]}" "${commands[$name]}"
+            printf '%-20s %s %-5s %5d%s\n' "$name" "${lanes[$name]}" "${kinds[$name]}" "${limits[$name]}" "${commands[$name]}"
         done
         return
     fi
     choose "$@"
-    trap 'end_session; summarise' EXIT
+    step_files=$(mktemp -d)
+    trap end_run EXIT
     trap 'exit 130' INT TERM HUP
-    for name in "${chosen[@]}"; do run_step "$name" "$run_limit"; done
+    start_ready_steps
+    while [ ${#sessions[@]} -gt 0 ]; do
+        sleep 0.2
+        for name in "${!sessions[@]}"; do watch_step "$name" "$run_limit"; done
+        start_ready_steps
+    done
 }
 
-# choose [quick | STEP…]: fills `chosen`, in the order of the declarations.
+# choose [quick | STEP…]: gives each step that is to run an entry in `results`.
 choose() {
     local word name
     local -A wanted=([programs]=1)
@@ -51,56 +81,129 @@ choose() {
         [[ ${commands[$word]:-} != *target/debug/* ]] || wanted[build]=1
     done
     for name in "${names[@]}"; do
-        if [ $# = 0 ] || [ -n "${wanted[$name]:-}${wanted[${kinds[$name]}]:-}" ]; then chosen+=("$name"); fi
+        if [ $# = 0 ] || [ -n "${wanted[$name]:-}${wanted[${kinds[$name]}]:-}" ]; then results[$name]="not run"; fi
     done
 }
 
-# run_step NAME RUN_LIMIT_SECONDS: ends the run unless the step passes or is skipped.
-run_step() {
-    local name=$1 begin=$SECONDS status=0
-    local deadline=$((begin + limits[$name])) limit="its limit of ${limits[$name]} s"
-    [ "$deadline" -le "$2" ] || deadline=$2 limit="the limit of the whole run, $2 s"
-    printf '\n=== %s (at %d s):%s\n' "$name" "$begin" "${commands[$name]}"
-    results[$name]="FAILED: interrupted"
+# A step that is not chosen ends when it could begin, so the chosen ones keep the order of a whole run.
+start_ready_steps() {
+    local name other
+    for name in "${names[@]}"; do
+        [ -z "${ended[$name]:-}${sessions[$name]:-}" ] || continue
+        for other in ${predecessors[$name]}; do
+            [ -n "${ended[$other]:-}" ] || continue 2
+        done
+        if [ -n "${results[$name]:-}" ]; then start_step "$name"; else ended[$name]=1; fi
+    done
+}
+
+# start_step NAME
+start_step() {
+    local name=$1 launch
+    results[$name]=interrupted
+    begins[$name]=$SECONDS
     # A session also holds the processes that `timeout` puts into process groups of their own. Bash lets a command in the
     # background ignore SIGINT and SIGQUIT, which a user's terminal does not.
-    setsid env --default-signal=INT,QUIT bash -c "exec${commands[$name]}" &
-    session=$!
-    while kill -0 "$session" 2>/dev/null && [ "$SECONDS" -le "$deadline" ]; do
-        sleep 0.1
-        durations[$name]=$((SECONDS - begin))
-    done
-    if kill -0 "$session" 2>/dev/null; then
-        results[$name]="FAILED: stopped at $limit"
-        exit 1
+    launch=(setsid env "--default-signal=INT,QUIT" bash -c "$(declare -f lead_session); lead_session \"\$@\"${commands[$name]}"
+        "$name" "${lanes[$name]}" "$step_files/$name.ticks")
+    if [ "${lanes[$name]}" = main ]; then
+        print_outputs
+        print_heading "$name"
+        "${launch[@]}" &
+    else
+        "${launch[@]}" >"$step_files/$name.log" 2>&1 &
     fi
-    wait "$session" || status=$?
-    end_session
+    sessions[$name]=$!
+}
+
+# lead_session LANE FILE COMMAND…: runs the command, and writes its processor time to the file, in hundredths of a second.
+# Processes that nobody has waited for are not counted.
+lead_session() {
+    local status=0 fields
+    if [ "$1" = idle ]; then
+        chrt --idle --pid 0 $$ || renice -n 19 -p $$
+        # With autogroups, Linux shares the processors among sessions first, whatever the priorities of their processes are.
+        [ ! -e /proc/$$/autogroup ] || echo 19 >/proc/$$/autogroup
+    fi
+    "${@:3}" || status=$?
+    read -r -a fields </proc/$$/stat
+    echo $((fields[15] + fields[16])) >"$2"
+    return $status
+}
+
+# watch_step NAME RUN_LIMIT_SECONDS: ends the run unless the step is within its limits, has passed or is skipped.
+watch_step() {
+    local name=$1 status=0 before=${durations[$1]:-0}
+    durations[$name]=$((SECONDS - ${begins[$name]}))
+    if [ "${lanes[$name]}" != idle ] || [ ${#sessions[@]} = 1 ]; then
+        charged[$name]=$((${charged[$name]:-0} + ${durations[$name]} - before))
+    fi
+    if kill -0 "${sessions[$name]}" 2>/dev/null; then
+        [ "${charged[$name]:-0}" -le "${limits[$name]}" ] || fail_step "$name" "stopped at its limit of ${limits[$name]} s"
+        [ "$SECONDS" -le "$2" ] || fail_step "$name" "stopped at the limit of the whole run, $2 s"
+        return
+    fi
+    wait "${sessions[$name]}" || status=$?
     case $status in
     0) results[$name]=passed ;;
     77) results[$name]="SKIPPED in whole or in part: this machine lacks something, which the step's output names" ;;
-    *)
-        results[$name]="FAILED: exit code $status"
-        exit 1
-        ;;
+    *) fail_step "$name" "exit code $status" ;;
     esac
+    end_sessions "${sessions[$name]}"
+    unset "sessions[$name]"
+    ended[$name]=1
+    [ "${lanes[$name]}" = main ] || unprinted+=("$name")
 }
 
-# Ends what still runs of the step. Its scripts get up to 30 seconds to unmount and remove what they made.
-end_session() {
-    local deadline=$((SECONDS + 30))
-    if [ -n "$session" ] && pkill -TERM -s "$session"; then
-        while pgrep --runstates R,S,D -s "$session" >/dev/null && [ "$SECONDS" -lt "$deadline" ]; do sleep 0.1; done
-        pkill -KILL -s "$session" || true
+# fail_step NAME REASON
+fail_step() {
+    results[$1]="FAILED: $2"
+    culprit=$1
+    exit 1
+}
+
+# end_sessions SESSION…: ends what still runs of these steps. Their scripts get up to 30 seconds to unmount and remove what they made.
+end_sessions() {
+    local IFS=, deadline=$((SECONDS + 30))
+    if [ $# -gt 0 ] && pkill -TERM -s "$*"; then
+        while pgrep --runstates R,S,D -s "$*" >/dev/null && [ "$SECONDS" -lt "$deadline" ]; do sleep 0.1; done
+        pkill -KILL -s "$*" || true
     fi
-    session=""
+}
+
+# After a failure, the last output before the summary is that of the step that has failed.
+end_run() {
+    end_sessions "${sessions[@]}"
+    if [ -z "$culprit" ]; then
+        print_outputs
+    elif [ "${lanes[$culprit]}" != main ]; then
+        unprinted+=("$culprit")
+        print_outputs
+    fi
+    summarise
+    rm -rf "$step_files"
+}
+
+print_heading() { printf '\n=== %s (at %d s):%s\n' "$1" "${begins[$1]}" "${commands[$1]}"; }
+
+print_outputs() {
+    local name
+    for name in "${unprinted[@]}"; do
+        print_heading "$name"
+        cat "$step_files/$name.log"
+    done
+    unprinted=()
 }
 
 summarise() {
-    local name
-    printf '\n=== summary\n'
-    for name in "${chosen[@]}"; do
-        printf '%-20s %5d s  %s\n' "$name" "${durations[$name]:-0}" "${results[$name]:-not run}"
+    local name ticks all_ticks=0
+    printf '\n=== summary\n%-20s %s %7s %7s %7s\n' step lane start time CPU
+    for name in "${names[@]}"; do
+        [ -n "${results[$name]:-}" ] || continue
+        ticks=$(cat "$step_files/$name.ticks" 2>/dev/null || true)
+        all_ticks=$((all_ticks + ticks))
+        printf '%-20s %s %5d s %5d s %5d s  %s\n' "$name" "${lanes[$name]}" "${begins[$name]:-0}" "${durations[$name]:-0}" \
+            $((ticks / 100)) "${results[$name]}"
     done
-    printf '%-20s %5d s\n' total "$SECONDS"
+    printf '%-33s %5d s %5d s\n' total "$SECONDS" $((all_ticks / 100))
 }

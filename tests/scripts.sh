@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # The checks themselves can fail: each script gets something that is broken on purpose, in a copy of the tree with fake programs.
 #
-#   tests/scripts.sh [PART…]        parts: readme steps select simulate unit words fuzz seccomp lint (default: all of these),
+#   tests/scripts.sh [PART…]        parts: readme steps lanes install select simulate unit words fuzz seccomp lint (default: all of these),
 #                                   and other_linters, which installs the tools for Go, Java and JavaScript
 set -u
 root=$(cd "$(dirname "$0")/.." && pwd)
 # shellcheck source=clients/lib.sh
 . "$root/tests/clients/lib.sh"
-[ $# -gt 0 ] || set -- readme steps select simulate unit words fuzz seccomp lint
+[ $# -gt 0 ] || set -- readme steps lanes install select simulate unit words fuzz seccomp lint
 need python3 python3
 need pgrep procps
 need systemd-analyze systemd
@@ -41,7 +41,7 @@ part_readme() {
     check "the step 'tests' of .ci/run is the README's test command"
     command=$(sed -n '/^cargo test/{s/ *#.*//;p;q}' "$root/README.md")
     run "$root/.ci/run" --list
-    [ "$(sed -n 's/^tests  *quick  *[0-9]* //p' "$out")" = "${command:-none}" ] || wrong "the README says: ${command:-nothing}"
+    [ "$(sed -n 's/^tests  *main quick  *[0-9]* //p' "$out")" = "${command:-none}" ] || wrong "the README says: ${command:-nothing}"
 }
 
 part_steps() {
@@ -60,7 +60,7 @@ run_steps "${LIMIT:-600}" "$@"
 END
     check "a step that is stopped fails the run, even if it then exits with 0, and its processes end"
     fails ./ci
-    prints '^hangs +[0-9]+ s  FAILED: stopped at its limit'
+    prints '^hangs .* FAILED: stopped at its limit'
     prints '^breaks .* not run$'
     fails pgrep --runstates R,S,D --pidfile child
     check "a step that fails, and the limit of the whole run, fail the run"
@@ -77,6 +77,76 @@ END
     lacks '^skips'
     fails ./ci quick absent
     prints "there is no step 'absent'"
+}
+
+part_lanes() {
+    copy .ci/steps.sh
+    # meet OWN OTHER…: makes a file, and waits for the others.
+    program bin/meet <<'END'
+touch "$1"
+for file in "$@"; do until [ -e "$file" ]; do sleep 0.1; done; done
+echo "$1 has met the others"
+END
+    program ci <<'END'
+set -euo pipefail
+. .ci/steps.sh
+step first   full  60 sh -c 'sleep 0.5; touch first'
+side a       full  60 sh -c 'test -e first && meet a b c && sleep 0.5 && touch late'
+side unused  full  60 false
+idle b       full  60 sh -c 'meet b a c; chrt --pid $$; cat /proc/$$/autogroup || echo nice 19'
+step c       full  60 meet c a b
+await unused
+step follows full  60 test -e late
+step burns   full  60 python3 -c 'while __import__("time").process_time() < 1.1: pass'
+side breaks  full  60 sh -c 'meet breaks child; exit 3'
+idle hangs   full   1 sh -c 'echo $$ >pid; mv pid child; exec sleep 200'
+step sleeps  full  60 sleep 3
+step refuses full  60 sh -c 'meet refuses child; exit 4'
+step waits   full 200 sleep 200
+run_steps 600 "$@"
+END
+    check "three lanes run at once, after the main steps above them, and await holds even for a step that is not chosen"
+    run ./ci first a b c follows
+    prints_count 5 ' passed$'
+    prints_count 3 '^[abc] has met the others$'
+    check "an idle step has the lowest priority, and its limit counts only while it runs alone"
+    prints SCHED_IDLE
+    prints 'nice 19$'
+    fails ./ci hangs sleeps
+    prints '^sleeps .* passed$'
+    prints '^hangs .* FAILED: stopped at its limit'
+    check "a failure in one lane fails the run, is shown, and ends the other lanes"
+    rm -f child
+    fails ./ci breaks hangs waits
+    prints '^breaks has met the others$'
+    prints '^breaks .* FAILED: exit code 3$'
+    prints_count 2 '^(hangs|waits) .* interrupted$'
+    rm child
+    fails ./ci hangs refuses
+    prints '^refuses .* FAILED: exit code 4$'
+    fails pgrep --runstates R,S,D --pidfile child
+    check "the summary has the processor time, and await refuses an unknown step"
+    run ./ci burns
+    prints '^burns .* [1-9][0-9]* s  passed$'
+    fails bash -c '. .ci/steps.sh; await absent'
+    prints 'await EARLIER_STEP'
+}
+
+part_install() {
+    copy tests/clients/install.sh
+    program bin/apt-get <<<'mkdir busy && sleep 0.3 && rmdir busy'
+    program bin/python3 <<<'exit 0'
+    program cache/tools/bin/pip <<<'sleep 0.3'
+    program twice <<'END'
+export CHRONIK_TEST_CACHE=$PWD/cache
+. tests/clients/install.sh
+"$@" &
+"$@" && wait $!
+END
+    check "two scripts take turns at apt-get, and make a Python environment only once"
+    run ./twice apt_get update
+    run ./twice need_python tools package
+    prints_count 1 '^installing package'
 }
 
 # A cargo with the same real test program in each package. In the package that ABORTS names its tests abort, and in the one that
@@ -186,6 +256,10 @@ part_fuzz() {
     program "$fuzzer" <<<'exit 0'
     fails fuzz/run.sh --short
     prints 'tried no input'
+    check "fuzz/run.sh --build-short runs no fuzzer, and fails if the build does"
+    run fuzz/run.sh --build-short
+    program bin/cargo <<<'echo only; [[ $* != *build* ]]'
+    fails fuzz/run.sh --build-short
 }
 
 part_seccomp() {
