@@ -151,7 +151,7 @@ paths:
       - {name: group, in: query, schema: {type: string}, description: 'With from=group: at the offsets of this group, or else at the oldest record.'}
       - {name: partitions, in: query, schema: {type: string}, description: 'One partition or a range, such as 3 or 0-499. The default is all. A request
           reads at most 500.'}
-      - {name: cursor, in: query, schema: {type: string}, description: From an earlier answer. It replaces all parameters above.}
+      - {name: cursor, in: query, schema: {type: string}, description: From an earlier answer. It excludes all parameters above.}
       - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 50}}
       - {name: wait_ms, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 0}, description: How long to wait if there is no record
           yet.}
@@ -517,6 +517,7 @@ components:
       type: object
       required: [url, age_ms, interval_ms, bytes, behind_bytes, behind_partitions, problem, restore]
       properties:
+        serves_clients: {type: boolean, description: False while the cluster waits for its bucket or a restore.}
         url: {type: string}
         age_ms: {type: [integer, 'null'], description: Of the last consistent point.}
         interval_ms: {type: integer}
@@ -648,7 +649,7 @@ components:
       type: object
       required: [encoding, data, size_bytes, truncated]
       properties:
-        encoding: {type: string, enum: [text, base64], description: Bytes come as base64 unless they are UTF-8 without NUL.}
+        encoding: {type: string, enum: [text, base64], description: Bytes come as base64 unless they are UTF-8 with no NUL and few control characters.}
         data: {type: string}
         size_bytes: {type: integer, description: Of the whole field.}
         truncated: {type: boolean, description: Whether max_field_bytes has cut it.}

@@ -67,7 +67,8 @@ impl Visitor {
         let origin = visit.header(ORIGIN.as_str());
         Visitor {
             peer: visit.peer,
-            is_https: origin.is_some_and(|origin| origin.starts_with("https://")),
+            is_https: visit.is_admin_port && broker.options().security.admin_tls.is_some()
+                || origin.is_some_and(|origin| origin.starts_with("https://")),
             ways: ways(broker, visit.is_admin_port),
             authorization: visit.header(AUTHORIZATION.as_str()).map(Secret::new),
             session: session.map(Secret::new),

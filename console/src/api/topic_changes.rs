@@ -118,6 +118,11 @@ async fn grow(call: &Call, count: i32, validate_only: bool) -> Result<()> {
 
 pub async fn delete(call: Call) -> Result<Reply> {
     call.confirm()?;
+    if shards::metadata::is_internal(&call.name) {
+        return Err(Error::invalid(
+            "This topic keeps all groups or transactions. Delete those instead.",
+        ));
+    }
     let topic = match call.query.text("id") {
         None => DeleteTopicState::default().with_name(Some(text(&call.name))),
         Some(id) => {

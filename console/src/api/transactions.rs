@@ -125,7 +125,8 @@ fn orphan(at: &AddressedPartition<'_>, held: &Held) -> Value {
     let (topic, partition, offset) = (&*at.topic.name, at.number, held.offset);
     let remedy = format!(
         "No coordinator knows it, so it never times out. Check with `kafka-transactions.sh \
-         --bootstrap-server HOST:PORT find-hanging --topic {topic}`, and then run the same tool with \
+         --bootstrap-server HOST:PORT find-hanging --max-transaction-timeout 0 --topic {topic}`, \
+         and then run the same tool with \
          `abort --topic {topic} --partition {partition} --start-offset {offset}`."
     );
     json!({

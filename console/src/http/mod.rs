@@ -32,8 +32,9 @@ const API: &str = "/api/v1";
 const BODY_MAX_BYTES: usize = 4 << 20;
 /// Shorter bodies and answers are not counted. Only such a body may come before the sign-in.
 const SMALL_BYTES: usize = 64 << 10;
-/// For all longer ones of a shard.
-const BUDGET_BYTES: usize = 16 << 20;
+/// For all longer ones of a shard. They are apart, so that a client that reads nothing stops no write.
+const BODIES_BYTES: usize = 16 << 20;
+const ANSWERS_BYTES: usize = 48 << 20;
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 /// Requests of a shard's connections that are being answered.
 const REQUESTS_MAX: usize = 256;
@@ -42,7 +43,8 @@ const READS_MAX: u64 = 4;
 const THREADS_MAX: u64 = 2;
 
 pub struct Budgets {
-    memory: MemoryBudget,
+    bodies: MemoryBudget,
+    answers: MemoryBudget,
     requests: Cell<usize>,
     pub reads: Semaphore,
     pub threads: Semaphore,
@@ -50,8 +52,13 @@ pub struct Budgets {
 
 impl Default for Budgets {
     fn default() -> Budgets {
-        let (memory, reads) = (MemoryBudget::new(BUDGET_BYTES), Semaphore::new(READS_MAX));
-        Budgets { memory, requests: Cell::new(0), reads, threads: Semaphore::new(THREADS_MAX) }
+        Budgets {
+            bodies: MemoryBudget::new(BODIES_BYTES),
+            answers: MemoryBudget::new(ANSWERS_BYTES),
+            requests: Cell::new(0),
+            reads: Semaphore::new(READS_MAX),
+            threads: Semaphore::new(THREADS_MAX),
+        }
     }
 }
 
@@ -66,7 +73,7 @@ pub async fn answer(console: Console, visit: Visit) -> Page {
         }
         return reply.page(None);
     }
-    let Budgets { memory, requests, .. } = &console.budgets;
+    let Budgets { answers, requests, .. } = &console.budgets;
     if requests.get() >= REQUESTS_MAX {
         return Reply::from(Error::busy()).page(None);
     }
@@ -82,10 +89,10 @@ pub async fn answer(console: Console, visit: Visit) -> Page {
     let reply = receiver.await.unwrap_or_else(|_| Err(Error::busy())).unwrap_or_else(Reply::from);
     match reply.size_bytes() {
         ..=SMALL_BYTES => reply.page(None),
-        _ if only_reads && memory.used_bytes() > BUDGET_BYTES => {
+        _ if only_reads && answers.used_bytes() > ANSWERS_BYTES => {
             Reply::from(Error::busy()).page(None)
         }
-        bytes => reply.page(Some(memory.charge(bytes))),
+        bytes => reply.page(Some(answers.charge(bytes))),
     }
 }
 
@@ -144,7 +151,7 @@ async fn read(console: &Console, body: Body, max_bytes: usize) -> Result<(Bytes,
         let charge = match body.length().unwrap_or(max_bytes).min(max_bytes) {
             ..=SMALL_BYTES => None,
             bytes => {
-                let mut charge = console.budgets.memory.grant(bytes).await;
+                let mut charge = console.budgets.bodies.grant(bytes).await;
                 charge.set(bytes);
                 Some(charge)
             }

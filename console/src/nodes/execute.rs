@@ -134,7 +134,9 @@ impl Throttles {
     fn until(&self, broker: &Broker, muted: &Muted) -> Option<Instant> {
         let (now, present) = (broker.shard().now(), broker.image().shared_access());
         let mut all = self.0.borrow_mut();
-        all.retain(|_, (until, access)| *until > now && Arc::ptr_eq(access, &present));
+        all.retain(|_, (until, access)| {
+            *until > now && (Arc::ptr_eq(access, &present) || access.quotas == present.quotas)
+        });
         all.get(muted).map(|(until, _)| *until)
     }
 

@@ -28,7 +28,7 @@ pub struct TopicFigures {
     pub key: u64,
     #[prost(uint64, tag = 2)]
     pub disk_bytes: u64,
-    /// This and `records` count only leaders.
+    /// This and `records` count one replica of each partition.
     #[prost(uint64, tag = 3)]
     pub size_bytes: u64,
     #[prost(uint64, tag = 4)]
@@ -96,10 +96,10 @@ struct Count {
 }
 
 impl Count {
-    fn of(partition: &Partition) -> Count {
+    fn of(partition: &Partition, stands_for_all: bool) -> Count {
         let (disk_bytes, traffic) = (partition.log().size_bytes(), partition.traffic());
         let mut figures = TopicFigures { disk_bytes, ..TopicFigures::default() };
-        if partition.is_leader() {
+        if stands_for_all {
             figures.size_bytes = disk_bytes;
             figures.records = (partition.high_watermark() - partition.log_start()).max(0) as u64;
         }
@@ -163,14 +163,18 @@ async fn count_shard(broker: Broker) -> Counted {
         ..Counted::default()
     };
     for topic in image.topics() {
-        for group in topic.partitions.iter().map(|partition| partition.group) {
+        for placed in &topic.partitions {
+            let group = placed.group;
             pace.step().await;
             let is_own = broker.shard_of(group) == broker.shard().id();
             let Some(partition) = is_own.then(|| table.partition(group)).flatten() else {
                 continue;
             };
             let partition = partition.borrow();
-            all.topics.entry(key_of(topic)).or_default().add(&Count::of(&partition));
+            all.topics
+                .entry(key_of(topic))
+                .or_default()
+                .add(&Count::of(&partition, stands_for_all(&broker, placed)));
             all.damaged.extend(partition.unreadable().map(|reason| damaged(group.0, reason)));
             all.held.extend(held(&partition));
         }
@@ -179,6 +183,13 @@ async fn count_shard(broker: Broker) -> Counted {
     all.held.sort_by_key(|it| -it.age_ms);
     all.held.truncate(TROUBLED_MAX);
     all
+}
+
+/// The leader does, or else the first live replica: without a leader, a topic must not look empty.
+fn stands_for_all(broker: &Broker, placed: &shards::metadata::Partition) -> bool {
+    let mut live =
+        placed.replicas.iter().map(|it| it.node).filter(|it| broker.nodes().is_alive(*it));
+    crate::nodes::leader(broker, placed.group).or_else(|| live.next()) == Some(broker.node_id())
 }
 
 fn held(partition: &Partition) -> Option<Held> {

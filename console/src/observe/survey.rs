@@ -65,7 +65,7 @@ pub struct NodeRow {
     pub is_alive: bool,
     pub leaders: usize,
     pub replicas: usize,
-    /// New replicas that are being filled do not count.
+    /// Replicas that a move adds do not count. Those that are filled again do.
     pub behind: Vec<Asked>,
     pub records_behind: Option<i64>,
 }
@@ -175,8 +175,9 @@ impl Survey {
     fn count(&mut self, broker: &Broker, partition: &Partition, minimum: usize) -> Tally {
         let ((leader, in_sync), mut lacks_replica) = (standing(broker, partition), false);
         for replica in &partition.replicas {
-            let is_behind =
-                leader.is_some() && !in_sync.contains(&replica.node) && !partition.is_new(*replica);
+            let is_added =
+                partition.moving.as_ref().is_some_and(|it| !it.from.contains(&replica.node));
+            let is_behind = leader.is_some() && !in_sync.contains(&replica.node) && !is_added;
             lacks_replica |= is_behind;
             let Some(row) = self.nodes.get_mut(&replica.node) else { continue };
             row.replicas += 1;

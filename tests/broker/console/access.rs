@@ -128,6 +128,7 @@ fn users_have_their_acls_and_quotas_on_every_node() {
     let (record, write) = (admin.for_node_two(&"x".repeat(50_000)), "POST /topics/mine/records");
     Api(two, BASIC.into()).expect(204, "PATCH /quotas", quota(Some(100)));
     alice.expect(200, write, record.clone());
+    Api(two, BASIC.into()).expect(204, "POST /acls", acl("Topic", "unrelated"));
     let throttled = alice.raw(write, record.clone());
     assert!(
         throttled.status == 429 && throttled.head.contains("retry-after: "),

@@ -4,12 +4,47 @@ use serde_json::{json, Value};
 
 use super::{column, Api};
 use crate::cluster::Cluster;
-use crate::support::{eventually, Broker};
+use crate::support::{eventually, run, Broker};
+
+#[test]
+fn a_node_that_is_filled_again_lags() {
+    let mut cluster = Cluster::new();
+    let begin = |cluster: &mut Cluster, node| {
+        let flags = ["--replication-catch-up-bytes-per-s", "200000"];
+        cluster.begin_at(node, Box::new(|_| {}), tempfile::tempdir().unwrap(), &flags);
+    };
+    (1..=3).for_each(|node| begin(&mut cluster, node));
+    cluster.wait_until_ready();
+    let api = Api::at(cluster.port(1));
+    cluster.create_topic("t", 1);
+    cluster.wait_until_in_sync("t");
+    let records = json!({ "records": [{ "value": "x".repeat(500_000) }] });
+    for _ in 0..30 {
+        eventually("it is written", || {
+            api.raw("POST /topics/t/records", records.clone()).status == 200
+        });
+    }
+    cluster.node(3).kill();
+    let replace = ["cluster", "remove", "3", "--replace", "-b", &cluster.address(1)];
+    eventually("it is given up", || run(&replace).status.success());
+    begin(&mut cluster, 3);
+    eventually("the refill is a problem", || {
+        let shown = api.get("/cluster");
+        [&shown["health"], &shown["nodes"][2]["state"], &shown["moves"]["items"][0]["kind"]]
+            == ["warning", "lagging", "refill"]
+    });
+}
 
 #[test]
 fn a_node_answers_for_the_others_and_names_those_that_are_lost() {
     let mut cluster = Cluster::start();
     let [one, two] = [1, 2].map(|node| Api::at(cluster.port(node)));
+    eventually("it knows all nodes", || cluster.brokers(1).len() == 3);
+    one.expect(
+        201,
+        "POST /topics",
+        json!({ "name": "single", "partitions": 3, "replication_factor": 1 }),
+    );
     one.create("t", 6);
     cluster.wait_until_in_sync("t");
     let records =
@@ -37,6 +72,8 @@ fn a_node_answers_for_the_others_and_names_those_that_are_lost() {
     eventually("all is read", || {
         column(&two.peek("/topics/t/records")["records"], "").len() == written
     });
+
+    assert_eq!(two.status("GET /topics/single/records?from=end"), 503, "one end is unknown");
 
     cluster.node(1).kill();
     eventually("it is critical", || {

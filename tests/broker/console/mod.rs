@@ -152,6 +152,13 @@ fn a_mistake_is_explained_and_changes_nothing() {
         (400, "GET /topics?per_page=501", Value::Null, "from 1 to 500"),
         (400, "GET /topics/t/records?offset=5", Value::Null, "from=offset"),
         (400, "GET /topics/t/records?cursor=0:1,0:2", Value::Null, "once for each"),
+        (400, "GET /topics/t/records?cursor=0:0&partitions=0", Value::Null, "either cursor"),
+        (
+            400,
+            "DELETE /topics/__consumer_offsets?confirm=__consumer_offsets",
+            Value::Null,
+            "all groups",
+        ),
         (404, "GET /nothing", Value::Null, "openapi.yaml"),
         (405, "PUT /topics", Value::Null, "GET or POST"),
         (400, "POST /topics", json!({ "name": "u", "partition": 2 }), "expected one of"),

@@ -61,6 +61,10 @@ fn bytes_nulls_and_headers_come_back_as_they_were() {
     assert_eq!(record["value"], Value::Null);
     assert_eq!(column(&record["headers"], "/value/data"), [json!("ä"), json!(""), Value::Null]);
     assert_eq!(record["headers"][0]["value"]["truncated"], true);
+    api.write("t", json!([{ "value": "\u{1}".repeat(100), "headers": [{ "key": "h", "value": "x".repeat(5000) }] }]));
+    let page = api.get("/topics/t/records?limit=1");
+    assert_eq!(page["records"][0]["value"]["encoding"], "base64");
+    assert!(page["scanned_bytes"].as_u64() > Some(5000));
 }
 
 #[test]

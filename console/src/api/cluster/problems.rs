@@ -63,12 +63,14 @@ impl Problems {
         if !has_majority {
             let text = format!("Node {own} reaches no majority, so nothing can be changed here.");
             let remedy = "Start the missing nodes, or restore the network. Delete no data folder. \
-                          If only this node is cut off, the console of another one says so.";
+                          If only this node is cut off, the console of another one says so. \
+                          If the others are lost for good, restore the backup, or read about \
+                          `--force-bootstrap` on the manual's page Recovery.";
             self.critical(None, text, remedy);
         }
         for node in down {
             let remedy = format!(
-                "Read in its log why it ended, and start it. If its disk is lost, run \
+                "Check its process, log and network. If its disk is lost and a majority runs, use \
                  `chronik-server cluster remove {node} --replace` and start an empty node {node}."
             );
             self.warning(Some(node), format!("Node {node} cannot be reached."), &remedy);
@@ -79,7 +81,8 @@ impl Problems {
                     "Node {node} lags, with {} out of sync.",
                     counted(row.behind.len(), "replica")
                 );
-                let remedy = "After a start it catches up by itself. Otherwise look for a slow \
+                let remedy =
+                    "Stop no other node until it has caught up. If it does not, look for a slow \
                               disk or network: run `chronik-server doctor` there.";
                 self.warning(Some(*node), text, remedy);
             }
@@ -155,7 +158,8 @@ impl Problems {
         if let Some((count, topic)) = affected(|it| it.without_leader) {
             let text = format!("No node leads {count}, for example in topic {topic}.");
             let remedy = format!(
-                "Start the nodes that have their replicas. If these are lost for good, run \
+                "An election takes seconds. If this lasts, start the nodes that have their replicas. \
+                 If these are lost for good and a majority of the cluster runs, use \
                  `chronik-server partition recover {topic}`."
             );
             self.critical(None, text, &remedy);
@@ -186,7 +190,12 @@ impl Problems {
                       it, and the credentials.";
         let age_max_ms = BACKUP_AGE_MAX_MS.max(3 * backup["interval_ms"].as_u64().unwrap_or(0));
         let age_ms = backup["age_ms"].as_u64().filter(|_| backup["restore"].is_null());
-        if let Some(problem) = backup["problem"].as_str() {
+        if backup["serves_clients"] == false {
+            let text =
+                "The cluster serves no clients, because it waits for its bucket or a restore.";
+            let remedy = "`chronik-server backup status` says which, and `chronik-server backup restore` begins a restore.";
+            self.critical(None, text.into(), remedy);
+        } else if let Some(problem) = backup["problem"].as_str() {
             self.warning(None, format!("The backup needs attention: {problem}."), remedy);
         } else if let Some(age_ms) = age_ms.filter(|age_ms| *age_ms > age_max_ms) {
             let text = format!(

@@ -34,7 +34,8 @@ pub async fn backup(broker: &Broker) -> Value {
     if status.is_null() {
         return status;
     }
-    let mut backup = picked(&status, &["url", "interval_ms", "bytes", "problem", "restore"]);
+    let mut backup =
+        picked(&status, &["url", "interval_ms", "bytes", "problem", "serves_clients", "restore"]);
     let time_ms = status["consistent"]["time_ms"].as_i64();
     backup["age_ms"] = time_ms.map(|it| (broker.shard().wall_ms() - it).max(0)).into();
     for name in ["behind_bytes", "behind_partitions"] {

@@ -11,7 +11,7 @@ use lines::output::Place;
 
 /// The answer takes no more records when it has this size.
 pub const ANSWER_MAX_BYTES: usize = 4 << 20;
-const FIRST_WIDTH: i64 = 2;
+const FIRST_WIDTH: i64 = 1;
 const WIDTH_FACTOR: i64 = 4;
 
 /// A record that may go into the answer.

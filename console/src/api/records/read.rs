@@ -95,14 +95,20 @@ impl Reading {
             let opened =
                 numbers.iter().zip(found).filter_map(|(it, found)| Some(self.open(*it, found?)));
             self.lanes = opened.collect();
+            let failure =
+                failures.into_iter().next().unwrap_or(ErrorCode::LeaderNotAvailable.into());
+            let lacks_end = self.start.offsets.values().any(|offset| *offset == LATEST);
+            // An end that is found later would pass the records in between.
+            if lacks_end && !self.start.is_newest && !self.start.is_progress {
+                return Err(failure);
+            }
             if !self.is_hungry() && shard.now() < until {
                 // All records from now on are new, however many they are.
-                self.start.is_newest = false;
+                (self.start.is_newest, self.start.is_progress) = (false, true);
                 shard.sleep_until(until.min(shard.now() + LOOK_INTERVAL)).await;
                 continue;
             }
-            let failure =
-                failures.into_iter().next().unwrap_or(ErrorCode::LeaderNotAvailable.into());
+
             match numbers.len() - self.lanes.len() {
                 0 => {}
                 _ if self.lanes.is_empty() => return Err(failure),
@@ -124,6 +130,12 @@ impl Reading {
             self.note("An open transaction holds newer records back.".into());
         }
         let next = match self.start.offsets[&number] {
+            LATEST if self.start.is_progress => {
+                self.note(format!(
+                    "Partition {number} begins at its present end, so records may be missing."
+                ));
+                end
+            }
             LATEST => end,
             asked if !self.start.is_progress => asked.min(high_watermark).max(start),
             asked => {
@@ -243,7 +255,7 @@ impl Reading {
             );
         }
         if self.scan.lacks_headers {
-            self.note("Malformed headers, and those after the first 10,000, are left out.".into());
+            self.note("Some headers are left out: they are malformed, or exceed a limit.".into());
         }
         self.merge.take(&mut self.lanes, true);
         let mut remaining = 0;
@@ -262,8 +274,11 @@ impl Reading {
             "notes": self.notes,
         });
         // The records are JSON already, and become the first field.
-        let (records, rest) = (self.merge.records.join(&b','), rest.to_string());
-        let body = [&b"{\"records\":["[..], &records, b"],", &rest.as_bytes()[1..], b"\n"].concat();
+        let rest = rest.to_string();
+        let mut pieces = vec![&b"{\"records\":["[..]];
+        pieces.extend(self.merge.records.iter().flat_map(|it| [&b","[..], it]).skip(1));
+        pieces.extend([&b"],"[..], &rest.as_bytes()[1..], b"\n"]);
+        let body = pieces.concat();
         Ok(Reply::of("application/json", body.into()))
     }
 

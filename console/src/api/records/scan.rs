@@ -14,11 +14,12 @@ use crate::error::{Error, Result};
 use crate::http::query::Query;
 
 const SCANNED_MAX_BYTES: usize = 16 << 20;
-/// What a record counts besides its key and value.
+/// What a record or a header counts besides its key and value.
 const RECORD_BYTES: usize = 16;
 const SEARCH_MAX_BYTES: usize = 1024;
 /// Further headers of a record are left out.
-const HEADERS_MAX: usize = 10_000;
+const HEADERS_MAX: usize = 1000;
+const HEADER_NAME_MAX_BYTES: usize = 4096;
 
 pub struct Scan {
     /// In lower case.
@@ -105,6 +106,9 @@ impl Scan {
             let length = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
             self.records += 1;
             self.bytes += RECORD_BYTES + length(record.key) + length(record.value);
+            let headers = record.headers().map_while(|header| header.ok());
+            self.bytes +=
+                headers.map(|it| RECORD_BYTES + it.key.len() + length(it.value)).sum::<usize>();
             if self.matches(record) {
                 let json = self.json(partition, record);
                 self.kept_bytes += json.len();
@@ -128,7 +132,11 @@ impl Scan {
 
     fn json(&mut self, partition: i32, record: &Record<'_>) -> Vec<u8> {
         let data = |bytes| Data::of(bytes, self.field_max_bytes);
-        let readable = record.headers().map_while(|header| header.ok()).take(HEADERS_MAX);
+        let readable = record
+            .headers()
+            .map_while(|header| header.ok())
+            .take(HEADERS_MAX)
+            .take_while(|it| it.key.len() <= HEADER_NAME_MAX_BYTES);
         let headers = readable
             .map(|it| Header { key: String::from_utf8_lossy(it.key), value: it.value.map(data) });
         let shown = Shown {
@@ -147,8 +155,11 @@ impl Scan {
 impl Data<'_> {
     fn of(bytes: &[u8], max_bytes: usize) -> Data<'_> {
         let start = &bytes[..bytes.len().min(max_bytes)];
-        // JSON would take six bytes for each NUL.
-        let is_text = str::from_utf8(bytes).is_ok() && !bytes.contains(&0);
+        // JSON takes six bytes for each control character.
+        let controls = start.iter().filter(|it| **it < b' ' && !it.is_ascii_whitespace()).count();
+        let is_text = str::from_utf8(bytes).is_ok()
+            && !bytes.contains(&0)
+            && controls <= 16 + start.len() / 16;
         let (encoding, data) = match is_text {
             // The cut may split a character.
             true => ("text", start.utf8_chunks().next().map_or("", |it| it.valid()).into()),

@@ -27,6 +27,10 @@ impl Start {
     pub async fn of(call: &Call, topic: &Topic, searches: bool) -> Result<Start> {
         let query = &call.query;
         if let Some(cursor) = query.text("cursor") {
+            let others = ["from", "offset", "time_ms", "group", "partitions"];
+            if let Some(name) = others.iter().find(|name| query.text(name).is_some()) {
+                return Err(Error::invalid(format!("Give either cursor or {name}.")));
+            }
             return Ok(Start {
                 offsets: parse_cursor(cursor, topic)?,
                 is_newest: false,
