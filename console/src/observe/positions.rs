@@ -101,7 +101,7 @@ pub async fn at(
         }
         Ok(())
     };
-    let outcomes = rt::join_all(Vec::from_iter(slots.into_iter().map(|it| ask(it)))).await;
+    let outcomes = rt::join_all(Vec::from_iter(slots.into_iter().map(ask))).await;
     (found.take(), outcomes.into_iter().filter_map(Result::err).collect())
 }
 
