@@ -77,7 +77,7 @@ fn status(site: &Site) {
         "id address raft_address joined reachable leads rack stands_by votes leaving version \
                    format_level_max round_trip_ms state replicas in_sync";
     assert_fields(&status["nodes"][0], of_node);
-    assert_fields(&status["moves"], "partitions bytes_left bytes_per_second_max moves");
+    assert_fields(&status["moves"], "partitions bytes bytes_left bytes_per_second_max moves");
     let port = site.kafka_port;
     if site.admin_port.is_none() {
         let route: Value = serde_json::from_str(&http::get(port, "/cluster/status").body).unwrap();
