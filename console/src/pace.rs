@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rt::{Instant, Semaphore, Shard};
 
-/// So many steps take some tens of microseconds.
+/// The number of steps after which a loop lets other tasks run.
 const STEPS_AT_ONCE: usize = 96;
 
 /// Counts the steps of a loop.

@@ -136,7 +136,7 @@ pub(super) async fn summaries(console: &Console) -> (Vec<Summary>, Vec<String>) 
         (!is_whole)
             .then(|| format!("Node {node} still loads groups, or has too many to list all.")),
         lags.is_incomplete.get().then(|| {
-            format!("Node {node} has so many groups that some show their lag only on their pages.")
+            format!("Node {node} has too many groups to list every lag. Open a group to see it.")
         }),
     ];
     (all, notes.into_iter().flatten().collect())
@@ -223,7 +223,7 @@ async fn measure(console: &Console, groups: &[Overview]) -> Vec<Vec<TopicLag>> {
     });
     let mut worst = Vec::from_iter(worst);
     // The reads may not suffice for all, so each round begins elsewhere.
-    let first = console.shard().wall_ms() as usize % worst.len().max(1);
+    let first = console.shard().random() as usize % worst.len().max(1);
     worst.rotate_left(first);
     worst.truncate(READS_MAX);
     let again = Vec::from_iter(worst.iter().map(|slot| Asked { reads_disk: true, ..asked[*slot] }));

@@ -101,7 +101,7 @@ pub async fn at(
         }
         Ok(())
     };
-    let outcomes = rt::join_all(Vec::from_iter(slots.into_iter().map(ask))).await;
+    let outcomes = rt::join_all(slots.into_iter().map(ask)).await;
     (found.take(), outcomes.into_iter().filter_map(Result::err).collect())
 }
 
@@ -135,7 +135,7 @@ impl Question for AboutOffsets {
         let calls = by_shard
             .into_iter()
             .map(|(shard, asked)| broker.call(shard, |broker| look_up(Console::of(broker), asked)));
-        for (slot, position) in rt::join_all(Vec::from_iter(calls)).await.into_iter().flatten() {
+        for (slot, position) in rt::join_all(calls).await.into_iter().flatten() {
             positions[slot] = position;
         }
         Ok(Positions { positions })

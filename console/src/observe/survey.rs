@@ -22,7 +22,7 @@ use crate::pace::{Cached, Pace};
 use crate::{nodes, Console};
 
 const AGE_MAX: Duration = Duration::from_secs(4);
-/// Of a node's replicas that are not in sync, so many are compared with their leaders.
+/// The maximum number of a node's lagging replicas that are compared with their leaders.
 const COMPARED_MAX: usize = 2000;
 
 #[derive(Default)]

@@ -67,7 +67,7 @@ pub async fn read(call: Call) -> Result<Reply> {
         return reading.answer();
     }
     // If the limits end every request early, each partition is still the first one at times.
-    let first = u128::from_le_bytes(shard.entropy()) as usize % reading.lanes.len();
+    let first = shard.random() as usize % reading.lanes.len();
     reading.lanes.rotate_left(first);
     let turn = shard.timeout(TURN_PATIENCE, console.budgets.reads.acquire(1)).await;
     let _turn = turn.map_err(|_| Error::busy())?;

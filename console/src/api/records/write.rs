@@ -71,8 +71,7 @@ type Outcomes = BTreeMap<i32, Result<i64>>;
 
 pub async fn write(call: Call) -> Result<Reply> {
     let (topic, shard) = (call.topic(ApiKey::Produce, &call.name)?, call.console.shard());
-    let (count, first) =
-        (topic.partitions.len(), u128::from_le_bytes(shard.entropy()) as u32 as usize);
+    let (count, first) = (topic.partitions.len(), shard.random() as u32 as usize);
     let mut candidates = (first..first + count).map(|number| (number % count) as i32);
     let keyless = candidates.find(|number| leader_of(&call, &topic, *number).is_ok()).unwrap_or(0);
     let (body, own, now_ms) = (call.body.clone(), topic.clone(), shard.wall_ms());
