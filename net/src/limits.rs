@@ -34,7 +34,7 @@ pub struct Limits {
     /// The maximum time for which a client may accept no bytes of an answer.
     pub write_stall: Duration,
     /// The same while memory is short. It then also applies to a large frame of which no bytes
-    /// arrive.
+    /// arrive, and to the whole of a long answer of the console.
     pub stall_when_short: Duration,
     /// How long requests in flight may run after the client has gone or was refused.
     pub linger: Duration,
@@ -237,6 +237,11 @@ pub struct Charge {
 impl Charge {
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Whether its budget is used up.
+    pub(crate) fn is_short(&self) -> bool {
+        self.budget.is_short()
     }
 
     /// Whether this charge has the overdraft.

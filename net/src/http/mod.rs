@@ -8,7 +8,7 @@ pub mod http_client;
 mod http_stream;
 pub mod site;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
@@ -34,6 +34,8 @@ use crate::tls::Transport;
 const HEAD_MAX_BYTES: usize = 16 * 1024;
 /// How long a refused client has to read the answer and close the connection.
 const REFUSAL_LINGER: Duration = Duration::from_millis(500);
+/// How often a late answer looks at its budget.
+const SHORTAGE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Serves HTTP/1.1 until the client closes the connection or is idle for too long, then shuts the
 /// stream down. `first` contains the bytes that were already read from it; it is empty on the admin
@@ -91,11 +93,16 @@ async fn serve_over(
     let connection = hyper::server::conn::http1::Builder::new()
         .max_buf_size(HEAD_MAX_BYTES)
         .serve_connection(io, answering);
-    let in_time = rt::either(connection, watch(shard, network, &activity)).await;
+    let too_slow = async {
+        rt::either(watch(shard, network, &activity), crowds_out(shard, network, &activity)).await;
+    };
+    let in_time = rt::either(connection, too_slow).await;
     match &in_time {
         rt::Either::Left(Err(error)) => tracing::debug!(%peer, "HTTP connection ended: {error}"),
         rt::Either::Left(Ok(())) => {}
-        rt::Either::Right(()) => tracing::debug!(%peer, "HTTP connection idle for too long"),
+        rt::Either::Right(()) => {
+            tracing::debug!(%peer, "HTTP connection idle or slow for too long")
+        }
     }
     if activity.refused.get() || matches!(in_time, rt::Either::Left(Err(_))) {
         let writing = writing.borrow_mut().take();
@@ -127,7 +134,8 @@ struct Activity {
     /// Whether a request was refused before all of it was read.
     refused: Cell<bool>,
     /// Of the last answer.
-    charge: Cell<Option<Charge>>,
+    charge: RefCell<Option<Charge>>,
+    charged: rt::Notify,
 }
 
 impl Activity {
@@ -148,6 +156,15 @@ async fn watch(shard: &rt::Shard, network: &Network, activity: &Activity) {
         if activity.completed.get() == before && activity.running.get() == 0 {
             return;
         }
+    }
+}
+
+/// Ends when a long answer is late, and others lack its memory. Until then a slow client may go on.
+async fn crowds_out(shard: &rt::Shard, network: &Network, activity: &Activity) {
+    activity.charged.notified().await;
+    shard.sleep(network.limits.stall_when_short).await;
+    while !activity.charge.borrow().as_ref().is_some_and(Charge::is_short) {
+        shard.sleep(SHORTAGE_INTERVAL).await;
     }
 }
 
@@ -185,7 +202,8 @@ async fn visit(site: Site, visit: Visit, activity: &Activity) -> hyper::Response
     let Page { mut response, charge } = activity.during(site(visit)).await;
     activity.refused.set(has_body && !response.status().is_success());
     if charge.is_some() {
-        activity.charge.set(charge);
+        activity.charge.replace(charge);
+        activity.charged.notify_one();
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response.map(Full::new)

@@ -37,6 +37,7 @@ impl Visit {
 pub struct Page {
     pub response: hyper::Response<Bytes>,
     /// For a long answer. The connection keeps it, and closes after the answer to free its buffers.
+    /// While the budget is used up, the client has [`crate::Limits::stall_when_short`] to read it.
     pub charge: Option<Charge>,
 }
 
