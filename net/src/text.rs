@@ -1,6 +1,14 @@
-//! Keeps the text of clients from controlling a terminal, or from forging a line of a table or a log. Pure.
+//! Text for people: numbers with their nouns, and escapes. Pure.
+//!
+//! The escapes keep the text of clients from controlling a terminal, or from forging a line of a table or a log.
 
 use std::borrow::Cow;
+use std::fmt::Display;
+
+/// A number with its noun: `1 ACL`, `2 ACLs`.
+pub fn counted<N: Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == N::from(1) { "" } else { "s" })
+}
 
 /// Control characters, other ends of lines, and the marks that change the direction of writing.
 fn is_active(it: char) -> bool {

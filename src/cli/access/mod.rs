@@ -101,8 +101,3 @@ fn report(matches: &ArgMatches, text: &str, json: &serde_json::Value) {
         false => print(text),
     }
 }
-
-/// `1 ACL`, `2 ACLs`.
-fn counted(count: usize, thing: &str) -> String {
-    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
-}

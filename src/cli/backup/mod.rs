@@ -8,6 +8,7 @@ mod verify;
 
 use backup::time;
 use clap::{value_parser, Arg, ArgMatches, Command};
+use net::text::counted;
 use serde_json::Value;
 
 use super::client::connect::{bootstrap, on_shard, with_bootstrap};
@@ -58,11 +59,6 @@ fn point_flag(help: &'static str) -> Arg {
         .value_parser(value_parser!(u64))
         .conflicts_with("at")
         .help(help)
-}
-
-/// A number with its noun.
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn get(path: String) -> Result<Value, Failure> {

@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use net::text::counted;
 use rt::Shard;
 use serde_json::Value;
 
-use super::{counted, json, moment, point_flag, size, time_of};
+use super::{json, moment, point_flag, size, time_of};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
 use crate::cli::cluster::progress::Meter;

@@ -6,9 +6,10 @@ use backup::replay::Depth;
 use backup::verify::{self, Damage};
 use backup::{history, time, Catalog, Error, Store};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use net::text::counted;
 use serde_json::{json, Value};
 
-use super::{counted, moment, point_flag};
+use super::{moment, point_flag};
 use crate::cli::client::connect::on_shard;
 use crate::cli::cluster::progress::bytes;
 use crate::cli::report::Format;
@@ -50,7 +51,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     format.show(&report.text(), &report.json());
     match report.history.damage.len() + report.damage.len() {
         0 => Ok(()),
-        count => Err(Failure::new(Exit::Failed, format!("{url} is damaged in {}", counted(count as u64, "place")))
+        count => Err(Failure::new(Exit::Failed, format!("{url} is damaged in {}", counted(count, "place")))
             .hint("with another prefix, a running cluster uploads again what its disks have, but not what only this one has; a restore can take another point, or --accept-loss")),
     }
 }

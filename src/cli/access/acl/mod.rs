@@ -9,12 +9,13 @@ mod selection;
 
 use clap::{ArgMatches, Command};
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use net::text::counted;
 use net::{ErrorCode, StrBytes};
 
 use self::entry::{document, table, Acl, ANY, LITERAL, MATCH};
 use self::flags::with_flags;
 use self::selection::Selection;
-use super::{ask, counted, family, report, switch, usage, USER_PREFIX};
+use super::{ask, family, report, switch, usage, USER_PREFIX};
 use crate::cli::client::connect::{checked, in_session, no_answer, Session};
 use crate::cli::output::note;
 use crate::cli::{confirm, progress};

@@ -9,11 +9,12 @@ mod rates;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use net::text::counted;
 use serde_json::{json, Value};
 
 use self::entity::{with_flags, Entity};
 use self::rates::{Rate, OF_ADDRESSES, RATES};
-use super::{ask, check_new_name, counted, family, report, switch, usage};
+use super::{ask, check_new_name, family, report, switch, usage};
 use crate::cli::client::connect::{checked, in_session, no_answer, text, Session};
 use crate::cli::confirm;
 use crate::cli::output::Table;

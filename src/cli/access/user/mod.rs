@@ -7,12 +7,13 @@ mod credentials;
 mod password;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use net::text::counted;
 use security::sasl::{Hash, ITERATIONS};
 use security::Secret;
 use serde_json::json;
 
 use self::credentials::{mechanism_name, Credentials};
-use super::{ask, check_new_name, counted, family, report, switch, usage, user_name, values};
+use super::{ask, check_new_name, family, report, switch, usage, user_name, values};
 use crate::cli::client::connect::{in_session, Session};
 use crate::cli::confirm;
 use crate::cli::output::{list, note, Table};
@@ -233,7 +234,7 @@ async fn delete(mut session: Session, matches: ArgMatches) -> Result<(), Failure
         hashes.iter().for_each(|hash| table.row([name.clone(), mechanism_name(*hash).into()]));
         doomed.push((name, hashes));
     }
-    let count = doomed.iter().map(|(_, hashes)| hashes.len()).sum();
+    let count: usize = doomed.iter().map(|(_, hashes)| hashes.len()).sum();
     if count > 0 {
         ask(&matches, &table.to_string(), &format!("Delete {}?", counted(count, "credential")))?;
     }
