@@ -1,7 +1,7 @@
 //! What a node answers before it serves clients: that it lives, and what it waits for. On shard 0.
 //!
 //! A member of a cluster waits for a majority of the nodes, however long that takes. Meanwhile its Kafka port
-//! (or the admin port, if that is the only one for HTTP) answers HTTP requests. Kafka clients are
+//! and its admin port answer HTTP requests, as far as they do so later. Kafka clients are
 //! disconnected, so that they try another node.
 
 use std::cell::Cell;
@@ -22,14 +22,14 @@ use crate::http;
 use crate::http::orders::{self, Order};
 use crate::shard::nodes::orders::Orders;
 
-/// One more closes the oldest.
+/// Of each port. One more closes the oldest.
 const CONNECTIONS_MAX: usize = 64;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Finds the site of a path: see [`net::Service::site`].
 pub type Sites = fn(&Options, &Reason, &str) -> Option<Site>;
 
-/// The open port.
+/// The open ports.
 pub struct WaitingRoom {
     accepting: Task<()>,
     closing: Notify,
@@ -44,30 +44,33 @@ impl WaitingRoom {
         reason: Reason,
         orders: Rc<dyn Orders>,
     ) -> io::Result<Option<Self>> {
-        let kafka = options.http_on_kafka_port.then_some(options.kafka_port);
-        let Some(port) = kafka.or(options.admin_port).filter(|port| *port > 0) else {
+        let mut ports = Vec::new();
+        if options.http_on_kafka_port && options.kafka_port > 0 {
+            let addr = SocketAddr::new(options.bind_addr, options.kafka_port);
+            let shared = ListenOptions { reuse_port: true, ..ListenOptions::new(addr) };
+            ports.push((shard.listen(shared)?, None));
+        }
+        if let Some(port) = options.admin_port.filter(|port| *port > 0) {
+            let (addr, demands) = options.admin_listener(port);
+            ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands))));
+        }
+        if ports.is_empty() {
             return Ok(None);
-        };
-        let (addr, admin) = match (kafka, options.admin_listener(port)) {
-            (Some(_), _) => (SocketAddr::new(options.bind_addr, port), None),
-            (None, (addr, demands)) => (addr, Some(demands)),
-        };
-        let reuse_port = kafka.is_some();
-        let listener = shard.listen(ListenOptions { reuse_port, ..ListenOptions::new(addr) })?;
+        }
         // Nobody has logged in here, and no Kafka request is served.
         let limits = net::Limits { frame_max_bytes: 1024, ..net::Limits::default() };
         let network = net::Network::new(limits, 1 << 20);
         let answers = Rc::new(Answers {
             shard: shard.clone(),
             network,
-            admin,
             options: options.clone(),
             reason,
             orders,
             sites: Cell::new(None),
         });
         let closing = Notify::new();
-        let accepting = accept(shard.clone(), listener, answers.clone());
+        let accept = |(listener, admin)| accept(shard.clone(), listener, admin, answers.clone());
+        let accepting = rt::join_all(Vec::from_iter(ports.into_iter().map(accept)));
         let (closed, closing) = (closing.clone(), closing);
         let accepting = async move {
             let _ = rt::either(accepting, closed.notified()).await;
@@ -80,14 +83,17 @@ impl WaitingRoom {
         self.answers.sites.set(Some(sites));
     }
 
-    /// The port is free when this returns, and all connections are closed.
+    /// The ports are free when this returns, and all connections are closed.
     pub async fn close(self) {
         self.closing.notify_one();
         self.accepting.await;
     }
 }
 
-async fn accept(shard: Shard, listener: Listener, answers: Rc<Answers>) {
+/// What the admin port demands of its clients. None on the Kafka port.
+type Admin = Option<Rc<net::listener::Listener>>;
+
+async fn accept(shard: Shard, listener: Listener, admin: Admin, answers: Rc<Answers>) {
     let mut served: VecDeque<Task<()>> = VecDeque::new();
     loop {
         let Ok(accepted) = listener.accept().await else {
@@ -98,13 +104,13 @@ async fn accept(shard: Shard, listener: Listener, answers: Rc<Answers>) {
         if served.len() >= CONNECTIONS_MAX {
             served.pop_front();
         }
-        served.push_back(shard.spawn(serve(shard.adopt(accepted), answers.clone())));
+        served.push_back(shard.spawn(serve(shard.adopt(accepted), admin.clone(), answers.clone())));
     }
 }
 
-async fn serve(stream: rt::Stream, answers: Rc<Answers>) {
-    let Answers { shard, network, admin, .. } = &*answers;
-    match admin {
+async fn serve(stream: rt::Stream, admin: Admin, answers: Rc<Answers>) {
+    let Answers { shard, network, .. } = &*answers;
+    match &admin {
         Some(admin) => {
             net::http::serve_on_listener(admin, shard, stream, network, answers.clone()).await
         }
@@ -117,8 +123,6 @@ async fn serve(stream: rt::Stream, answers: Rc<Answers>) {
 struct Answers {
     shard: Shard,
     network: net::Network,
-    /// None on the Kafka port.
-    admin: Option<net::listener::Listener>,
     options: Options,
     reason: Reason,
     orders: Rc<dyn Orders>,
