@@ -15,12 +15,17 @@ pub mod traffic;
 use std::future::Future;
 use std::time::Duration;
 
+use shards::metadata::Image;
+
 use crate::http::reply::Reply;
 use crate::pace::Cached;
 use crate::Console;
 
 /// How often replicas are counted while nobody asks, so that a first answer has rates.
 const UNASKED_INTERVAL: Duration = Duration::from_secs(30);
+/// How long figures are reused at least, and at most.
+const REUSE_MIN: Duration = Duration::from_secs(4);
+const REUSE_MAX: Duration = Duration::from_secs(12);
 
 #[derive(Default)]
 pub struct Observed {
@@ -50,6 +55,13 @@ pub fn start(console: &Console) {
             own.shard().sleep(UNASKED_INTERVAL).await;
         }
     });
+}
+
+/// How long a count of all partitions is reused. It takes processor time from clients, so the time
+/// grows with their number: by a millisecond for each.
+fn reuse(image: &Image) -> Duration {
+    let partitions: usize = image.topics().map(|topic| topic.partitions.len()).sum();
+    Duration::from_millis(partitions as u64).clamp(REUSE_MIN, REUSE_MAX)
 }
 
 fn until_stopped(console: &Console, task: impl Future<Output = ()> + 'static) {

@@ -11,11 +11,10 @@ use shards::metadata::Topic;
 use shards::partition::Partition;
 use shards::Broker;
 
-use super::rate;
+use super::{rate, reuse};
 use crate::pace::Pace;
 use crate::Console;
 
-const AGE_MAX: Duration = Duration::from_secs(4);
 /// A transaction is reported when it has held a partition back for this long.
 pub const HELD_MIN: Duration = Duration::from_secs(20);
 /// Damaged partitions, and held ones, that a shard reports.
@@ -126,7 +125,8 @@ impl Counted {
 }
 
 pub async fn counted(console: &Console) -> Rc<Counted> {
-    console.observed.replicas.or_else(console.shard(), AGE_MAX, count(console)).await
+    let age_max = reuse(&console.broker.image());
+    console.observed.replicas.or_else(console.shard(), age_max, count(console)).await
 }
 
 async fn count(console: &Console) -> Counted {

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use shards::api::Admin;
 use shards::coordinators::transactions::TRANSACTIONS_TOPIC;
@@ -16,12 +15,12 @@ use shards::Broker;
 use super::positions::{self, Asked};
 use super::replicas::{key_of, Held, TopicFigures, HELD_MIN};
 use super::report::{AboutNode, Open, Report};
+use super::{reuse, REUSE_MIN};
 use crate::error::Error;
 use crate::http::reply::Reply;
 use crate::pace::{Cached, Pace};
 use crate::{nodes, Console};
 
-const AGE_MAX: Duration = Duration::from_secs(4);
 /// The maximum number of a node's lagging replicas that are compared with their leaders.
 const COMPARED_MAX: usize = 2000;
 
@@ -130,7 +129,15 @@ impl Survey {
                 cached.outdate();
             }
         }
-        cached.or_else(console.shard(), AGE_MAX, Box::pin(Survey::take(console))).await
+        let calm = cached.last().filter(|last| last.is_calm());
+        let age_max = calm.map_or(REUSE_MIN, |last| reuse(&last.image));
+        cached.or_else(console.shard(), age_max, Box::pin(Survey::take(console))).await
+    }
+
+    /// Whether no repair is under way whose progress somebody would watch.
+    fn is_calm(&self) -> bool {
+        let Tally { under_replicated, moving, .. } = self.partitions;
+        under_replicated == 0 && moving == 0 && self.reports.failures.is_empty()
     }
 
     pub fn topic(&self, name: &str) -> Option<&TopicRow> {
@@ -140,7 +147,7 @@ impl Survey {
     async fn take(console: &Console) -> Survey {
         let (broker, shard) = (&console.broker, console.shard());
         let reports =
-            console.observed.reports.or_else(shard, AGE_MAX, Reports::collect(console)).await;
+            console.observed.reports.or_else(shard, REUSE_MIN, Reports::collect(console)).await;
         let (image, mut pace) = (broker.image(), Pace::on(shard));
         let row = |node| NodeRow { is_alive: broker.nodes().is_alive(node), ..NodeRow::default() };
         let mut survey = Survey {
