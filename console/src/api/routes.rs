@@ -72,7 +72,7 @@ routes! {
     PUT "/groups/{name}/offsets" "" groups::reset::commit;
     POST "/groups/{name}/offsets/preview" "" groups::reset::preview;
     GET "/transactions" "page per_page filter" transactions::list;
-    DELETE "/transactions/{name}" "confirm" transactions::abort;
+    DELETE "/transactions/{name}" "confirm started_ms" transactions::abort;
     GET "/users" "page per_page filter" users::list;
     PUT "/users/{name}" "" users::set_password;
     DELETE "/users/{name}" "confirm" users::delete;

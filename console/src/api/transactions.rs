@@ -29,7 +29,7 @@ const DESCRIBED_MAX: usize = 2000;
 /// A coordinator needs a moment to end a transaction after its timeout.
 const GRACE_MS: i64 = 15_000;
 /// An abort is complete when its markers are written.
-const ABORT_ATTEMPTS: usize = 30;
+const ABORT_LOOKS: usize = 30;
 const ABORT_PAUSE: Duration = Duration::from_millis(100);
 
 enum Row<'a> {
@@ -113,6 +113,7 @@ fn known(node: NodeId, it: &TransactionState, now_ms: i64) -> Value {
         "state": it.transaction_state.as_str(),
         "producer_id": it.producer_id.0,
         "coordinator": node.0,
+        "started_ms": it.transaction_start_time_ms,
         "age_ms": age_ms,
         "timeout_ms": it.transaction_timeout_ms,
         "hangs": hangs,
@@ -134,6 +135,7 @@ fn orphan(at: &AddressedPartition<'_>, held: &Held) -> Value {
         "state": "Unknown",
         "producer_id": held.producer_id,
         "coordinator": null,
+        "started_ms": null,
         "age_ms": held.age_ms,
         "timeout_ms": null,
         "hangs": true,
@@ -142,34 +144,61 @@ fn orphan(at: &AddressedPartition<'_>, held: &Held) -> Value {
     })
 }
 
+/// Ends the transaction as its timeout would. The request names the producer's epoch and is sent only
+/// once, so it hits neither a later transaction nor a producer that has taken the id over.
 pub async fn abort(call: Call) -> Result<Reply> {
     call.confirm()?;
+    let meant_ms = call.query.number("started_ms", 0..=i64::MAX)?;
     call.require(ApiKey::InitProducerId, Resource::TransactionalId, &call.name)?;
     let node = call.coordinator(TRANSACTIONS_TOPIC, &call.name)?;
     let node = node.ok_or(ErrorCode::TransactionalIdNotFound)?;
-    let request =
-        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(&call.name)]);
-    let found = only(call.send_to(node, request).await?.transaction_states)?;
-    checked(found.error_code, &None)?;
+    let found = described(&call, node).await?;
     if found.transaction_state.as_str() != ONGOING {
-        let text =
-            format!("It cannot be aborted, because its state is {}.", found.transaction_state);
-        return Err(Error::new(409, ErrorCode::InvalidTxnState.name(), text));
+        return Err(not_aborted(&format!("its state is {}", found.transaction_state)));
+    }
+    let started_ms = found.transaction_start_time_ms;
+    if meant_ms.is_some_and(|meant_ms| meant_ms != started_ms) {
+        return Err(not_aborted("it has ended, and this id has another one by now"));
     }
     // Every producer sends this request, so its handler does not audit it.
     let (peer, principal) = (call.context.peer, call.context.principal());
     tracing::info!(target: "audit", %peer, principal, "the console aborts the transaction {:?}", call.name);
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(text(&call.name)))
-        .with_transaction_timeout_ms(found.transaction_timeout_ms);
-    for _ in 0..ABORT_ATTEMPTS {
-        let code = call.send_to(node, request.clone()).await?.error_code;
-        if code != ErrorCode::ConcurrentTransactions.code() {
-            return checked(code, &None).map(|()| Reply::done());
+        .with_transaction_timeout_ms(found.transaction_timeout_ms)
+        .with_producer_id(found.producer_id)
+        .with_producer_epoch(found.producer_epoch);
+    let code = call.send_to(node, request).await?.error_code;
+    match ErrorCode::from_code(code) {
+        Some(ErrorCode::ConcurrentTransactions) => {}
+        Some(ErrorCode::None | ErrorCode::ProducerFenced) => {
+            return Err(not_aborted("it has ended just now"))
         }
-        call.console.shard().sleep(ABORT_PAUSE).await;
+        _ => checked(code, &None)?,
+    }
+    for _ in 0..ABORT_LOOKS {
+        let now = described(&call, node).await?;
+        match (now.transaction_start_time_ms == started_ms).then_some(&*now.transaction_state) {
+            Some("PrepareAbort") => call.console.shard().sleep(ABORT_PAUSE).await,
+            Some("PrepareCommit" | "CompleteCommit") => {
+                return Err(not_aborted("its producer has committed it just now"))
+            }
+            _ => return Ok(Reply::done()),
+        }
     }
     Err(Error::unavailable(
         "The transaction is ending, but a partition has not taken its marker yet.",
     ))
+}
+
+async fn described(call: &Call, coordinator: NodeId) -> Result<TransactionState> {
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(&call.name)]);
+    let found = only(call.send_to(coordinator, request).await?.transaction_states)?;
+    checked(found.error_code, &None).map(|()| found)
+}
+
+fn not_aborted(reason: &str) -> Error {
+    let text = format!("The transaction cannot be aborted, because {reason}.");
+    Error::new(409, ErrorCode::InvalidTxnState.name(), text)
 }

@@ -30,13 +30,13 @@ const COLUMNS: Column<Transaction>[] = [
   {
     title: "Actions",
     kind: "actions",
-    cell: ({ transactional_id: id, state }) =>
+    cell: ({ transactional_id: id, state, started_ms }) =>
       id !== null && (
         <Action
           label="Abort"
           kind="danger"
           denied={state === "Ongoing" ? undefined : "This transaction is ending already."}
-          dialog={<Abort name={id} />}
+          dialog={<Abort name={id} startedMs={started_ms ?? undefined} />}
         />
       ),
   },
@@ -53,6 +53,7 @@ export function TransactionsPage() {
         </FilterBar>
         <List
           label="transactions"
+          isSpread
           resource={transactions}
           columns={COLUMNS}
           rowKey={(row) =>
@@ -82,15 +83,16 @@ function identity({ transactional_id, producer_id, coordinator, remedy }: Transa
   );
 }
 
-function Abort({ name }: { name: string }) {
+function Abort({ name, startedMs }: { name: string; startedMs?: number }) {
   async function abort() {
-    await request("delete", "/transactions/{name}", { name, query: { confirm: name } });
+    const query = { confirm: name, started_ms: startedMs };
+    await request("delete", "/transactions/{name}", { name, query });
     return `Aborted the transaction of ${name}.`;
   }
   return (
     <Confirm title="Abort transaction" name={name} action={abort}>
-      The records of the transaction that is open under this id are discarded. Its producer is
-      fenced, and has to start again.
+      The records of this transaction are discarded, as after its timeout. Its producer gets an
+      error, and may have to start again.
     </Confirm>
   );
 }
