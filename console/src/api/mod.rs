@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 
 use crate::access::{Identity, Visitor};
 use crate::error::{Error, Result};
+use crate::http::json::parse;
 use crate::http::query::Query;
 use crate::kafka::Client;
 
@@ -64,20 +65,4 @@ impl Call {
             false => Err(Error::invalid("Nothing was changed. Repeat the name as ?confirm=NAME.")),
         }
     }
-}
-
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    // serde would take an array for the fields in their order.
-    if !body.trim_ascii_start().starts_with(b"{") || str::from_utf8(body).is_err() {
-        return Err(Error::invalid("The body must be a JSON object in UTF-8."));
-    }
-    let mistake =
-        |error: serde_json::Error| format!("The body is not valid: {:.500}.", error.to_string());
-    serde_json::from_slice(body).map_err(|error| Error::invalid(mistake(error)))
-}
-
-/// A number with its noun.
-fn counted(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

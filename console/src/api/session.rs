@@ -11,6 +11,7 @@ use shards::metadata::access::{Operation, Resource, CLUSTER_NAME};
 use super::Input;
 use crate::access::{self, Proof};
 use crate::error::{Error, Result};
+use crate::http::json::parse;
 use crate::http::reply::Reply;
 use crate::kafka::Client;
 use crate::Console;
@@ -46,7 +47,7 @@ pub async fn sign_in(console: Console, input: Input) -> Result<Reply> {
     if input.visitor.ways.is_empty() {
         return Err(Error::new(409, "NO_SIGN_IN", "This broker has no authentication."));
     }
-    let proof = match super::parse(&input.body)? {
+    let proof = match parse(&input.body)? {
         SignIn { user: Some(user), password: Some(password), token: None } => {
             Proof::Password(user, Secret::new(password))
         }

@@ -5,6 +5,7 @@
 //! The budgets are the console's own, so that HTTP never makes Kafka's clients wait for memory.
 
 mod files;
+pub mod json;
 pub mod query;
 pub mod reply;
 pub mod waiting;
@@ -89,9 +90,7 @@ pub async fn answer(console: Console, visit: Visit) -> Page {
     let reply = receiver.await.unwrap_or_else(|_| Err(Error::busy())).unwrap_or_else(Reply::from);
     match reply.size_bytes() {
         ..=SMALL_BYTES => reply.page(None),
-        _ if only_reads && answers.used_bytes() > ANSWERS_BYTES => {
-            Reply::from(Error::busy()).page(None)
-        }
+        _ if only_reads && answers.is_short() => Reply::from(Error::busy()).page(None),
         bytes => reply.page(Some(answers.charge(bytes))),
     }
 }

@@ -7,13 +7,14 @@ mod progress;
 
 use std::time::Duration;
 
+use net::text::counted;
 use net::ApiKey;
 use serde::Serialize;
 use serde_json::{json, Value};
 use shards::metadata::access::{Resource, CLUSTER_NAME};
 use shards::metadata::{self, META_GROUP};
 
-use super::{counted, Call};
+use super::Call;
 use crate::error::Result;
 use crate::http::reply::Reply;
 use crate::observe::survey::Survey;

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use net::text::counted;
 use serde::Serialize;
 use serde_json::Value;
 use shards::metadata::{GroupId, NodeId};
 use shards::Broker;
 
-use crate::api::counted;
 use crate::api::transactions::is_overdue;
 use crate::observe::report::Report;
 use crate::observe::survey::{Survey, Tally};

@@ -9,6 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
+use net::text::counted;
 use net::{ApiKey, ErrorCode};
 use serde::Deserialize;
 use serde_json::{json, Value};
@@ -19,8 +20,9 @@ use shards::metadata::Topic;
 use super::offsets::{committed, Committed};
 use super::{members, or_empty};
 use crate::api::records::{check_partition, list_offsets, EARLIEST, LATEST};
-use crate::api::{counted, Call};
+use crate::api::Call;
 use crate::error::{checked, Error, Result};
+use crate::http::json::Object;
 use crate::http::reply::Reply;
 use crate::kafka::text;
 
@@ -48,7 +50,7 @@ enum Target {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewOffsets {
-    offsets: Vec<NewOffset>,
+    offsets: Vec<Object<NewOffset>>,
 }
 
 #[derive(Deserialize)]
@@ -188,7 +190,7 @@ fn checked_offsets(call: &Call, NewOffsets { offsets }: NewOffsets) -> Result<Co
         return Err(Error::invalid("Give from 1 to 10,000 offsets."));
     }
     let mut all = Committed::new();
-    for NewOffset { topic, partition, offset } in offsets {
+    for Object(NewOffset { topic, partition, offset }) in offsets {
         check_partition(&*call.topic(ApiKey::OffsetCommit, &topic)?, partition)?;
         if offset < 0 || all.entry(topic.clone()).or_default().insert(partition, offset).is_some() {
             return Err(Error::invalid(format!("Give {topic}-{partition} one offset, from 0 on.")));

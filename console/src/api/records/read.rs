@@ -10,15 +10,16 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::FetchRequest;
 use lines::output::Fetched;
+use net::text::counted;
 use net::{ApiKey, ErrorCode};
 use serde_json::json;
 use shards::metadata::{NodeId, Topic};
 
 use super::lane::{Lane, Merge};
-use super::scan::Scan;
+use super::scan::{unreadable, Scan};
 use super::start::{cursor, Start};
 use super::{check_partition, leader_of, LATEST};
-use crate::api::{counted, Call};
+use crate::api::Call;
 use crate::error::{checked, Error, Result};
 use crate::http::reply::Reply;
 use crate::observe::positions::{self, Asked, Position};
@@ -99,10 +100,10 @@ impl Reading {
                 failures.into_iter().next().unwrap_or(ErrorCode::LeaderNotAvailable.into());
             let lacks_end = self.start.offsets.values().any(|offset| *offset == LATEST);
             // An end that is found later would pass the records in between.
-            if lacks_end && !self.start.is_newest && !self.start.is_progress {
+            if lacks_end && !self.start.is_newest {
                 return Err(failure);
             }
-            if !self.is_hungry() && shard.now() < until {
+            if !self.is_hungry() && !lacks_end && shard.now() < until {
                 // All records from now on are new, however many they are.
                 (self.start.is_newest, self.start.is_progress) = (false, true);
                 shard.sleep_until(until.min(shard.now() + LOOK_INTERVAL)).await;
@@ -130,14 +131,9 @@ impl Reading {
             self.note("An open transaction holds newer records back.".into());
         }
         let next = match self.start.offsets[&number] {
-            LATEST if self.start.is_progress => {
-                self.note(format!(
-                    "Partition {number} begins at its present end, so records may be missing."
-                ));
-                end
-            }
             LATEST => end,
-            asked if !self.start.is_progress => asked.min(high_watermark).max(start),
+            // The high watermark of a new leader may be too low, so it never lowers an offset.
+            asked if !self.start.is_progress => asked.max(start),
             asked => {
                 if (0..start).contains(&asked) {
                     self.note(format!(
@@ -223,15 +219,9 @@ impl Reading {
                 lane.is_starved |= records.is_empty();
                 lane.fetches += usize::from(!records.is_empty());
                 let aborted = data.aborted_transactions.unwrap_or_default();
-                let fed =
-                    self.scan.feed(lane, Fetched { partition, records, aborted }, (share, wanted));
-                fed.map_err(|problem| {
-                    let text = format!(
-                        "At offset {}, {problem}. Read on from a later one.",
-                        lane.place.next
-                    );
-                    Error::new(409, ErrorCode::CorruptMessage.name(), text)
-                })
+                let fetched = Fetched { partition, records: records.clone(), aborted };
+                let fed = self.scan.feed(lane, fetched, (share, wanted));
+                fed.map_err(|problem| unreadable(&problem, records, lane.place.next))
             });
             if let Err(error) = outcome {
                 lane.has_failed = true;

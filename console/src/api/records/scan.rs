@@ -4,9 +4,13 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use lines::output::{visit, Enough, Fetched, Problem};
 use memchr::memmem::Finder;
-use net::records::Record;
+use net::batch::Batches;
+use net::compress::CompressError;
+use net::records::{Record, RecordError};
+use net::ErrorCode;
 use serde::Serialize;
 
 use super::lane::{Found, Lane, ANSWER_MAX_BYTES};
@@ -149,6 +153,26 @@ impl Scan {
         };
         self.lacks_headers |= record.headers().nth(shown.headers.len()).is_some();
         serde_json::to_vec(&shown).expect("all keys are strings")
+    }
+}
+
+/// Says why a scan of these batches has stopped at an offset, and where the next batch begins.
+pub fn unreadable(problem: &Problem, batches: Bytes, offset: i64) -> Error {
+    let mut ends = Batches::new(batches).map_while(|it| Some(it.ok()?.header.next_offset()));
+    let next = ends.find(|end| *end > offset);
+    let next = next.map_or("a later offset".into(), |next| format!("offset {next}"));
+    match problem {
+        Problem::Record(RecordError::Compress(CompressError::TooLarge { limit_bytes })) => {
+            let text = format!(
+                "The batch at offset {offset} has more than {limit_bytes} bytes after \
+                 decompression. Read it with `chronik-server consume`, or read on from {next}."
+            );
+            Error::new(409, ErrorCode::RecordListTooLarge.name(), text)
+        }
+        _ => {
+            let text = format!("At offset {offset}, {problem}. Read on from {next}.");
+            Error::new(409, ErrorCode::CorruptMessage.name(), text)
+        }
     }
 }
 

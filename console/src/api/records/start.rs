@@ -1,7 +1,8 @@
 //! Where a read begins: the parameters `from`, `partitions` and `cursor`.
 //!
 //! A cursor has an offset for each partition. One whose leader was not reached yet still has
-//! [`EARLIEST`] or [`LATEST`], so no partition drops out of a cursor.
+//! [`EARLIEST`] or [`LATEST`], so no partition drops out of a cursor. With [`LATEST`] the cursor is
+//! refused: an end that is found later would pass the records in between.
 
 use std::collections::BTreeMap;
 
@@ -81,6 +82,13 @@ fn parse_cursor(text: &str, topic: &Topic) -> Result<BTreeMap<i32, i64>> {
         let pair = pair.split_once(':').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
         let Some((number, offset @ EARLIEST..)) = pair else { return Err(mistake()) };
         check_partition(topic, number)?;
+        if offset == LATEST {
+            let text = format!(
+                "The cursor lacks the end of partition {number}, and could skip records. \
+                 Begin again with from=newest or from=end."
+            );
+            return Err(Error::new(409, "INCOMPLETE_CURSOR", text));
+        }
         if offsets.insert(number, offset).is_some() {
             return Err(mistake());
         }

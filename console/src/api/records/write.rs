@@ -18,8 +18,9 @@ use serde_json::{json, Value};
 use shards::metadata::{NodeId, Topic};
 
 use super::{check_partition, leader_of};
-use crate::api::{parse, Call};
+use crate::api::Call;
 use crate::error::{checked, only, Error, Result};
+use crate::http::json::{parse, Object};
 use crate::http::reply::Reply;
 use crate::kafka::TIMEOUT_MS;
 
@@ -29,7 +30,7 @@ const ACKS_ALL: i16 = -1;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewRecords {
-    records: Vec<NewRecord>,
+    records: Vec<Object<NewRecord>>,
 }
 
 #[derive(Deserialize)]
@@ -41,7 +42,7 @@ struct NewRecord {
     #[serde(deserialize_with = "Option::deserialize")]
     value: Option<Content>,
     #[serde(default)]
-    headers: Vec<NewHeader>,
+    headers: Vec<Object<NewHeader>>,
     timestamp_ms: Option<i64>,
 }
 
@@ -53,11 +54,18 @@ struct NewHeader {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, deny_unknown_fields)]
+#[serde(untagged)]
 #[serde(expecting = "a key or value is a string, null, or an object with encoding and data")]
 enum Content {
     Text(String),
-    Encoded { encoding: String, data: String },
+    Encoded(Object<Encoded>),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Encoded {
+    encoding: String,
+    data: String,
 }
 
 struct Packed {
@@ -94,7 +102,7 @@ fn pack(body: &[u8], topic: &Topic, keyless: i32, now_ms: i64) -> Result<Packed>
     }
     let spread = Spread::ByKey { partitions: topic.partitions.len(), keyless };
     let (mut builders, mut places) = (BTreeMap::<i32, BatchBuilder>::new(), Vec::new());
-    for record in &records {
+    for Object(record) in &records {
         let (key, value) = (bytes_of(&record.key)?, bytes_of(&record.value)?);
         let number = record.partition.unwrap_or_else(|| spread.partition(key.as_deref()));
         check_partition(topic, number)?;
@@ -102,9 +110,9 @@ fn pack(body: &[u8], topic: &Topic, keyless: i32, now_ms: i64) -> Result<Packed>
             return Err(Error::invalid("timestamp_ms counts from 1970 on, and is not negative."));
         };
         let values: Vec<_> =
-            record.headers.iter().map(|it| bytes_of(&it.value)).collect::<Result<_>>()?;
+            record.headers.iter().map(|it| bytes_of(&it.0.value)).collect::<Result<_>>()?;
         let headers =
-            record.headers.iter().zip(&values).map(|(it, value)| (&*it.key, value.as_deref()));
+            record.headers.iter().zip(&values).map(|(it, value)| (&*it.0.key, value.as_deref()));
         let builder = builders.entry(number).or_default();
         places.push((number, builder.record_count()));
         builder.push(timestamp, key.as_deref(), value.as_deref(), &Vec::from_iter(headers));
@@ -119,7 +127,7 @@ fn bytes_of(content: &Option<Content>) -> Result<Option<Cow<'_, [u8]>>> {
     let (name, data) = match content {
         None => return Ok(None),
         Some(Content::Text(text)) => ("text", text),
-        Some(Content::Encoded { encoding, data }) => (encoding.as_str(), data),
+        Some(Content::Encoded(Object(Encoded { encoding, data }))) => (encoding.as_str(), data),
     };
     let encoding = match name {
         "text" => return Ok(Some(data.as_bytes().into())),

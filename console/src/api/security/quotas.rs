@@ -12,13 +12,14 @@ use serde_json::{json, Value};
 use crate::api::paging::{page, Paging};
 use crate::api::Call;
 use crate::error::{checked, only, Result};
+use crate::http::json::Object;
 use crate::http::reply::Reply;
 use crate::kafka::text;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Change {
-    entity: Vec<Part>,
+    entity: Vec<Object<Part>>,
     values: BTreeMap<String, Option<f64>>,
 }
 
@@ -52,7 +53,7 @@ pub async fn list(call: Call) -> Result<Reply> {
 
 pub async fn change(call: Call) -> Result<Reply> {
     let Change { entity, values } = call.json().await?;
-    let parts = entity.iter().map(|it| {
+    let parts = entity.iter().map(|Object(it)| {
         EntityData::default()
             .with_entity_type(text(&it.r#type))
             .with_entity_name(it.name.as_deref().map(text))

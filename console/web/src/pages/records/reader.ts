@@ -28,6 +28,16 @@ export interface Reading {
   error?: string;
 }
 
+const UNREAD: Reading = {
+  state: "running",
+  rows: [],
+  found: 0,
+  scannedRecords: 0,
+  scannedBytes: 0,
+  remaining: 0,
+  notes: [],
+};
+
 export class Reader extends Store<Reading> {
   readonly isTail: boolean;
   private run = new AbortController();
@@ -36,15 +46,7 @@ export class Reader extends Store<Reading> {
     private readonly topic: string,
     readonly query: RecordQuery,
   ) {
-    super({
-      state: "running",
-      rows: [],
-      found: 0,
-      scannedRecords: 0,
-      scannedBytes: 0,
-      remaining: 0,
-      notes: [],
-    });
+    super(UNREAD);
     this.isTail = query.from === "end";
   }
 
@@ -52,6 +54,8 @@ export class Reader extends Store<Reading> {
     this.run.abort();
     this.run = new AbortController();
     const { signal } = this.run;
+    // The server refuses a cursor that lacks the end of a partition.
+    if (this.value.cursor?.includes(":-1")) this.set(UNREAD);
     const first = this.value;
     this.update({ state: "running", error: undefined });
     while (!signal.aborted && this.value.state === "running") {
