@@ -151,7 +151,8 @@ paths:
       - {name: group, in: query, schema: {type: string}, description: 'With from=group: at the offsets of this group, or else at the oldest record.'}
       - {name: partitions, in: query, schema: {type: string}, description: 'One partition or a range, such as 3 or 0-499. The default is all. A request
           reads at most 500.'}
-      - {name: cursor, in: query, schema: {type: string}, description: From an earlier answer. It excludes all parameters above.}
+      - {name: cursor, in: query, schema: {type: string}, description: 'From an earlier answer. It excludes all parameters above. The status is 409 if it
+          lacks the end of a partition that from=newest could not read.'}
       - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 50}}
       - {name: wait_ms, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 0}, description: How long to wait if there is no record
           yet.}
@@ -279,10 +280,11 @@ paths:
   /transactions/{name}:
     delete:
       operationId: abortTransaction
-      summary: Aborts an ongoing transaction, and fences its producer.
+      summary: Aborts an ongoing transaction, as its timeout would.
       parameters:
       - {$ref: '#/components/parameters/name'}
       - {$ref: '#/components/parameters/confirm'}
+      - {name: started_ms, in: query, schema: {type: integer}, description: 'From the list. Aborts only this transaction, and no later one of the id.'}
       responses:
         '204': {description: It is done.}
         default: {$ref: '#/components/responses/Error'}
@@ -728,7 +730,7 @@ components:
         results: {type: array, items: {$ref: '#/components/schemas/Written'}, description: In the order of the request.}
     GroupSummary:
       type: object
-      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, last_rebalance_ms]
+      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, has_offsets, last_rebalance_ms]
       properties:
         id: {type: string}
         protocol: {type: string, enum: [classic, consumer]}
@@ -738,6 +740,8 @@ components:
         topics: {type: array, items: {type: string}, description: Up to ten topics in which it has offsets.}
         lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets, or if no leader answers.'}
         lag_seconds: {type: [number, 'null'], description: About the age of the oldest record that it has not committed.}
+        lag_is_partial: {type: boolean, description: 'A partition does not answer, so the lag may be higher.'}
+        has_offsets: {type: boolean, description: 'Whether it has committed any offset. Without one, its lag is unknown.'}
         last_rebalance_ms: {type: [integer, 'null']}
     Groups:
       type: object
@@ -748,7 +752,7 @@ components:
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     Group:
       type: object
-      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, last_rebalance_ms, assignor, lag_history, rebalances, operations,
+      required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, has_offsets, last_rebalance_ms, assignor, lag_history, rebalances, operations,
         notes]
       properties:
         id: {type: string}
@@ -759,6 +763,8 @@ components:
         topics: {type: array, items: {type: string}, description: Up to ten topics in which it has offsets.}
         lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets, or if no leader answers.'}
         lag_seconds: {type: [number, 'null'], description: About the age of the oldest record that it has not committed.}
+        lag_is_partial: {type: boolean, description: 'A partition does not answer, so the lag may be higher.'}
+        has_offsets: {type: boolean, description: 'Whether it has committed any offset. Without one, its lag is unknown.'}
         last_rebalance_ms: {type: [integer, 'null']}
         assignor: {type: [string, 'null']}
         lag_history: {type: array, items: {$ref: '#/components/schemas/LagPoint'}, description: 'The last 30 minutes, oldest first.'}
@@ -871,12 +877,13 @@ components:
         offsets: {type: array, items: {$ref: '#/components/schemas/NewOffset'}, description: 'From 1 to 10,000.'}
     Transaction:
       type: object
-      required: [transactional_id, state, producer_id, coordinator, age_ms, timeout_ms, hangs, remedy, partitions]
+      required: [transactional_id, state, producer_id, coordinator, started_ms, age_ms, timeout_ms, hangs, remedy, partitions]
       properties:
         transactional_id: {type: [string, 'null'], description: Null if a partition has an open transaction that no coordinator knows.}
         state: {type: string}
         producer_id: {type: integer}
         coordinator: {type: [integer, 'null']}
+        started_ms: {type: [integer, 'null'], description: In milliseconds since 1970. Null without a coordinator.}
         age_ms: {type: integer}
         timeout_ms: {type: [integer, 'null']}
         hangs: {type: boolean, description: 'It has outlived its timeout, or no coordinator knows it.'}

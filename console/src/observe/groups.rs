@@ -60,6 +60,8 @@ pub struct Summary {
     pub last_rebalance_ms: Option<i64>,
     #[prost(message, repeated, tag = 6)]
     pub topics: Vec<TopicLag>,
+    #[prost(bool, tag = 7)]
+    pub has_offsets: bool,
 }
 
 #[derive(Clone, prost::Message)]
@@ -70,6 +72,9 @@ pub struct TopicLag {
     pub records: Option<i64>,
     #[prost(int64, optional, tag = 3)]
     pub age_ms: Option<i64>,
+    /// A partition has not answered.
+    #[prost(bool, tag = 4)]
+    pub is_partial: bool,
 }
 
 #[derive(Clone, Copy, prost::Message, serde::Serialize)]
@@ -103,7 +108,11 @@ impl TopicLag {
 }
 
 impl LagPoint {
+    /// None for a part of the lag, which would look like progress.
     fn of(time_ms: i64, topics: &[TopicLag]) -> Option<LagPoint> {
+        if topics.iter().any(|it| it.is_partial) {
+            return None;
+        }
         let (records, age_ms) = total(topics.iter().map(TopicLag::lag));
         Some(LagPoint { time_ms, records: records?, seconds: age_ms? as f64 / 1e3 })
     }
@@ -118,6 +127,7 @@ impl Summary {
             members: group.members as u64,
             last_rebalance_ms: group.last_rebalance_ms,
             topics,
+            has_offsets: group.has_offsets,
         }
     }
 }
@@ -192,10 +202,12 @@ pub(super) async fn record(console: Console) {
             pace.steps(2).await;
             let mut all = lags.groups.borrow_mut();
             let watched = all.entry(group.listing.group).or_default();
-            if watched.history.len() >= POINTS_MAX {
-                watched.history.pop_front();
+            if let Some(point) = LagPoint::of(time_ms, &topics) {
+                if watched.history.len() >= POINTS_MAX {
+                    watched.history.pop_front();
+                }
+                watched.history.push_back(point);
             }
-            watched.history.extend(LagPoint::of(time_ms, &topics));
             (watched.topics, watched.round) = (topics, round);
         }
         lags.groups.borrow_mut().retain(|_, watched| watched.round == round);
@@ -233,8 +245,9 @@ async fn measure(console: &Console, groups: &[Overview]) -> Vec<Vec<TopicLag>> {
     let (mut spans, mut all) = (spans.into_iter(), Vec::new());
     for group in groups {
         let topics = group.offsets.iter().zip(&mut spans).map(|((topic, _), span)| {
+            let is_partial = found[span.clone()].iter().any(Option::is_none);
             let (records, age_ms) = total(span.map(|slot| lag(&found, slot)));
-            TopicLag { topic: topic.clone(), records, age_ms }
+            TopicLag { topic: topic.clone(), records, age_ms, is_partial }
         });
         all.push(topics.collect());
         pace.steps(2).await;

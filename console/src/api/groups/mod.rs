@@ -74,6 +74,8 @@ fn summary(call: &Call, coordinator: NodeId, group: &Summary) -> Value {
         "topics": topics.collect::<Value>(),
         "lag_records": records,
         "lag_seconds": age_ms.map(|ms| ms as f64 / 1e3),
+        "lag_is_partial": visible(call, group).any(|it| it.is_partial),
+        "has_offsets": group.has_offsets,
         "last_rebalance_ms": group.last_rebalance_ms,
     })
 }
@@ -87,6 +89,9 @@ pub async fn describe(call: Call) -> Result<Reply> {
         notes.push(
             "The history of the lag is hidden, because it counts topics that you may not see.",
         );
+    }
+    if visible(&call, &found.summary).any(|it| it.is_partial) {
+        notes.push("A partition does not answer, so the lag may be higher. Its history pauses.");
     }
     let operations = [Operation::Read, Operation::Delete];
     let mut group = summary(&call, node, &found.summary);

@@ -20,7 +20,11 @@ const PEERS: Column<Peer>[] = [
     title: "State",
     cell: (peer) =>
       peer.answers ? (
-        <Badge tone={peer.detail ? "warning" : "healthy"}>Answers</Badge>
+        peer.detail ? (
+          <Badge tone="warning">Answers, but does not count yet</Badge>
+        ) : (
+          <Badge tone="healthy">Found</Badge>
+        )
       ) : (
         <Badge tone="critical">Missing</Badge>
       ),

@@ -4,7 +4,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Resource } from "../api/resource";
 import { setQuery, useQuery } from "../lib/address";
 import { count } from "../lib/format";
-import { Empty, Loaded } from "./states";
+import { Empty, Loaded, NoneFound } from "./states";
 import { Table, type TableProps } from "./Table";
 
 export const PER_PAGE = 50;
@@ -19,17 +19,26 @@ export function useListQuery() {
   return { ...usePage(), filter: useQuery().get("filter") ?? undefined };
 }
 
+interface Page<T> {
+  items: T[];
+  total: number;
+  notes: string[];
+}
+
 interface Props<T> extends TableProps<T> {
-  resource: Resource<{ items: T[]; total: number }>;
+  resource: Resource<Page<T>>;
   shownNotes?: string[];
   empty: ComponentChildren;
+  /** Each node knows only some of the items. */
+  isSpread?: boolean;
 }
 
 /** `label` names the items in the plural, as it would stand within a sentence. */
-export function List<T>({ resource, shownNotes, empty, ...table }: Props<T>) {
+export function List<T>({ resource, shownNotes, empty, isSpread, ...table }: Props<T>) {
   const { page, filter } = useListQuery();
   const turn = (to: number) => setQuery({ page: to > 1 ? to : undefined });
-  function content({ items, total }: { items: T[]; total: number }) {
+  function content({ items, total, notes }: Page<T>) {
+    if (total === 0 && isSpread && notes.length > 0) return <NoneFound what={table.label} />;
     if (total === 0) return filter ? <Empty title={`No ${table.label} match the filter`} /> : empty;
     if (items.length === 0) {
       return (

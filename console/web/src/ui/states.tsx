@@ -48,6 +48,11 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
+/** For an empty list whose notes say that something is missing. */
+export function NoneFound({ what }: { what: string }) {
+  return <Empty title={`The ${what} cannot be listed now`}>The nodes that answer have none.</Empty>;
+}
+
 export function Notice({ tone = "neutral", text }: { tone?: Tone; text: string }) {
   return (
     <p class={`notice ${tone}`} role={tone === "critical" ? "alert" : "status"}>

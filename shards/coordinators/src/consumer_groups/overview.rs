@@ -15,6 +15,8 @@ pub struct Overview {
     pub listing: Listing,
     pub members: usize,
     pub last_rebalance_ms: Option<i64>,
+    /// Also known if `offsets` was not asked for.
+    pub has_offsets: bool,
     /// Topics, each with its partitions and their offsets.
     pub offsets: Vec<(String, Vec<(i32, i64)>)>,
 }
@@ -60,6 +62,7 @@ impl Coordinator {
             listing: group.listing(),
             members: group.size(),
             last_rebalance_ms: group.trace.last_ms,
+            has_offsets: !group.offsets.is_empty(),
             offsets: topics.filter(|(_, offsets)| !offsets.is_empty()).collect(),
         }
     }

@@ -1,6 +1,6 @@
 // The health in one sentence, each problem with its remedy, and the counts behind them.
 import type { Cluster } from "../../api/types";
-import { count } from "../../lib/format";
+import { count, UNKNOWN } from "../../lib/format";
 import { Figure } from "../../ui/layout";
 import { Badge } from "../../ui/marks";
 import { Advice, Text } from "../../ui/Text";
@@ -38,7 +38,7 @@ export function Health({ cluster }: { cluster: Cluster }) {
           tone={up < nodes.length && "critical"}
         />
         <Figure label="Topics" value={count(cluster.topics)} />
-        <Figure label="Groups" value={count(cluster.groups)} />
+        <Figure label="Groups" value={groups(cluster)} />
         <Figure label="Partitions" value={count(cluster.partitions)} />
         <Figure
           label="Under-replicated"
@@ -53,4 +53,10 @@ export function Health({ cluster }: { cluster: Cluster }) {
       </dl>
     </section>
   );
+}
+
+/** Only the nodes that answer have counted theirs. */
+function groups({ groups, notes }: Cluster) {
+  if (notes.length === 0) return count(groups);
+  return groups > 0 ? `≥ ${count(groups)}` : UNKNOWN;
 }

@@ -19,15 +19,7 @@ const COLUMNS: Column<Move>[] = [
 export function Moves({ moves }: { moves: Cluster["moves"] }) {
   const { items, partitions } = moves;
   return (
-    <Card
-      title="Moves and refills"
-      aside={
-        <div class="inline">
-          <small>{plural(partitions, "partition")}</small>
-          {progress(moves)}
-        </div>
-      }
-    >
+    <Card title="Moves and refills" aside={<small>{total(moves)}</small>}>
       <Table
         label="moves"
         columns={COLUMNS}
@@ -41,10 +33,20 @@ export function Moves({ moves }: { moves: Cluster["moves"] }) {
   );
 }
 
-function progress(work: { bytes: number; bytes_left: number }) {
+/** It has no bar, because the server forgets each move that is complete. */
+function total({ partitions, bytes_left, items }: Cluster["moves"]) {
+  const left = `${items.every(isMeasured) ? "" : "at least "}${bytes(bytes_left)} left`;
+  return [plural(partitions, "partition"), bytes_left > 0 && left].filter(Boolean).join(" · ");
+}
+
+function progress(move: Move) {
+  if (!isMeasured(move)) return UNKNOWN;
   return (
-    <Meter value={work.bytes - work.bytes_left} max={work.bytes}>
-      {bytes(work.bytes_left)} left
+    <Meter value={move.bytes - move.bytes_left} max={move.bytes}>
+      {bytes(move.bytes_left)} left
     </Meter>
   );
 }
+
+/** Only a leader knows the size. */
+const isMeasured = (move: Move) => move.bytes > 0 || move.waits_for === null;

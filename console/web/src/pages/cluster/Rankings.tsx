@@ -1,11 +1,12 @@
 // The topics that fill the disks, and the groups that are furthest behind.
 import { useResource } from "../../api/resource";
 import type { Groups, Topics } from "../../api/types";
-import { byteRate, bytes, plural, seconds } from "../../lib/format";
+import { byteRate, bytes, plural } from "../../lib/format";
 import { Card } from "../../ui/layout";
 import { GroupLink, Link, TopicLink } from "../../ui/Link";
 import { Meter } from "../../ui/marks";
-import { Empty, Loaded } from "../../ui/states";
+import { Empty, Loaded, NoneFound } from "../../ui/states";
+import { atLeast, lagInTime, neverCommits } from "../groups/lag";
 
 export function Rankings({ shownNotes }: { shownNotes?: string[] }) {
   const topics = useResource("/topics", { query: { sort: "size", per_page: 5 } }, 5000);
@@ -52,7 +53,8 @@ function largest({ items }: Topics) {
   );
 }
 
-function slowest({ items }: Groups) {
+function slowest({ items, notes }: Groups) {
+  if (items.length === 0 && notes.length > 0) return <NoneFound what="groups" />;
   if (items.length === 0)
     return <Empty title="No groups">A group appears when its first consumer joins.</Empty>;
   // Groups that are only seconds behind get short bars, even if no group is slower.
@@ -62,10 +64,13 @@ function slowest({ items }: Groups) {
       {items.map((group) => (
         <li key={group.id}>
           <GroupLink id={group.id} />
-          <small>{group.lag_records !== null && plural(group.lag_records, "record")}</small>
+          <small>
+            {neverCommits(group) && "No commits"}
+            {group.lag_records !== null &&
+              atLeast(group, group.lag_records) + plural(group.lag_records, "record")}
+          </small>
           <Meter value={group.lag_seconds ?? 0} max={max}>
-            {seconds(group.lag_seconds)}{" "}
-            {group.lag_seconds !== null && <span class="muted">behind</span>}
+            {lagInTime(group)} {group.lag_seconds !== null && <span class="muted">behind</span>}
           </Meter>
         </li>
       ))}

@@ -4,15 +4,16 @@ import { useResource } from "../../api/resource";
 import { denial } from "../../api/session";
 import type { Group } from "../../api/types";
 import { navigate, pathTo } from "../../lib/address";
-import { count, seconds, UNKNOWN } from "../../lib/format";
+import { count, UNKNOWN } from "../../lib/format";
 import { Chart } from "../../ui/chart/Chart";
 import { RECORDS, SECONDS } from "../../ui/chart/options";
 import { Confirm } from "../../ui/Confirm";
 import { Action } from "../../ui/Dialog";
 import { Figure, PageHeader, Tabs } from "../../ui/layout";
 import { Link } from "../../ui/Link";
-import { Loaded } from "../../ui/states";
+import { Loaded, Notice } from "../../ui/states";
 import { GroupState } from "./GroupState";
+import { lagInRecords, lagInTime, neverCommits } from "./lag";
 import { Members, Offsets } from "./lists";
 import { Rebalances } from "./Rebalances";
 import { ResetOffsets } from "./ResetOffsets";
@@ -34,9 +35,15 @@ export function GroupPage({ name, tab = "overview" }: { name: string; tab?: stri
       <Loaded resource={resource} what="this group">
         {(group) => (
           <>
+            {neverCommits(group) && (
+              <Notice
+                tone="warning"
+                text="This group has committed no offset, so its lag is unknown. Its members may be new, be stuck at their first record, or keep their offsets elsewhere."
+              />
+            )}
             <dl class="card figures">
-              <Figure label="Lag in records" value={count(group.lag_records)} />
-              <Figure label="Lag in time" value={seconds(group.lag_seconds)} />
+              <Figure label="Lag in records" value={lagInRecords(group)} />
+              <Figure label="Lag in time" value={lagInTime(group)} />
               <Figure label="Members" value={count(group.members)} />
               <Figure label="Protocol" value={group.protocol} />
               <Figure label="Assignor" value={group.assignor || UNKNOWN} />

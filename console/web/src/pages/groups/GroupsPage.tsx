@@ -2,7 +2,7 @@
 import { useResource } from "../../api/resource";
 import type { GroupSummary } from "../../api/types";
 import { oneOf, useQuery } from "../../lib/address";
-import { ago, count, seconds, UNKNOWN } from "../../lib/format";
+import { ago, count, UNKNOWN } from "../../lib/format";
 import { Card, PageHeader } from "../../ui/layout";
 import { GroupLink } from "../../ui/Link";
 import { FilterBar, List, useListQuery } from "../../ui/List";
@@ -10,6 +10,7 @@ import { Empty } from "../../ui/states";
 import type { Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
 import { GroupState } from "./GroupState";
+import { lagInRecords, lagInTime } from "./lag";
 
 const COLUMNS: Column<GroupSummary>[] = [
   { title: "Name", kind: "name", sort: "name", cell: (group) => <GroupLink id={group.id} /> },
@@ -29,13 +30,13 @@ const COLUMNS: Column<GroupSummary>[] = [
     title: "Lag in records",
     kind: "number",
     sort: "lag_records",
-    cell: (group) => count(group.lag_records),
+    cell: lagInRecords,
   },
   {
     title: "Lag in time",
     kind: "number",
     sort: "lag_seconds",
-    cell: (group) => seconds(group.lag_seconds),
+    cell: lagInTime,
   },
   { title: "Last rebalance", kind: "number", cell: (group) => ago(group.last_rebalance_ms) },
 ];
@@ -58,6 +59,7 @@ export function GroupList({ topic, shownNotes }: { topic?: string; shownNotes?: 
       <FilterBar label="Filter groups" />
       <List
         label="groups"
+        isSpread
         resource={groups}
         shownNotes={shownNotes}
         columns={COLUMNS}
