@@ -17,7 +17,7 @@ const MESSAGE_MAX: &str = "8388608";
 const MEMORY_BYTES: u64 = 64 << 20;
 
 /// A batch of one record without a key, whose value is zeros.
-fn bomb(codec: Codec) -> Vec<u8> {
+pub fn bomb(codec: Codec) -> Vec<u8> {
     let mut head = vec![0, 0, 0]; // attributes, timestamp delta, offset delta
     varint(&mut head, -1); // no key
     varint(&mut head, DECOMPRESSED_BYTES as i64);

@@ -102,22 +102,27 @@ class Issuer(unittest.TestCase):
             self.assertTrue(broker.poll() is None and time.monotonic() < until, log)
             time.sleep(0.1)
 
-    def get(self, path):
+    def ask(self, path, headers=None, body=None):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        request = urllib.request.Request(f"http://127.0.0.1:{self.admin_port}{path}", body, headers or {})
         try:
-            answer = opener.open(f"http://127.0.0.1:{self.admin_port}{path}", timeout=30)
+            return opener.open(request, timeout=30)
         except urllib.error.HTTPError as refusal:
-            answer = refusal
-        with answer:
+            return refusal
+
+    def get(self, path, headers=None):
+        with self.ask(path, headers) as answer:
             return answer.status, answer.read().decode()
 
-    def logs_in(self, key, head=None, **claims):
+    def token(self, key, head=None, **claims):
         now = int(time.time())
         claims = {"iss": "idp", "aud": "kafka", "sub": "alice", "iat": now, "exp": now + 600, **claims}
         head = {"alg": "RS256", **({"kid": key} if head is None else head)}
         text = ".".join(encoded(json.dumps(part).encode()) for part in (head, claims))
-        signature = encoded(openssl(f"dgst -sha256 -sign {key}", text.encode()))
-        message = f"n,,\x01auth=Bearer {text}.{signature}\x01\x01".encode()
+        return text + "." + encoded(openssl(f"dgst -sha256 -sign {key}", text.encode()))
+
+    def logs_in(self, key, head=None, **claims):
+        message = f"n,,\x01auth=Bearer {self.token(key, head, **claims)}\x01\x01".encode()
         with socket.create_connection(("127.0.0.1", self.port), 30) as connection, connection.makefile("rb") as answers:
             for api, body in ((17, b"\0\x0bOAUTHBEARER"), (36, struct.pack(">i", len(message)) + message)):
                 connection.sendall(struct.pack(">ihhih", 10 + len(body), api, 1, 0, -1) + body)
@@ -152,6 +157,21 @@ class Issuer(unittest.TestCase):
         shown = subprocess.run([BINARY, "config", "check", *self.flags], capture_output=True, text=True, check=True)
         self.assertIn("(not shown)@127.0.0.1", shown.stdout)
         self.assertNotIn("confidential", shown.stdout + shown.stderr + pathlib.Path("log").read_text())
+
+    def test_the_console_takes_a_token_and_its_session_ends_with_it(self):
+        self.start()
+        for audience, status in (("kafka", 200), ("another", 401)):
+            bearer = {"Authorization": f"Bearer {self.token('first', aud=audience)}"}
+            self.assertEqual(self.get("/api/v1/topics", bearer)[0], status)
+        # A token is accepted for 30 seconds after its end, because clocks differ.
+        now = int(time.time())
+        proof = json.dumps({"token": self.token("first", iat=now - 60, exp=now - 20)}).encode()
+        with self.ask("/api/v1/session", body=proof) as answer:
+            self.assertEqual(json.load(answer)["principal"], "User:alice")
+            cookie = {"Cookie": answer.headers["Set-Cookie"].split(";")[0]}
+        self.assertEqual(self.get("/api/v1/topics", cookie)[0], 200)
+        time.sleep(max(0, now + 12 - time.time()))
+        self.assertEqual(self.get("/api/v1/topics", cookie)[0], 401)
 
     def test_a_node_without_keys_is_not_healthy(self):
         key = self.issuer.keys.pop()

@@ -1,11 +1,13 @@
 //! Who may use the interface: other web pages, sessions, ACLs, quotas and the audit log.
 
+use std::process::Command;
+
 use serde_json::{json, Value};
 
 use super::{column, Api};
 use crate::cluster::Cluster;
 use crate::support::http::request_with;
-use crate::support::{eventually, ports, Broker};
+use crate::support::{chronik, eventually, output, ports, Broker};
 
 const PASSWORD: &str = "open-sesame-0123456789";
 /// `admin` with that password.
@@ -94,6 +96,32 @@ fn the_admin_port_of_an_open_broker_asks_for_its_token() {
     let callers =
         [Api::at(port), bearer("wrong"), bearer(PASSWORD), session, Api::at(broker.port())];
     assert_eq!(callers.map(|it| it.status("GET /topics")), [401, 401, 200, 200, 200]);
+}
+
+#[test]
+fn a_session_over_https_is_never_sent_without_it() {
+    let (file, port, folder) = (secret_file(), ports::reserve(), tempfile::tempdir().unwrap());
+    let made = output(chronik().args(["certs", "init"]).current_dir(&folder));
+    assert!(made.status.success(), "{made:?}");
+    let keys = folder.path().join("certs/server.pem");
+    let flags = format!(
+        "--admin-port {port} --admin-token-file {} --admin-ssl-keystore-location {}",
+        file.path().display(),
+        keys.display()
+    );
+    let _broker = Broker::start_with(&Vec::from_iter(flags.split(' ')));
+    let curl = |path: &str, more: &[&str]| {
+        let mut command = Command::new("curl");
+        command.args("--noproxy * -isS --cacert certs/ca.pem -b jar -c jar".split(' ')).args(more);
+        command.arg(format!("https://localhost:{port}/api/v1{path}")).current_dir(&folder);
+        let done = output(&mut command);
+        assert!(done.status.success(), "{done:?}");
+        String::from_utf8(done.stdout).unwrap()
+    };
+    assert!(curl("/topics", &[]).starts_with("HTTP/1.1 401"));
+    let signed_in = curl("/session", &["-d", &json!({ "token": PASSWORD }).to_string()]);
+    assert!(signed_in.contains("SameSite=Strict; Secure"), "{signed_in}");
+    assert!(curl("/topics", &[]).starts_with("HTTP/1.1 200"));
 }
 
 #[test]

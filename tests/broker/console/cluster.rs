@@ -4,7 +4,7 @@ use serde_json::{json, Value};
 
 use super::{column, Api};
 use crate::cluster::Cluster;
-use crate::support::{eventually, run, Broker};
+use crate::support::{eventually, ports, run, Broker};
 
 #[test]
 fn a_node_that_is_filled_again_lags() {
@@ -59,6 +59,10 @@ fn a_node_answers_for_the_others_and_names_those_that_are_lost() {
     });
     let written = two.get("/topics/t/records?from=oldest")["records"].as_array().unwrap().len();
     assert!(written >= 6);
+    let offsets = (0..3).map(|it| json!({ "topic": "single", "partition": it, "offset": 0 }));
+    let offsets = json!({ "offsets": Value::from_iter(offsets) });
+    eventually("it commits", || two.raw("PUT /groups/g/offsets", offsets.clone()).status == 204);
+    eventually("its lag is whole", || two.peek("/groups/g")["lag_is_partial"] == false);
 
     cluster.node(3).kill();
     eventually("node 3 is down", || {
@@ -74,6 +78,11 @@ fn a_node_answers_for_the_others_and_names_those_that_are_lost() {
     });
 
     assert_eq!(two.status("GET /topics/single/records?from=end"), 503, "one end is unknown");
+    let newest = two.get("/topics/single/records?wait_ms=10000");
+    let onwards =
+        format!("GET /topics/single/records?cursor={}", newest["cursor"].as_str().unwrap());
+    assert_eq!(two.expect(409, &onwards, Value::Null)["error"], "INCOMPLETE_CURSOR");
+    eventually("a part of the lag is missing", || two.peek("/groups/g")["lag_is_partial"] == true);
 
     cluster.node(1).kill();
     eventually("it is critical", || {
@@ -81,6 +90,27 @@ fn a_node_answers_for_the_others_and_names_those_that_are_lost() {
     });
     let refused = two.expect(503, "POST /topics/t/records", json!({ "records": records }));
     assert!(!column(&refused["results"], "/outcome").contains(&json!("written")));
+    eventually("partitions without a leader still count", || {
+        let topic = two.get("/topics")["items"][1].clone();
+        topic["without_leader"] != 0 && topic["records"] == written
+    });
+}
+
+#[test]
+fn a_waiting_node_answers_on_both_of_its_ports() {
+    let (mut cluster, admin) = (Cluster::new(), ports::reserve());
+    let flags = ["--admin-port", &admin.to_string()];
+    cluster.begin_at(1, Box::new(|_| {}), tempfile::tempdir().unwrap(), &flags);
+    cluster.node(1).wait_for_line("Waiting for quorum");
+    let ports = [cluster.port(1), admin];
+    for port in ports {
+        eventually("both others are missing", || {
+            column(&Api::at(port).get("/waiting")["peers"], "/answers") == [false; 2]
+        });
+    }
+    cluster.begin(&[2, 3]);
+    cluster.wait_until_ready();
+    assert_eq!(ports.map(|port| Api::at(port).status("GET /topics")), [200; 2]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::ClientConfig;
 use serde_json::{json, Value};
 
@@ -90,4 +90,21 @@ fn a_preview_changes_nothing_and_members_block_a_reset() {
         assert_eq!([&cause["kind"], &cause["client_id"]], ["left", protocol]);
     }
     assert_eq!(api.read_all("t", "from=group&group=g", ""), ["2", "1"]);
+}
+
+#[test]
+fn a_group_that_never_commits_says_so() {
+    let broker = Broker::start();
+    let api = Api::at(broker.port());
+    with_old_records(&api);
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", broker.address()).set("group.id", "g");
+    config.set("auto.offset.reset", "earliest").set("group.protocol", "consumer");
+    let consumer: BaseConsumer = config.set("enable.auto.commit", "false").create().unwrap();
+    consumer.subscribe(&["t"]).unwrap();
+    eventually("it reads", || matches!(consumer.poll(Duration::from_millis(50)), Some(Ok(_))));
+    let has_offsets = || column(&api.get("/groups")["items"], "/has_offsets");
+    assert_eq!(has_offsets(), [false]);
+    consumer.commit_consumer_state(CommitMode::Sync).unwrap();
+    eventually("it has committed", || has_offsets() == [true]);
 }

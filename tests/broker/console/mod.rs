@@ -4,6 +4,7 @@ mod access;
 mod cluster;
 mod groups;
 mod records;
+mod transactions;
 
 use std::process::Command;
 
@@ -153,6 +154,7 @@ fn a_mistake_is_explained_and_changes_nothing() {
         (400, "GET /topics/t/records?offset=5", Value::Null, "from=offset"),
         (400, "GET /topics/t/records?cursor=0:1,0:2", Value::Null, "once for each"),
         (400, "GET /topics/t/records?cursor=0:0&partitions=0", Value::Null, "either cursor"),
+        (409, "GET /topics/t/records?cursor=0:-1", Value::Null, "Begin again"),
         (
             400,
             "DELETE /topics/__consumer_offsets?confirm=__consumer_offsets",
@@ -162,6 +164,10 @@ fn a_mistake_is_explained_and_changes_nothing() {
         (404, "GET /nothing", Value::Null, "openapi.yaml"),
         (405, "PUT /topics", Value::Null, "GET or POST"),
         (400, "POST /topics", json!({ "name": "u", "partition": 2 }), "expected one of"),
+        (400, write, with(json!([0, "k", "v", [], 1])), "expected an object"),
+        (400, write, with(json!({ "value": ["hex", "ff"] })), "is a string"),
+        (400, write, with(json!({ "value": "v", "headers": [["k", "v"]] })), "expected an object"),
+        (400, "PUT /groups/g/offsets", json!({ "offsets": [["t", 0, 0]] }), "expected an object"),
         (400, write, with(json!({ "key": "k" })), "missing field `value`"),
         (400, write, with(json!({ "value": { "a": 1 } })), "is a string"),
         (400, write, with(json!({ "value": { "encoding": "hex", "data": "f" } })), "not hex"),

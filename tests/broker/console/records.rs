@@ -1,13 +1,17 @@
-//! Producing and consuming over HTTP: every record once, and only those that are committed.
+//! Producing and consuming over HTTP: every record once, within limits.
 
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
 use std::thread;
+use std::time::{Duration, Instant};
 
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use rdkafka::ClientConfig;
+use net::compress::Codec;
 use serde_json::{json, Value};
+use socket2::{Domain, Socket, Type};
 
 use super::{column, Api};
-use crate::support::{eventually, Broker, PATIENCE};
+use crate::support::wire::Wire;
+use crate::support::{Broker, PATIENCE};
 
 fn numbers(range: impl Iterator<Item = i64>) -> Vec<Value> {
     range.map(|number| json!(format!("Record {number}"))).collect()
@@ -83,39 +87,56 @@ fn a_search_is_bounded_and_long_batches_starve_no_partition() {
 }
 
 #[test]
-fn open_and_aborted_transactions_are_hidden_and_one_can_be_aborted() {
+fn a_read_from_an_offset_gives_no_earlier_record() {
     let broker = Broker::start();
     let api = Api::at(broker.port());
     api.create("t", 1);
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", broker.address()).set("transactional.id", "pay/1");
-    let producer: BaseProducer = config.set("compression.type", "zstd").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
-    let begin = |value: &str| {
-        producer.begin_transaction().unwrap();
-        for _ in 0..3 {
-            producer.send(BaseRecord::<(), _>::to("t").payload(value)).unwrap();
-        }
-        producer.flush(PATIENCE).unwrap();
-    };
-    begin("kept");
-    producer.commit_transaction(PATIENCE).unwrap();
-    api.expect(
-        204,
-        "PUT /groups/g/offsets",
-        json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": 3 }] }),
-    );
-    eventually("the marker is written", || api.get("/groups/g")["lag_records"] == 1);
-    assert_eq!(api.get("/groups/g")["lag_seconds"], 0.0, "nobody waits for a marker");
-    begin("dropped");
-    api.write("t", json!([{ "value": "plain" }]));
-    assert_eq!(api.read_all("t", "from=newest", ""), ["kept"; 3]);
-    assert_eq!(api.read_all("t", "from=newest", "isolation=read_uncommitted").len(), 7);
-    assert_eq!(column(&api.get("/transactions")["items"], "/transactional_id"), ["pay/1"]);
+    let first = api.get("/topics/t/records?from=offset&offset=2");
+    api.write("t", numbers(0..4).iter().map(|value| json!({ "value": value })).collect());
+    let cursor = format!("cursor={}", first["cursor"].as_str().unwrap());
+    assert_eq!(api.read_all("t", &cursor, ""), numbers(2..4));
+}
 
-    assert_eq!(api.status("DELETE /transactions/pay%2F1?confirm=pay%2F1"), 204);
-    assert!(producer.commit_transaction(PATIENCE).is_err());
-    assert_eq!(api.read_all("t", "from=oldest", "limit=1"), ["kept", "kept", "kept", "plain"]);
-    assert_eq!(api.read_all("t", "from=newest", "limit=2"), ["kept", "plain"]);
-    assert_eq!(api.get("/transactions")["total"], 0);
+#[test]
+fn a_batch_that_decompresses_too_far_names_the_offset_after_it() {
+    let broker = Broker::start();
+    let api = Api::at(broker.port());
+    api.create("t", 1);
+    let bomb = crate::bombs::bomb(Codec::Zstd);
+    assert_eq!(crate::hostile::produce(&mut Wire::connect(broker.port()), "t", bomb), (0, 0));
+    api.write("t", json!([{ "value": "next" }]));
+    let error = api.expect(409, "GET /topics/t/records?from=oldest", Value::Null);
+    assert_eq!(error["error"], "RECORD_LIST_TOO_LARGE");
+    assert!(error["message"].to_string().contains("read on from offset 1."), "{error}");
+    assert_eq!(api.read_all("t", "cursor=0:1", ""), ["next"]);
+}
+
+#[test]
+fn clients_that_read_nothing_stop_no_write_and_lose_their_answers() {
+    let broker = Broker::start_with(&["--shards", "1"]);
+    let api = Api::at(broker.port());
+    api.create("t", 1);
+    let long = json!([{ "value": "x".repeat(1_000_000) }]);
+    (0..5).for_each(|_| drop(api.write("t", long.clone())));
+    let path = "/topics/t/records?from=oldest";
+    let stall = || {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.set_recv_buffer_size(4096).unwrap();
+        socket.connect(&SocketAddrV4::new(Ipv4Addr::LOCALHOST, broker.port()).into()).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        let (mut stream, mut start) = (TcpStream::from(socket), [0; 12]);
+        write!(stream, "GET /api/v1{path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        stream.read_exact(&mut start).unwrap();
+        (&start == b"HTTP/1.1 200").then_some(stream)
+    };
+    // On a slow machine the first ones are closed before the last one is refused.
+    let stalled = Vec::from_iter(std::iter::from_fn(stall).take(20));
+    assert!(stalled.len() >= 10, "{}", stalled.len());
+    api.write("t", long);
+    // Without a deadline for sending, this would take at least the two minutes of an idle connection.
+    let until = Instant::now() + Duration::from_secs(100);
+    while api.status(&format!("GET {path}")) != 200 {
+        assert!(Instant::now() < until, "long answers are still refused");
+        thread::sleep(Duration::from_secs(2));
+    }
 }

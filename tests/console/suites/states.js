@@ -62,10 +62,60 @@ export function rareStates({ tab, test, get }) {
     });
   });
 
+  test("figures that are unknown or incomplete do not look like zero", async () => {
+    const cluster = await get("/cluster");
+    const move = { topic: "orders", partition: 2, kind: "move", from: [1], to: [3] };
+    const work = { bytes: 0, bytes_left: 0 };
+    cluster.moves = {
+      ...work,
+      partitions: 1,
+      items: [{ ...move, ...work, waits_for: "a leader" }],
+    };
+    const groups = await get("/groups?sort=lag_seconds");
+    const [partial, silent] = groups.items;
+    Object.assign(partial, { lag_records: 1234, lag_is_partial: true });
+    Object.assign(silent, { members: 1, has_offsets: false, lag_records: null, lag_seconds: null });
+    await pretending({ "/cluster": () => cluster, "/groups": () => groups }, async () => {
+      await tab.open("/");
+      await tab.sees("≥ 1,234 records");
+      await tab.sees("a leader");
+      assert.doesNotMatch(await tab.role("region", "Moves and refills").innerText(), /0 B/);
+      await tab.section("Groups");
+      await tab.sees("No commits", tab.rows(silent.id));
+      await tab.inspect("groups-incomplete");
+      Object.assign(groups, { items: [], total: 0, notes: ["Node 2 cannot be reached."] });
+      await tab.sees("The groups cannot be listed now");
+    });
+  });
+
+  test("the newest records are read again if a partition was missing", async () => {
+    const queries = [];
+    const newest = (query) => ({
+      records: [],
+      cursor: queries.push(query) === 1 ? "0:5,1:-1" : "0:5,1:7",
+      remaining: 0,
+      scanned_records: 0,
+      scanned_bytes: 0,
+      notes: [],
+    });
+    await pretending({ "/topics/orders/records": newest }, async () => {
+      await tab.open("/console/topics/orders/records");
+      for (const count of [2, 3]) {
+        await tab.press("Load newer");
+        await eventually(() => assert.equal(queries.length, count));
+      }
+      assert.deepEqual(
+        queries.map((query) => query.get("cursor")),
+        [null, null, "0:5,1:7"],
+      );
+    });
+  });
+
   test("a hanging transaction shows its remedy, and a hidden tab does not poll", async () => {
     const items = [
       {
         transactional_id: null,
+        started_ms: null,
         state: "Ongoing",
         producer_id: 7,
         coordinator: null,
