@@ -119,7 +119,7 @@ impl fmt::Display for Trouble {
             Trouble::Looking { node, theirs, .. } if !theirs.contains(*node) => write!(
                 f,
                 "node {node} is not ready: it waits until somebody answers at every address that it has found, \
-                 or until its service records have stayed the same"
+                 or until its service records have stayed the same; its own log says why"
             ),
             Trouble::Looking { node, theirs, ours } => write!(
                 f,

@@ -52,7 +52,12 @@ impl Founding {
             Stage::Joining(cluster) => Phase::Joining(cluster.reference()),
             Stage::Member { cluster, .. } => Phase::Member(cluster.reference()),
         };
-        let peer = |node| Some((node, self.address_of(node)?.clone(), self.peer_state(node)));
+        let state = |node| match self.peer_state(node) {
+            // It has found the same nodes, and only waits for more, like this one.
+            PeerState::Looking(theirs) if theirs == self.list => PeerState::Reachable,
+            state => state,
+        };
+        let peer = |node| Some((node, self.address_of(node)?.clone(), state(node)));
         let mut status = Status {
             node: self.config.node,
             phase,

@@ -202,6 +202,7 @@ fn nodes_without_a_list_wait_until_all_have_found_the_same() {
     assert!(room.decisions.is_empty());
     assert_eq!(room.log[&1][0], "Waiting for quorum (need 3/3 nodes)...");
     assert!(room.says(1, "no cluster yet: found [1, 2], 3 nodes are needed"), "{:?}", room.log);
+    assert!(room.nodes[&1].status().to_string().contains("2 of 3 nodes found"));
     // There is an address at which nobody answers: it may be that of a fourth node.
     for node in [1, 2, 3] {
         if node == 3 {
