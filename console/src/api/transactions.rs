@@ -6,9 +6,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{
-    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
-};
+use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use net::{ApiKey, ErrorCode};
 use serde_json::{json, Value};
 use shards::coordinators::transactions::TRANSACTIONS_TOPIC;
@@ -20,6 +18,7 @@ use super::Call;
 use crate::error::{checked, only, Error, Result};
 use crate::http::reply::Reply;
 use crate::kafka::text;
+use crate::nodes::{self, abort::Abort};
 use crate::observe::replicas::Held;
 use crate::observe::survey::Survey;
 
@@ -144,61 +143,27 @@ fn orphan(at: &AddressedPartition<'_>, held: &Held) -> Value {
     })
 }
 
-/// Ends the transaction as its timeout would. The request names the producer's epoch and is sent only
-/// once, so it hits neither a later transaction nor a producer that has taken the id over.
 pub async fn abort(call: Call) -> Result<Reply> {
     call.confirm()?;
-    let meant_ms = call.query.number("started_ms", 0..=i64::MAX)?;
+    let started_ms = call.query.number("started_ms", 0..=i64::MAX)?;
     call.require(ApiKey::InitProducerId, Resource::TransactionalId, &call.name)?;
     let node = call.coordinator(TRANSACTIONS_TOPIC, &call.name)?;
     let node = node.ok_or(ErrorCode::TransactionalIdNotFound)?;
-    let found = described(&call, node).await?;
-    if found.transaction_state.as_str() != ONGOING {
-        return Err(not_aborted(&format!("its state is {}", found.transaction_state)));
-    }
-    let started_ms = found.transaction_start_time_ms;
-    if meant_ms.is_some_and(|meant_ms| meant_ms != started_ms) {
-        return Err(not_aborted("it has ended, and this id has another one by now"));
-    }
-    // Every producer sends this request, so its handler does not audit it.
+    // No handler audits this. The line comes first, because the outcome may stay unknown.
     let (peer, principal) = (call.context.peer, call.context.principal());
-    tracing::info!(target: "audit", %peer, principal, "the console aborts the transaction {:?}", call.name);
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(Some(text(&call.name)))
-        .with_transaction_timeout_ms(found.transaction_timeout_ms)
-        .with_producer_id(found.producer_id)
-        .with_producer_epoch(found.producer_epoch);
-    let code = call.send_to(node, request).await?.error_code;
-    match ErrorCode::from_code(code) {
-        Some(ErrorCode::ConcurrentTransactions) => {}
-        Some(ErrorCode::None | ErrorCode::ProducerFenced) => {
-            return Err(not_aborted("it has ended just now"))
-        }
-        _ => checked(code, &None)?,
-    }
-    for _ in 0..ABORT_LOOKS {
-        let now = described(&call, node).await?;
-        match (now.transaction_start_time_ms == started_ms).then_some(&*now.transaction_state) {
-            Some("PrepareAbort") => call.console.shard().sleep(ABORT_PAUSE).await,
-            Some("PrepareCommit" | "CompleteCommit") => {
-                return Err(not_aborted("its producer has committed it just now"))
-            }
-            _ => return Ok(Reply::done()),
-        }
-    }
-    Err(Error::unavailable(
-        "The transaction is ending, but a partition has not taken its marker yet.",
-    ))
-}
-
-async fn described(call: &Call, coordinator: NodeId) -> Result<TransactionState> {
+    tracing::info!(target: "audit", %peer, principal, "the console asks to abort the transaction {:?}", call.name);
+    nodes::ask(&call.console, node, Abort { id: call.name.clone(), started_ms }).await?;
     let request =
         DescribeTransactionsRequest::default().with_transactional_ids(vec![text(&call.name)]);
-    let found = only(call.send_to(coordinator, request).await?.transaction_states)?;
-    checked(found.error_code, &None).map(|()| found)
-}
-
-fn not_aborted(reason: &str) -> Error {
-    let text = format!("The transaction cannot be aborted, because {reason}.");
-    Error::new(409, ErrorCode::InvalidTxnState.name(), text)
+    for _ in 0..ABORT_LOOKS {
+        let found = only(call.send_to(node, request.clone()).await?.transaction_states)?;
+        checked(found.error_code, &None)?;
+        if found.transaction_state.as_str() != "PrepareAbort" {
+            return Ok(Reply::done());
+        }
+        call.console.shard().sleep(ABORT_PAUSE).await;
+    }
+    Err(Error::unavailable(
+        "The transaction is aborted, but a partition has not taken its marker yet.",
+    ))
 }

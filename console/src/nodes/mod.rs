@@ -7,6 +7,7 @@
 //! A node of an older release refuses these calls, and so does one whose console is off. Then
 //! answers say what they lack, so no format level is needed. Fields may be added, but never changed.
 
+pub mod abort;
 pub mod execute;
 
 use std::cell::RefCell;
@@ -41,6 +42,7 @@ pub enum Kind {
     Group = 4,
     Session = 5,
     Kafka = 6,
+    Abort = 7,
 }
 
 pub trait Question: Message + Default {
@@ -147,7 +149,15 @@ pub async fn answer(console: Console, mut question: Bytes) -> Option<Bytes> {
             }
         )*};
     }
-    one_of!(AboutNode, AboutTraffic, AboutOffsets, AboutGroup, AboutSession, execute::Execute);
+    one_of!(
+        AboutNode,
+        AboutTraffic,
+        AboutOffsets,
+        AboutGroup,
+        AboutSession,
+        execute::Execute,
+        abort::Abort
+    );
     None
 }
 

@@ -5,6 +5,7 @@ use rdkafka::ClientConfig;
 use serde_json::{json, Value};
 
 use super::{column, Api};
+use crate::cluster::Cluster;
 use crate::support::{eventually, run, Broker, PATIENCE};
 
 fn producer(broker: &Broker, timeout_ms: u32) -> BaseProducer {
@@ -70,9 +71,24 @@ fn a_late_abort_spares_the_next_transaction() {
     assert_eq!(api.status(&abort), 409);
     begin(&producer, "second");
     let error = api.expect(409, &abort, Value::Null);
-    assert!(error["message"].to_string().contains("another one"), "{error}");
+    assert!(error["message"].to_string().contains("not open any more"), "{error}");
     producer.commit_transaction(PATIENCE).unwrap();
     eventually("both are read", || api.read_all("t", "from=oldest", "").len() == 6);
+}
+
+#[test]
+fn every_node_aborts_a_transaction() {
+    let mut cluster = Cluster::start();
+    eventually("it knows all nodes", || cluster.brokers(1).len() == 3);
+    Api::at(cluster.port(1)).create("t", 1);
+    for node in 1..=3 {
+        let (api, producer) = (Api::at(cluster.port(node)), producer(cluster.node(1), 60_000));
+        begin(&producer, "dropped");
+        eventually("it is listed", || api.peek("/transactions")["total"] == 1);
+        let abort = abort_of_first(&api);
+        assert_eq!([api.status(&abort), api.status(&abort)], [204, 409]);
+        assert!(producer.commit_transaction(PATIENCE).is_err());
+    }
 }
 
 #[test]

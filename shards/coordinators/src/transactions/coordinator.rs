@@ -195,14 +195,29 @@ impl Coordinator {
     pub fn time_out(&mut self, now: Now) -> Result<(), TransactionError> {
         let late = self.deadlines.iter().filter(|(_, deadline)| **deadline <= now.mono);
         for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            let known = Transaction { allows_retry: true, ..self.transactions[&id].clone() };
-            let timeout_ms = known.timeout_ms;
-            self.decide(now, &id, known, Marker::Abort, true)?;
+            let timeout_ms = self.transactions[&id].timeout_ms;
+            self.abort(now, &id, None)?;
             tracing::info!(
                 "the transaction of {id:?} is aborted after its timeout of {timeout_ms} ms"
             );
         }
         Ok(())
+    }
+
+    /// Aborts the open transaction without its producer, who may recover afterwards (KIP-360).
+    /// With `started_ms` it aborts no other one: an older producer keeps its epoch across them.
+    pub fn abort(
+        &mut self,
+        now: Now,
+        id: &str,
+        started_ms: Option<i64>,
+    ) -> Result<(), TransactionError> {
+        let known = self.transactions.get(id).ok_or(TransactionError::UnknownProducer)?;
+        if known.state != State::Ongoing || started_ms.is_some_and(|ms| ms != known.started_ms) {
+            return Err(TransactionError::InvalidState);
+        }
+        let known = Transaction { allows_retry: true, ..known.clone() };
+        self.decide(now, id, known, Marker::Abort, true).map(drop)
     }
 
     /// A partition has its marker. This is not stored: the next coordinator writes all markers again.
@@ -386,6 +401,22 @@ mod tests {
         first.time_out(Now { mono: NOW.mono + Duration::from_secs(1), ..NOW }).unwrap();
         assert_eq!(successor(&first).end(NOW, ("t", LAST), Marker::Abort, true), Ok(NEXT));
         assert_eq!(successor(&first).init(NOW, "t", 1000, Some(LAST)), Ok(NEXT));
+    }
+
+    #[test]
+    fn an_abort_of_an_ended_transaction_changes_nothing() {
+        let mut coordinator = Coordinator { spare_id: Some(1), ..Coordinator::default() };
+        let producer = coordinator.init(NOW, "t", 1000, None).unwrap();
+        coordinator.add(NOW, ("t", producer), &[], 1000).unwrap();
+        coordinator.end(NOW, ("t", producer), Marker::Commit, false).unwrap();
+        assert_eq!(coordinator.abort(NOW, "t", Some(0)), Err(TransactionError::InvalidState));
+        coordinator.complete(NOW, "t");
+        assert_eq!(coordinator.abort(NOW, "t", None), Err(TransactionError::InvalidState));
+        coordinator.add(Now { wall_ms: 5, ..NOW }, ("t", producer), &[], 1000).unwrap();
+        assert_eq!(coordinator.abort(NOW, "t", Some(0)), Err(TransactionError::InvalidState));
+        assert_eq!(coordinator.verify("t", producer, &[]), Ok(()));
+        assert_eq!(coordinator.abort(NOW, "t", Some(5)), Ok(()));
+        assert_eq!(coordinator.transactions["t"].state, State::PrepareAbort);
     }
 
     #[test]

@@ -236,6 +236,18 @@ impl Transactions {
         running.request_that(marker == Marker::Commit, id, event).await
     }
 
+    /// An operator's abort of the open transaction, if it began at `started_ms`. Resolves when the
+    /// decision is committed. The markers follow.
+    pub async fn abort(
+        &self,
+        partition: i32,
+        id: &str,
+        started_ms: Option<i64>,
+    ) -> Result<(), TransactionError> {
+        let running = self.led.wait_for(partition).await?;
+        running.request(id, |coordinator, now| coordinator.abort(now, id, started_ms)).await
+    }
+
     /// `None` if the id is unknown.
     pub async fn describe(
         &self,

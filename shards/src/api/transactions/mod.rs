@@ -24,6 +24,19 @@ use crate::shard::coordination::admission::AdmissionError;
 use crate::shard::coordination::leader_calls::home_of;
 use crate::shard::Broker;
 
+/// Ends a transaction as its timeout would. The caller has checked the ACLs.
+///
+/// No request of Kafka can do this: none names a transaction, so a late one would hit the next.
+pub async fn abort(broker: &Broker, id: &str, started_ms: Option<i64>) -> Result<(), ErrorCode> {
+    let aborting = async move |broker: Broker, home, id: String| {
+        broker.transactions().abort(home, &id, started_ms).await
+    };
+    on_coordinator(broker, id, aborting).await.map_err(|error| match error {
+        TransactionError::UnknownProducer => ErrorCode::TransactionalIdNotFound,
+        error => code(error, true),
+    })
+}
+
 /// Runs `call` on the shard of a transactional id, with the number of its partition and the id.
 async fn on_coordinator<T: Send + 'static>(
     broker: &Broker,

@@ -1,0 +1,39 @@
+//! Has the coordinator of a transaction abort it.
+//!
+//! The asking node has checked the ACLs. The coordinator compares the start and decides in one
+//! step, so a late question hits no later transaction, and a refused one fences nobody.
+
+use std::time::Duration;
+
+use net::ErrorCode;
+
+use super::{Kind, Question};
+use crate::error::{Error, Result};
+use crate::Console;
+
+#[derive(Clone, prost::Message)]
+pub struct Abort {
+    #[prost(string, tag = 1)]
+    pub id: String,
+    /// Without it, whichever transaction is open.
+    #[prost(int64, optional, tag = 2)]
+    pub started_ms: Option<i64>,
+}
+
+impl Question for Abort {
+    const KIND: Kind = Kind::Abort;
+    const PATIENCE: Duration = Duration::from_secs(10);
+    type Answer = ();
+
+    async fn answer(self, console: &Console) -> Result<()> {
+        let aborting = shards::api::transactions::abort(&console.broker, &self.id, self.started_ms);
+        let outcome = console.shard().timeout(Self::PATIENCE, aborting).await;
+        outcome.unwrap_or(Err(ErrorCode::RequestTimedOut)).map_err(|code| match code {
+            ErrorCode::InvalidTxnState => {
+                let text = "The transaction is not open any more, so nothing was aborted.";
+                Error::new(409, code.name(), text)
+            }
+            _ => code.into(),
+        })
+    }
+}
