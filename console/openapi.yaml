@@ -146,7 +146,8 @@ paths:
       - {$ref: '#/components/parameters/name'}
       - {name: from, in: query, schema: {type: string, enum: [newest, oldest, end, offset, time, group]}, description: 'Where to begin. The default is newest,
           which gives the last records and a cursor at the end. A search cannot begin there, and its default is oldest.'}
-      - {name: offset, in: query, schema: {type: integer}, description: With from=offset.}
+      - {name: offset, in: query, schema: {type: integer}, description: 'With from=offset, for each partition. One that has not reached it yet gives no
+          record before it.'}
       - {name: time_ms, in: query, schema: {type: integer}, description: With from=time.}
       - {name: group, in: query, schema: {type: string}, description: 'With from=group: at the offsets of this group, or else at the oldest record.'}
       - {name: partitions, in: query, schema: {type: string}, description: 'One partition or a range, such as 3 or 0-499. The default is all. A request
@@ -738,7 +739,8 @@ components:
         coordinator: {type: integer}
         members: {type: integer}
         topics: {type: array, items: {type: string}, description: Up to ten topics in which it has offsets.}
-        lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets, or if no leader answers.'}
+        lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets or no leader answers, and in lists
+            until its coordinator has measured it.'}
         lag_seconds: {type: [number, 'null'], description: About the age of the oldest record that it has not committed.}
         lag_is_partial: {type: boolean, description: 'A partition does not answer, so the lag may be higher.'}
         has_offsets: {type: boolean, description: 'Whether it has committed any offset. Without one, its lag is unknown.'}
@@ -761,7 +763,8 @@ components:
         coordinator: {type: integer}
         members: {type: integer}
         topics: {type: array, items: {type: string}, description: Up to ten topics in which it has offsets.}
-        lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets, or if no leader answers.'}
+        lag_records: {type: [integer, 'null'], description: 'The sum of its partitions. Null if it has no offsets or no leader answers, and in lists
+            until its coordinator has measured it.'}
         lag_seconds: {type: [number, 'null'], description: About the age of the oldest record that it has not committed.}
         lag_is_partial: {type: boolean, description: 'A partition does not answer, so the lag may be higher.'}
         has_offsets: {type: boolean, description: 'Whether it has committed any offset. Without one, its lag is unknown.'}

@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 use net::ApiKey;
 use serde::Deserialize;
 use serde_json::json;
+use shards::metadata::is_internal;
 
 use super::topics::TOPIC_RESOURCE;
 use super::Call;
@@ -49,6 +50,10 @@ struct Change {
 
 pub async fn create(call: Call) -> Result<Reply> {
     let new: NewTopic = call.json().await?;
+    if is_internal(&new.name) {
+        let text = "The cluster creates this topic itself, with the settings that it needs.";
+        return Err(Error::invalid(text));
+    }
     let settings = new.settings.iter().map(|(name, value)| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
     });
@@ -71,6 +76,11 @@ pub async fn create(call: Call) -> Result<Reply> {
 
 pub async fn change(call: Call) -> Result<Reply> {
     let Change { partitions, settings } = call.json().await?;
+    let policy = settings.get("cleanup.policy").map(Option::as_deref);
+    if is_internal(&call.name) && policy.is_some_and(|policy| policy != Some("compact")) {
+        let text = "This topic needs cleanup.policy=compact, or groups and transactions are lost.";
+        return Err(Error::invalid(text));
+    }
     match partitions {
         None if settings.is_empty() => return Err(Error::invalid("Give partitions or settings.")),
         None => configure(&call, settings).await?,
@@ -118,7 +128,7 @@ async fn grow(call: &Call, count: i32, validate_only: bool) -> Result<()> {
 
 pub async fn delete(call: Call) -> Result<Reply> {
     call.confirm()?;
-    if shards::metadata::is_internal(&call.name) {
+    if is_internal(&call.name) {
         return Err(Error::invalid(
             "This topic keeps all groups or transactions. Delete those instead.",
         ));

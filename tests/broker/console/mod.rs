@@ -151,6 +151,14 @@ fn a_mistake_is_explained_and_changes_nothing() {
     for (status, line, body, advice) in [
         (400, "GET /topics?limit=5", Value::Null, "takes page, per_page"),
         (400, "GET /topics?per_page=501", Value::Null, "from 1 to 500"),
+        (400, "POST /topics", json!({ "name": "__consumer_offsets" }), "creates this topic itself"),
+        (
+            400,
+            "PATCH /topics/__consumer_offsets",
+            json!({ "settings": { "cleanup.policy": null } }),
+            "needs cleanup.policy=compact",
+        ),
+        (400, "POST /groups/g/offsets/preview", json!({ "to": "offset" }), "Give a value"),
         (400, "GET /topics/t/records?offset=5", Value::Null, "from=offset"),
         (400, "GET /topics/t/records?cursor=0:1,0:2", Value::Null, "once for each"),
         (400, "GET /topics/t/records?cursor=0:0&partitions=0", Value::Null, "either cursor"),

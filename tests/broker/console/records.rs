@@ -11,7 +11,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::{column, Api};
 use crate::support::wire::Wire;
-use crate::support::{Broker, PATIENCE};
+use crate::support::{run, Broker, PATIENCE};
 
 fn numbers(range: impl Iterator<Item = i64>) -> Vec<Value> {
     range.map(|number| json!(format!("Record {number}"))).collect()
@@ -92,9 +92,37 @@ fn a_read_from_an_offset_gives_no_earlier_record() {
     let api = Api::at(broker.port());
     api.create("t", 1);
     let first = api.get("/topics/t/records?from=offset&offset=2");
+    assert!(first["notes"][0].to_string().contains("beyond the end of partition 0."), "{first}");
     api.write("t", numbers(0..4).iter().map(|value| json!({ "value": value })).collect());
     let cursor = format!("cursor={}", first["cursor"].as_str().unwrap());
     assert_eq!(api.read_all("t", &cursor, ""), numbers(2..4));
+}
+
+#[test]
+fn no_note_crowds_out_the_one_about_deleted_records() {
+    let broker = Broker::start();
+    let api = Api::at(broker.port());
+    api.create("t", 12);
+    api.write("t", json!([{ "partition": 11, "value": "a" }, { "partition": 11, "value": "b" }]));
+    let trim = ["topic", "trim", "t", "--partitions", "11", "--before-offset", "1", "--yes"];
+    let deleted = run(&[&trim[..], &["-b", &broker.address()]].concat());
+    assert!(deleted.status.success(), "{deleted:?}");
+    let ahead: String = (0..11).map(|number| format!("{number}:5,")).collect();
+    let notes = api.get(&format!("/topics/t/records?cursor={ahead}11:0"))["notes"].clone();
+    assert_eq!(notes[0], "Offsets 0 to 0 of partition 11 are deleted.");
+    assert!(notes[1].to_string().contains("partition 0 and 10 others"), "{notes}");
+}
+
+#[test]
+fn a_group_beyond_the_end_has_a_note() {
+    let broker = Broker::start();
+    let api = Api::at(broker.port());
+    api.create("t", 1);
+    for (offset, notes) in [(0, 0), (1, 1)] {
+        let offsets = json!({ "offsets": [{ "topic": "t", "partition": 0, "offset": offset }] });
+        api.expect(204, "PUT /groups/g/offsets", offsets);
+        assert_eq!(column(&api.get("/groups/g/offsets")["notes"], "").len(), notes);
+    }
 }
 
 #[test]
@@ -107,7 +135,9 @@ fn a_batch_that_decompresses_too_far_names_the_offset_after_it() {
     api.write("t", json!([{ "value": "next" }]));
     let error = api.expect(409, "GET /topics/t/records?from=oldest", Value::Null);
     assert_eq!(error["error"], "RECORD_LIST_TOO_LARGE");
-    assert!(error["message"].to_string().contains("read on from offset 1."), "{error}");
+    for part in ["offset 0 of partition 0", "read on from offset 1 in this partition."] {
+        assert!(error["message"].to_string().contains(part), "{error}");
+    }
     assert_eq!(api.read_all("t", "cursor=0:1", ""), ["next"]);
 }
 

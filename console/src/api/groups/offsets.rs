@@ -59,6 +59,13 @@ pub async fn list(call: Call) -> Result<Reply> {
     }));
     let ends = Vec::from_iter(known.iter().map(|(_, asked)| Asked { offset: None, ..*asked }));
     let (ends, failures) = positions::at_leaders(console, &ends).await;
+    let mut notes = Vec::from_iter(failures.iter().map(missing));
+    let beyond = known.iter().zip(&ends).find(|((_, asked), end)| {
+        end.is_some_and(|end| asked.offset.is_some_and(|offset| offset > end.high_watermark))
+    });
+    notes.extend(beyond.map(|(((topic, number), _), _)| {
+        format!("The offset in {topic}-{number} lies beyond the end, so the group may miss records. Reset it.")
+    }));
     let rows = known.iter().zip(ends).map(|((key, asked), position)| {
         let lag = position.zip(asked.offset).map(|(it, offset)| it.lag(offset));
         ((Reverse(lag), key), (key, Asked { reads_disk: true, ..*asked }, position, lag))
@@ -77,5 +84,5 @@ pub async fn list(call: Call) -> Result<Reply> {
             "client_id": owners[key],
         })
     });
-    Ok(page(known.len(), items, failures.iter().map(missing).collect()))
+    Ok(page(known.len(), items, notes))
 }

@@ -66,6 +66,7 @@ pub async fn preview(call: Call) -> Result<Reply> {
     let value = match (reset.to, reset.value) {
         (Target::Earliest | Target::Latest, None) => 0,
         (Target::Shift, Some(value)) | (Target::Offset | Target::Time, Some(value @ 0..)) => value,
+        (_, None) => return Err(Error::invalid("Give a value for offset, time and shift.")),
         _ => {
             let text =
                 "Only offset, time and shift take a value, and only a shift may be negative.";

@@ -37,7 +37,6 @@ const FETCH_MAX_BYTES: usize = 2 << 20;
 const PARTITION_BYTES: usize = 32 << 10;
 /// Records that only the bucket has need a moment.
 const FETCH_WAIT_MS: i32 = 500;
-const NOTES_MAX: usize = 10;
 
 struct Reading {
     start: Start,
@@ -45,6 +44,7 @@ struct Reading {
     scan: Scan,
     merge: Merge,
     lanes: Vec<Lane>,
+    /// At most two for each partition. None is dropped, because they tell of missing records.
     notes: BTreeSet<String>,
     failure: Option<Error>,
 }
@@ -93,8 +93,10 @@ impl Reading {
         let (asked, until) = (asked.collect::<Result<Vec<_>>>()?, shard.now() + patience);
         loop {
             let (found, failures) = positions::at_leaders(&call.console, &asked).await;
-            let opened =
-                numbers.iter().zip(found).filter_map(|(it, found)| Some(self.open(*it, found?)));
+            let opened = numbers
+                .iter()
+                .zip(&found)
+                .filter_map(|(it, found)| Some(self.open(*it, (*found)?)));
             self.lanes = opened.collect();
             let failure =
                 failures.into_iter().next().unwrap_or(ErrorCode::LeaderNotAvailable.into());
@@ -109,17 +111,29 @@ impl Reading {
                 shard.sleep_until(until.min(shard.now() + LOOK_INTERVAL)).await;
                 continue;
             }
-
-            match numbers.len() - self.lanes.len() {
-                0 => {}
-                _ if self.lanes.is_empty() => return Err(failure),
-                count => self.note(format!(
-                    "{} cannot be read. {}",
-                    counted(count, "partition"),
-                    failure.message
-                )),
+            self.note_beyond(&found);
+            if self.lanes.is_empty() {
+                // The topic may have been deleted meanwhile.
+                return call.topic(ApiKey::Fetch, &call.name).and(Err(failure));
+            }
+            let silent = numbers.iter().zip(&found).filter(|(_, it)| it.is_none());
+            if let Some(partitions) = listed(silent.map(|(number, _)| *number)) {
+                self.note(format!("Nothing can be read from {partitions}. {}", failure.message));
             }
             return Ok(());
+        }
+    }
+
+    /// `found` has the position of each partition of the start.
+    fn note_beyond(&mut self, found: &[Option<Position>]) {
+        let beyond = self.start.offsets.iter().zip(found).filter_map(|((number, offset), it)| {
+            it.filter(|it| *offset > it.high_watermark).map(|_| *number)
+        });
+        if let Some(partitions) = listed(beyond) {
+            self.note(format!(
+                "The offset lies beyond the end of {partitions}. \
+                 New records before that offset are left out."
+            ));
         }
     }
 
@@ -130,22 +144,13 @@ impl Reading {
         if end < high_watermark {
             self.note("An open transaction holds newer records back.".into());
         }
-        let next = match self.start.offsets[&number] {
-            LATEST => end,
-            // The high watermark of a new leader may be too low, so it never lowers an offset.
-            asked if !self.start.is_progress => asked.max(start),
-            asked => {
-                if (0..start).contains(&asked) {
-                    self.note(format!(
-                        "Offsets {asked} to {} of partition {number} are deleted.",
-                        start - 1
-                    ));
-                } else if asked > high_watermark {
-                    self.note(format!("Offset {asked} lies beyond the end of partition {number}."));
-                }
-                asked.max(start)
-            }
-        };
+        let asked = self.start.offsets[&number];
+        if self.start.is_progress && (0..start).contains(&asked) {
+            let last = start - 1;
+            self.note(format!("Offsets {asked} to {last} of partition {number} are deleted."));
+        }
+        // The high watermark of a new leader may be too low, so it never lowers an offset.
+        let next = if asked == LATEST { end } else { asked.max(start) };
         self.start.offsets.insert(number, next);
         match self.start.is_newest {
             true => Lane::backwards(number, start..end),
@@ -221,7 +226,7 @@ impl Reading {
                 let aborted = data.aborted_transactions.unwrap_or_default();
                 let fetched = Fetched { partition, records: records.clone(), aborted };
                 let fed = self.scan.feed(lane, fetched, (share, wanted));
-                fed.map_err(|problem| unreadable(&problem, records, lane.place.next))
+                fed.map_err(|problem| unreadable(&problem, records, partition, lane.place.next))
             });
             if let Err(error) = outcome {
                 lane.has_failed = true;
@@ -273,8 +278,15 @@ impl Reading {
     }
 
     fn note(&mut self, text: String) {
-        if self.notes.len() < NOTES_MAX {
-            self.notes.insert(text);
-        }
+        self.notes.insert(text);
     }
+}
+
+/// Names the first of some partitions, and counts the others.
+fn listed(mut numbers: impl Iterator<Item = i32>) -> Option<String> {
+    let first = numbers.next()?;
+    Some(match numbers.count() {
+        0 => format!("partition {first}"),
+        others => format!("partition {first} and {}", counted(others, "other")),
+    })
 }

@@ -157,20 +157,24 @@ impl Scan {
 }
 
 /// Says why a scan of these batches has stopped at an offset, and where the next batch begins.
-pub fn unreadable(problem: &Problem, batches: Bytes, offset: i64) -> Error {
+pub fn unreadable(problem: &Problem, batches: Bytes, partition: i32, offset: i64) -> Error {
     let mut ends = Batches::new(batches).map_while(|it| Some(it.ok()?.header.next_offset()));
     let next = ends.find(|end| *end > offset);
     let next = next.map_or("a later offset".into(), |next| format!("offset {next}"));
     match problem {
         Problem::Record(RecordError::Compress(CompressError::TooLarge { limit_bytes })) => {
             let text = format!(
-                "The batch at offset {offset} has more than {limit_bytes} bytes after \
-                 decompression. Read it with `chronik-server consume`, or read on from {next}."
+                "The batch at offset {offset} of partition {partition} has more than \
+                 {limit_bytes} bytes after decompression. Read it with `chronik-server consume`, \
+                 or read on from {next} in this partition."
             );
             Error::new(409, ErrorCode::RecordListTooLarge.name(), text)
         }
         _ => {
-            let text = format!("At offset {offset}, {problem}. Read on from {next}.");
+            let text = format!(
+                "At offset {offset} of partition {partition}, {problem}. \
+                 Read on from {next} in this partition."
+            );
             Error::new(409, ErrorCode::CorruptMessage.name(), text)
         }
     }
