@@ -29,8 +29,8 @@ const PEERS: Column<Peer>[] = [
         <Badge tone="critical">Missing</Badge>
       ),
   },
-  { title: "Address", cell: (peer) => <Text of={peer.address ?? UNKNOWN} /> },
-  { title: "Found by", cell: (peer) => peer.found_by.join(", ") || UNKNOWN },
+  { title: "Address", kind: "long", cell: (peer) => <Text of={peer.address ?? UNKNOWN} /> },
+  { title: "Found by", kind: "long", cell: (peer) => peer.found_by.join(", ") || UNKNOWN },
   { title: "Detail", kind: "long", cell: (peer) => peer.detail && <Text of={peer.detail} /> },
 ];
 

@@ -138,7 +138,7 @@ function CreateAcl() {
           <Input
             label="Resource name"
             required
-            placeholder="A name, or * for all"
+            placeholder="A name, or *"
             {...field("resource_name")}
           />
           <Select

@@ -4,5 +4,6 @@ import { Badge, type Tone } from "../../ui/marks";
 const TONES: Record<string, Tone> = { Stable: "healthy", Empty: "neutral", Dead: "neutral" };
 
 export function GroupState({ state }: { state: string }) {
-  return <Badge tone={TONES[state] ?? "warning"}>{state}</Badge>;
+  const words = state.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+  return <Badge tone={TONES[state] ?? "warning"}>{words}</Badge>;
 }

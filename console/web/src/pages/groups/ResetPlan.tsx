@@ -33,10 +33,14 @@ export function ResetPlan({ plan: { offsets, blocked_by } }: { plan: ResetPrevie
     <>
       {blocked_by && <Notice tone="warning" text={blocked_by} />}
       <p role="status">
-        The group would skip <strong>{plural(sum(1), "record")}</strong>, and read{" "}
-        <strong>{plural(sum(-1), "record")}</strong> again.
+        {unset < offsets.length && (
+          <>
+            The group would skip <strong>{plural(sum(1), "record")}</strong>, and read{" "}
+            <strong>{plural(sum(-1), "record")}</strong> again.{" "}
+          </>
+        )}
         {unset > 0 &&
-          ` This leaves out ${plural(unset, "partition")} in which it has no offset yet.`}
+          `The group would get its first offset in ${plural(unset, "partition")}, and read nothing before it.`}
       </p>
       <div class="card">
         <Table

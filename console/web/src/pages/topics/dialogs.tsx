@@ -96,8 +96,8 @@ export function DeleteTopic({ topic }: { topic: Topic }) {
   }
   return (
     <Confirm title="Delete topic" name={name} action={remove}>
-      This deletes {plural(topic.partitions, "partition")} with {bytes(topic.size_bytes)} of records
-      from all nodes.
+      This deletes {plural(topic.partitions, "partition")} with every record from all nodes.
+      {topic.size_bytes > 0 && ` The last count found ${bytes(topic.size_bytes)}.`}
     </Confirm>
   );
 }

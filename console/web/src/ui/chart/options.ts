@@ -58,7 +58,8 @@ export function chartOptions(
     axes: [
       {
         ...axis,
-        size: 26,
+        size: 30,
+        gap: 8,
         space: 64,
         incrs: TIME_STEPS_MS,
         grid: { show: false },
