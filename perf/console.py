@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
 """Measures what ten open consoles cost three nodes with 10,000 partitions and 1,000 groups.
 
-A console here sends the requests of its page, as often as the page does. Real browsers would take
-the processor from the brokers. Turns with and without consoles alternate under the same load.
+A console here sends the requests of its page every three seconds, as the pages do; the page of records
+does so only on request. Real browsers would take the processor from the brokers.
+Turns with and without consoles alternate under the same load.
+With --chromium, one browser then loads every page beside these consoles. With --background, the nodes
+are then restarted with `console` on and off in turn, which shows what collecting the figures costs.
 """
 
 import argparse
@@ -23,6 +26,8 @@ from typing import Any
 
 TOPICS, PARTITIONS, GROUPS = 1000, 10, 1000
 POLL_SECONDS = 3
+SETTLING_SECONDS = 30
+API = "/api/v1"
 PAGES = {
     "cluster": ["/cluster", "/cluster/traffic", "/topics?sort=size&per_page=5", "/groups?sort=lag_seconds&per_page=5"],
     "topics": ["/topics?sort=size"],
@@ -34,15 +39,19 @@ PAGES = {
 }
 CONSOLES = [*PAGES, "cluster", "cluster", "groups"]
 
+Times = dict[str, list[float]]
+Turn = tuple[float, float, float]
+
 
 class Api:
     """One connection to a node."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, base: str = API) -> None:
+        self.base = base
         self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
 
     def call(self, method: str, path: str, body: object = None) -> bytes:
-        self.connection.request(method, "/api/v1" + path, json.dumps(body) if body else None)
+        self.connection.request(method, self.base + path, json.dumps(body) if body else None)
         answer = self.connection.getresponse()
         text = answer.read()
         if answer.status >= 300:
@@ -57,49 +66,90 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--seconds", type=int, default=20, help="of each turn")
     parser.add_argument("--port", type=int, default=24000, help="the first of six")
+    parser.add_argument("--chromium", help="its path; needs `npm ci` in tests/console")
+    parser.add_argument("--background", type=int, default=0, metavar="ROUNDS")
     options = parser.parse_args()
     ports = [options.port + 2 * node for node in range(3)]
-    times: dict[str, list[float]] = {page: [] for page in PAGES}
-    turns: dict[bool, list[tuple[float, float, float]]] = {False: [], True: []}
-    with cluster(options.server, ports) as processes:
-        fill(ports[0])
-        produce(options, processes)
-        for number in range(options.rounds):
-            for is_open in sorted(turns, reverse=number % 2 == 1):
-                with consoles(CONSOLES if is_open else [], ports, times):
-                    turns[is_open].append(produce(options, processes))
-                print(f"consoles open: {is_open}; p50, p99 and load: {turns[is_open][-1]}", flush=True)
-    for at, name in enumerate(["produce p50, ms", "produce p99, ms", "all brokers, % of a core"]):
-        closed, opened = ([turn[at] for turn in turns[is_open]] for is_open in (False, True))
-        ratio = statistics.median(opened) / statistics.median(closed)
-        print(f"{name}: {spread(closed)} without consoles, {spread(opened)} with them; ratio {ratio:.2f}")
+    with tempfile.TemporaryDirectory() as folder:
+        with cluster(options.server, ports, folder) as processes:
+            fill(ports[0])
+            measure_consoles(options, ports, processes)
+            if options.chromium:
+                measure_browser(options, ports)
+        if options.background:
+            measure_background(options, ports, folder)
+
+
+def measure_consoles(options: argparse.Namespace, ports: list[int], processes: list[int]) -> None:
+    times: Times = {page: [] for page in PAGES}
+
+    def turn(is_open: bool) -> Turn:
+        with consoles(CONSOLES if is_open else [], ports, times):
+            return produce(options, processes)
+
+    produce(options, processes)
+    compare("open consoles", options.rounds, turn)
     for page, taken in times.items():
-        print(f"page {page}, ms: {spread(taken)}")
+        print(f"requests of page {page}, ms: {spread(taken)}")
+
+
+def measure_browser(options: argparse.Namespace, ports: list[int]) -> None:
+    script = str(Path(__file__).with_name("console-browser.mjs"))
+    command = ["node", script, f"http://127.0.0.1:{ports[0]}", str(options.rounds)]
+    with consoles(CONSOLES, ports, {page: [] for page in PAGES}):
+        printed = subprocess.check_output(command, env={**os.environ, "CONSOLE_CHROMIUM": options.chromium})
+    for page, taken in json.loads(printed).items():
+        print(f"page {page} in Chromium, ms: {spread(taken)}")
+
+
+def measure_background(options: argparse.Namespace, ports: list[int], folder: str) -> None:
+    def turn(has_console: bool) -> Turn:
+        with cluster(options.server, ports, folder, has_console) as processes:
+            # Leaders are elected and then rest, and the first round of lags reads from the disk.
+            time.sleep(SETTLING_SECONDS)
+            return produce(options, processes)
+
+    compare("console = true", options.background, turn)
+
+
+def compare(what: str, rounds: int, turn: Callable[[bool], Turn]) -> None:
+    """Takes turns without and with something, in changing order."""
+    turns: dict[bool, list[Turn]] = {False: [], True: []}
+    for number in range(rounds):
+        for has_it in sorted(turns, reverse=number % 2 == 1):
+            turns[has_it].append(turn(has_it))
+            print(f"{what}: {has_it}; p50, p99 and load: {turns[has_it][-1]}", flush=True)
+    for at, name in enumerate(["produce p50, ms", "produce p99, ms", "all brokers, % of a core"]):
+        without, with_it = ([each[at] for each in turns[has_it]] for has_it in (False, True))
+        ratio = statistics.median(with_it) / statistics.median(without)
+        print(f"{name}: {spread(without)} without {what}, {spread(with_it)} with; ratio {ratio:.2f}")
 
 
 @contextlib.contextmanager
-def cluster(server: str, ports: list[int]) -> Iterator[list[int]]:
+def cluster(server: str, ports: list[int], folder: str, has_console: bool = True) -> Iterator[list[int]]:
     """Yields the process ids."""
     peers = ",".join(f"{node}@127.0.0.1:{port}" for node, port in enumerate(ports, 1))
-    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
         processes = []
         for node in range(1, len(ports) + 1):
             command = [server, "standalone", "--peers", peers, "--node-id", str(node), "--bind-addr", "127.0.0.1"]
-            command += ["--data-dir", f"{folder}/{node}", "--log-filter", "error"]
+            command += ["--data-dir", f"{folder}/{node}", "--log-filter", "error", "--console", str(has_console).lower()]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
             stack.callback(process.kill)
             processes.append(process.pid)
         for port in ports:
-            patiently(port, "GET", "/cluster")
+            patiently(port, "GET", "/health", base="")
         yield processes
 
 
-def patiently(port: int, method: str, path: str, body: object = None, holds: Callable[[Any], bool] = bool) -> None:
+def patiently(
+    port: int, method: str, path: str, body: object = None, holds: Callable[[Any], bool] = bool, base: str = API
+) -> None:
     """Repeats a request until its answer holds, while nodes start or leaders are elected."""
     last: object = None
     for _ in range(600):
         try:
-            last = json.loads(Api(port).call(method, path, body) or "true")
+            last = json.loads(Api(port, base).call(method, path, body) or "true")
             if holds(last):
                 return
         except OSError as error:
@@ -125,7 +175,7 @@ def fill(port: int) -> None:
 
 
 @contextlib.contextmanager
-def consoles(pages: list[str], ports: list[int], times: dict[str, list[float]]) -> Iterator[None]:
+def consoles(pages: list[str], ports: list[int], times: Times) -> Iterator[None]:
     """The consoles are spread over the nodes. A failed request ends the run."""
     closing = threading.Event()
 
@@ -146,7 +196,7 @@ def consoles(pages: list[str], ports: list[int], times: dict[str, list[float]]) 
         list(shown)
 
 
-def produce(options: argparse.Namespace, processes: list[int]) -> tuple[float, float, float]:
+def produce(options: argparse.Namespace, processes: list[int]) -> Turn:
     """The p50 and p99 of one turn in milliseconds, and the brokers' load."""
     command = [options.loadgen, "--broker", f"127.0.0.1:{options.port}", "--topic", "load", "--replicas", "3"]
     command += ["--rate", "500", "--warm-up", "1", "--duration", str(options.seconds), "--json"]
