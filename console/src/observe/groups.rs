@@ -21,8 +21,11 @@ use crate::nodes::{Kind, Question};
 use crate::pace::Pace;
 use crate::Console;
 
-const INTERVAL: Duration = Duration::from_secs(10);
-/// Half an hour.
+/// A round takes processor time from clients, so the pause after it grows with the offsets.
+const PAUSE_PER_OFFSET: Duration = Duration::from_millis(10);
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// At least half an hour.
 const POINTS_MAX: usize = 180;
 /// Of a node. Further groups have their lag only on their own pages.
 const WATCHED_GROUPS_MAX: usize = 5_000;
@@ -189,12 +192,14 @@ async fn list(broker: &Broker, with_offsets: bool) -> (Vec<Overview>, bool) {
 /// Measures the lag of all groups, round after round.
 pub(super) async fn record(console: Console) {
     let lags = &console.observed.lags;
+    let mut pause = PAUSE_MIN;
     for round in 0.. {
-        console.shard().sleep(INTERVAL).await;
+        console.shard().sleep(pause).await;
         let (mut groups, _) = list(&console.broker, true).await;
         groups.retain(|group| !group.offsets.is_empty());
         let offsets: usize = groups.iter().flat_map(|it| &it.offsets).map(|(_, it)| it.len()).sum();
         lags.is_incomplete.set(groups.len() > WATCHED_GROUPS_MAX || offsets > WATCHED_OFFSETS_MAX);
+        pause = (PAUSE_PER_OFFSET * offsets as u32).clamp(PAUSE_MIN, PAUSE_MAX);
         groups.truncate(WATCHED_GROUPS_MAX);
         let measured = measure(&console, &groups).await;
         let (time_ms, mut pace) = (console.shard().wall_ms(), Pace::on(console.shard()));
