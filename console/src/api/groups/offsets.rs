@@ -64,7 +64,10 @@ pub async fn list(call: Call) -> Result<Reply> {
         end.is_some_and(|end| asked.offset.is_some_and(|offset| offset > end.high_watermark))
     });
     notes.extend(beyond.map(|(((topic, number), _), _)| {
-        format!("The offset in {topic}-{number} lies beyond the end, so the group may miss records. Reset it.")
+        format!(
+            "The offset in {topic}-{number} lies beyond the end. \
+             If that lasts, reset it, or the group may miss records."
+        )
     }));
     let rows = known.iter().zip(ends).map(|((key, asked), position)| {
         let lag = position.zip(asked.offset).map(|(it, offset)| it.lag(offset));
