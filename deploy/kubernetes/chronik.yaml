@@ -78,7 +78,7 @@ spec:
                   matchLabels: {app: chronik}
       containers:
         - name: chronik
-          image: chronik-server:0.2.0
+          image: chronik-server:0.3.0
           args: [standalone]
           env:
             - name: POD_NAME
