@@ -95,7 +95,7 @@ impl Dir {
         let dir = self.inode;
         begin(&self.host);
         let done = self.host.submit(Cost::Sync, move |state, node| {
-            state.nodes[node].disk_step();
+            state.disk_step(node);
             match sync_error(state, node) {
                 Some(code) => Err(code),
                 None => state.nodes[node].disk.sync_dir(dir),
@@ -172,14 +172,14 @@ impl File {
             at += sync;
         }
         let id = state.nodes[node].disk.start_write(inode, position, buf, dsync);
-        state.nodes[node].disk_step();
+        state.disk_step(node);
         state.at(at, self.host.owner(), move |state, now| {
             state.trace.add(&[6, node as u64, id, now]);
             let failure = write_error(state, node).map(WriteFailure::Write);
             let sync_fails = |state: &mut State| sync_error(state, node).map(WriteFailure::Sync);
             let failure = failure.or_else(|| dsync.then(|| sync_fails(state)).flatten());
             let result = state.nodes[node].disk.finish_write(id, failure, &mut state.rng);
-            state.nodes[node].disk_step();
+            state.disk_step(node);
             // The result is dropped if the caller no longer waits.
             let _ = sender.send(result.map_err(error));
         });
@@ -225,7 +225,7 @@ impl File {
             let failure = sync_error(state, node);
             let disk = &mut state.nodes[node].disk;
             let result = disk.finish_sync(open.inode, mark, failure, &mut state.rng);
-            state.nodes[node].disk_step();
+            state.disk_step(node);
             result
         });
         done.await.map_err(error)
@@ -272,7 +272,7 @@ fn change<T: 'static>(
             Some(code) => Err(code),
             None => act(&mut state.nodes[node].disk),
         };
-        state.nodes[node].disk_step();
+        state.disk_step(node);
         result
     });
     async move { done.await.map_err(error) }
@@ -281,7 +281,7 @@ fn change<T: 'static>(
 /// Counts the beginning of an operation. A crash may be planned for it.
 fn begin(host: &Host) {
     if host.is_alive() {
-        host.world().state.borrow_mut().nodes[host.node()].disk_step();
+        host.world().state.borrow_mut().disk_step(host.node());
     }
 }
 

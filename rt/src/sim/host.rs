@@ -64,7 +64,7 @@ impl Host {
 
     pub(crate) fn stop_node(&self) {
         if self.is_alive() {
-            self.world.state.borrow_mut().nodes[self.node].stop_due = true;
+            self.world.state.borrow_mut().stops_due.insert(self.node);
         }
     }
 

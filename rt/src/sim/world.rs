@@ -6,7 +6,7 @@
 //! and their destructors) runs while the state is borrowed.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -53,6 +53,10 @@ pub(super) struct State {
     /// Service records that the test has defined, or the error that the server answers.
     pub(super) services: BTreeMap<String, Result<Services, String>>,
     wall_origin_ms: i64,
+    /// Nodes that crash at the end of this step.
+    pub(super) crashes_due: BTreeMap<usize, CrashKind>,
+    /// Nodes whose process exits at the end of this step.
+    pub(super) stops_due: BTreeSet<usize>,
 }
 
 /// The effect of an event, with its time as an argument.
@@ -84,21 +88,6 @@ pub(super) struct Node {
     pub(super) wall_offset_ms: i64,
     crash_at_poll: Option<(u64, CrashKind)>,
     pub(super) crash_at_operation: Option<(u64, CrashKind)>,
-    pub(super) crash_due: Option<CrashKind>,
-    pub(super) stop_due: bool,
-}
-
-impl Node {
-    /// Counts a step of the disk, and requests the crash that was planned for it.
-    pub(super) fn disk_step(&mut self) {
-        self.operations += 1;
-        if let Some((at, kind)) = self.crash_at_operation {
-            if self.operations >= at {
-                self.crash_at_operation = None;
-                self.crash_due = Some(kind);
-            }
-        }
-    }
 }
 
 /// A running hash of everything that happens.
@@ -147,6 +136,15 @@ impl State {
         });
     }
 
+    /// Counts a step of a node's disk, and requests the crash that was planned for it.
+    pub(super) fn disk_step(&mut self, number: usize) {
+        let node = &mut self.nodes[number];
+        node.operations += 1;
+        if let Some((_, kind)) = node.crash_at_operation.take_if(|(at, _)| node.operations >= *at) {
+            self.crashes_due.insert(number, kind);
+        }
+    }
+
     fn alive(&self, owner: Option<(usize, u64)>) -> bool {
         owner.is_none_or(|(node, life)| {
             let node = &self.nodes[node];
@@ -173,6 +171,8 @@ impl Inner {
             names: BTreeMap::new(),
             services: BTreeMap::new(),
             wall_origin_ms: 1_750_000_000_000,
+            crashes_due: BTreeMap::new(),
+            stops_due: BTreeSet::new(),
         };
         Rc::new(Inner {
             // Like a real clock, this one does not begin at zero.
@@ -216,8 +216,6 @@ impl Inner {
                 wall_offset_ms: 0,
                 crash_at_poll: None,
                 crash_at_operation: None,
-                crash_due: None,
-                stop_due: false,
             });
             number
         };
@@ -283,8 +281,8 @@ impl Inner {
             }
             let was_running = std::mem::replace(&mut node.running, false);
             node.life += 1;
-            node.crash_due = None;
-            node.stop_due = false;
+            state.crashes_due.remove(&number);
+            state.stops_due.remove(&number);
             state.trace.add(&[2, number as u64, kind as u64]);
             let now = self.now.get();
             let silent = match kind {
@@ -405,10 +403,10 @@ impl Inner {
                 if let Some((at, kind)) = node.crash_at_poll {
                     if node.polls > at {
                         node.crash_at_poll = None;
-                        node.crash_due = Some(kind);
+                        state.crashes_due.insert(number, kind);
                     }
                 }
-                if node.crash_due.is_some() {
+                if state.crashes_due.contains_key(&number) {
                     break;
                 }
             }
@@ -435,14 +433,15 @@ impl Inner {
     }
 
     fn crash_where_due(self: &Rc<Self>) {
-        let due: Vec<(usize, CrashKind)> = {
-            let state = self.state.borrow();
-            let due = |(number, node): (usize, &Node)| {
-                let stop = node.stop_due.then_some(CrashKind::Kill);
-                node.crash_due.or(stop).map(|kind| (number, kind))
-            };
-            state.nodes.iter().enumerate().filter_map(due).collect()
-        };
+        let state = self.state.borrow();
+        if state.crashes_due.is_empty() && state.stops_due.is_empty() {
+            return;
+        }
+        let mut due = state.crashes_due.clone();
+        for number in &state.stops_due {
+            due.entry(*number).or_insert(CrashKind::Kill);
+        }
+        drop(state);
         for (number, kind) in due {
             self.crash(number, kind);
         }
