@@ -18,7 +18,9 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use failure::{Exit, Failure};
-use heap as _;
+
+#[global_allocator]
+static ALLOCATOR: rt::Allocator = rt::Allocator;
 
 #[cfg(not(target_os = "linux"))]
 compile_error!("chronik-server runs on Linux only");

@@ -8,7 +8,6 @@
 //! without payloads. A test generates bodies from the definitions and decodes them with the codec,
 //! for every version.
 
-mod frequent;
 pub mod newer;
 pub mod sample;
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 
-use super::{array, fixed, frequent, request, string, Field, Kind, Walk};
+use super::{array, fixed, request, string, Field, Kind, Walk};
 use crate::reader::{LengthWidth, Malformed, Reader};
 use crate::registry::Api;
 
@@ -36,7 +36,7 @@ pub fn decode_request(api: &Api, version: i16, body: &mut Bytes) -> Result<Reque
     if version > api.codec_max {
         *body = translate(request(api.key).ok_or(Malformed)?, body, version, api.codec_max)?;
     }
-    frequent::decode(api.key, body, version.min(api.codec_max))
+    RequestKind::decode(api.key, body, version.min(api.codec_max)).map_err(|_| Malformed)
 }
 
 /// Appends a response. Fails if it has a field that does not exist in this version.
@@ -47,7 +47,7 @@ pub fn encode_response(
     out: &mut BytesMut,
 ) -> Result<(), String> {
     let start = out.len();
-    frequent::encode(response, out, version.min(api.codec_max))?;
+    response.encode(out, version.min(api.codec_max)).map_err(|error| error.to_string())?;
     let changed = RESPONSES.iter().find(|(key, _)| *key == api.key && version > api.codec_max);
     if let Some((_, fields)) = changed {
         let newer = translate(fields, &out[start..], api.codec_max, version);

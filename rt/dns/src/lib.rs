@@ -1,7 +1,7 @@
 //! Looks up service records with hickory-resolver, on a thread that may block. Nothing is cached here: whoever
 //! asks decides when to ask again.
 //!
-//! This is a crate of its own so that the resolver's generic code is compiled without the optimisation of `rt`.
+//! The resolver needs tokio, which `rt` itself does not use.
 
 use std::io;
 use std::net::SocketAddr;

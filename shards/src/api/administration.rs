@@ -1,9 +1,7 @@
 //! The table of the APIs with which operators change the cluster, and of those for security.
 //!
-//! These requests are rare, and their handlers are a sixth of this crate's code. An inline function is
-//! compiled in the crate that uses it, and so is a future that it boxes. [`answer`] is used only by
-//! `listener::open`, which is inline too. So the handlers are compiled where a node is started, without
-//! optimisation. Runs on the shard of the connection.
+//! These requests are rare. Their future is boxed, so that it does not enlarge those of frequent
+//! requests. Runs on the shard of the connection.
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::{Answer, ConnectionContext, LocalFuture, Request};
@@ -13,8 +11,7 @@ use super::{cluster, configs, security, topics, Admin};
 use crate::shard::Broker;
 
 /// Handles a request that no other table has.
-#[inline]
-pub fn answer(broker: Broker, request: Request, body: RequestKind) -> LocalFuture<Answer> {
+pub(super) fn answer(broker: Broker, request: Request, body: RequestKind) -> LocalFuture<Answer> {
     Box::pin(async move {
         if tokens::is_served(request.api_key) && request.context.is_authenticated() {
             return tokens::handle(broker, request, body).await;

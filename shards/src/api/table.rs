@@ -92,7 +92,7 @@ async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -
     };
     match answer_of_metadata(&broker, context, version, body).await {
         Ok(response) => Answer::Message(response),
-        Err(body) => broker.administer(request, body).await,
+        Err(body) => super::administration::answer(broker, request, body).await,
     }
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use rt::{AcceptedStream, Instant, ListenOptions, Listener, Task};
 
-use crate::api::{administration, quotas};
+use crate::api::quotas;
 use crate::config::ListenerOptions;
 use crate::connections::dispatch::Service;
 use crate::connections::limits::{Admitted, ConnectionCounts};
@@ -37,13 +37,7 @@ fn listen_options(addr: SocketAddr, reuse_port: bool) -> ListenOptions {
 }
 
 /// Binds this shard's listeners and accepts on them until the broker stops.
-#[inline] // See `api/administration.rs`.
 pub fn open(broker: &Broker) -> io::Result<()> {
-    broker.set_administration(administration::answer);
-    bind(broker)
-}
-
-fn bind(broker: &Broker) -> io::Result<()> {
     broker.set_port(broker.options().kafka_port);
     for options in broker.options().listeners() {
         let listener = broker.shard().listen(listen_options(options.bind, true))?;

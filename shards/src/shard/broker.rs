@@ -21,7 +21,7 @@ use metadata::{
     Command, Image, NodeId, Outcome, ProducerIdBlock, SubmitError, TopicId, META_GROUP,
 };
 use net::allowances::Allowances;
-use net::{Answer, ErrorCode, LocalFuture, Request, RequestKind};
+use net::ErrorCode;
 use raft::Groups;
 use rt::{Dir, Notify, Shard, ShardId};
 use wal::{shard_of, GroupId, ReplicaId, Term, Wal};
@@ -50,9 +50,6 @@ pub const META_SHARD: ShardId = ShardId(0);
 pub struct Broker {
     pub(super) inner: Rc<Inner>,
 }
-
-/// The handler of rare requests (`api/administration.rs`).
-type Administration = fn(Broker, Request, RequestKind) -> LocalFuture<Answer>;
 
 /// The parts of a broker; [`crate::shard::lifecycle`] creates them.
 pub struct Parts {
@@ -90,7 +87,6 @@ pub(super) struct Inner {
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
     /// Set when that port is opened.
-    administration: Cell<Option<Administration>>,
     console: OnceCell<Rc<dyn Hooks>>,
     /// Set while the disk has too little space left for more records.
     allowances: Allowances,
@@ -137,7 +133,6 @@ impl Broker {
             key_refreshes: Refreshes::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
-            administration: Cell::new(None),
             console: OnceCell::new(),
             disk_full: Cell::new(false),
             stopping: Cell::new(false),
@@ -146,17 +141,6 @@ impl Broker {
             parts,
         };
         Broker { inner: Rc::new(inner) }
-    }
-
-    pub(crate) fn set_administration(&self, handler: Administration) {
-        self.inner.administration.set(Some(handler));
-    }
-
-    pub(crate) async fn administer(&self, request: Request, body: RequestKind) -> Answer {
-        match self.inner.administration.get() {
-            Some(handler) => handler(self.clone(), request, body).await,
-            None => Answer::Close { reason: "the Kafka port is not open yet" },
-        }
     }
 
     /// The first hooks stay.

@@ -61,7 +61,7 @@ pub struct Start {
 /// Starts this shard's log, groups and partitions; on shard 0 also the metadata.
 ///
 /// A future's code is compiled in the crate that boxes or spawns it. This box keeps the broker's
-/// tasks in this crate, which is optimised, instead of in each caller.
+/// tasks in this crate instead of in each caller.
 pub fn start(start: Start) -> LocalFuture<Result<Broker, StartError>> {
     Box::pin(start_parts(start))
 }

@@ -2,8 +2,8 @@
 //!
 //! Three phases follow each other in a topic that exists only for the run: latency at a paced rate
 //! while the broker is quiet, produce throughput, and consume throughput. Nothing is sent twice, so
-//! every error of a broker ends the run. All connections belong to one shard. This crate is not
-//! optimised, so the throughput phases work only on whole batches.
+//! every error of a broker ends the run. All connections belong to one shard. The throughput
+//! phases work only on whole batches, so that the client is not the limit.
 
 mod consume;
 mod lane;

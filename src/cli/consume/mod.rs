@@ -2,7 +2,7 @@
 //!
 //! Reads alone and commits nothing, or as a member of a consumer group. Ends at a signal, when the
 //! reader of the output has gone, at the end that the topics had at the start (`--until-end`), at a
-//! time, or after `--count` records. The work for each record is in the optimised crate `lines`.
+//! time, or after `--count` records. The work for each record is in the crate `lines`.
 
 mod assignor;
 mod bounds;

@@ -2,7 +2,7 @@
 //!
 //! All lines that are available at a time are sent together, in one batch per partition. The next
 //! ones are sent when those are acknowledged. A failure says which lines are written and how to go
-//! on. The work for each record is in the optimised crate `lines`.
+//! on. The work for each record is in the crate `lines`.
 
 mod job;
 mod source;
