@@ -57,67 +57,69 @@ const BROKER: &[Key] = &[
         "node_id",
         Kind::Integer { min: 0, max: 255 },
         Default::Is("1"),
-        "The broker's id, as clients see it. It is stored in the data folder at the first start; a \
-         later start with another id is refused.",
+        "The node ID, which clients see as the broker ID. The node stores it in the data \
+         directory on first startup, and fails to start with a different ID afterwards.",
         |config, value| config.node_id = value.number(),
     )
     .in_cluster(
-        "the id of the peer whose address has the name of this machine; without a list, the pod's number + 1, the \
-         number that the advertised name ends with, or the last byte of the node's address",
+        "the ID of the peer whose address matches this host's name; without a peer list, the pod \
+         ordinal + 1, the numeric suffix of the advertised name, or the last byte of the node's \
+         IP address",
     ),
     key(
         Section::Node,
         "advertised_addr",
         Kind::Host,
-        Default::Unset("clients get the address to which they connected"),
-        "The host name or address at which clients connect. Set it when clients reach this broker \
-         through a name, a proxy or a container's published port.",
+        Default::Unset("the local address that the client connected to"),
+        "The host name or IP address that the broker advertises to clients. Set it when clients \
+         connect through a DNS name, a proxy or a container's published port.",
         |config, value| config.advertised_addr = Some(value.text()),
     )
-    .in_cluster(
-        "the address of this node among the peers; without a list, the name of this machine",
-    ),
+    .in_cluster("this node's address in the peer list; without a peer list, the host name"),
     key(
         Section::Node,
         "advertised_port",
         Kind::Integer { min: 1, max: 65_535 },
         Default::Unset("the port that the broker listens on"),
-        "The port at which clients connect.",
+        "The port that the broker advertises to clients.",
         |config, value| config.advertised_port = Some(value.number()),
     )
-    .in_cluster("the port of this node among the peers"),
+    .in_cluster("this node's port in the peer list"),
     Key { name: "rack", aliases: &["broker_rack"], ..kafka(Section::Node, "broker_rack") },
     key(
         Section::Node,
         "kafka_port",
         Kind::Integer { min: 0, max: 65_535 },
         Default::Is("9092"),
-        "The port for Kafka clients, metrics and health. 0 selects a free port and prints it.",
+        "The port of the Kafka listener, which by default also serves HTTP. 0 selects a free port \
+         and prints it.",
         |config, value| config.kafka_port = value.number(),
     )
-    .in_cluster("the port of this node among the peers"),
+    .in_cluster("this node's port in the peer list"),
     key(
         Section::Node,
         "bind_addr",
         Kind::Address,
         Default::Is("0.0.0.0"),
-        "The address to listen on. 0.0.0.0 means every address of this machine, IPv6 included.",
+        "The IP address to listen on. 0.0.0.0 binds all interfaces, including IPv6.",
         |config, value| config.bind_addr = value.address(),
     ),
     key(
         Section::Node,
         "admin_port",
         Kind::Integer { min: 0, max: 65_535 },
-        Default::Unset("there is no separate port for metrics and health"),
-        "A separate port for metrics and health. 0 selects a free port and prints it.",
+        Default::Unset("no admin listener"),
+        "The port of a separate HTTP admin listener. It serves metrics, health checks, the \
+         cluster administration endpoints and, unless `console` is false, the web console and its \
+         JSON API, which can read and write records. 0 selects a free port and prints it.",
         |config, value| config.admin_port = Some(value.number()),
     ),
     key(
         Section::Node,
         "admin_addr",
         Kind::Address,
-        Default::Unset("that of the Kafka port"),
-        "The address of the admin port, such as 127.0.0.1 or one in a private network.",
+        Default::Unset("the bind address of the Kafka listener"),
+        "The IP address that the admin listener binds, such as 127.0.0.1 or a private address.",
         |config, value| config.admin_addr = Some(value.address()),
     ),
     key(
@@ -125,7 +127,8 @@ const BROKER: &[Key] = &[
         "http_on_kafka_port",
         Kind::Bool,
         Default::Is("true"),
-        "Whether the Kafka port answers HTTP requests for metrics, health and the console too.",
+        "Whether the Kafka port also serves HTTP: metrics, health checks, the cluster \
+         administration endpoints and the web console.",
         |config, value| config.http_on_kafka_port = value.flag(),
     ),
     key(
@@ -133,19 +136,19 @@ const BROKER: &[Key] = &[
         "console",
         Kind::Bool,
         Default::Is("true"),
-        "Whether the ports that answer HTTP serve the console and its JSON interface, which can \
-         read and write records. Set it alike on all nodes.",
+        "Whether the HTTP ports serve the web console and its JSON API, which can read and write \
+         records. Use the same value on all nodes.",
         |config, value| config.console = value.flag(),
     ),
     key(
         Section::Node,
         "http_hosts",
         Kind::Hosts,
-        Default::Unset("no other names"),
-        "Other host names that HTTP requests may use. IP addresses, this machine's host name, \
-         localhost and advertised_addr always work. Any other name is refused, because a web page \
-         could send it from a browser in this network (DNS rebinding). Metrics and health answer \
-         under any name unless this is set.",
+        Default::Unset("no additional host names"),
+        "Additional host names to accept in the Host header of HTTP requests. IP addresses, this \
+         machine's host name, localhost and advertised_addr are always accepted. Other names are \
+         rejected to prevent DNS rebinding attacks. The metrics and health endpoints accept any \
+         name unless this is set.",
         |config, value| {
             config.http_hosts = value.text().split(',').map(|host| host.trim().into()).collect();
         },
@@ -155,9 +158,10 @@ const BROKER: &[Key] = &[
         "data_dir",
         Kind::Path,
         Default::Is("./data"),
-        "The folder for all data of this broker. Only one process can use it at a time. \
-         CHRONIK_DEFAULT_DATA_DIR replaces the default: the systemd unit sets it to /var/lib/chronik, and \
-         the image to /data. A node whose records are in that folder stays there until they are moved.",
+        "The broker's data directory. Only one process can use it at a time. \
+         CHRONIK_DEFAULT_DATA_DIR overrides the default: the systemd unit sets it to \
+         /var/lib/chronik, and the container image to /data. A node that has data in that default \
+         directory keeps using it until you move the data.",
         |config, value| config.data_dir = value.text().into(),
     ),
     key(
@@ -165,19 +169,22 @@ const BROKER: &[Key] = &[
         "more_data_dirs",
         Kind::Folders,
         Default::Unset("all data is in data_dir"),
-        "Further data folders, each on a disk of its own. Logs and new partitions are spread over all folders. \
-         They must exist. A folder can be added, and its path may change, but the node does not start without one that it has used.",
+        "Additional data directories, one per disk (JBOD). Write-ahead logs and new partitions \
+         are distributed across all data directories. The directories must exist. You can add a \
+         directory or change its path, but the node fails to start if a directory that it has \
+         used is missing.",
         |config, value| {
-            config.more_data_dirs = value.text().split(',').map(|path| path.trim().into()).collect();
+            config.more_data_dirs =
+                value.text().split(',').map(|path| path.trim().into()).collect();
         },
     ),
     key(
         Section::Node,
         "shards",
         Kind::Integer { min: 1, max: 1_024 },
-        Default::Unset("one per CPU that this process may use, at most its CPU quota rounded up"),
-        "How many shards to run. Each shard is one thread with its own log and listener. The \
-         number may change between starts.",
+        Default::Unset("one per available CPU, capped at the CPU quota rounded up"),
+        "The number of shards. Each shard is a thread with its own write-ahead log and listening \
+         socket. The number can change across restarts.",
         |config, value| config.shards = Some(value.number()),
     ),
     key(
@@ -185,9 +192,10 @@ const BROKER: &[Key] = &[
         "partitions_per_shard",
         Kind::Integer { min: 1, max: 1_024 },
         Default::Is("8"),
-        "The most partitions of a new topic that share one shard of their leader. A request costs one disk \
-         write for each shard that it reaches. With 1, they are spread over all shards: choose that if one \
-         core cannot carry so many partitions. The node that is asked to create the topic decides.",
+        "The maximum number of a new topic's partitions that are grouped on one shard of their \
+         leader. A produce request costs one disk write per shard that it touches. 1 distributes \
+         the partitions across all shards; use it if a single core is the bottleneck. The value \
+         on the node that receives the topic creation request applies.",
         |config, value| config.partitions_per_shard = value.number(),
     ),
     key(
@@ -195,16 +203,18 @@ const BROKER: &[Key] = &[
         "io_backend",
         Kind::Choice(&["auto", "io_uring", "epoll"]),
         Default::Is("auto"),
-        "How shards use sockets and files. `auto` takes io_uring where it works, and epoll elsewhere. \
-         With `io_uring` the broker does not start without it. Both give the same durability.",
+        "The I/O backend for sockets and files. `auto` uses io_uring if it is available and falls \
+         back to epoll. With `io_uring`, startup fails if io_uring is unavailable. Both backends \
+         give the same durability guarantees.",
         |config, value| config.io_backend = value.word(&IO_BACKEND),
     ),
     key(
         Section::Cluster,
         "enabled",
         Kind::Bool,
-        Default::Unset("true if there are peers, or a way to find them"),
-        "Whether this node belongs to a cluster. With false it stands alone and ignores the peers.",
+        Default::Unset("true if peers or a discovery method are configured"),
+        "Whether cluster mode is enabled. If false, the broker runs as a single node and ignores \
+         the peer list.",
         |config, value| config.enabled = Some(value.flag()),
     ),
     key(
@@ -212,18 +222,18 @@ const BROKER: &[Key] = &[
         "cluster_name",
         Kind::Text,
         Default::Is("chronik"),
-        "The name of the cluster, the same on every node. Different names keep clusters apart whose \
-         nodes can reach each other.",
+        "The cluster name, which must be the same on all nodes. Use different names to separate \
+         clusters that share a network.",
         |config, value| config.cluster_name = value.text(),
     ),
     key(
         Section::Cluster,
         "peers",
         Kind::Peers,
-        Default::Unset("this node stands alone"),
-        "The nodes of the cluster, this one included; the list must be the same on every node. In \
-         this file each node has a table: its id, its Kafka address, which clients get, and its port \
-         for the other nodes, by default the Kafka port + 1.",
+        Default::Unset("no static peer list"),
+        "The static list of cluster nodes, including this one; it must be the same on all nodes. \
+         In the configuration file, each node is a table with its ID, its advertised Kafka \
+         address and its Raft port, which defaults to the Kafka port + 1.",
         |config, value| config.peers = value.peers(),
     ),
     key(
@@ -231,8 +241,9 @@ const BROKER: &[Key] = &[
         "network.round_trip_ms",
         Kind::Millis { min: 1, max: ROUND_TRIP_MAX.as_millis() as i64 },
         Default::Is("1"),
-        "The longest round trip between two nodes, the same on all of them. Set it if they are in several \
-         datacentres: the timings of gossip, elections, transactions and catching up follow from it.",
+        "The maximum round-trip time (RTT) between any two nodes. Set it to the same value on all \
+         nodes if the cluster spans datacentres: the timings of gossip, elections, transactions \
+         and replica catch-up are derived from it.",
         |config, value| config.replication.timings = Timings::for_round_trip(value.millis()),
     ),
     key(
@@ -240,8 +251,9 @@ const BROKER: &[Key] = &[
         "replication.catch_up_bytes_per_s",
         Kind::Bytes { min: 0, max: LONG },
         Default::Is("0"),
-        "How much this node sends in a second to replicas that catch up or move, beyond what clients write to their \
-         partitions. 0 is no limit. Replicas for which clients wait are never limited.",
+        "The replication throttle: the bytes per second that this node sends to replicas that are \
+         catching up or being reassigned, on top of the produce traffic of their partitions. 0 \
+         means unlimited. Replicas that clients are waiting for are never throttled.",
         |config, value| config.replication.catch_up_bytes_per_second = value.number(),
     ),
     key(
@@ -249,9 +261,11 @@ const BROKER: &[Key] = &[
         "raft.election_timeout_ms",
         Kind::Millis { min: 50, max: 60_000 },
         Default::Is("1000"),
-        "After so long without a sign of a partition's leader its replicas elect another one. With less than \
-         1000, a busy machine may be taken for a dead one. A process that has ended is replaced at once. The \
-         default grows to 20 times network.round_trip_ms, and less than 10 times that is refused.",
+        "The Raft election timeout: how long followers wait without hearing from the leader \
+         before they elect a new one. Values below 1000 can cause spurious elections on a busy \
+         host. If the leader's process exits, failover starts immediately. The default rises to \
+         20 times network.round_trip_ms, and a value below 10 times the round-trip time is \
+         rejected.",
         |config, value| config.replication.election_timeout = value.millis(),
     ),
     key(
@@ -259,7 +273,7 @@ const BROKER: &[Key] = &[
         "raft.heartbeat_interval_ms",
         Kind::Millis { min: 10, max: 10_000 },
         Default::Is("200"),
-        "How often leaders give a sign. At most a third of raft.election_timeout_ms.",
+        "The Raft heartbeat interval. It must not exceed a third of raft.election_timeout_ms.",
         |config, value| config.replication.heartbeat_interval = value.millis(),
     ),
     key(
@@ -267,8 +281,8 @@ const BROKER: &[Key] = &[
         "raft.snapshot_threshold",
         Kind::Integer { min: 1, max: 1_000_000 },
         Default::Is("512"),
-        "Changes of the metadata between two snapshots of them. A start reads the changes after the last \
-         snapshot one by one.",
+        "The number of metadata log entries between Raft snapshots. On startup, a node replays \
+         the entries after the latest snapshot.",
         |config, value| config.replication.snapshot_threshold = value.number(),
     ),
     key(
@@ -276,8 +290,8 @@ const BROKER: &[Key] = &[
         "isr.max_lag_ms",
         Kind::Millis { min: 100, max: INT },
         Default::Is("10000"),
-        "A replica that has been behind its leader for longer is not in sync: it does not count for \
-         min_insync_replicas.",
+        "How long a follower can lag behind the leader before it is removed from the in-sync \
+         replica set (ISR). Only replicas in the ISR count towards min_insync_replicas.",
         |config, value| config.replication.lag_max = value.millis(),
     ),
     key(
@@ -285,7 +299,8 @@ const BROKER: &[Key] = &[
         "isr.max_lag_entries",
         Kind::Integer { min: 1, max: LONG },
         Default::Is("10000"),
-        "A replica that lacks more record batches than this is not in sync either.",
+        "How many record batches a follower can lag behind the leader before it is removed from \
+         the in-sync replica set (ISR).",
         |config, value| config.replication.lag_max_entries = value.number(),
     ),
     key(
@@ -293,7 +308,8 @@ const BROKER: &[Key] = &[
         "isr.check_interval_ms",
         Kind::Millis { min: 10, max: 60_000 },
         Default::Is("500"),
-        "How often leaders look which replicas are in sync. Not more than isr.max_lag_ms.",
+        "The interval at which leaders update the in-sync replica set (ISR). It must not exceed \
+         isr.max_lag_ms.",
         |config, value| config.replication.lag_check_interval = value.millis(),
     ),
     key(
@@ -301,8 +317,9 @@ const BROKER: &[Key] = &[
         "heal.replace_nodes",
         Kind::Bool,
         Default::Is("true"),
-        "A node with an empty data folder takes the place of the member with its id, once that has been silent for \
-         30 seconds and no partition needs it. A pod that was removed joins again as a new node.",
+        "Whether a node with an empty data directory automatically replaces the member with the \
+         same ID, once that member has been unreachable for 30 seconds and no partition depends \
+         on it. A decommissioned pod rejoins as a new node.",
         |config, value| config.healing.replace_nodes = value.flag(),
     ),
     key(
@@ -310,7 +327,8 @@ const BROKER: &[Key] = &[
         "heal.refill_replicas",
         Kind::Bool,
         Default::Is("true"),
-        "A damaged replica on this node is deleted and copied again, while the other replicas are healthy.",
+        "Whether this node automatically deletes and re-replicates a corrupt replica, provided \
+         that the partition's other replicas are healthy.",
         |config, value| config.healing.refill_replicas = value.flag(),
     ),
     key(
@@ -318,7 +336,8 @@ const BROKER: &[Key] = &[
         "heal.scan_rate_bytes",
         Kind::Bytes { min: 0, max: LONG },
         Default::Is("4194304"),
-        "How much of its segments this node reads in a second, in the background, to find damage. 0 switches that off.",
+        "The rate, in bytes per second, at which this node scrubs its segments in the background \
+         to detect corruption. 0 disables scrubbing.",
         |config, value| config.healing.scan_bytes_per_second = value.number(),
     ),
     key(
@@ -326,8 +345,9 @@ const BROKER: &[Key] = &[
         "rack.repair",
         Kind::Bool,
         Default::Is("false"),
-        "Replicas move to racks that have none of their partition, once those have been up for five minutes. This \
-         also undoes assignments that you have chosen.",
+        "Whether to restore rack-aware placement automatically, by reassigning replicas to racks \
+         that have no replica of the partition. A target node must have been up for five minutes. \
+         This also overrides manual assignments.",
         |config, value| config.healing.repair_racks = value.flag(),
     ),
     key(
@@ -335,11 +355,12 @@ const BROKER: &[Key] = &[
         "bootstrap",
         Kind::Choice(&["false", "true", "manual"]),
         Default::Is("false"),
-        "`true`: this node founds a cluster alone, without a list of peers, and others join it with \
-         `join`. If `join` is set here too, all nodes at these addresses must answer first, and none may \
-         have a cluster: then a node that has lost its data folder never founds a second one. `manual`: it \
-         waits for `chronik-server cluster init` or `cluster join`, and founds with its peers if it has any. A \
-         later start with the same data folder founds nothing.",
+        "How this node bootstraps a new cluster. `true`: it bootstraps a single-node cluster \
+         without a peer list, and other nodes use `join`. If `join` is also set on this node, all \
+         nodes at those addresses must first respond that they belong to no cluster, so that a \
+         node that has lost its data directory cannot bootstrap a second one. `manual`: it waits \
+         for `chronik-server cluster init` or `cluster join`, and bootstraps together with its \
+         peers, if any. A restart with the same data directory never bootstraps again.",
         |config, value| config.bootstrap = value.word(&BOOTSTRAP),
     ),
     key(
@@ -347,30 +368,31 @@ const BROKER: &[Key] = &[
         "force_bootstrap",
         Kind::Bool,
         Default::Is("false"),
-        "The last resort after most nodes of a cluster are lost for good: this one goes on alone with what it \
-         has. It refuses if any other node answers, says what is lost, and asks for the id of the cluster on \
-         the terminal.",
+        "Force this node to continue as a single-node cluster with its local data. This is the \
+         last resort after the permanent loss of quorum. The node reports what will be lost and \
+         prompts for the cluster ID on the terminal. It fails if any other node responds.",
         |config, value| config.force_bootstrap = value.flag(),
     ),
     key(
         Section::Cluster,
         "join",
         Kind::Addresses(RAFT_PORT),
-        Default::Unset("this node founds a cluster with its peers, or stands alone"),
-        "The Raft addresses of one or more nodes of a cluster: this node joins it, and the other nodes \
-         need no change. Port 7946 means gossip unless a Raft port answers there. Without bootstrap_expect this \
-         node never founds a cluster. Leave it set for later starts. The flag can be repeated.",
+        Default::Unset("the node bootstraps a cluster with its peers, or runs as a single node"),
+        "The Raft addresses of one or more members of the cluster to join. Existing members need \
+         no configuration change. Port 7946 selects gossip, unless a Raft listener responds \
+         there. Joining never bootstraps a cluster unless bootstrap_expect is set. Keep this set \
+         across restarts. The flag can be repeated.",
         |config, value| config.join = value.text().split(',').map(str::to_owned).collect(),
     ),
     key(
         Section::Cluster,
         "discovery_srv",
         Kind::Host,
-        Default::Unset("nodes are not looked for in DNS"),
-        "A domain whose service records `_chronik-raft._tcp` (SRV) name the Raft port of each node. The \
-         nodes found a cluster when bootstrap_expect of them have found each other, and later ones join \
-         it. `_raft._tcp` is tried if there are no such records. A name that starts with an underscore is used as \
-         it is.",
+        Default::Unset("DNS discovery is disabled"),
+        "The domain for DNS discovery, whose `_chronik-raft._tcp` SRV records give the Raft \
+         address of each node. The cluster bootstraps once bootstrap_expect nodes have discovered \
+         each other, and later nodes join it. If there are no such records, `_raft._tcp` is \
+         tried. A name that starts with an underscore is queried unchanged.",
         |config, value| config.discovery_srv = Some(value.text()),
     ),
     key(
@@ -378,8 +400,8 @@ const BROKER: &[Key] = &[
         "dns_server",
         Kind::Socket(53),
         Default::Unset("the servers in /etc/resolv.conf"),
-        "The server that knows the records of discovery_srv and the names in them, for example Consul on port \
-         8600.",
+        "The DNS server that resolves the SRV records of discovery_srv and their targets, for \
+         example Consul on port 8600.",
         |config, value| config.dns_server = value.text().parse().ok(),
     ),
     key(
@@ -387,26 +409,29 @@ const BROKER: &[Key] = &[
         "gossip.bind",
         Kind::Socket(GOSSIP_PORT),
         Default::Unset("0.0.0.0:7946 if gossip.join is set"),
-        "Where this node listens for gossip (UDP): the nodes tell each other of all the others, and notice within \
-         two seconds when one is gone.",
+        "The UDP address on which this node listens for gossip. Nodes use gossip to discover each \
+         other and to detect a failed node, within two seconds with the default \
+         network.round_trip_ms.",
         |config, value| config.gossip_bind = value.text().parse().ok(),
     ),
     key(
         Section::Cluster,
         "gossip.join",
         Kind::Addresses(GOSSIP_PORT),
-        Default::Unset("others must name this node"),
-        "The gossip addresses of one or more nodes, best the same list on every node. As long as nobody has \
-         answered at one of them, no cluster is founded.",
+        Default::Unset("other nodes must use this node as a seed"),
+        "The gossip addresses of one or more seed nodes, preferably the same list on all nodes. \
+         The cluster does not bootstrap while one of these addresses has not responded.",
         |config, value| config.gossip_join = value.text().split(',').map(str::to_owned).collect(),
     ),
     key(
         Section::Cluster,
         "gossip.key",
         Kind::Secret,
-        Default::Unset("gossip is not signed, and anybody who reaches its port can take part"),
-        "What all nodes of the cluster share: gossip that was not signed with it has no effect. \
-         It has no flag, which the process list would show.",
+        Default::Unset(
+            "gossip is unauthenticated, and any host that can reach the port can participate",
+        ),
+        "The shared secret that authenticates gossip messages. Messages that are not signed with \
+         it are ignored. This setting has no flag, because flags are visible in the process list.",
         |config, value| config.gossip_key = Some(value.text()),
     ),
     key(
@@ -414,27 +439,29 @@ const BROKER: &[Key] = &[
         "gossip.key_file",
         Kind::Path,
         Default::Unset("gossip.key applies"),
-        "A file whose first line is the gossip key, of at least 16 characters.",
+        "A file whose first line is the shared secret for gossip. The secret must have at least \
+         16 characters.",
         |config, value| config.gossip_key_file = Some(value.text().into()),
     ),
     key(
         Section::Cluster,
         "retry_join",
         Kind::Search,
-        Default::Unset("nodes are not looked for elsewhere"),
-        "Where other nodes are: their Raft addresses, or a provider that knows them, `provider=aws tag_key=KEY \
-         tag_value=VALUE` or `provider=k8s label_selector=LABEL=VALUE`. With bootstrap_expect so many nodes found a \
-         cluster; without it this node only joins one. `true` keeps trying to `join`, which happens anyway. \
-         Addresses are read as in `join`, and the flag can be repeated for them.",
+        Default::Unset("no additional addresses or discovery provider"),
+        "The Raft addresses of other nodes, or a discovery provider: `provider=aws tag_key=KEY \
+         tag_value=VALUE` or `provider=k8s label_selector=LABEL=VALUE`. With bootstrap_expect, \
+         that many nodes bootstrap a cluster; without it, this node only joins an existing one. \
+         `true` is accepted but redundant, because `join` always retries. Addresses are \
+         interpreted as in `join`, and the flag can be repeated for them.",
         |config, value| config.retry_join = Some(value.text()),
     ),
     key(
         Section::Cluster,
         "discovery",
         Kind::Text,
-        Default::Unset("this node registers nowhere"),
-        "For development: the URL of a new folder in a server for the discovery protocol of etcd. Its entry \
-         `_config/size` says how many nodes found the cluster.",
+        Default::Unset("etcd discovery is disabled"),
+        "The URL of a new directory on an etcd discovery service, for development only. Its \
+         `_config/size` key gives the number of nodes that bootstrap the cluster.",
         |config, value| config.discovery = Some(value.text()),
     ),
     key(
@@ -442,11 +469,12 @@ const BROKER: &[Key] = &[
         "bootstrap_expect",
         Kind::Integer { min: 1, max: 255 },
         Default::Unset(
-            "gossip.join requires it; with discovery_srv, all nodes of the records found the cluster, at least \
-             three, once the records have been the same for their TTL and ten seconds",
+            "required with gossip.join; with discovery_srv, all nodes in the SRV records (at \
+             least three) bootstrap the cluster once the records have been stable for their TTL \
+             and ten seconds",
         ),
-        "How many nodes found the cluster, the same on every node. None is founded until all of them have \
-         found each other.",
+        "The number of nodes that bootstrap the cluster, which must be the same on all nodes. \
+         Bootstrap waits until that many nodes have discovered each other.",
         |config, value| config.bootstrap_expect = Some(value.number()),
     ),
     Key {
@@ -455,8 +483,9 @@ const BROKER: &[Key] = &[
             Section::Cluster,
             "bootstrap_timeout_ms",
             Kind::Millis { min: 1, max: LONG },
-            Default::Unset("it waits for as long as it takes"),
-            "A node that belongs to no cluster after this time ends with exit code 5. The flag alone means 30s.",
+            Default::Unset("the node waits indefinitely"),
+            "How long the node waits to bootstrap or join a cluster before it exits with code 5. \
+             The flag without a value means 30s.",
             |config, value| config.bootstrap_timeout_ms = Some(value.number()),
         )
     },
@@ -469,7 +498,7 @@ const BROKER: &[Key] = &[
         ..kafka(Section::Topics, "default_replication_factor")
             .in_cluster("3, or the number of peers if there are fewer")
     },
-    kafka(Section::Topics, "min_insync_replicas").in_cluster("more than half of replication_factor"),
+    kafka(Section::Topics, "min_insync_replicas").in_cluster("a majority of replication_factor"),
     kafka(Section::Topics, "message_max_bytes"),
     kafka(Section::Topics, "compression_type"),
     kafka(Section::Topics, "log_message_timestamp_type"),
@@ -485,8 +514,9 @@ const BROKER: &[Key] = &[
         "flush",
         Kind::Choice(&["always", "relaxed"]),
         Default::Is("always"),
-        "When a produce request is acknowledged. `always`: when its records are durable on disk. \
-         `relaxed`: as soon as they are queued for the disk; a crash can lose them.",
+        "When the broker acknowledges a produce request: after or before fsync. `always`: after \
+         the records are durable on disk. `relaxed`: as soon as they are queued for writing, so a \
+         crash can lose acknowledged records.",
         |config, value| config.acknowledge = value.word(&ACKNOWLEDGE),
     ),
     key(
@@ -494,8 +524,8 @@ const BROKER: &[Key] = &[
         "wal_sync",
         Kind::Choice(&["auto", "dsync", "fdatasync"]),
         Default::Is("auto"),
-        "How the write-ahead log is made durable: O_DSYNC writes, or writes followed by fdatasync. \
-         `auto` measures both and selects the faster.",
+        "The fsync method of the write-ahead log (WAL): O_DSYNC writes, or writes followed by \
+         fdatasync. `auto` benchmarks both and selects the faster one.",
         |config, value| config.wal_flush = value.word(&WAL_FLUSH),
     ),
     key(
@@ -503,9 +533,9 @@ const BROKER: &[Key] = &[
         "wal_budget_bytes",
         Kind::Bytes { min: 64 * MIB, max: LONG },
         Default::Is("1073741824"),
-        "The disk space of the write-ahead logs of all shards together. It is allocated in \
-         advance, so that the log never runs out of space. With more than two shards the default is 512 MiB \
-         for each, but at most a twentieth of the disk and a quarter of its free space.",
+        "The total disk space for the write-ahead logs (WAL) of all shards. It is preallocated, \
+         so WAL writes do not depend on free disk space. With more than two shards, the default \
+         is 512 MiB per shard, capped at 5% of the disk and 25% of its free space.",
         |config, value| config.wal_budget_bytes = value.number(),
     ),
     key(
@@ -513,8 +543,8 @@ const BROKER: &[Key] = &[
         "staged_min_bytes",
         Kind::Bytes { min: 4_232, max: INT },
         Default::Is("131072"),
-        "Batches of at least this size are written only once, directly to their segment. Smaller \
-         ones are first written to the write-ahead log.",
+        "The minimum size of a record batch that is written only once, directly to its segment. \
+         Smaller batches are written to the write-ahead log first.",
         |config, value| config.staged_min_bytes = value.number(),
     ),
     key(
@@ -522,8 +552,8 @@ const BROKER: &[Key] = &[
         "disk_reserve_bytes",
         Kind::Bytes { min: 0, max: LONG },
         Default::Is("1073741824"),
-        "If less disk space is free, writes are refused with a retriable error. Reads, deletions \
-         and retention continue.",
+        "The free disk space below which the broker rejects produce requests with a retriable \
+         error. Fetches, deletions and retention continue.",
         |config, value| config.disk_reserve_bytes = value.number(),
     ),
     kafka(Section::Groups, "group_min_session_timeout_ms"),
@@ -549,15 +579,17 @@ const BROKER: &[Key] = &[
     kafka(Section::Transactions, "transaction_abort_timed_out_transaction_cleanup_interval_ms"),
     kafka(Section::Transactions, "transaction_remove_expired_transaction_cleanup_interval_ms"),
     kafka(Section::Transactions, "transaction_state_log_num_partitions"),
-    kafka(Section::Transactions, "transaction_state_log_replication_factor").in_cluster("replication_factor"),
+    kafka(Section::Transactions, "transaction_state_log_replication_factor")
+        .in_cluster("replication_factor"),
     key(
         Section::Limits,
         "cache_memory_bytes",
         Kind::Bytes { min: 16 * MIB, max: LONG },
         Default::Is("134217728"),
-        "Memory of all shards together for recent records: those not yet in segment files, and \
-         those cached for consumers. With more than two shards the default is 64 MiB for each, but at most an \
-         eighth of the machine's memory. Under a memory limit it is at most an eighth of that limit.",
+        "The total memory, across all shards, for records that are not yet flushed to segments or \
+         are cached for consumers. With more than two shards, the default is 64 MiB per shard, \
+         capped at an eighth of the host's memory. Under a cgroup memory limit, the default is \
+         capped at an eighth of the limit.",
         |config, value| config.cache_memory_bytes = value.number(),
     ),
     key(
@@ -565,15 +597,16 @@ const BROKER: &[Key] = &[
         "request_memory_bytes",
         Kind::Bytes { min: 16 * MIB, max: LONG },
         Default::Is("536870912"),
-        "Memory of all shards together for requests and their answers. When it is used up, the \
-         broker stops reading from its clients until some is free. Under a memory limit the default is \
-         at most a quarter of it.",
+        "The total memory, across all shards, for in-flight requests and responses. When it is \
+         exhausted, the broker applies backpressure: it stops reading from clients until memory \
+         is released. Under a cgroup memory limit, the default is capped at a quarter of the \
+         limit.",
         |config, value| config.request_memory_bytes = value.number(),
     ),
     kafka(Section::Limits, "max_connections"),
     kafka(Section::Limits, "max_connections_per_ip"),
     Key {
-        default: Default::Unset("no address has a limit of its own"),
+        default: Default::Unset("no overrides"),
         ..kafka(Section::Limits, "max_connections_per_ip_overrides")
     },
     kafka(Section::Limits, "max_connection_creation_rate"),
@@ -590,17 +623,17 @@ const OPERATIONS: &[Key] = &[
         "consumer_lag_series_max",
         Kind::Integer { min: 0, max: 1_000_000 },
         Default::Is("10000"),
-        "The maximum number of consumer lag series in /metrics, one for each group and partition. \
-         Further ones are only counted; 0 shows none.",
+        "The maximum number of consumer lag series in /metrics, one per group and partition. \
+         Series beyond the limit are omitted and counted. 0 disables the lag series.",
         |config, value| config.consumer_lag_series_max = value.number(),
     ),
     key(
         Section::Operations,
         "partition_series_max",
         Kind::Integer { min: 0, max: LONG },
-        Default::Unset("all partitions have series"),
-        "The maximum number of series of single partitions in /metrics; each partition has twelve. \
-         The sums for the node always count all partitions.",
+        Default::Unset("unlimited"),
+        "The maximum number of per-partition series in /metrics; each partition has twelve. \
+         Node-level totals always include all partitions.",
         |config, value| config.partition_series_max = Some(value.number()),
     ),
     key(
@@ -608,8 +641,8 @@ const OPERATIONS: &[Key] = &[
         "kafka_environment",
         Kind::Bool,
         Default::Is("false"),
-        "Whether the KAFKA_ variables of Kafka's container images take effect. They overrule the file, and \
-         yield to CHRONIK_ variables and flags.",
+        "Whether to apply the KAFKA_ environment variables that Kafka's container images use. \
+         They override the configuration file; CHRONIK_ variables and flags override them.",
         |config, value| config.kafka_environment = value.flag(),
     ),
     Key {
@@ -619,8 +652,8 @@ const OPERATIONS: &[Key] = &[
             "log_filter",
             Kind::Text,
             Default::Is("info"),
-            "The log level, or a list such as `info,chronik_wal=debug`. SIGHUP reloads it from the \
-             configuration file.",
+            "The log level, or a list of filter directives such as `info,chronik_wal=debug`. \
+             SIGHUP reloads it from the configuration file.",
             |config, value| config.log_filter = value.text(),
         )
     },

@@ -15,14 +15,14 @@ const PEER: &str =
 /// The whole reference, as a TOML file that changes nothing.
 pub fn reference() -> String {
     let mut out = String::from(
-        "# Configuration of chronik-server: every option, with its default.\n\
+        "# Configuration of chronik-server: all settings and their defaults.\n\
          #\n\
-         # A flag beats the environment, the environment beats this file. The flag of an option is\n\
-         # its name with dashes (--kafka-port); its environment variable is CHRONIK_ and its name in\n\
-         # capitals (CHRONIK_KAFKA_PORT). The file itself is named by --config, or by\n",
+         # Flags override environment variables, which override this file. A setting's flag is\n\
+         # its name with dashes (--kafka-port); its environment variable is CHRONIK_ plus its name\n\
+         # in upper case (CHRONIK_KAFKA_PORT). Specify the path of this file with --config,\n",
     );
     out += &format!("# {}. ", FILE_VARIABLES.join(" or "));
-    out += "An option may stand at the top or under [cluster].\n";
+    out += "Settings go at the top level or under [cluster].\n";
     let mut section = None;
     for key in KEYS {
         if section != Some(key.section) {

@@ -11,7 +11,7 @@ pub const KEYS: &[Key] = &[
         "partitions_max",
         Kind::Integer { min: 1, max: LONG },
         Default::Is("200000"),
-        "The most replicas of partitions that clients may create on one node.",
+        "The maximum number of partition replicas that clients can create on one node.",
         |config, value| config.kept.partitions = value.number(),
     ),
     key(
@@ -19,8 +19,8 @@ pub const KEYS: &[Key] = &[
         "metadata_max_bytes",
         Kind::Bytes { min: MIB, max: LONG },
         Default::Is("268435456"),
-        "The most memory for topics, configurations, users, ACLs, quotas and tokens. Under a memory \
-         limit the default may be lower.",
+        "The maximum memory for cluster metadata: topics, configurations, users, ACLs, quotas and \
+         delegation tokens. The default may be lower under a cgroup memory limit.",
         |config, value| config.kept.metadata_bytes = value.number(),
     ),
     key(
@@ -28,8 +28,8 @@ pub const KEYS: &[Key] = &[
         "groups_max_bytes",
         Kind::Bytes { min: MIB, max: LONG },
         Default::Is("268435456"),
-        "The most memory for the consumer groups that this node coordinates, with their offsets. \
-         Under a memory limit the default may be lower.",
+        "The maximum memory for the consumer groups that this node coordinates, including their \
+         committed offsets. The default may be lower under a cgroup memory limit.",
         |config, value| config.kept.groups_bytes = value.number(),
     ),
     key(
@@ -37,8 +37,8 @@ pub const KEYS: &[Key] = &[
         "transactions_max_bytes",
         Kind::Bytes { min: MIB, max: LONG },
         Default::Is("134217728"),
-        "The most memory for the transactional ids that this node coordinates. Under a memory limit \
-         the default may be lower.",
+        "The maximum memory for the transactional IDs that this node coordinates. The default may \
+         be lower under a cgroup memory limit.",
         |config, value| config.kept.transactions_bytes = value.number(),
     ),
     key(
@@ -46,8 +46,8 @@ pub const KEYS: &[Key] = &[
         "producers_max",
         Kind::Integer { min: 1, max: LONG },
         Default::Is("1000000"),
-        "The most idempotent producers that this node remembers, counted once for each partition. \
-         Under a memory limit the default may be lower.",
+        "The maximum number of idempotent producer states on this node, one per producer and \
+         partition. The default may be lower under a cgroup memory limit.",
         |config, value| config.kept.producers = value.number(),
     ),
     key(
@@ -55,8 +55,8 @@ pub const KEYS: &[Key] = &[
         "aborted_transactions_max",
         Kind::Integer { min: 1, max: LONG },
         Default::Is("16000000"),
-        "The most aborted transactions that this node remembers, counted once for each partition. \
-         Under a memory limit the default may be lower.",
+        "The maximum number of aborted transactions that this node tracks, counted once per \
+         partition. The default may be lower under a cgroup memory limit.",
         |config, value| config.kept.aborted = value.number(),
     ),
 ];

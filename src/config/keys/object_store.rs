@@ -22,8 +22,9 @@ pub const KEYS: &[Key] = &[
             "object_store.backend",
             Kind::Choice(&["local", "s3", "gcs", "azure"]),
             Default::Is("local"),
-            "Where the cluster keeps its backup and the old records of tiered topics. `local` does nothing unless \
-             object_store.path is set. Credentials come from the usual variables of the provider.",
+            "The type of object store for backup and tiered storage. `local` is inactive unless \
+             object_store.path is set. Credentials are read from the provider's standard \
+             environment variables.",
             |config, value| config.object_store.location.backend = value.word(&BACKENDS),
         )
     },
@@ -33,8 +34,9 @@ pub const KEYS: &[Key] = &[
             Section::ObjectStore,
             "object_store.path",
             Kind::Path,
-            Default::Unset("the backend `local` keeps no backup"),
-            "The folder of the backend `local`. It belongs on another disk, and all nodes must share it.",
+            Default::Unset("the `local` backend is inactive"),
+            "The directory of the `local` object store backend. Put it on a different disk from \
+             the data directories. All nodes must share it.",
             |config, value| config.object_store.location.path = Some(value.text().into()),
         )
     },
@@ -44,8 +46,9 @@ pub const KEYS: &[Key] = &[
             Section::ObjectStore,
             "object_store.bucket",
             Kind::Text,
-            Default::Unset("needed by all backends but `local`"),
-            "The bucket, or the container at Azure. It must exist, and be private.",
+            Default::Unset("required for all backends except `local`"),
+            "The bucket or Azure container for backup and tiered storage. It must already exist \
+             and be private.",
             |config, value| config.object_store.location.bucket = Some(value.text()),
         )
     },
@@ -55,8 +58,8 @@ pub const KEYS: &[Key] = &[
             Section::ObjectStore,
             "object_store.endpoint",
             Kind::Text,
-            Default::Unset("AWS_ENDPOINT_URL, or that of the provider"),
-            "The URL of the store, such as http://minio:9000.",
+            Default::Unset("AWS_ENDPOINT_URL, or the provider's endpoint"),
+            "The endpoint URL of the object store, such as http://minio:9000.",
             |config, value| config.object_store.location.endpoint = Some(value.text()),
         )
     },
@@ -67,7 +70,7 @@ pub const KEYS: &[Key] = &[
             "object_store.region",
             Kind::Text,
             Default::Unset("AWS_REGION, or us-east-1"),
-            "The region of a bucket of the backend `s3`.",
+            "The region of the bucket, for the `s3` backend.",
             |config, value| config.object_store.location.region = Some(value.text()),
         )
     },
@@ -77,8 +80,9 @@ pub const KEYS: &[Key] = &[
             Section::ObjectStore,
             "object_store.prefix",
             Kind::Text,
-            Default::Unset("the cluster's name"),
-            "The folder in the bucket. Each cluster needs its own, and a cluster that is to be restored that of the old one.",
+            Default::Unset("the cluster name"),
+            "The key prefix of the cluster's objects in the bucket. Each cluster needs its own \
+             prefix. To restore into a new cluster, use the prefix of the original cluster.",
             |config, value| config.object_store.location.prefix = value.text(),
         )
     },
@@ -87,7 +91,8 @@ pub const KEYS: &[Key] = &[
         "object_store.interval_ms",
         Kind::Millis { min: 100, max: 3_600_000 },
         Default::Is("5000"),
-        "The time between two restore points. A restore lacks the records of up to twice this time.",
+        "The interval between restore points. The recovery point objective (RPO) is twice this \
+         interval, provided that uploads keep up with producers.",
         |config, value| config.object_store.interval = value.millis(),
     ),
     key(
@@ -95,15 +100,16 @@ pub const KEYS: &[Key] = &[
         "object_store.history_ms",
         Kind::Millis { min: 10_000, max: 366 * 86_400_000 },
         Default::Is("86400000"),
-        "For how long restore points are kept, and with them deleted topics and records.",
+        "The retention time of restore points, including the deleted topics and records that they \
+         contain.",
         |config, value| config.object_store.history = value.millis(),
     ),
     key(
         Section::ObjectStore,
         "object_store.cache_bytes",
         Kind::Bytes { min: MIB, max: LONG },
-        Default::Unset("64 MiB for each shard"),
-        "The memory for records that consumers read from the bucket, for all shards together.",
+        Default::Unset("64 MiB per shard"),
+        "The total size, across all shards, of the in-memory cache for reads from tiered storage.",
         |config, value| config.object_store.cache_bytes = Some(value.number()),
     ),
     key(
@@ -111,16 +117,17 @@ pub const KEYS: &[Key] = &[
         "object_store.threads",
         Kind::Integer { min: 1, max: 256 },
         Default::Is("1"),
-        "The threads that talk to the store.",
+        "The number of threads for object store requests.",
         |config, value| config.object_store.threads = value.number(),
     ),
     key(
         Section::ObjectStore,
         "object_store.upload_bytes_per_s",
         Kind::Bytes { min: MIB, max: LONG },
-        Default::Unset("no limit"),
-        "Limits how fast this node uploads remote segments; each shard has an equal share. Below the rate of the \
-         producers, the backup never catches up.",
+        Default::Unset("unlimited"),
+        "The maximum rate, in bytes per second, at which this node uploads segments to the object \
+         store. It is divided equally among the shards. If it is below the produce rate, the \
+         backup never catches up.",
         |config, value| config.object_store.upload_bytes_per_s = Some(value.number()),
     ),
 ];

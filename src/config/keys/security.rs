@@ -11,9 +11,9 @@ pub const KEYS: &[Key] = &[
         "listeners",
         Kind::Text,
         Default::Unset("one plaintext listener at bind_addr and kafka_port"),
-        "The listeners for clients, as NAME://ADDRESS:PORT separated by commas. The names \
-         PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL are also their protocols. The first \
-         listener takes the place of bind_addr and kafka_port.",
+        "A comma-separated list of client listeners, each as NAME://ADDRESS:PORT. The names \
+         PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL imply that security protocol. The first \
+         listener overrides bind_addr and kafka_port.",
         |config, value| config.security.listeners_text = value.text(),
     ),
     key(
@@ -21,15 +21,16 @@ pub const KEYS: &[Key] = &[
         "advertised_listeners",
         Kind::Text,
         Default::Unset("the advertised host of this node, with the port of each listener"),
-        "Where clients reach each listener, as NAME://HOST:PORT separated by commas.",
+        "A comma-separated list of the listener addresses to advertise to clients, each as \
+         NAME://HOST:PORT.",
         |config, value| config.security.advertised_text = value.text(),
     ),
     key(
         Section::Security,
         "listener_security_protocol_map",
         Kind::Text,
-        Default::Unset("the name of each listener is its protocol"),
-        "The protocols of listeners with other names, such as \
+        Default::Unset("each listener's name is its security protocol"),
+        "The mapping from custom listener names to security protocols, such as \
          INSIDE:PLAINTEXT,OUTSIDE:SASL_SSL.",
         |config, value| config.security.protocol_map = value.text(),
     ),
@@ -38,8 +39,9 @@ pub const KEYS: &[Key] = &[
         "ssl_keystore_location",
         Kind::Path,
         Default::Unset("no listener can use TLS"),
-        "A PEM or PKCS#12 file with the private key and the certificate chain of this broker, or a \
-         folder with tls.crt and tls.key. Keystores and truststores are reloaded every minute and on SIGHUP.",
+        "The TLS keystore of the client listeners: a PEM or PKCS#12 file with the broker's \
+         private key and certificate chain, or a directory with tls.crt and tls.key. Keystores \
+         and truststores are reloaded every minute and on SIGHUP.",
         |config, value| config.security.keystore = Some(value.text().into()),
     ),
     key(
@@ -47,22 +49,24 @@ pub const KEYS: &[Key] = &[
         "ssl_key_location",
         Kind::Path,
         Default::Unset("the key is in the keystore"),
-        "A PEM file with the private key, if the keystore has only the certificates.",
+        "A PEM file with the broker's TLS private key, if ssl_keystore_location contains only \
+         certificates.",
         |config, value| config.security.key = Some(value.text().into()),
     ),
     key(
         Section::Security,
         "ssl_keystore_password",
         Kind::Password,
-        Default::Unset("no such file is encrypted"),
-        "The password of a PKCS#12 keystore. Each password is tried on every such file of the node.",
+        Default::Unset("no password"),
+        "The password of a PKCS#12 keystore. The node tries each configured password on every \
+         encrypted keystore, truststore and key.",
         |config, value| config.security.store_passwords.push(value.text()),
     ),
     key(
         Section::Security,
         "ssl_keystore_password_file",
         Kind::Path,
-        Default::Unset("it is in no file"),
+        Default::Unset("no password file"),
         "A file whose first line is ssl_keystore_password.",
         |config, value| config.security.store_password_files.push(value.text().into()),
     ),
@@ -70,15 +74,16 @@ pub const KEYS: &[Key] = &[
         Section::Security,
         "ssl_key_password",
         Kind::Password,
-        Default::Unset("no such file is encrypted"),
-        "The password of an encrypted PEM key. Each password is tried on every such file of the node.",
+        Default::Unset("no password"),
+        "The password of an encrypted PEM private key. The node tries each configured password on \
+         every encrypted keystore, truststore and key.",
         |config, value| config.security.store_passwords.push(value.text()),
     ),
     key(
         Section::Security,
         "ssl_key_password_file",
         Kind::Path,
-        Default::Unset("it is in no file"),
+        Default::Unset("no password file"),
         "A file whose first line is ssl_key_password.",
         |config, value| config.security.store_password_files.push(value.text().into()),
     ),
@@ -86,15 +91,16 @@ pub const KEYS: &[Key] = &[
         Section::Security,
         "ssl_truststore_password",
         Kind::Password,
-        Default::Unset("no such file is encrypted"),
-        "The password of a PKCS#12 truststore. Each password is tried on every such file of the node.",
+        Default::Unset("no password"),
+        "The password of a PKCS#12 truststore. The node tries each configured password on every \
+         encrypted keystore, truststore and key.",
         |config, value| config.security.store_passwords.push(value.text()),
     ),
     key(
         Section::Security,
         "ssl_truststore_password_file",
         Kind::Path,
-        Default::Unset("it is in no file"),
+        Default::Unset("no password file"),
         "A file whose first line is ssl_truststore_password.",
         |config, value| config.security.store_password_files.push(value.text().into()),
     ),
@@ -103,7 +109,7 @@ pub const KEYS: &[Key] = &[
         "ssl_truststore_location",
         Kind::Path,
         Default::Unset("no client certificate is trusted"),
-        "A PEM or PKCS#12 file with the authorities that issue the certificates of clients.",
+        "A PEM or PKCS#12 truststore with the CA certificates that verify client certificates.",
         |config, value| config.security.truststore = Some(value.text().into()),
     ),
     key(
@@ -111,8 +117,8 @@ pub const KEYS: &[Key] = &[
         "ssl_client_auth",
         Kind::Choice(&["none", "requested", "required"]),
         Default::Is("none"),
-        "Whether clients of listeners with the protocol SSL show a certificate. Without one, a \
-         client is User:ANONYMOUS.",
+        "Whether SSL listeners request or require a client certificate (mutual TLS). A client \
+         without a certificate has the principal User:ANONYMOUS.",
         |config, value| config.security.client_auth = value.text(),
     ),
     key(
@@ -120,8 +126,8 @@ pub const KEYS: &[Key] = &[
         "ssl_principal_mapping_rules",
         Kind::Text,
         Default::Is("DEFAULT"),
-        "How the subject of a certificate becomes the name of a user, such as \
-         RULE:.*CN=([^,]+).*/$1/,DEFAULT. DEFAULT is the whole subject.",
+        "The rules that map a client certificate's distinguished name to a principal name, such \
+         as RULE:.*CN=([^,]+).*/$1/,DEFAULT. DEFAULT uses the full distinguished name.",
         |config, value| config.security.principal_rules = value.text(),
     ),
     key(
@@ -129,9 +135,9 @@ pub const KEYS: &[Key] = &[
         "sasl_enabled_mechanisms",
         Kind::Text,
         Default::Is("SCRAM-SHA-512"),
-        "The SASL mechanisms, separated by commas. PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512 all \
-         use the SCRAM credentials that `user create` sets. The fourth one is \
-         OAUTHBEARER.",
+        "A comma-separated list of the SASL mechanisms to enable: PLAIN, SCRAM-SHA-256, \
+         SCRAM-SHA-512 or OAUTHBEARER. PLAIN and SCRAM both authenticate against the SCRAM \
+         credentials that `user create` sets.",
         |config, value| config.security.mechanisms = value.text(),
     ),
     key(
@@ -139,8 +145,9 @@ pub const KEYS: &[Key] = &[
         "sasl_oauthbearer_jwks_endpoint_url",
         Kind::Text,
         Default::Unset("OAUTHBEARER cannot be enabled"),
-        "The public keys that sign the tokens for OAUTHBEARER, as https://HOST/PATH or \
-         file:PATH. They are read again every minute, and when a token has an unknown key.",
+        "The URL of the JSON Web Key Set (JWKS) that verifies OAUTHBEARER tokens, as \
+         https://HOST/PATH or file:PATH. It is refreshed every minute, and when a token refers to \
+         an unknown key.",
         |config, value| config.security.key_set_url = value.text(),
     ),
     key(
@@ -148,7 +155,7 @@ pub const KEYS: &[Key] = &[
         "sasl_oauthbearer_sub_claim_name",
         Kind::Text,
         Default::Is("sub"),
-        "The claim of a token that names the user.",
+        "The claim of an OAUTHBEARER token that contains the principal name.",
         |config, value| config.security.user_claim = value.text(),
     ),
     key(
@@ -156,7 +163,8 @@ pub const KEYS: &[Key] = &[
         "sasl_oauthbearer_expected_issuer",
         Kind::Text,
         Default::Unset("OAUTHBEARER cannot be enabled"),
-        "The `iss` claim that a token must have. Its `sub` claim is the name of the user.",
+        "The issuer that the `iss` claim of an OAUTHBEARER token must match. The principal name \
+         comes from the claim that sasl_oauthbearer_sub_claim_name selects.",
         |config, value| config.security.issuer = value.text(),
     ),
     key(
@@ -164,7 +172,8 @@ pub const KEYS: &[Key] = &[
         "sasl_oauthbearer_expected_audience",
         Kind::Text,
         Default::Unset("OAUTHBEARER cannot be enabled"),
-        "The audiences, separated by commas, of which the `aud` claim of a token must name one.",
+        "A comma-separated list of accepted audiences. The `aud` claim of an OAUTHBEARER token \
+         must contain one of them.",
         |config, value| {
             config.security.audiences =
                 crate::config::listeners::entries(&value.text()).map(Into::into).collect()
@@ -174,9 +183,9 @@ pub const KEYS: &[Key] = &[
         Section::Security,
         "delegation_token_secret_key_file",
         Kind::Path,
-        Default::Unset("there are no delegation tokens"),
-        "A file with the key of delegation tokens, the same on every node. A new key makes all \
-         tokens invalid.",
+        Default::Unset("delegation tokens are disabled"),
+        "A file with the secret key for delegation tokens, which must be the same on all nodes. \
+         Changing the key invalidates all tokens.",
         |config, value| config.security.delegation_key_file = Some(value.text().into()),
     ),
     key(
@@ -184,8 +193,8 @@ pub const KEYS: &[Key] = &[
         "connections_max_reauth_ms",
         Kind::Millis { min: 0, max: INT },
         Default::Is("0"),
-        "The time after which a SASL client must log in again. With 0, a deleted user keeps the \
-         connections that are open.",
+        "The maximum lifetime of a SASL session, after which the client must re-authenticate. 0 \
+         sets no limit, so a deleted user's existing connections stay open.",
         |config, value| config.security.reauth_ms = value.number(),
     ),
     key(
@@ -193,7 +202,7 @@ pub const KEYS: &[Key] = &[
         "initial_user",
         Kind::Text,
         Default::Is("admin"),
-        "The name of the user that initial_password_file creates.",
+        "The name of the initial SASL user, whose password is in initial_password_file.",
         |config, value| config.security.initial_user = value.text(),
     ),
     key(
@@ -201,8 +210,9 @@ pub const KEYS: &[Key] = &[
         "initial_password_file",
         Kind::Path,
         Default::Unset("no user is created"),
-        "A file with the password of the first user, who is created at a start if the cluster \
-         has no users.",
+        "A file with the password of initial_user. The user is created only once, on startup of a \
+         cluster that has never had users. If it is deleted, only initial_user_again recreates \
+         it.",
         |config, value| config.security.initial_password_file = Some(value.text().into()),
     ),
     key(
@@ -210,8 +220,8 @@ pub const KEYS: &[Key] = &[
         "initial_user_again",
         Kind::Bool,
         Default::Is("false"),
-        "Whether a start creates the first user although the cluster has had users before. Set it for \
-         one start if that user was deleted.",
+        "Whether to create initial_user on startup even if the cluster has or has had users. Set \
+         it for a single restart to recreate that user after a deletion.",
         |config, value| config.security.creates_user_again = value.flag(),
     ),
     key(
@@ -219,15 +229,16 @@ pub const KEYS: &[Key] = &[
         "acls_enabled",
         Kind::Bool,
         Default::Unset("true if a listener authenticates its clients"),
-        "Whether clients may do only what ACLs allow. Set it to the same on every node.",
+        "Whether to authorize client requests with ACLs. Use the same value on all nodes.",
         |config, value| config.security.acls_enabled = Some(value.flag()),
     ),
     key(
         Section::Security,
         "super_users",
         Kind::Text,
-        Default::Unset("ACLs apply to everybody"),
-        "The principals that may do everything, such as User:admin;User:CN=operator.",
+        Default::Unset("ACLs apply to all principals"),
+        "A semicolon-separated list of principals that bypass ACLs, such as \
+         User:admin;User:CN=operator.",
         |config, value| {
             config.security.super_users =
                 value.text().split_terminator(';').map(|it| it.trim().into()).collect()
@@ -238,16 +249,17 @@ pub const KEYS: &[Key] = &[
         "allow_everyone_if_no_acl_found",
         Kind::Bool,
         Default::Is("false"),
-        "Whether everybody may use topics, groups and transactional ids that have no ACL. \
-         Unlike in Kafka, this never applies to the cluster.",
+        "Whether all principals can access topics, groups and transactional IDs that have no ACL. \
+         Unlike in Kafka, this never applies to the cluster resource.",
         |config, value| config.security.allows_without_acl = value.flag(),
     ),
     key(
         Section::Security,
         "admin_ssl_keystore_location",
         Kind::Path,
-        Default::Unset("the admin port has no TLS"),
-        "As ssl_keystore_location, for the admin port. It then serves only HTTPS.",
+        Default::Unset("the admin listener serves plain HTTP"),
+        "The TLS keystore of the admin listener, in any format that ssl_keystore_location \
+         accepts. If set, the admin listener serves only HTTPS.",
         |config, value| config.security.admin_keystore = Some(value.text().into()),
     ),
     key(
@@ -255,15 +267,19 @@ pub const KEYS: &[Key] = &[
         "admin_ssl_key_location",
         Kind::Path,
         Default::Unset("the key is in the keystore"),
-        "As ssl_key_location, for admin_ssl_keystore_location.",
+        "A PEM file with the admin listener's TLS private key, if admin_ssl_keystore_location \
+         contains only certificates.",
         |config, value| config.security.admin_key = Some(value.text().into()),
     ),
     key(
         Section::Security,
         "admin_token_file",
         Kind::Path,
-        Default::Unset("changes over HTTP are refused if there are ACLs or clients authenticate"),
-        "A file with the token that HTTP requests must send to change the cluster, as \
+        Default::Unset(
+            "administrative HTTP requests are rejected if ACLs or client authentication are \
+             enabled",
+        ),
+        "A file with the admin token. HTTP requests that modify the cluster send it as \
          `Authorization: Bearer TOKEN`.",
         |config, value| config.security.admin_token_file = Some(value.text().into()),
     ),
@@ -271,9 +287,9 @@ pub const KEYS: &[Key] = &[
         Section::Security,
         "raft.ssl_keystore_location",
         Kind::Path,
-        Default::Unset("nodes neither encrypt nor authenticate their connections"),
-        "A PEM file with the private key and the certificate chain for mutual TLS between \
-         nodes.",
+        Default::Unset("inter-node connections are unencrypted and unauthenticated"),
+        "The keystore for mutual TLS between nodes, in any format that ssl_keystore_location \
+         accepts.",
         |config, value| config.security.node_keystore = Some(value.text().into()),
     ),
     key(
@@ -281,7 +297,7 @@ pub const KEYS: &[Key] = &[
         "raft.ssl_truststore_location",
         Kind::Path,
         Default::Unset("no node certificate is trusted"),
-        "A PEM or PKCS#12 file with the authorities that issue the certificates of nodes.",
+        "A PEM or PKCS#12 truststore with the CA certificates that verify node certificates.",
         |config, value| config.security.node_truststore = Some(value.text().into()),
     ),
     key(
@@ -289,7 +305,8 @@ pub const KEYS: &[Key] = &[
         "raft.ssl_key_location",
         Kind::Path,
         Default::Unset("the key is in the keystore"),
-        "As ssl_key_location, for raft.ssl_keystore_location.",
+        "A PEM file with the private key for inter-node TLS, if raft.ssl_keystore_location \
+         contains only certificates.",
         |config, value| config.security.node_key = Some(value.text().into()),
     ),
     key(
@@ -297,9 +314,9 @@ pub const KEYS: &[Key] = &[
         "raft.trusted_network",
         Kind::Bool,
         Default::Is("false"),
-        "Whether only nodes can reach the Raft port. Without this or raft.ssl_keystore_location, a \
-         node whose clients must authenticate admits no new member, and takes no change of users or \
-         ACLs from other nodes.",
+        "Whether the Raft port is on a trusted network that only cluster nodes can reach. Unless \
+         this or raft.ssl_keystore_location is set, a node that requires client authentication \
+         rejects new members, and rejects user and ACL changes from other nodes.",
         |config, value| config.security.trusts_network = value.flag(),
     ),
     key(
@@ -307,8 +324,8 @@ pub const KEYS: &[Key] = &[
         "raft.ssl_name",
         Kind::Host,
         Default::Is(security::tls::NODE_NAME),
-        "The DNS name that the certificate of every node contains, and that of no client. It \
-         does not need to resolve.",
+        "The DNS name that identifies a node certificate. Every node certificate must contain it, \
+         and client certificates must not. It does not need to resolve.",
         |config, value| config.security.node_name = value.text(),
     ),
 ];
