@@ -10,7 +10,7 @@ use super::error::ConfigError;
 use super::layers::{Source, Synonym};
 use super::topic::Described;
 
-const EFFECT: Effect = Effect::None("clients are not asked for metrics");
+const EFFECT: Effect = Effect::None("client telemetry (KIP-714) is not supported");
 
 /// By name.
 static KEYS: [Definition; 3] = [
@@ -20,7 +20,7 @@ static KEYS: [Definition; 3] = [
         default: Some("300000"),
         rule: Rule::Any,
         effect: EFFECT,
-        documentation: "Time between two deliveries of a client's metrics, 100 ms to 1 hour.",
+        documentation: "The interval at which clients push metrics, from 100 ms to 1 hour.",
     },
     Definition {
         name: "match",
@@ -28,7 +28,8 @@ static KEYS: [Definition; 3] = [
         default: Some(""),
         rule: Rule::Any,
         effect: EFFECT,
-        documentation: "Which clients are meant: 'field=pattern' elements.",
+        documentation:
+            "The clients that the subscription applies to, as a list of 'field=pattern' selectors.",
     },
     Definition {
         name: "metrics",
@@ -36,7 +37,7 @@ static KEYS: [Definition; 3] = [
         default: Some(""),
         rule: Rule::Any,
         effect: EFFECT,
-        documentation: "Prefixes of the names of the metrics that are asked for.",
+        documentation: "The name prefixes of the client metrics to subscribe to.",
     },
 ];
 

@@ -498,8 +498,11 @@ fn groups_and_client_metrics_have_rules_too() {
 fn reference() -> String {
     let mut text = String::from(
         "# Kafka configurations\n\n\
-         Generated from the tables in `shards/src/config` by the test `the_reference_is_current`; do not edit.\n\
-         A key under \"no effect\" is accepted, checked, kept and described, and changes nothing here.\n",
+         This page lists the topic, broker, group and client metrics configurations that Chronik exposes through Kafka's \
+         Admin API. For the configuration file and flags, see [Settings](settings.md).\n\
+         A configuration marked \"no effect\" is validated, stored and returned by DescribeConfigs, but does not change the \
+         broker's behaviour.\n\
+         The test `the_reference_is_current` generates this page from `shards/src/config`; do not edit it.\n",
     );
     let mut section = |title: &str, definitions: Vec<&'static Definition>| {
         let _ = write!(
