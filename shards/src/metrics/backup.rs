@@ -19,31 +19,31 @@ pub(super) fn add(broker: &Broker, samples: &mut Samples) {
             labels,
             store.requests[at],
         );
-        let help = "Requests to the object store that have failed, or have returned wrong bytes.";
+        let help = "Object store requests that failed or returned corrupt data.";
         samples.counter("chronik_bucket_errors_total", help, labels, store.errors[at]);
     }
     let mut counter = |name, help, value| samples.counter(name, help, labels, value);
     counter(
         "chronik_bucket_uploaded_bytes_total",
-        "Bytes of objects that were created.",
+        "Bytes uploaded to the object store.",
         store.uploaded_bytes,
     );
     counter(
         "chronik_bucket_downloaded_bytes_total",
-        "Bytes that were read from the bucket.",
+        "Bytes downloaded from the object store.",
         store.downloaded_bytes,
     );
-    let help = "Blocks of remote segments from which consumers were served.";
+    let help = "Remote segment blocks served to consumers from the tiered storage cache.";
     counter("chronik_bucket_cache_hits_total", help, reader.served_blocks);
-    let help = "Blocks of remote segments that were loaded into the cache.";
+    let help = "Remote segment blocks loaded into the tiered storage cache.";
     counter("chronik_bucket_cache_loads_total", help, reader.loaded_blocks);
     samples.gauge(
         "chronik_bucket_cache_bytes",
-        "Memory of the cache for remote reads.",
+        "Memory used by the tiered storage cache.",
         labels,
         reader.cache_bytes as f64,
     );
-    let help = "For how long the backup has held commits of transactions back.";
+    let help = "Time for which the backup has paused transaction commits.";
     let paused = bucket.map_or(0.0, |it| it.paused.get().as_secs_f64());
     samples.add(
         "chronik_backup_pause_seconds_total",
@@ -64,11 +64,11 @@ fn add_points(broker: &Broker, samples: &mut Samples) {
     let mut gauge = |name, help, value: f64| samples.gauge(name, help, &Labels::none(), value);
     gauge(
         "chronik_backup_enabled",
-        "1 if the node has an object store.",
+        "1 if an object store is configured for backup, otherwise 0.",
         f64::from(u8::from(bucket.is_some())),
     );
-    let help =
-        "The age of the last consistent point: a restore now would lack the records of this time.";
+    let help = "Age of the latest consistent restore point (the current RPO), or the node's \
+                uptime if there is none; 0 without an object store.";
     gauge(
         "chronik_backup_age_seconds",
         help,
@@ -76,14 +76,14 @@ fn add_points(broker: &Broker, samples: &mut Samples) {
     );
     gauge(
         "chronik_backup_point",
-        "The number of this cluster's newest point.",
+        "Sequence number of the cluster's latest restore point.",
         summary.number as f64,
     );
-    let help = "Partitions that the newest point does not have up to its time.";
+    let help = "Partitions that are not fully backed up as of the latest restore point.";
     gauge("chronik_backup_behind_partitions", help, summary.behind_partitions.into());
     gauge(
         "chronik_backup_behind_bytes",
-        "About the size of what they lack in it.",
+        "Approximate bytes not yet backed up as of the latest restore point.",
         summary.behind_bytes as f64,
     );
 }

@@ -20,10 +20,12 @@ impl Distances {
     }
 
     pub fn add_to(&self, samples: &mut Samples) {
-        let (name, help) =
-            ("chronik_round_trip_setting_seconds", "The value of network.round_trip_ms.");
+        let (name, help) = (
+            "chronik_round_trip_setting_seconds",
+            "Configured maximum round-trip time between nodes (network.round_trip_ms).",
+        );
         samples.gauge(name, help, &Labels::none(), self.setting.as_secs_f64());
-        let help = "The median of the last 50 round trips to another node that is up.";
+        let help = "Median of the last 50 round-trip times to a live peer.";
         for (node, RoundTrip { median, .. }) in &self.measured {
             let labels = Labels::of(&[("peer", &node.to_string())]);
             samples.gauge("chronik_peer_round_trip_seconds", help, &labels, median.as_secs_f64());

@@ -79,64 +79,63 @@ impl Node {
     pub fn add_to(&self, samples: &mut Samples) {
         let none = &Labels::none();
         let mut gauge = |name, help, value: f64| samples.gauge(name, help, none, value);
-        gauge("cluster_size", "Members of the cluster.", self.members as f64);
+        gauge("cluster_size", "Number of cluster members.", self.members as f64);
         let reachable = self.reachable as f64;
-        gauge("cluster_quorum_size", "Members that are reachable now.", reachable);
-        gauge("chronik_voters", "Nodes that vote on the metadata.", self.voters.len() as f64);
+        gauge("cluster_quorum_size", "Reachable cluster members, including this node.", reachable);
+        gauge("chronik_voters", "Voters in the metadata quorum.", self.voters.len() as f64);
         let reachable = self.voters.iter().filter(|it| **it).count() as f64;
-        gauge("chronik_voters_reachable", "Voters that are reachable now.", reachable);
-        gauge("chronik_topics", "Topics, internal ones included.", self.topics as f64);
-        let help = "Partitions of the cluster whose replicas move or are refilled.";
+        gauge("chronik_voters_reachable", "Reachable voters in the metadata quorum.", reachable);
+        gauge("chronik_topics", "Number of topics, including internal topics.", self.topics as f64);
+        let help = "Partitions in the cluster that are being reassigned or re-replicated.";
         gauge("chronik_partitions_moving", help, self.moving as f64);
-        let help = "Partitions of the cluster whose replicas could be in more racks, or are mostly in one of three racks or more.";
+        let help = "Partitions in the cluster whose replicas could span more racks, or have a \
+                    majority in one rack although three or more racks are available.";
         gauge("chronik_partitions_in_too_few_racks", help, self.in_too_few_racks as f64);
-        let help = "The format level of the cluster, as this node knows it.";
+        let help = "The cluster's format level, as seen by this node.";
         gauge("chronik_format_level", help, self.format_level.into());
         let help = "The highest format level that this node supports.";
         gauge("chronik_format_level_max", help, metadata::FORMAT_LEVEL.into());
-        let help = "1 while produce is refused because of disk_reserve_bytes.";
+        let help = "1 while produce requests are rejected because free disk space is below \
+                    disk_reserve_bytes, otherwise 0.";
         gauge("chronik_disk_full", help, f64::from(u8::from(self.disk_full)));
         if let Some(seconds) = self.certificate_expires_s {
-            let help = "When the first certificate of this node expires, in seconds since 1970.";
+            let help = "Earliest expiry of this node's TLS certificates, in Unix seconds.";
             gauge("chronik_certificate_expiry_time_seconds", help, seconds as f64);
         }
         if let Some(count) = self.issuer_keys {
-            gauge(
-                "chronik_oauth_keys",
-                "Keys of the OAuth issuer that this node has.",
-                count as f64,
-            );
+            gauge("chronik_oauth_keys", "OAuth signing keys (JWKS) loaded.", count as f64);
         }
         if let Some(space) = &self.space {
-            let help = "Size of the file system of the data folder.";
+            let help = "File system size of the data directory with the least free space.";
             gauge("chronik_disk_size_bytes", help, space.total_bytes as f64);
-            let help = "Space left on the file system of the data folder.";
+            let help = "Available bytes in the data directory with the least free space.";
             gauge("chronik_disk_available_bytes", help, space.available_bytes as f64);
         }
         for (allowance, used) in &self.allowances {
             let labels = &Labels::of(&[("limit", allowance.setting())]);
-            let help =
-                "What clients have made this node keep, in the unit of the setting that limits it.";
+            let help = "Usage of a limit on broker state, in the unit of the setting in the limit \
+                        label.";
             samples.gauge("chronik_kept", help, labels, *used as f64);
             samples.gauge(
                 "chronik_kept_max",
-                "The value of that setting.",
+                "Configured limit on broker state: the value of the setting in the limit label.",
                 labels,
                 allowance.max() as f64,
             );
-            let help = "How often a client was refused because of that setting.";
+            let help = "Client operations rejected by a limit on broker state, by setting.";
             samples.counter("chronik_kept_refusals_total", help, labels, allowance.refusals());
         }
         let version = Labels::of(&[("version", env!("CARGO_PKG_VERSION"))]);
-        samples.gauge("chronik_build_info", "The running version.", &version, 1.0);
+        samples.gauge("chronik_build_info", "Broker version, as a label; always 1.", &version, 1.0);
         let mode = match self.acknowledge {
             Acknowledge::Durable => "always",
             Acknowledge::Relaxed => "relaxed",
         };
-        let help = "When producers are answered: always (what they sent is on disk) or relaxed.";
+        let help = "Produce acknowledgement mode, as a label: always (after fsync) or relaxed.";
         samples.gauge("chronik_flush_info", help, &Labels::of(&[("flush", mode)]), 1.0);
         if let Some((backend, reason)) = self.io_backend {
-            let help = "Whether shards use io_uring or epoll, and why; `chronik-server doctor` says how to get io_uring.";
+            let help = "I/O backend in use (io_uring or epoll) and the reason, as labels. \
+                        `chronik-server doctor` explains how to enable io_uring.";
             let labels = Labels::of(&[("backend", backend.name()), ("reason", reason)]);
             samples.gauge("chronik_io_backend", help, &labels, 1.0);
         }
@@ -161,14 +160,22 @@ fn allowances(broker: &Broker) -> Vec<(Allowance, u64)> {
 
 fn process(samples: &mut Samples, usage: &ProcessUsage) {
     let none = &Labels::none();
-    let (name, help) = ("process_cpu_seconds_total", "Processor time of all threads.");
+    let (name, help) = ("process_cpu_seconds_total", "Total CPU time of the broker process.");
     samples.add(name, help, Kind::Counter, none, usage.cpu.as_secs_f64());
     let mut gauge = |name, help, value: f64| samples.gauge(name, help, none, value);
-    gauge("process_resident_memory_bytes", "Resident memory.", usage.resident_bytes as f64);
-    gauge("process_virtual_memory_bytes", "Virtual memory.", usage.virtual_bytes as f64);
+    gauge(
+        "process_resident_memory_bytes",
+        "Resident memory size in bytes.",
+        usage.resident_bytes as f64,
+    );
+    gauge(
+        "process_virtual_memory_bytes",
+        "Virtual memory size in bytes.",
+        usage.virtual_bytes as f64,
+    );
     gauge("process_open_fds", "Open file descriptors.", usage.open_fds as f64);
-    gauge("process_max_fds", "The limit of open file descriptors.", usage.max_fds as f64);
-    gauge("process_threads", "Threads.", usage.threads as f64);
-    let help = "Start of the process, in seconds since 1970.";
+    gauge("process_max_fds", "Maximum number of open file descriptors.", usage.max_fds as f64);
+    gauge("process_threads", "Number of OS threads in the process.", usage.threads as f64);
+    let help = "Start time of the process, in seconds since the Unix epoch.";
     gauge("process_start_time_seconds", help, usage.start_ms as f64 / 1e3);
 }

@@ -81,8 +81,7 @@ impl Partitions {
             offsets(samples, &labels, partition);
         }
         if let Some(age) = age {
-            let help =
-                "For how long the partition's oldest transaction has been open, if it has one.";
+            let help = "Age of the partition's oldest open transaction; absent if there is none.";
             samples.gauge(
                 "chronik_partition_transaction_age_seconds",
                 help,
@@ -103,14 +102,13 @@ impl Partitions {
         let none = Labels::none();
         let mut gauge = |name, help, value: usize| samples.gauge(name, help, &none, value as f64);
         gauge("chronik_partitions_led", "Partitions that this node leads.", self.led);
-        let help = "Partitions that this node leads, and of which a replica is not in sync.";
+        let help = "Under-replicated partitions led by this node: a replica is not in the ISR.";
         gauge("chronik_partitions_under_replicated", help, self.under_replicated);
-        let help =
-            "Partitions that this node leads, and that refuse acks=all for lack of replicas.";
+        let help = "Partitions led by this node that reject acks=all because the ISR is too small.";
         gauge("chronik_partitions_refusing_writes", help, self.refusing);
-        let help = "Replicas on this node that are offline, or have records that cannot be read.";
+        let help = "Replicas on this node that are offline or contain unreadable records.";
         gauge("chronik_partitions_damaged", help, self.damaged);
-        let help = "Partitions without series of their own, because of partition_series_max.";
+        let help = "Partitions whose series are omitted because of partition_series_max.";
         gauge("chronik_partitions_without_series", help, self.omitted);
     }
 }
@@ -127,7 +125,7 @@ pub(super) async fn without_leader(broker: &Broker) -> Samples {
         }
     }
     let mut samples = Samples::default();
-    let help = "Partitions of the cluster of which this node knows no leader that is up.";
+    let help = "Partitions in the cluster without a live leader, as seen by this node.";
     samples.gauge("chronik_partitions_without_leader", help, &Labels::none(), count.into());
     samples
 }
@@ -138,16 +136,16 @@ fn labels_of(topic: &str, partition: i32) -> Labels {
 
 fn offsets(samples: &mut Samples, labels: &Labels, partition: &Partition) {
     let mut gauge = |name, help, value: f64| samples.gauge(name, help, labels, value);
-    let help = "Offset of the first record that is not deleted.";
+    let help = "Log start offset: the earliest retained offset of the partition.";
     gauge("chronik_partition_log_start_offset", help, partition.log_start() as f64);
-    let help = "Offset behind the last committed record.";
+    let help = "High watermark: the offset after the partition's last committed record.";
     gauge("chronik_partition_high_watermark", help, partition.high_watermark() as f64);
-    let help = "Bytes of the partition's batches.";
+    let help = "Size of the record batches in the partition's log.";
     gauge("chronik_partition_size_bytes", help, partition.log().size_bytes() as f64);
 }
 
 fn damaged(samples: &mut Samples, labels: &Labels, is_damaged: bool) {
-    let help = "1 if the partition is offline, or some of its records cannot be read.";
+    let help = "1 if this replica is offline or contains unreadable records, otherwise 0.";
     samples.gauge("chronik_partition_damaged", help, labels, f64::from(u8::from(is_damaged)));
 }
 
@@ -186,13 +184,33 @@ fn group(broker: &Broker, samples: &mut Samples, group: GroupId, labels: &Labels
     let Some(status) = broker.groups().status(group) else { return };
     let leads = f64::from(u8::from(status.is_leader));
     let mut gauge = |name, help, value: f64| samples.gauge(name, help, labels, value);
-    gauge("raft_leader", "1 if this node leads the partition.", leads);
-    gauge("raft_is_leader", "1 if this node leads the partition.", leads);
-    gauge("raft_term", "Raft term.", status.term.0 as f64);
-    gauge("raft_commit_index", "Last committed index.", status.commit.0 as f64);
-    gauge("raft_applied_index", "Last applied index.", status.applied.0 as f64);
-    gauge("partition_isr_size", "In-sync replicas.", in_sync.replicas as f64);
-    gauge("chronik_partition_replicas", "Replicas, in sync or not.", in_sync.assigned as f64);
+    gauge("raft_leader", "1 if this node is the partition's Raft leader, otherwise 0.", leads);
+    gauge("raft_is_leader", "1 if this node is the partition's Raft leader, otherwise 0.", leads);
+    gauge("raft_term", "Current Raft term of the partition.", status.term.0 as f64);
+    gauge(
+        "raft_commit_index",
+        "Index of the last committed Raft log entry.",
+        status.commit.0 as f64,
+    );
+    gauge(
+        "raft_applied_index",
+        "Index of the last applied Raft log entry.",
+        status.applied.0 as f64,
+    );
+    gauge(
+        "partition_isr_size",
+        "Number of in-sync replicas (ISR) of the partition.",
+        in_sync.replicas as f64,
+    );
+    gauge(
+        "chronik_partition_replicas",
+        "Number of replicas assigned to the partition.",
+        in_sync.assigned as f64,
+    );
     let is_enough = f64::from(u8::from(in_sync.is_enough));
-    gauge("partition_has_min_isr", "1 if acks=all is accepted.", is_enough);
+    gauge(
+        "partition_has_min_isr",
+        "1 if the partition's ISR is large enough to accept acks=all, otherwise 0.",
+        is_enough,
+    );
 }

@@ -69,7 +69,7 @@ async fn one_shard(broker: &Broker) -> Gathered {
         broker.shard().yield_now().await;
     }
     partitions.end(&mut samples);
-    let help = "For how long the oldest transaction in the shard's partitions has been open; 0 without one.";
+    let help = "Age of the oldest open transaction in the shard's partitions; 0 if there is none.";
     let age = oldest.unwrap_or_default().as_secs_f64();
     samples.gauge("chronik_oldest_transaction_age_seconds", help, &shard_labels(broker), age);
     topics.iter().for_each(|(topic, traffic)| one_topic(&mut samples, topic, traffic));
@@ -82,22 +82,26 @@ fn shard(broker: &Broker, samples: &mut Samples) {
     let labels = &shard_labels(broker);
     let stats = broker.stats();
     let mut counter = |name, help, value| samples.counter(name, help, labels, value);
-    counter("chronik_bytes_in_total", "Bytes of batches appended.", stats.bytes_in());
-    counter("chronik_records_in_total", "Records appended.", stats.records_in());
-    counter("chronik_bytes_out_total", "Bytes of batches sent to consumers.", stats.bytes_out());
-    let help = "Sizes of the batches appended, as they came.";
+    counter(
+        "chronik_bytes_in_total",
+        "Record batch bytes appended to partitions.",
+        stats.bytes_in(),
+    );
+    counter("chronik_records_in_total", "Records appended to partitions.", stats.records_in());
+    counter("chronik_bytes_out_total", "Record batch bytes sent to consumers.", stats.bytes_out());
+    let help = "Size of appended record batches, as received from producers.";
     samples.sizes("chronik_batch_bytes", help, labels, &stats.batch_bytes());
     let (groups, members) = broker.coordinators().sizes();
     let placement = broker.partition_table();
     let mut gauge = |name, help, value: usize| samples.gauge(name, help, labels, value as f64);
-    let help = "Partitions that the shard owns.";
+    let help = "Partition replicas hosted on the shard.";
     gauge("chronik_shard_partitions", help, placement.partitions().len());
-    let help = "Partitions that cannot be served.";
+    let help = "Partition replicas on the shard that are offline.";
     gauge("chronik_offline_partitions", help, placement.offline().len());
     let open = broker.transactions().list(|_, it| (!it.partitions.is_empty()).then_some(()));
-    let help = "Transactions that the shard coordinates and that are ongoing or lack markers.";
+    let help = "Transactions coordinated by the shard that are ongoing or await their markers.";
     gauge("chronik_open_transactions", help, open.map_or(0, |open| open.len()));
-    let help = "Incremental fetch sessions.";
+    let help = "Cached incremental fetch sessions.";
     gauge("chronik_fetch_sessions", help, broker.sessions().borrow().len());
     gauge("chronik_groups", "Consumer groups that the shard coordinates.", groups);
     gauge(
@@ -116,28 +120,28 @@ fn replication(broker: &Broker, samples: &mut Samples) {
         let labels = std::iter::once(("shard", shard.as_str())).chain(label);
         samples.counter(name, help, &Labels::of(&labels.collect::<Vec<_>>()), value);
     };
-    let help = "Partitions that the shard has begun to lead.";
+    let help = "Partition leader elections won by replicas on the shard.";
     add("chronik_raft_elections_won_total", help, None, broker.stats().elections_won());
-    let help = "Damaged replicas that were given up, to be filled again from the others.";
+    let help = "Corrupt replicas discarded for re-replication from other nodes.";
     add("chronik_replicas_refilled_total", help, None, broker.stats().refills());
-    let help = "Bytes of segments that the scan for damage has verified.";
+    let help = "Segment bytes verified by background scrubbing.";
     add("chronik_scan_bytes_total", help, None, broker.stats().scanned_bytes());
     for (purpose, traffic) in &stats.traffic {
         let label = Some(("purpose", *purpose));
-        let help = "Bytes from other nodes, by purpose of the connection.";
+        let help = "Bytes received from other nodes, by connection purpose.";
         add("chronik_raft_received_bytes_total", help, label, traffic.bytes_in);
-        let help = "Bytes to other nodes, by purpose of the connection.";
+        let help = "Bytes sent to other nodes, by connection purpose.";
         add("chronik_raft_sent_bytes_total", help, label, traffic.bytes_out);
     }
     for (reason, count) in &stats.messages_dropped {
-        let help = "Messages to or from other nodes that were dropped; Raft repeats them.";
+        let help = "Inter-node messages dropped, by reason. Raft retransmits lost messages.";
         add("chronik_raft_messages_dropped_total", help, Some(("reason", *reason)), *count);
     }
     for (reason, count) in &stats.handshakes_refused {
-        let help = "Connections of other nodes that were refused.";
+        let help = "Inter-node connections rejected during the handshake, by reason.";
         add("chronik_raft_handshakes_refused_total", help, Some(("reason", *reason)), *count);
     }
-    let help = "Attempts to connect to another node that failed.";
+    let help = "Failed connection attempts to other nodes.";
     add("chronik_raft_connections_failed_total", help, None, stats.connections_failed);
 }
 
@@ -169,10 +173,10 @@ fn traffic(partition: &Partition) -> Traffic {
 fn one_topic(samples: &mut Samples, topic: &str, traffic: &Traffic) {
     let labels = Labels::of(&[("topic", topic)]);
     let mut counter = |name, help, value| samples.counter(name, help, &labels, value);
-    let help = "Bytes of batches appended, by topic.";
+    let help = "Record batch bytes appended, by topic.";
     counter("chronik_topic_bytes_in_total", help, traffic.bytes_in);
     counter("chronik_topic_records_in_total", "Records appended, by topic.", traffic.records_in);
-    let help = "Bytes of batches read for consumers, by topic.";
+    let help = "Record batch bytes fetched by consumers, by topic.";
     counter("chronik_topic_bytes_out_total", help, traffic.bytes_out);
 }
 
@@ -194,18 +198,18 @@ fn lag(samples: &mut Samples, shards: &[Gathered], series_max: u32) {
             ("topic", &committed.topic),
             ("partition", &committed.partition.to_string()),
         ]);
-        let help = "Offset that a group has committed.";
+        let help = "Committed offset of the consumer group for the partition.";
         let offset = committed.offset as f64;
         samples.gauge("chronik_consumer_committed_offset", help, &labels, offset);
         let end = ends.get(committed.topic.as_str()).and_then(|of| of.get(&committed.partition));
         let Some(end) = end else { continue };
-        let help = "Records between a group's committed offset and the partition's end, if this \
-                    node has a replica.";
+        let help = "Consumer lag: the partition's high watermark minus the group's committed \
+                    offset. Reported only if the coordinator's node hosts a replica.";
         let behind = (end - committed.offset).max(0);
         samples.gauge("chronik_consumer_lag_records", help, &labels, behind as f64);
     }
     let all: usize = shards.iter().map(|shard| shard.committed_in_all).sum();
-    let help = "Committed offsets without a lag series, because of consumer_lag_series_max.";
+    let help = "Consumer lag series omitted because of consumer_lag_series_max.";
     let omitted = (all - count) as f64;
     samples.gauge("chronik_consumer_lag_omitted_series", help, &Labels::none(), omitted);
 }
