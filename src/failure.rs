@@ -23,13 +23,13 @@ pub enum Exit {
 /// The table at the end of `--help`.
 pub const EXIT_CODES: &str = "\
 Exit codes:
-    0  success, or a stop by SIGTERM or SIGINT
-    1  the command did not succeed, or the broker stopped on an error
-    2  wrong usage or configuration
-    3  this machine cannot run the broker as asked (io_uring, limits, a port in use)
-    4  the data folder cannot be used (in use, not writable, damaged, of a newer format)
-    5  the node belonged to no cluster within bootstrap_timeout_ms
-  134  abort: a bug, or a write that failed because the disk is broken, read-only or full";
+    0  success, or a graceful shutdown on SIGTERM or SIGINT
+    1  the command failed, or the broker exited with an error
+    2  invalid usage or configuration
+    3  the host cannot run the broker as configured (io_uring, resource limits, a port in use)
+    4  the data directory is unusable (locked, not writable, corrupt, or in a newer format)
+    5  the node did not bootstrap or join a cluster within bootstrap_timeout_ms
+  134  abort: a bug, or a write that failed because the disk is faulty, read-only or full";
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> ExitCode {

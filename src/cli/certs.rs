@@ -29,33 +29,37 @@ pub fn command() -> Command {
         Arg::new(name).long(name).value_name("NAME").action(ArgAction::Append).value_delimiter(',')
     };
     let init = Command::new("init")
-        .about("Create a certificate authority, and certificates for brokers and clients")
+        .about("Create a certificate authority (CA), and broker and client certificates")
         .after_help(
             "Existing files are kept. To renew a certificate, delete it and run this again.",
         )
         .arg(
             Arg::new("dir")
                 .long("dir")
-                .value_name("FOLDER")
+                .value_name("DIR")
                 .default_value("certs")
                 .value_parser(input::path::parser())
-                .help("The folder for the files"),
+                .help("The output directory"),
         )
+        .arg(list("host").help(
+            "Broker host names and IP addresses, in addition to this host's name and localhost",
+        ))
         .arg(
-            list("host")
-                .help("Names and addresses of brokers, besides this machine's name and localhost"),
+            list("client")
+                .help("Clients to issue certificates for, each with the principal User:CN=NAME"),
         )
-        .arg(list("client").help("Clients that get a certificate, as principal User:CN=NAME"))
         .arg(
             Arg::new("days")
                 .long("days")
                 .value_name("N")
                 .default_value("825")
                 .value_parser(days)
-                .help("How long the certificates are valid: days, or a time such as 2y"),
+                .help(
+                    "The validity period of the certificates, in days or as a duration such as 2y",
+                ),
         );
     Command::new("certs")
-        .about("Create certificates for TLS")
+        .about("Create TLS certificates")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .arg(format_flag())

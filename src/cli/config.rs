@@ -15,31 +15,37 @@ use crate::logging;
 
 pub fn command() -> Command {
     let check = Command::new("check")
-        .about("Check the file, the environment and the flags as `standalone` would read them")
+        .about("Validate the configuration file, environment variables and flags")
         .long_about(
-            "Check the file, the environment and the flags as `standalone` would read them, and \
-             print every option that is set and where it is set. This starts no broker.",
+            "Validate the configuration file, environment variables and flags as `standalone` \
+             reads them, without starting a broker. Prints each configured setting and its \
+             source.",
         )
         .arg(
             Arg::new("all")
                 .long("all")
                 .action(ArgAction::SetTrue)
-                .help("Also print the options that have their default value"),
+                .help("Include settings that have their default value"),
         );
     let file = Arg::new("file").value_name("FILE").value_parser(path::parser());
     let convert = Command::new("convert")
-        .about(
-            "Print Kafka's server.properties, or its KAFKA_ variables, as our configuration file",
-        )
-        .arg(file.clone().help("The server.properties [default: the KAFKA_ variables]"))
-        .arg(file.id("config").long("config").conflicts_with("file").help("The same as FILE"));
+        .about("Convert Kafka's server.properties or KAFKA_ variables, and print the Chronik TOML")
+        .arg(file.clone().help(
+            "The server.properties file to convert [default: the KAFKA_ environment variables]",
+        ))
+        .arg(
+            file.id("config")
+                .long("config")
+                .conflicts_with("file")
+                .help("The file to convert, as an alternative to the FILE argument"),
+        );
     Command::new("config")
-        .about("Show, check and convert the configuration")
+        .about("Show, validate and convert the broker configuration")
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(
-            Command::new("reference").about("Print every option as a TOML file, with its default"),
+            Command::new("reference").about("Print all settings and their defaults as a TOML file"),
         )
         .subcommand(options::with_options(check))
         .subcommand(convert)

@@ -113,11 +113,14 @@ fn usage(error: clap::Error) -> Result<(), Failure> {
 }
 
 fn command() -> Command {
-    let start = "`chronik-server standalone` starts a broker on port 9092 with data in ./data. Its flags may \
-                 also stand before the word `standalone`, or without it.";
+    let start = "`chronik-server standalone` starts a broker on port 9092 with data in ./data. \
+                 Its flags can also precede the word `standalone`, or be used without it.";
     Command::new("chronik-server")
         .version(format!("{} (format levels 0 to {FORMAT_LEVEL})", env!("CARGO_PKG_VERSION")))
-        .about("A Kafka-compatible broker: one shard per core, durable before acknowledged.")
+        .about(
+            "A Kafka-compatible, thread-per-core broker that by default fsyncs before it \
+             acknowledges.",
+        )
         .after_help(start)
         .after_long_help(format!("{start}\n\n{EXIT_CODES}"))
         .subcommand_required(true)

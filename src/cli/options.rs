@@ -42,8 +42,8 @@ pub fn with_options_where(command: Command, is_wanted: fn(&str) -> bool) -> Comm
         .value_parser(path::parser())
         .help("The configuration file: TOML, or Kafka's server.properties")
         .long_help(format!(
-            "The configuration file: TOML, or Kafka's server.properties. `chronik-server config reference` prints one with \
-             every option.\n[env: {}]",
+            "The configuration file: TOML, or Kafka's server.properties. `chronik-server config \
+             reference` prints a template with all settings.\n[env: {}]",
             FILE_VARIABLES.join(", ")
         ));
     command.arg(file).args(keys_with_flag().filter(|key| is_wanted(key.name)).map(flag))
@@ -145,12 +145,12 @@ pub fn with_folder(command: Command) -> Command {
         .arg(
             Arg::new("data-dir")
                 .long("data-dir")
-                .value_name("FOLDER")
-                .help("The data folder [default: ./data] [env: CHRONIK_DATA_DIR]"),
+                .value_name("DIR")
+                .help("The data directory [default: ./data] [env: CHRONIK_DATA_DIR]"),
         )
         .arg(
             Arg::new("more-data-dirs").long("more-data-dirs").value_name("PATH,...").help(
-                "The further data folders, if the node has any [env: CHRONIK_MORE_DATA_DIRS]",
+                "The node's additional data directories, if any [env: CHRONIK_MORE_DATA_DIRS]",
             ),
         )
         .arg(
@@ -158,7 +158,7 @@ pub fn with_folder(command: Command) -> Command {
                 .long("config")
                 .value_name("FILE")
                 .value_parser(path::parser())
-                .help("The configuration file that names the folder"),
+                .help("The configuration file that specifies the data directory"),
         )
 }
 

@@ -21,7 +21,7 @@ pub fn format_flag() -> Arg {
         .value_parser(["text", "json"])
         .ignore_case(true)
         .global(true)
-        .help("Print text for people, or JSON with stable fields for programs [default: text]")
+        .help("The output format: human-readable text, or JSON with stable fields [default: text]")
 }
 
 pub fn is_json(matches: &ArgMatches) -> bool {

@@ -22,15 +22,16 @@ pub fn command() -> Command {
         .value_name("FILE")
         .value_parser(path::parser());
     let create = Command::new("create")
-        .about("Save a connection")
+        .about("Create a connection profile")
         .arg(name())
-        .arg(target::brokers_flag().help("Brokers to ask first, separated by commas"))
+        .arg(target::brokers_flag().help("Comma-separated bootstrap servers"))
         .arg(target::file_flag().help(
-            "Client properties for TLS and SASL; the profile names the file, and does not copy it",
+            "A client properties file for TLS and SASL; the profile stores its path, not its \
+             contents",
         ))
-        .arg(token.help("The token for changes over HTTP"))
-        .arg(switch("use", "Make it the current profile"))
-        .arg(switch("replace", "Replace a profile of this name"))
+        .arg(token.help("A file with the admin token for HTTP requests that modify the cluster"))
+        .arg(switch("use", "Make the new profile the current one"))
+        .arg(switch("replace", "Overwrite an existing profile with the same name"))
         .group(
             ArgGroup::new("cluster")
                 .args(["bootstrap", "command-config"])
@@ -38,20 +39,20 @@ pub fn command() -> Command {
                 .multiple(true),
         );
     let choose = Command::new("use")
-        .about("Make commands that name no brokers use this profile")
+        .about("Set the current profile, which commands use when no broker is specified")
         .arg(name().required(false).required_unless_present("none"))
-        .arg(switch("none", "Use no profile").conflicts_with("name"));
+        .arg(switch("none", "Clear the current profile").conflicts_with("name"));
     Command::new("profile")
-        .about("Save connections, and choose the current one")
+        .about("Manage connection profiles")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .arg(format_flag())
         .subcommand(create)
-        .subcommand(Command::new("list").about("Show the profiles"))
+        .subcommand(Command::new("list").about("List connection profiles"))
         .subcommand(choose)
         .subcommand(
             Command::new("delete")
-                .about("Delete a profile, but not the files that it names")
+                .about("Delete a profile, but not the files that it refers to")
                 .arg(name()),
         )
 }

@@ -32,7 +32,7 @@ pub fn command() -> Command {
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(Command::new("list").about("List all transactional ids with their states"))
+        .subcommand(Command::new("list").about("List transactional IDs and their states"))
         .subcommand(
             Command::new("describe")
                 .about("Show the state, age and partitions of a transaction")
@@ -40,7 +40,7 @@ pub fn command() -> Command {
         )
         .subcommand(
             Command::new("abort")
-                .about("Abort an ongoing transaction; its producer must start again")
+                .about("Abort an ongoing transaction; its producer must be restarted")
                 .arg(id()),
         )
 }

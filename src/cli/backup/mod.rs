@@ -20,21 +20,21 @@ use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
     let status = Command::new("status")
-        .about("Show who owns the backup, how old it is, and the deleted topics that can be restored")
+        .about("Show the backup's owner and age, and the deleted topics that can be restored")
         .long_about(
-            "Show who owns the backup, how old it is, and the deleted topics that can be restored. Exits with 1 if the \
-             backup has a problem.",
+            "Show which cluster owns the backup, the backup's age, and the deleted topics that \
+             can be restored. Exits with code 1 if the backup is unhealthy.",
         );
     let limit = Arg::new("limit")
         .long("limit")
         .value_name("N")
         .value_parser(value_parser!(u64).range(1..=200));
     let points = Command::new("points")
-        .about("List the last restore points")
-        .arg(moment::flag("List the points up to this time"))
-        .arg(limit.default_value("20").help("How many"));
+        .about("List the latest restore points")
+        .arg(moment::flag("List restore points up to this time"))
+        .arg(limit.default_value("20").help("The maximum number of restore points to list"));
     Command::new("backup")
-        .about("Show and check the backup in the object store, and restore the cluster or a topic from it")
+        .about("Inspect and verify the backup in the object store, and restore a cluster or topic")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .arg(format_flag())

@@ -31,7 +31,8 @@ pub fn flag_with_zone(help: &str) -> Arg {
 }
 
 fn described(help: &str, zone: &str) -> Arg {
-    let help = format!("{help}: 2026-03-01T14:30:00Z, {zone}, or how long ago, such as 15m");
+    let help =
+        format!("{help}: 2026-03-01T14:30:00Z, {zone}, or a duration before now, such as 15m");
     Arg::new("at").long("at").value_name("TIME").allow_hyphen_values(true).help(help)
 }
 

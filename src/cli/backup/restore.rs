@@ -27,12 +27,16 @@ const TOPICS_SHOWN_MAX: usize = 50;
 
 /// The flags that are switches, and their help.
 const SWITCHES: [(&str, &str); 6] = [
-    ("with-offsets", "With --topic: bring back the offsets that groups had committed in it"),
-    ("download", "Copy all records to the disks. Otherwise old ones stay in the bucket, and are read from there"),
-    ("accept-loss", "Go on without records that the bucket has lost"),
-    ("take-over", "Restore although the old cluster still runs. That ends its backup"),
-    ("cancel", "End the restore of a topic that is under way, and delete that topic"),
-    ("dry-run", "Say what would be restored, and change nothing"),
+    ("with-offsets", "With --topic, also restore the topic's committed consumer group offsets"),
+    (
+        "download",
+        "Download all records to local disk. By default, older records are read from the object \
+         store on demand",
+    ),
+    ("accept-loss", "Skip records that are missing from the object store"),
+    ("take-over", "Restore even if the original cluster is still running, which stops its backup"),
+    ("cancel", "Cancel a topic restore in progress, and delete the partially restored topic"),
+    ("dry-run", "Show what would be restored without restoring it"),
 ];
 
 pub fn command() -> Command {
@@ -40,17 +44,24 @@ pub fn command() -> Command {
         Arg::new(id).long(id).value_name("NAME").value_parser(topic_name).help(help)
     };
     Command::new("restore")
-        .about("Restore everything into an empty cluster, or one topic into this one")
-        .long_about(
-            "Restore everything into an empty cluster, or one topic into this one. It takes the last consistent point; for \
-             a deleted topic, the last one that has it. The cluster goes on if this command is interrupted: run it \
-             again to see how far it is.",
+        .about(
+            "Restore a full backup into an empty cluster, or a single topic into an existing one",
         )
-        .arg(moment::flag_with_zone("Take the last consistent point up to this time"))
-        .arg(point_flag("Take this point, even if it is not consistent"))
+        .long_about(
+            "Restore a full backup into an empty cluster, or a single topic into an existing one. \
+             The default is the latest consistent restore point; for a deleted topic, the latest \
+             that contains it. The restore continues if this command is interrupted; run it again \
+             to see the progress.",
+        )
+        .arg(moment::flag_with_zone(
+            "Use the latest consistent restore point at or before this time",
+        ))
+        .arg(point_flag("Use this restore point, even if it is inconsistent"))
         .arg(name("topic", "Restore only this topic"))
-        .arg(name("as", "The name that it gets").requires("topic"))
-        .args(SWITCHES.map(|(id, help)| Arg::new(id).long(id).action(ArgAction::SetTrue).help(help)))
+        .arg(name("as", "The name of the restored topic").requires("topic"))
+        .args(
+            SWITCHES.map(|(id, help)| Arg::new(id).long(id).action(ArgAction::SetTrue).help(help)),
+        )
 }
 
 /// Nothing in a legal name must be escaped in a URL.

@@ -19,16 +19,17 @@ use crate::failure::{Exit, Failure};
 pub fn command() -> Command {
     let deep = Arg::new("deep").long("deep").action(ArgAction::SetTrue);
     let command = Command::new("verify")
-        .about("Check that the backup can be restored; this needs only the bucket")
+        .about("Verify that the backup can be restored, using only the object store")
         .long_about(
-            "Check that the backup can be restored; this needs only the bucket. It reads all points of the history. Of \
-             the last consistent one, it checks that every object exists and that no offset is missing. It names each \
-             damaged range, and exits with 1 then. It takes the bucket from the same file, variables and flags as a \
-             broker.",
+            "Verify that the backup can be restored, using only the object store. The command \
+             reads all retained restore points, and checks the latest consistent one for missing \
+             objects and offset gaps. If it finds missing or corrupt ranges, it lists them and \
+             exits with code 1. It reads the object store settings from the same file, \
+             environment variables and flags as the broker.",
         )
         .arg(deep.help("Read every batch, and verify its checksums"))
-        .arg(moment::flag("Check the last consistent point up to this time"))
-        .arg(point_flag("Check this point"));
+        .arg(moment::flag("Verify the latest consistent restore point at or before this time"))
+        .arg(point_flag("Verify this restore point"));
     options::with_options_where(command, |name| {
         name.starts_with("object_store.") || name == "cluster_name"
     })

@@ -24,15 +24,13 @@ const REQUESTS_MAX_BYTES: u64 = 512 << 20;
 const DEFAULT_RATE: u64 = 1_000;
 const DEFAULT_RATE_MAX_BYTES: u64 = 10_000_000;
 
-const ABOUT: &str = "\
-Measure a running broker or cluster, Chronik or Apache Kafka: the latency of writes at a steady \
-rate, then how fast it takes records, and how fast it returns them. The load slows down other \
-clients of the cluster.
-
-The command creates a topic of its own, chronik-bench-*, and deletes it at the end, also after an \
-error or Ctrl-C. It needs the permissions Create, Write, Read and Delete for that topic. Only \
-acknowledged records count. A run that does not complete prints the phases that it has finished, \
-and ends with exit code 1.";
+const ABOUT: &str = "Benchmark a running Chronik or Apache Kafka cluster: produce latency at a \
+                     fixed rate, then produce throughput, then fetch throughput. The load affects \
+                     other clients of the cluster.\n\nThe command creates a temporary topic, \
+                     chronik-bench-*, and deletes it on exit, even after an error or Ctrl-C. It \
+                     requires the Create, Write, Read and Delete permissions on that topic. Only \
+                     acknowledged records are counted. An incomplete run prints the results of \
+                     its completed phases and exits with code 1.";
 
 pub fn command() -> Command {
     let flag = |name: &'static str, value: &'static str, help: &'static str| {
@@ -42,40 +40,40 @@ pub fn command() -> Command {
     let bytes = |range, allowed| within(amounts::bytes, range, allowed);
     let seconds = |text: &str| amounts::millis(text, 1_000);
     with_bootstrap(Command::new("bench"))
-        .about("Measure the throughput and the latency of a running broker")
+        .about("Benchmark the throughput and latency of a running broker")
         .long_about(ABOUT)
         .args([
-            flag("duration", "TIME", "Time for all phases together; a number alone means seconds")
+            flag("duration", "TIME", "Total duration of all phases; the default unit is seconds")
                 .default_value("60s")
                 .value_parser(within(seconds, 1_000..=3_600_000, "1s to 1h")),
             flag(
                 "max-bytes",
                 "SIZE",
-                "Write at most this much to each replica, and at most a quarter of the free disk \
+                "Maximum bytes to write to each replica, capped at a quarter of the free disk \
                  space that the brokers report",
             )
             .default_value("2GiB")
             .value_parser(bytes(1 << 20..=1 << 40, "1MiB to 1TiB")),
-            flag("record-size", "SIZE", "Size of a record's value, which is random")
+            flag("record-size", "SIZE", "Size of each record's random value")
                 .default_value("1000")
                 .value_parser(bytes(1..=16 << 20, "1 to 16MiB")),
-            flag("batch-size", "SIZE", "Largest batch; a larger record gets a batch of its own")
+            flag("batch-size", "SIZE", "Maximum batch size; a larger record is sent alone")
                 .default_value("256KiB")
                 .value_parser(bytes(1..=16 << 20, "1 to 16MiB")),
             flag(
                 "rate",
                 "N",
-                "Records per second while latency is measured [default: 1000, and at most 10 MB/s]",
+                "Records per second in the latency phase [default: 1000, capped at 10 MB/s]",
             )
             .value_parser(count(1..=1_000_000, "1 to 1000000")),
-            flag("partitions", "N", "Partitions of the topic")
+            flag("partitions", "N", "Partition count of the benchmark topic")
                 .short('p')
                 .default_value("16")
                 .value_parser(count(1..=1_000, "1 to 1000")),
             flag(
                 "replication-factor",
                 "N",
-                "Replicas of each partition [default: that of the cluster]",
+                "The replication factor [default: the cluster's default]",
             )
             .short('r')
             .value_parser(count(1..=100, "1 to 100")),
@@ -86,13 +84,17 @@ pub fn command() -> Command {
             flag(
                 "connections",
                 "N",
-                "Connections to all brokers together; each leader gets at least one",
+                "Total number of broker connections; each leader gets at least one",
             )
             .default_value("16")
             .value_parser(count(1..=256, "1 to 256")),
-            flag("topic-config", "NAME=VALUE", "Set an option of the topic; may be repeated")
-                .action(ArgAction::Append)
-                .value_parser(crate::cli::topic::settings::name_and_value),
+            flag(
+                "topic-config",
+                "NAME=VALUE",
+                "Set a configuration of the benchmark topic; can be repeated",
+            )
+            .action(ArgAction::Append)
+            .value_parser(crate::cli::topic::settings::name_and_value),
             format_flag(),
         ])
 }

@@ -34,10 +34,15 @@ struct Target {
 /// Adds the flags that name a cluster to a command and the commands below it.
 pub fn with_bootstrap(command: Command) -> Command {
     let brokers = format!(
-        "Brokers to ask first, separated by commas [default: {DEFAULT_BOOTSTRAP}] [env: {BROKERS_VARIABLE}]"
+        "Comma-separated bootstrap servers [default: {DEFAULT_BOOTSTRAP}] [env: \
+         {BROKERS_VARIABLE}]"
     );
-    let file = format!("Client properties for the brokers, TLS and SASL, as for Kafka's tools or kcat [env: {FILE_VARIABLE}]");
-    let profile = format!("A connection that `profile create` has saved [env: {PROFILE_VARIABLE}]");
+    let file = format!(
+        "A client properties file with bootstrap, TLS and SASL settings, in the format of Kafka's \
+         tools or kcat [env: {FILE_VARIABLE}]"
+    );
+    let profile =
+        format!("A connection profile saved by `profile create` [env: {PROFILE_VARIABLE}]");
     let profile = Arg::new("profile").long("profile").value_name("NAME").help(profile);
     command.args(
         [file_flag().help(file), brokers_flag().help(brokers), profile].map(|it| it.global(true)),

@@ -23,21 +23,29 @@ pub fn transfer_command() -> Command {
         Arg::new(name).long(name).value_name(value).value_parser(parser).help(help)
     };
     Command::new("transfer-leader")
-        .about("Have other nodes lead partitions, for example before work on a machine")
+        .about("Transfer partition leadership to other nodes, for example before maintenance")
         .long_about(
-            "Have other nodes lead partitions, for example before work on a machine. Only replicas in \
-             sync take over, and clients follow without an error. After five minutes, or at `cluster \
-             rebalance`, each partition returns to its preferred replica.",
+            "Transfer partition leadership to other nodes, for example before maintenance. Only \
+             in-sync replicas are eligible, and clients switch to the new leader transparently. \
+             Leadership returns to the preferred replica after five minutes, or when you run \
+             `cluster rebalance`.",
         )
-        .arg(number("from", "NODE", "Move what this node leads, __meta included"))
+        .arg(number(
+            "from",
+            "NODE",
+            "Transfer all leaderships from this node, including the controller role (__meta)",
+        ))
+        .arg(Arg::new("topic").long("topic").value_name("TOPIC").help(
+            "Transfer leadership of this topic's partitions; `__meta` selects the controller",
+        ))
         .arg(
-            Arg::new("topic")
-                .long("topic")
-                .value_name("TOPIC")
-                .help("Move the partitions of this topic; `__meta` moves the controller"),
+            number("partition", "N", "Transfer only this partition of the topic").requires("topic"),
         )
-        .arg(number("partition", "N", "Move only this partition of the topic").requires("topic"))
-        .arg(number("to", "NODE", "The next leader [default: the replica in sync that leads least]"))
+        .arg(number(
+            "to",
+            "NODE",
+            "The new leader [default: the in-sync replica with the fewest leaderships]",
+        ))
         .group(ArgGroup::new("what").args(["from", "topic"]).required(true).multiple(true))
 }
 

@@ -11,25 +11,29 @@ use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 pub fn init_command() -> Command {
-    Command::new("init").about("Found a cluster with the nodes that wait for this").long_about(
-        "Found a cluster with the nodes that wait for this. They are started with `bootstrap = \"manual\"` and \
-         the same [[peers]], and any of them can be asked. A node without peers founds a cluster alone.",
-    )
+    Command::new("init")
+        .about("Bootstrap a cluster from nodes that are waiting for a manual bootstrap")
+        .long_about(
+            "Bootstrap a cluster from nodes that are waiting for a manual bootstrap. Start them \
+             with `bootstrap = \"manual\"` and the same [[peers]], then run this command against \
+             any of them. A node without peers bootstraps a single-node cluster.",
+        )
 }
 
 pub fn join_command() -> Command {
     Command::new("join")
-        .about("Have a node that waits join a cluster")
+        .about("Add a waiting node to an existing cluster")
         .long_about(
-            "Have a node that waits join a cluster. It is started with `bootstrap = \"manual\"` and a node_id of \
-             its own. Ask either that node or one of the cluster, and name the other one. The new node needs no \
-             `join` at later starts.",
+            "Add a waiting node to an existing cluster. Start the node with `bootstrap = \
+             \"manual\"` and a unique node_id. Run this command against either the new node or a \
+             cluster member, and pass the address of the other. The new node does not need the \
+             `join` setting when it restarts.",
         )
         .arg(
             Arg::new("address")
                 .value_name("HOST[:PORT]")
                 .required(true)
-                .help("The Raft port of the other node, by default 9093"),
+                .help("The Raft address of the other node; the default port is 9093"),
         )
 }
 

@@ -18,7 +18,7 @@ use crate::failure::Failure;
 
 pub fn command() -> Command {
     with_bootstrap(Command::new("cluster"))
-        .about("Show the state of a cluster, say who belongs to it, move leaders and replicas, and upgrade it")
+        .about("Manage a cluster: status, membership, leadership, rebalancing and upgrades")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .arg(format_flag())

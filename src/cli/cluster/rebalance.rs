@@ -30,32 +30,38 @@ pub fn command() -> Command {
         Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
     };
     Command::new("rebalance")
-        .about("Return each partition to its preferred replica, and give nodes that have no replica their share")
+        .about("Restore preferred leaders, and reassign a share of the replicas to empty nodes")
         .long_about(
-            "Return each partition to its preferred replica, and give nodes that have no replica their share. The command \
-             shows the plan and the progress. If it is interrupted, the moves go on, and the same command shows them \
-             again.",
+            "Restore preferred leaders, and reassign a share of the replicas to empty nodes. The \
+             command shows the plan and its progress. Reassignments continue if it is \
+             interrupted; run it again to see the progress.",
         )
-        .arg(flag("replicas", "Balance all nodes, by the number of their replicas and by bytes"))
+        .arg(flag("replicas", "Balance replicas across all nodes, by count and by size"))
         .arg(
             Arg::new("replication-factor")
                 .long("replication-factor")
                 .value_name("N")
                 .value_parser(value_parser!(u8).range(1..=64))
-                .help("Give all partitions with fewer replicas so many"),
+                .help("Raise the replication factor of all partitions to at least N"),
         )
+        .arg(Arg::new("rate").long("rate").value_name("BYTES").value_parser(rate).help(
+            "Throttle all reassignments to this total rate per second, such as 50MiB; 0 means \
+             unlimited",
+        ))
+        .arg(flag("dry-run", "Show the reassignment plan without executing it"))
+        .arg(flag("no-wait", "Do not wait for reassignments to complete"))
         .arg(
-            Arg::new("rate")
-                .long("rate")
-                .value_name("BYTES")
-                .value_parser(rate)
-                .help("What all moves together may copy in a second, such as 50MiB; 0 for no limit"),
-        )
-        .arg(flag("dry-run", "Show which replicas would move, and change nothing"))
-        .arg(flag("no-wait", "Do not wait until the replicas have moved"))
-        .arg(
-            flag("cancel", "Take back the moves that are under way, except those of a removal")
-                .conflicts_with_all(["replicas", "replication-factor", "rate", "dry-run", "no-wait"]),
+            flag(
+                "cancel",
+                "Cancel reassignments in progress, except those that decommission a node",
+            )
+            .conflicts_with_all([
+                "replicas",
+                "replication-factor",
+                "rate",
+                "dry-run",
+                "no-wait",
+            ]),
         )
 }
 

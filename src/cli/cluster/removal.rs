@@ -27,20 +27,38 @@ pub fn command() -> Command {
     };
     let ids = value_parser!(u32).range(..=255);
     Command::new("remove")
-        .about("Move everything from a node to the others, and remove it from the cluster")
+        .about("Decommission a node: reassign its replicas and remove it from the cluster")
         .long_about(
-            "Move everything from a node to the others, and remove it from the cluster. The node may run or \
-             be dead. Clients notice nothing. The command shows what is left and what blocks it; if it is \
-             interrupted, the removal goes on, and the same command shows it again.",
+            "Decommission a node: reassign its replicas and remove it from the cluster. The node \
+             can be running or down, and the operation is transparent to clients. The command \
+             shows the remaining work and what blocks it. Decommissioning continues if the \
+             command is interrupted; run it again to see the progress.",
         )
-        .arg(Arg::new("node").value_name("NODE").required(true).value_parser(ids).help("Its id"))
-        .arg(flag("cancel", "Let the node stay, with what it still has"))
-        .arg(flag("no-wait", "Do not wait until it has left"))
         .arg(
-            flag("replace", "Give up what a dead node had: the next node with its id gets its replicas")
-                .conflicts_with_all(["cancel", "no-wait"]),
+            Arg::new("node")
+                .value_name("NODE")
+                .required(true)
+                .value_parser(ids)
+                .help("The ID of the node to decommission"),
         )
-        .arg(flag("accept-loss", "Also if partitions have no majority without it").requires("replace"))
+        .arg(flag("cancel", "Cancel decommissioning; the node keeps its remaining replicas"))
+        .arg(flag("no-wait", "Do not wait for decommissioning to complete"))
+        .arg(
+            flag(
+                "replace",
+                "Discard a dead node's data, and re-replicate to the next node that joins with \
+                 its ID",
+            )
+            .conflicts_with_all(["cancel", "no-wait"]),
+        )
+        .arg(
+            flag(
+                "accept-loss",
+                "Proceed even if partitions have no quorum without the node, which can lose \
+                 records",
+            )
+            .requires("replace"),
+        )
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

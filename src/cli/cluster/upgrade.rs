@@ -19,15 +19,22 @@ pub fn command() -> Command {
     let level = Arg::new("level").long("level").value_name("N").value_parser(value_parser!(u16));
     let dry_run = Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue);
     Command::new("upgrade")
-        .about("Raise the format level, once all nodes run the new release")
+        .about("Finalize a rolling upgrade by raising the cluster's format level")
         .long_about(
-            "Raise the format level, once all nodes run the new release. This is final: releases that do not \
-             support the level can neither join the cluster nor open its data folders afterwards. Every member \
-             must be up. On a terminal the command asks first.",
+            "Finalize a rolling upgrade by raising the cluster's format level. All members must \
+             be up and running the new release. This is irreversible: releases that do not \
+             support the level can no longer join the cluster or open its data directories. On a \
+             terminal, the command prompts for confirmation.",
         )
-        .arg(level.help("The new level [default: the highest one of the node that is asked]"))
-        .arg(dry_run.help("Say what the level enables and whether it can be raised, and change nothing"))
-        .arg(confirm::flag("Do not ask"))
+        .arg(
+            level.help(
+                "The new format level [default: the highest that the contacted node supports]",
+            ),
+        )
+        .arg(dry_run.help(
+            "Show what the format level enables and whether it can be raised, without raising it",
+        ))
+        .arg(confirm::flag("Upgrade without confirmation"))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

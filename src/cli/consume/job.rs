@@ -19,50 +19,56 @@ pub fn command() -> Command {
     let topics =
         |name| Arg::new(name).value_name("TOPIC").value_delimiter(',').action(ArgAction::Append);
     with_bootstrap(Command::new("consume"))
-        .about("Print the records of topics as lines")
+        .about("Consume records from topics and print them to standard output")
         .long_about(
-            "Print the records of topics as lines, beginning with the next new record. Without --group \
-             this commits no offsets. Ctrl-C ends it with exit code 0.\n\n\
-             A TIME is a date (2026-03-01, 2026-03-01T14:30:00Z; in UTC unless it names a zone), \
-             milliseconds since 1970, or how long ago it was (15m, 2h).",
+            "Consume records from topics and print them to standard output, starting at the \
+             latest offset by default. Offsets are committed only with --group. Ctrl-C exits with \
+             code 0.\n\nTIME is a date (2026-03-01 or 2026-03-01T14:30:00Z; UTC by default), \
+             milliseconds since the Unix epoch, or a duration before now (15m, 2h).",
         )
-        .arg(topics("topic").required_unless_present("named-topic").help("The topics to read"))
+        .arg(topics("topic").required_unless_present("named-topic").help("The topics to consume"))
         .arg(topics("named-topic").long("topic").short('t').hide(true))
         .args(start_flags())
         .group(ArgGroup::new("start").args(["from-beginning", "offset", "last", "from"]))
         .args(end_flags())
         .args(source_flags())
         .args(style_flags())
-        .arg(output::format_flag().help("Print lines of text, or one JSON object on a line for each record [default: text]"))
+        .arg(output::format_flag().help(
+            "The output format: text, or one JSON object per record and line [default: text]",
+        ))
 }
 
 fn start_flags() -> [Arg; 4] {
     [
-        switch("from-beginning")
-            .help("Start with the first record; in a group, only where it has no offset"),
+        switch("from-beginning").help(
+            "Start at the earliest offset; with --group, only in partitions without a committed \
+             offset",
+        ),
         Arg::new("offset")
             .long("offset")
             .short('o')
             .value_name("N")
             .allow_negative_numbers(true)
             .value_parser(offset)
-            .help("Start with this offset of the --partition; -N is the same as --last N"),
+            .help("Start at this offset of --partition; -N is equivalent to --last N"),
         Arg::new("last")
             .long("last")
             .alias("tail")
             .value_name("N")
             .value_parser(number_in(0, i64::MAX))
             .help("Start with the last N records of each partition; add -e to stop after them"),
-        time("from").aliases(["from-time", "since"]).help("Start with the records of this time"),
+        time("from")
+            .aliases(["from-time", "since"])
+            .help("Start at the first record at or after this time"),
     ]
 }
 
 fn end_flags() -> [Arg; 3] {
     [
-        switch("until-end").short('e').help("Stop at the current end of the topics"),
+        switch("until-end").short('e').help("Stop at the current end offset of each partition"),
         time("until").alias("until-time").help(
-            "Stop before the first record of this time in each partition. Unless a flag says otherwise, \
-             start with the first record",
+            "Stop each partition before its first record at or after this time. Starts at the \
+             earliest offset unless another flag sets the start",
         ),
         Arg::new("count")
             .long("count")
@@ -83,21 +89,29 @@ fn source_flags() -> [Arg; 4] {
             .short('p')
             .value_name("N")
             .value_parser(number_in(0, i32::MAX.into()))
-            .help("Read this partition only"),
+            .help("Consume only this partition"),
         Arg::new("group")
             .long("group")
             .short('g')
             .short_alias('G')
             .value_name("GROUP")
             .value_parser(NonEmptyStringValueParser::new())
-            .help("Join this consumer group: share the partitions, start at its offsets, and commit what is printed"),
+            .help(
+                "Join this consumer group, resume from its committed offsets, and commit the \
+                 offsets of printed records",
+            ),
         Arg::new("isolation-level")
             .long("isolation-level")
             .value_name("LEVEL")
             .value_parser([READ_COMMITTED, "read_uncommitted"])
             .default_value("read_uncommitted")
-            .help("With read_committed, leave out aborted transactions and wait for open ones"),
-        switch("read-committed").conflicts_with("isolation-level").help("The same as --isolation-level read_committed"),
+            .help(
+                "The isolation level; read_committed skips aborted transactions and waits for \
+                 open ones",
+            ),
+        switch("read-committed")
+            .conflicts_with("isolation-level")
+            .help("Equivalent to --isolation-level read_committed"),
     ]
 }
 
@@ -108,12 +122,14 @@ fn style_flags() -> [Arg; 5] {
             .short('k')
             .short_alias('K')
             .value_name("TEXT")
-            .help("Print the key and this text before each value"),
+            .help("Print the key and this separator before each value"),
         switch("position").help(
-            "Print partition, offset and timestamp before each record, separated by tabs; with several \
-             topics, the topic first",
+            "Prefix each record with its tab-separated partition, offset and timestamp; with \
+             multiple topics, the topic comes first",
         ),
-        switch("headers").alias("print-headers").help("Print the headers as NAME=VALUE,NAME=VALUE and a tab before key and value"),
+        switch("headers")
+            .alias("print-headers")
+            .help("Print the headers as NAME=VALUE,NAME=VALUE and a tab before key and value"),
         Arg::new("format")
             .long("format")
             .short('f')
@@ -122,13 +138,13 @@ fn style_flags() -> [Arg; 5] {
             .value_parser(format)
             .conflicts_with_all(["key-separator", "position", "headers"])
             .help(
-                "Print each record in this format, as kcat does: %t topic, %p partition, %o offset, %T timestamp, \
-                 %k key, %s value, %h headers, %K and %S their sizes, and \\n, \\t, \\xNN. No line end is added",
+                "Print each record with this kcat-style format string: %t topic, %p partition, %o \
+                 offset, %T timestamp, %k key, %s value, %h headers, %K key size, %S value size, \
+                 and \\n, \\t, \\xNN. No newline is appended",
             ),
-        Arg::new("null-marker")
-            .long("null-marker")
-            .value_name("TEXT")
-            .help("Print this text for a null key or value [default: null, and nothing with --format]"),
+        Arg::new("null-marker").long("null-marker").value_name("TEXT").help(
+            "Print this text for a null key or value [default: null, and nothing with --format]",
+        ),
     ]
 }
 

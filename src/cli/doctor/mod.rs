@@ -36,10 +36,11 @@ const SLOW_WRITE_MICROS: u128 = 10_000;
 
 pub fn command() -> Command {
     let command = Command::new("doctor")
-        .about("Check this machine and the data folder, and say what to change")
+        .about("Check the host and the data directory, and recommend fixes")
         .long_about(
-            "Check this machine and the data folder, and say what to change. Options are read as \
-             `standalone` reads them. Exits with 0 when nothing fails; warnings are no failure.",
+            "Check the host and the data directory, and recommend fixes. The command reads the \
+             same settings as `standalone`. Exits with code 0 if no check fails, even if there \
+             are warnings.",
         );
     options::with_options(ready::with_flags(command.arg(format_flag())))
 }

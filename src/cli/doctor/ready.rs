@@ -22,16 +22,15 @@ use crate::failure::{Exit, Failure};
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 pub fn with_flags(command: Command) -> Command {
-    let ready = Arg::new("ready")
-        .long("ready")
-        .action(ArgAction::SetTrue)
-        .help("Only ask the broker on this machine whether it is ready; exit with 1 if it is not");
+    let ready = Arg::new("ready").long("ready").action(ArgAction::SetTrue).help(
+        "Only run a readiness check of the local broker; exit with code 1 if it is not ready",
+    );
     let flags_of = Arg::new("flags-of")
         .long("flags-of")
         .value_name("PID")
         .value_parser(value_parser!(u32))
         .requires("ready")
-        .help("Take the flags from this process, if it runs the broker; in a container that is 1");
+        .help("Read the flags from this process, if it is a broker; in a container, use PID 1");
     command.arg(ready).arg(flags_of)
 }
 

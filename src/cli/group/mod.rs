@@ -30,20 +30,22 @@ pub fn command() -> Command {
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(Command::new("list").about("List all groups with their states"))
+        .subcommand(Command::new("list").about("List consumer groups and their states"))
         .subcommand(
             Command::new("describe")
-                .about("Show offsets, lag and members of a group")
+                .about("Show a consumer group's committed offsets, lag and members")
                 .arg(one_group()),
         )
         .subcommand(
-            Command::new("delete").about("Delete groups without consumers, and their offsets").arg(
-                Arg::new("group")
-                    .value_name("GROUP")
-                    .num_args(1..)
-                    .required(true)
-                    .help("Their names"),
-            ),
+            Command::new("delete")
+                .about("Delete empty consumer groups and their committed offsets")
+                .arg(
+                    Arg::new("group")
+                        .value_name("GROUP")
+                        .num_args(1..)
+                        .required(true)
+                        .help("The IDs of the groups to delete"),
+                ),
         )
         .subcommand(reset::command())
 }
@@ -67,7 +69,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn one_group() -> Arg {
-    Arg::new("group").value_name("GROUP").required(true).help("Its name")
+    Arg::new("group").value_name("GROUP").required(true).help("The consumer group ID")
 }
 
 fn names(matches: &ArgMatches) -> Vec<String> {

@@ -31,7 +31,7 @@ const COLUMNS: [(&str, &str); 4] = [
 
 pub fn command() -> Command {
     let command = Command::new("reset-offsets")
-        .about("Set the offsets at which a group without consumers continues")
+        .about("Reset the committed offsets of a consumer group that has no active members")
         .arg(one_group())
         .arg(
             Arg::new("topic")
@@ -39,18 +39,24 @@ pub fn command() -> Command {
                 .value_name("TOPIC")
                 .action(ArgAction::Append)
                 .value_parser(topic_and_partitions)
-                .help("A topic to reset, or TOPIC:0,1 for some partitions; may be repeated [default: those with offsets]"),
+                .help(
+                    "A topic to reset, or TOPIC:0,1 for specific partitions; can be repeated \
+                     [default: all topics with committed offsets]",
+                ),
         )
-        .arg(switch("all-topics", "Reset all topics with offsets, which is the default").conflicts_with("topic"))
+        .arg(
+            switch("all-topics", "Reset all topics with committed offsets (the default)")
+                .conflicts_with("topic"),
+        )
         .arg(
             indexes("partition")
                 .long("partition")
                 .value_name("N")
-                .help("Only these partitions, separated by commas [default: all]"),
+                .help("Comma-separated partitions to reset [default: all]"),
         );
     target::with_flags(command)
-        .arg(switch("dry-run", "Show the new offsets without setting them"))
-        .arg(switch("execute", "Set the offsets, which is the default").conflicts_with("dry-run"))
+        .arg(switch("dry-run", "Show the new offsets without committing them"))
+        .arg(switch("execute", "Commit the new offsets (the default)").conflicts_with("dry-run"))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

@@ -40,22 +40,35 @@ pub fn with_flags(command: Command) -> Command {
     };
     let ago = |ms: i64| Target::Timestamp((moment::now_ms() - ms).max(0));
     let flags = [
-        flag("to", "WHERE", "earliest, latest, an offset, a time, or @MS: the first record at or after that time")
-            .long_help(
-                "earliest: the first record; latest: after the last record; a number: that \
-                 offset, or the nearest one that exists; @MS: the first record whose timestamp \
-                 is at least MS milliseconds since 1970; any other time: as for --to-datetime.",
-            )
-            .value_parser(Target::parse),
-        switch("to-earliest", "The first record"),
-        switch("to-latest", "After the last record"),
-        flag("to-offset", "OFFSET", "This offset, or the nearest one that exists")
+        flag(
+            "to",
+            "WHERE",
+            "earliest, latest, an offset, a time, or @MS: the first record at or after that time",
+        )
+        .long_help(
+            "The position to reset to: earliest; latest; an offset, clamped to the available \
+             range; @MS, the first record with a timestamp of at least MS milliseconds since the \
+             Unix epoch; or a time as for --to-datetime.",
+        )
+        .value_parser(Target::parse),
+        switch("to-earliest", "Reset to the earliest offset"),
+        switch("to-latest", "Reset to the latest offset"),
+        flag("to-offset", "OFFSET", "Reset to this offset, clamped to the available range")
             .value_parser(|text: &str| within(0..=i64::MAX)(text).map(Target::Offset)),
-        flag("to-datetime", "TIME", "The first record at or after this time, such as 2026-03-01T14:30; UTC unless it names a zone")
-            .value_parser(|text: &str| moment::parse(text).map(Target::Timestamp)),
-        flag("by-duration", "DURATION", "The first record that is at most this old, such as 90m, 2d or PT1H")
-            .value_parser(move |text: &str| amounts::span_ms(text).map(ago)),
-        flag("shift-by", "N", "N offsets after the committed one, or before it if N is negative")
+        flag(
+            "to-datetime",
+            "TIME",
+            "Reset to the first record at or after this time, such as 2026-03-01T14:30; UTC by \
+             default",
+        )
+        .value_parser(|text: &str| moment::parse(text).map(Target::Timestamp)),
+        flag(
+            "by-duration",
+            "DURATION",
+            "Reset to the first record within this duration before now, such as 90m, 2d or PT1H",
+        )
+        .value_parser(move |text: &str| amounts::span_ms(text).map(ago)),
+        flag("shift-by", "N", "Shift the committed offset by N, which can be negative")
             .allow_hyphen_values(true)
             .value_parser(|text: &str| amounts::integer(text).map(Target::Shift)),
     ];

@@ -36,30 +36,30 @@ pub fn command() -> Command {
     let flag = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
     };
-    let command =
-        Command::new("inspect").about("Show the contents of a stopped broker's data folder").arg(
+    let command = Command::new("inspect")
+        .about("Show the contents of a stopped broker's data directory")
+        .arg(
             Arg::new("part")
                 .value_name("PART")
                 .num_args(0..)
                 .value_parser(PARTS)
-                .help("What to show [default: everything]"),
+                .help("The part of the data directory to show [default: all]"),
         );
     options::with_folder(command)
         .arg(format_flag())
         .arg(flag("frames", "Print each frame of the write-ahead log"))
         .arg(flag("records", "Print each record of the write-ahead log"))
-        .arg(flag("batches", "Print each batch of the segments"))
+        .arg(flag("batches", "Print each record batch in the segments"))
         .arg(
             Arg::new("group")
                 .long("group")
                 .value_name("N")
                 .value_parser(value_parser!(u64))
-                .help("Only this Raft group of the write-ahead log; 0 is the metadata"),
+                .help("Filter the write-ahead log by Raft group; 0 is the metadata group"),
         )
         .arg(flag(
             "force-read",
-            "Read a folder that a broker is using; the output may be \
-                                 inconsistent",
+            "Read a data directory that a broker is using; the output may be inconsistent",
         ))
 }
 

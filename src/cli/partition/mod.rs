@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 pub fn command() -> Command {
     with_bootstrap(Command::new("partition"))
-        .about("Move partitions to other nodes, and recover those that have lost their majority")
+        .about("Reassign partitions, and recover partitions that have lost quorum")
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)

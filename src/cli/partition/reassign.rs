@@ -27,32 +27,32 @@ const COLUMNS: [(&str, &str); 3] = [("PARTITION", "partition"), ("FROM", "from")
 
 pub fn command() -> Command {
     Command::new("move")
-        .about("Move the replicas of partitions to other nodes")
+        .about("Reassign partition replicas to other nodes")
         .long_about(
-            "Move the replicas of partitions to other nodes. The partitions accept records meanwhile. The command \
-             waits until the new replicas have caught up and the old ones are gone. If it is interrupted, the moves \
-             go on, and the same command waits for them again.",
+            "Reassign partition replicas to other nodes. The partitions remain writable. The \
+             command waits until the new replicas have caught up and the old ones are removed. \
+             Reassignments continue if it is interrupted; run it again to resume waiting.",
         )
-        .arg(Arg::new("topic").value_name("TOPIC").required(true).help("The topic"))
+        .arg(Arg::new("topic").value_name("TOPIC").required(true).help("The topic name"))
         .arg(
             indexes("partition")
                 .value_name("PARTITION")
                 .required_unless_present_any(["all", "cancel"])
-                .help("The numbers of the partitions, separated by commas"),
+                .help("Comma-separated partitions to reassign"),
         )
-        .arg(switch("all", "Move all partitions of the topic").conflicts_with("partition"))
-        .arg(
-            indexes("to")
-                .long("to")
-                .visible_alias("replicas")
-                .value_name("NODES")
-                .help("All nodes that are to have a replica, such as 2,3,4; the first is the preferred leader"),
-        )
-        .arg(switch("cancel", "Take back the moves that are under way [default: in all partitions of the topic]"))
+        .arg(switch("all", "Reassign all partitions of the topic").conflicts_with("partition"))
+        .arg(indexes("to").long("to").visible_alias("replicas").value_name("NODES").help(
+            "The complete new replica list, as node IDs such as 2,3,4; the first is the preferred \
+             leader",
+        ))
+        .arg(switch(
+            "cancel",
+            "Cancel reassignments in progress [default: for all partitions of the topic]",
+        ))
         .group(ArgGroup::new("change").args(["to", "cancel"]).required(true))
-        .arg(switch("no-wait", "Do not wait until the replicas have moved"))
-        .arg(switch("dry-run", "Show which replicas would move, and change nothing"))
-        .arg(confirm::flag("Reduce the number of replicas without asking"))
+        .arg(switch("no-wait", "Do not wait for reassignments to complete"))
+        .arg(switch("dry-run", "Show the reassignment plan without executing it"))
+        .arg(confirm::flag("Reduce the replication factor without confirmation"))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

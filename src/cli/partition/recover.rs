@@ -19,22 +19,23 @@ use crate::failure::{Exit, Failure};
 pub fn command() -> Command {
     let dry_run = Arg::new("dry-run").long("dry-run").action(ArgAction::SetTrue);
     Command::new("recover")
-        .about("Let partitions go on whose majority is lost for good")
+        .about("Recover partitions that have permanently lost quorum (unclean leader election)")
         .long_about(
-            "Let partitions go on whose majority is lost for good. The command shows what each replica has, says what \
-             may be lost, and asks. A partition keeps the best replica that runs, or begins empty on nodes that run. \
-             All its other replicas are deleted, also those on nodes that are only down: start these instead, if you \
-             can.",
+            "Recover partitions that have permanently lost quorum (unclean leader election). The \
+             command shows the state of each replica and the possible data loss, then prompts for \
+             confirmation. Each partition keeps its most up-to-date live replica (preferring an \
+             intact one), or restarts empty on live nodes. All its other replicas are deleted, \
+             including those on nodes that are only temporarily down; restart those nodes instead \
+             if you can.",
         )
-        .arg(Arg::new("topic").value_name("TOPIC").required(true).help("The topic"))
+        .arg(Arg::new("topic").value_name("TOPIC").required(true).help("The topic name"))
         .arg(
-            Arg::new("partition")
-                .value_name("PARTITION")
-                .value_parser(within(INDEXES))
-                .help("Its number [default: all partitions of the topic that have no majority]"),
+            Arg::new("partition").value_name("PARTITION").value_parser(within(INDEXES)).help(
+                "The partition to recover [default: all partitions of the topic without quorum]",
+            ),
         )
-        .arg(dry_run.help("Show the replicas and what would happen, and change nothing"))
-        .arg(confirm::flag("Accept the loss without a question"))
+        .arg(dry_run.help("Show the replicas and the recovery plan without executing it"))
+        .arg(confirm::flag("Accept the data loss without confirmation"))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

@@ -19,24 +19,36 @@ use crate::input::amounts;
 
 pub fn command() -> Command {
     with_bootstrap(Command::new("produce"))
-        .about("Write lines of standard input as records to a topic")
+        .about("Produce each line of standard input as a record to a topic")
         .long_about(
-            "Write lines of standard input as records to a topic, in order. The topic is created \
-             at its first record if the broker allows that. Ends with the input; then every record \
-             is acknowledged as --acks asks.\n\n\
-             The input may have a byte order mark (UTF-8 or UTF-16), and its lines may end with LF, \
-             CRLF or CR. Empty last lines are left out. A line has at most 64 MiB. A failure says \
-             at which line to go on.",
+            "Produce each line of standard input as a record to a topic, in order. The first \
+             record creates the topic if the broker allows auto-creation. The command exits at \
+             the end of the input, once all records are acknowledged according to --acks.\n\nThe \
+             input can have a byte order mark (UTF-8 or UTF-16) and LF, CRLF or CR line endings. \
+             Trailing empty lines are ignored. The maximum line length is 64 MiB. On failure, the \
+             command prints the line to resume from.",
         )
-        .arg(Arg::new("topic").value_name("TOPIC").required_unless_present("named-topic").help("The topic to write to"))
-        .arg(Arg::new("named-topic").long("topic").short('t').value_name("TOPIC").conflicts_with("topic").hide(true))
+        .arg(
+            Arg::new("topic")
+                .value_name("TOPIC")
+                .required_unless_present("named-topic")
+                .help("The topic to produce to"),
+        )
+        .arg(
+            Arg::new("named-topic")
+                .long("topic")
+                .short('t')
+                .value_name("TOPIC")
+                .conflicts_with("topic")
+                .hide(true),
+        )
         .arg(
             Arg::new("partition")
                 .long("partition")
                 .short('p')
                 .value_name("N")
                 .value_parser(number_in(0, i32::MAX.into()))
-                .help("Write to this partition [default: by key, or in turn without one]"),
+                .help("The target partition [default: by key hash, or round-robin without a key]"),
         )
         .args(record_flags())
         .args(input_flags())
@@ -46,16 +58,20 @@ pub fn command() -> Command {
                 .value_name("WHO")
                 .default_value("all")
                 .value_parser(["all", "1", "0"])
-                .help("Wait for all in-sync replicas, for the leader (1), or for nobody (0)"),
+                .help(
+                    "The required acknowledgements: all in-sync replicas (all), the leader (1), \
+                       or none (0)",
+                ),
         )
         .arg(
             Arg::new("compression")
                 .long("compression")
-                .short('z').alias("compression-codec")
+                .short('z')
+                .alias("compression-codec")
                 .value_name("CODEC")
                 .default_value("none")
                 .value_parser(["none", "gzip", "snappy", "lz4", "zstd"])
-                .help("The compression of batches"),
+                .help("The compression codec for record batches"),
         )
         .arg(output::format_flag())
 }
@@ -68,24 +84,27 @@ fn record_flags() -> [Arg; 4] {
             .short_alias('K')
             .value_name("TEXT")
             .value_parser(NonEmptyStringValueParser::new())
-            .help("The text between key and value in each line [default: no keys]"),
+            .help("The separator between key and value in each line [default: no keys]"),
         Arg::new("header")
             .long("header")
             .short('H')
             .value_name("NAME=VALUE")
             .action(ArgAction::Append)
             .value_parser(header)
-            .help("Add this header to every record; may be repeated. NAME alone has a null value"),
+            .help("Add this header to every record; can be repeated. NAME alone sets a null value"),
         Arg::new("tombstone")
             .long("tombstone")
             .short('Z')
             .alias("tombstones")
             .action(ArgAction::SetTrue)
-            .help("Write an empty value as null, which deletes its key from a compacted topic"),
+            .help(
+                "Produce empty values as tombstones (null), which delete their keys from a \
+                 compacted topic",
+            ),
         Arg::new("null-marker")
             .long("null-marker")
             .value_name("TEXT")
-            .help("Write a key or value that is this text as null"),
+            .help("Produce null for a key or value that equals this text"),
     ]
 }
 
@@ -98,22 +117,22 @@ fn input_flags() -> [Arg; 4] {
             .value_parser(["text", "json"])
             .ignore_case(true)
             .help(
-                "With json, each line is an object with value and, if wanted, key, headers, partition and \
-                 timestamp_ms, as `consume --output json` prints it [default: text]",
+                "The input format. With json, each line is an object with value and optionally \
+                 key, headers, partition and timestamp_ms, as printed by `consume --output json` \
+                 [default: text]",
             ),
         Arg::new("ignore-partitions")
             .long("ignore-partitions")
             .action(ArgAction::SetTrue)
-            .help("Spread JSON lines by their keys, whichever partitions they name"),
-        Arg::new("raw")
-            .long("raw")
-            .action(ArgAction::SetTrue)
-            .help("Cut the input at each LF and keep all other bytes: byte order mark, CR, empty last lines"),
+            .help("Ignore the partition field of JSON input, and partition by key"),
+        Arg::new("raw").long("raw").action(ArgAction::SetTrue).help(
+            "Split the input only at LF, preserving byte order marks, CRs and trailing empty lines",
+        ),
         Arg::new("from-line")
             .long("from-line")
             .value_name("N")
             .value_parser(resume)
-            .help("Go on at this line after a failure, which prints the value to use [default: 1]"),
+            .help("Resume from this input line, as printed by a failed run [default: 1]"),
     ]
 }
 

@@ -38,16 +38,19 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 pub fn command() -> Command {
     let command = Command::new("repair")
-        .about("Repair damaged partitions of a stopped broker, without the records that are lost")
+        .about("Repair corrupt partitions of a stopped broker by dropping unreadable records")
         .long_about(
-            "Repair damaged partitions of a stopped broker, without the records that are lost. Reads \
-             all partitions, lists what is damaged and which offsets are lost, and asks before it \
-             changes anything. Records that can be read keep their offsets, and consumers skip the \
-             lost ones. Damaged segments are kept in the folder `damaged` of the data folder.\n\n\
-             If a backup has the lost records, restore the data folder from it instead, but never that of a \
-             cluster's node, whose other replicas count on what it has written.",
+            "Repair corrupt partitions of a stopped broker by dropping unreadable records. The \
+             command scans all partitions, lists the corruption and the lost offsets, and prompts \
+             for confirmation before it changes anything. Readable records keep their offsets, \
+             and consumers skip the gaps. Corrupt segments are preserved in the `damaged` \
+             subdirectory of the data directory.\n\nOn a single node, restore the data directory \
+             from a backup instead if that has the lost records. Never do so on a cluster member: \
+             the other replicas rely on the writes that it has acknowledged.",
         );
-    options::with_folder(command).arg(confirm::flag("Repair without asking")).arg(format_flag())
+    options::with_folder(command)
+        .arg(confirm::flag("Repair without confirmation"))
+        .arg(format_flag())
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

@@ -13,23 +13,20 @@ use crate::cli::output::print;
 use crate::failure::Failure;
 
 const INSTALLING: &str = "\
-To install it for yourself:
+To enable completion for the current user:
   bash  echo 'source <(chronik-server completion bash)' >> ~/.bashrc
   zsh   echo 'source <(chronik-server completion zsh)' >> ~/.zshrc    # after compinit
   fish  echo 'chronik-server completion fish | source' >> ~/.config/fish/config.fish";
 
 pub fn command() -> Command {
-    Command::new("completion")
-        .about("Print the script that completes commands and flags in a shell")
-        .after_help(INSTALLING)
-        .arg(
-            Arg::new("shell")
-                .value_name("SHELL")
-                .required(true)
-                .value_parser(["bash", "zsh", "fish"])
-                .ignore_case(true)
-                .help("The shell that runs the script"),
-        )
+    Command::new("completion").about("Print a shell completion script").after_help(INSTALLING).arg(
+        Arg::new("shell")
+            .value_name("SHELL")
+            .required(true)
+            .value_parser(["bash", "zsh", "fish"])
+            .ignore_case(true)
+            .help("The shell to generate the script for"),
+    )
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

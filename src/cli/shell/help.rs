@@ -15,7 +15,7 @@ use crate::failure::{Exit, Failure};
 pub const NAMES: &str = "command";
 
 pub fn command() -> Command {
-    Command::new("help").about("Print the help of the program, or of a command").arg(names())
+    Command::new("help").about("Print help for the program or a command").arg(names())
 }
 
 pub fn names() -> Arg {

@@ -17,18 +17,18 @@ use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
     Command::new("man")
-        .about("Print the manual page of a command, or write all pages into a folder")
+        .about("Print a command's man page, or write all man pages to a directory")
         .after_help("To read a page:\n  chronik-server man topic create | man -l -")
         .arg(help::names())
         .arg(
             Arg::new("dir")
                 .long("dir")
-                .value_name("FOLDER")
+                .value_name("DIR")
                 .value_parser(crate::input::path::parser())
                 .value_hint(ValueHint::DirPath)
                 .help(
-                    "Write the pages of the command and of all commands below it into this folder. \
-                     It is created if it is missing, and pages in it are replaced",
+                    "Write the man pages of the command and its subcommands to this directory, \
+                     creating it if necessary and overwriting existing pages",
                 ),
         )
 }

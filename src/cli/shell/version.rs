@@ -13,7 +13,7 @@ use crate::failure::Failure;
 
 pub fn command() -> Command {
     Command::new("version")
-        .about("Print the version of this program, and the format levels that it supports")
+        .about("Print the version and the supported format levels")
         .arg(format_flag())
 }
 

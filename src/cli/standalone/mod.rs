@@ -17,12 +17,13 @@ pub fn command() -> Command {
     let command = Command::new("standalone")
         .about("Start a broker in the foreground")
         .long_about(
-            "Start a broker in the foreground. It serves Kafka clients, and metrics and health \
-             over HTTP on the same port, until SIGTERM or SIGINT stops it. A second signal, at \
-             least a second later, ends the process at once; no durable record is lost. SIGHUP \
-             reloads the log filter.\n\nEvery option can be set by a flag, an environment variable \
-             or the configuration file. Flags override the environment, and the environment \
-             overrides the file.",
+            "Start a broker in the foreground. It serves the Kafka protocol and HTTP (metrics, \
+             health checks, administration and the web console) on the same port. SIGTERM or \
+             SIGINT starts a graceful shutdown. A second signal, at least a second later, \
+             terminates the process immediately; no fsynced record is lost. SIGHUP reloads the \
+             log filter and TLS certificates.\n\nSettings come from flags, environment variables \
+             and the configuration file, in that order of precedence. Passwords and the gossip \
+             key have no flags.",
         )
         .after_long_help(EXIT_CODES);
     options::with_options(command)

@@ -25,7 +25,7 @@ const UNSET: i8 = 1;
 
 pub fn command() -> Command {
     Command::new("alter")
-        .about("Add partitions to a topic, or change its options")
+        .about("Add partitions to a topic, or change its configuration")
         .arg(one_topic())
         .arg(count("partitions", "The new total number of partitions").short('p'))
         .arg(settings::flag().visible_alias("set"))
@@ -34,7 +34,7 @@ pub fn command() -> Command {
                 .long("unset")
                 .value_name("NAME")
                 .action(ArgAction::Append)
-                .help("Reset an option to the cluster's default; may be repeated"),
+                .help("Reset a topic configuration to the cluster's default; can be repeated"),
         )
 }
 
@@ -42,12 +42,13 @@ pub fn add_partitions_command() -> Command {
     Command::new("add-partitions")
         .about("Add partitions to a topic")
         .long_about(
-            "Add partitions to a topic. They cannot be removed again. Existing records stay where they are, and \
-             new records with the same key may go to another partition.",
+            "Add partitions to a topic. The partition count cannot be reduced later. Existing \
+             records are not redistributed, so new records with the same key may go to a \
+             different partition.",
         )
         .arg(one_topic())
         .arg(count("num", "The number of partitions to add").short('n'))
-        .arg(count("total", "The number of partitions that the topic has afterwards"))
+        .arg(count("total", "The new total number of partitions"))
         .group(ArgGroup::new("how-many").args(["num", "total"]).required(true))
 }
 

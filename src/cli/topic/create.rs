@@ -25,17 +25,20 @@ const TWO_REPLICAS: &str =
 pub fn command() -> Command {
     Command::new("create")
         .about("Create topics")
-        .arg(topics().required(true).help("Their names"))
+        .arg(topics().required(true).help("The topics to create"))
         .arg(
-            count("partitions", "Partitions of each [default: num_partitions of the broker]")
-                .short('p'),
+            count(
+                "partitions",
+                "The number of partitions per topic [default: the broker's num_partitions]",
+            )
+            .short('p'),
         )
         .arg(
             Arg::new("replication-factor")
                 .long("replication-factor")
                 .value_name("N")
                 .value_parser(within(1..=i16::MAX))
-                .help("Replicas of each partition [default: that of the cluster]"),
+                .help("The replication factor [default: the cluster's default]"),
         )
         .arg(settings::flag())
         .arg(switch("if-not-exists", "Succeed if a topic already exists, and leave it unchanged"))

@@ -20,9 +20,9 @@ const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub fn command() -> Command {
     Command::new("delete")
         .about("Delete topics and all their records")
-        .arg(topics().required(true).help("Their names"))
+        .arg(topics().required(true).help("The topics to delete"))
         .arg(switch("if-exists", "Succeed if a topic does not exist"))
-        .arg(confirm::flag("Delete the broker's own topics without asking"))
+        .arg(confirm::flag("Delete internal topics without confirmation"))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

@@ -36,9 +36,9 @@ const COLUMNS: [(&str, &str); 7] = [
 
 pub fn command() -> Command {
     Command::new("describe")
-        .about("Show partitions, leaders, replicas, offsets and the options that are set")
+        .about("Show a topic's partitions, leaders, replicas, offsets and configuration overrides")
         .arg(topics().help("The topics to show [default: all]"))
-        .arg(switch("all", "Show every option, not only those that are set on the topic"))
+        .arg(switch("all", "Show all topic configurations, including defaults"))
 }
 
 pub fn list(matches: &ArgMatches) -> Result<(), Failure> {

@@ -24,7 +24,7 @@ pub fn command() -> Command {
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(Command::new("list").about("Print the names of all topics, one a line"))
+        .subcommand(Command::new("list").about("List all topic names, one per line"))
         .subcommand(describe::command())
         .subcommand(create::command())
         .subcommand(alter::command())
@@ -47,7 +47,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn one_topic() -> Arg {
-    Arg::new("topic").value_name("TOPIC").required(true).help("Its name")
+    Arg::new("topic").value_name("TOPIC").required(true).help("The topic name")
 }
 
 fn topics() -> Arg {

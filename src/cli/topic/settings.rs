@@ -40,7 +40,10 @@ pub fn flag() -> Arg {
         .value_name("NAME=VALUE")
         .action(ArgAction::Append)
         .value_parser(name_and_value)
-        .help("Set an option of the topic, such as retention.ms=7d or retention.bytes=10Gi; may be repeated")
+        .help(
+            "Set a topic configuration, such as retention.ms=7d or retention.bytes=10Gi; can be \
+             repeated",
+        )
 }
 
 /// The name of a setting, and its value as a broker takes it.

@@ -39,10 +39,10 @@ const CLOCK_ERROR_MS: i64 = 60_000;
 pub fn command() -> Command {
     Command::new("trim")
         .visible_alias("trim-prefix")
-        .about("Delete the records of a topic before an offset or a time")
+        .about("Delete a topic's records before an offset or timestamp")
         .long_about(
-            "Delete the records of a topic before an offset or a time. The command shows what would be deleted, \
-             and asks. The other records keep their offsets.",
+            "Delete a topic's records before an offset or timestamp. The command shows what will \
+             be deleted and prompts for confirmation. The remaining records keep their offsets.",
         )
         .arg(one_topic())
         .arg(
@@ -59,7 +59,10 @@ pub fn command() -> Command {
                 .value_name("TIME")
                 .allow_hyphen_values(true)
                 .value_parser(|text: &str| moment::parse(text).map(Before::Timestamp))
-                .help("Keep all from the first record at or after this time: 2026-03-01T14:30Z, or 7d for 7 days ago"),
+                .help(
+                    "Delete everything before the first record at or after this time: \
+                     2026-03-01T14:30Z, or 7d for 7 days ago",
+                ),
         )
         .group(ArgGroup::new("before").args(["before-offset", "before-time"]).required(true))
         .arg(
@@ -68,10 +71,10 @@ pub fn command() -> Command {
                 .short('p')
                 .visible_alias("partitions")
                 .value_name("N")
-                .help("Only these partitions, separated by commas [default: all]"),
+                .help("Comma-separated partitions to trim [default: all]"),
         )
-        .arg(switch("dry-run", "Show what would be deleted, and delete nothing"))
-        .arg(confirm::flag("Delete the records without asking").alias("no-confirm"))
+        .arg(switch("dry-run", "Show what would be deleted without deleting it"))
+        .arg(confirm::flag("Delete the records without confirmation").alias("no-confirm"))
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

@@ -101,6 +101,6 @@ fn every_command_has_a_page_that_renders() {
         assert_eq!(String::from_utf8_lossy(&rendered.stderr), "");
         let text = printed(rendered);
         assert!(text.contains("CHRONIK-SERVER-TOPIC-CREATE(1)"), "{text}");
-        assert!(text.contains("2  wrong usage or configuration\n"), "{text}");
+        assert!(text.contains("2  invalid usage or configuration\n"), "{text}");
     }
 }

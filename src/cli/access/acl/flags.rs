@@ -56,33 +56,34 @@ fn who() -> Vec<Arg> {
     };
     let of_kafka = ["allow-principal", "deny-principal", "allow-host", "deny-host"];
     vec![
-        principals("principal", "A user, with or without `User:`; '*' is everybody")
+        principals("principal", "The principal, with or without `User:`; '*' matches all users")
             .visible_alias("user"),
-        hosts(
-            "host",
-            "The client's IP address or CIDR block; without it, or with '*', every address",
-        ),
-        switch("deny", "ACLs that deny; they win over those that allow")
+        hosts("host", "The client's IP address or CIDR block; if omitted or '*', all hosts"),
+        switch("deny", "Use the Deny permission type, which takes precedence over Allow")
             .conflicts_with_all(of_kafka),
-        principals("allow-principal", "A user in ACLs that allow"),
-        principals("deny-principal", "A user in ACLs that deny"),
-        hosts("allow-host", "An address in ACLs that allow"),
-        hosts("deny-host", "An address in ACLs that deny"),
+        principals("allow-principal", "The principal of Allow ACLs"),
+        principals("deny-principal", "The principal of Deny ACLs"),
+        hosts("allow-host", "The client host of Allow ACLs"),
+        hosts("deny-host", "The client host of Deny ACLs"),
     ]
 }
 
 fn resources(patterns: &'static str) -> Vec<Arg> {
     let names = |flag, help| repeated(flag, "NAME", help).value_parser(name);
     vec![
-        names("topic", "Topics, separated by commas; '*' is every topic")
+        names("topic", "Comma-separated topic names; '*' matches all topics")
             .value_delimiter(',')
             .value_parser(|text: &str| name(text.trim())),
-        names("group", "A consumer group; '*' is every group"),
-        names("transactional-id", "A transactional id; '*' is every id"),
-        switch("cluster", "The cluster: its users, ACLs, quotas, settings and replicas"),
-        names("delegation-token", "The id of a delegation token"),
-        repeated("user-principal", "USER", "The owner of delegation tokens").value_parser(owner),
-        switch("prefixed", "The names are prefixes").conflicts_with("pattern"),
+        names("group", "A consumer group ID; '*' matches all groups"),
+        names("transactional-id", "A transactional ID; '*' matches all IDs"),
+        switch(
+            "cluster",
+            "The cluster resource, which covers users, ACLs, quotas, settings and replicas",
+        ),
+        names("delegation-token", "A delegation token ID"),
+        repeated("user-principal", "USER", "A user resource: the owner of delegation tokens")
+            .value_parser(owner),
+        switch("prefixed", "Treat resource names as prefixes").conflicts_with("pattern"),
         Arg::new("pattern")
             .long("resource-pattern-type")
             .visible_alias("pattern")
@@ -100,16 +101,20 @@ fn operations() -> Vec<Arg> {
     };
     vec![
         repeated("operation", "OPERATION", "")
-            .help(format!("Operations, separated by commas: {words}"))
+            .help(format!("Comma-separated operations: {words}"))
             .value_delimiter(',')
             .value_parser(|text: &str| code(OPERATIONS, text)),
         role(
             "producer",
-            "Write, describe and create on the topics; write and describe on the transactional ids",
+            "Producer ACLs: Write, Describe and Create on the topics; Write and Describe on the \
+             transactional IDs",
         ),
-        role("consumer", "Read and describe on the topics; read on the groups"),
-        switch("idempotent", "With --producer: idempotent_write on the cluster, for old clients")
-            .requires("producer"),
+        role("consumer", "Consumer ACLs: Read and Describe on the topics; Read on the groups"),
+        switch(
+            "idempotent",
+            "With --producer, include IdempotentWrite on the cluster, for older clients",
+        )
+        .requires("producer"),
     ]
 }
 

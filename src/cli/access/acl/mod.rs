@@ -32,24 +32,28 @@ Examples:
   chronik-server acl create --principal '*' --deny --operation all --topic '*' --host 10.9.0.0/16";
 
 pub fn command() -> Command {
-    let create = with_flags(Command::new("create"), "literal or prefixed [default: literal]")
-        .visible_alias("add")
-        .about("Allow or deny operations; each principal, host, resource and operation is one ACL")
-        .after_help(EXAMPLES);
-    let patterns = "literal, prefixed, any (both), or match (all that apply to the name) \
-                    [default: match]";
+    let create = with_flags(
+        Command::new("create"),
+        "The resource pattern type: literal or prefixed [default: literal]",
+    )
+    .visible_alias("add")
+    .about("Create one ACL for each combination of principal, host, resource and operation")
+    .after_help(EXAMPLES);
+    let patterns = "The resource pattern type: literal, prefixed, any (both), or match (all \
+                    patterns that apply to the name) [default: match]";
     let list = with_flags(Command::new("list"), patterns)
         .visible_alias("describe")
-        .about("Show all ACLs, or those that match the flags");
-    let patterns = "literal, prefixed, any (both), or match (all that apply to the name) \
-                    [default: literal, if a resource is named]";
+        .about("List all ACLs, or those that match the filter flags");
+    let patterns = "The resource pattern type: literal, prefixed, any (both), or match (all \
+                    patterns that apply to the name) [default: literal, if a resource is \
+                    specified]";
     let delete = with_flags(Command::new("delete"), patterns)
         .visible_alias("remove")
-        .about("Show the ACLs that match the flags, ask, and delete them")
-        .arg(switch("all", "Delete every ACL if no other flag selects some"))
+        .about("Delete the ACLs that match the filter flags, after confirmation")
+        .arg(switch("all", "Delete all ACLs if no filter flag is given"))
         .arg(switch("if-exists", "Succeed if no ACL matches"))
-        .arg(confirm::flag("Delete without asking").aliases(["force", "no-confirm"]));
-    family("acl", "Create, list and delete ACLs, which say what a user may do")
+        .arg(confirm::flag("Delete without confirmation").aliases(["force", "no-confirm"]));
+    family("acl", "Create, list and delete access control lists (ACLs)")
         .subcommands([create, list, delete])
 }
 

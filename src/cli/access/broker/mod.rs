@@ -22,10 +22,11 @@ use crate::cli::output::{list, or_dash, Table};
 use crate::failure::Failure;
 use crate::input::amounts;
 
-const ABOUT_CHANGES: &str = "\
-A name is Kafka's (log.retention.ms) or that of the configuration file (log_retention_ms). A value of \
-one node wins over one of the cluster. Both outlast a restart, and win over the file, the environment \
-and the flags. `broker config list --all` shows which settings need a restart instead.";
+const ABOUT_CHANGES: &str =
+    "Use either Kafka's name for a setting (log.retention.ms) or its name in the configuration \
+     file (log_retention_ms). A per-node value overrides the cluster-wide value. Both persist \
+     across restarts, and override the file, environment variables and flags. `broker config list \
+     --all` shows which settings require a restart instead.";
 
 pub fn command() -> Command {
     let node = |help| {
@@ -35,29 +36,28 @@ pub fn command() -> Command {
     let names = || Arg::new("name").value_name("NAME").num_args(1..);
     let changing = |name| {
         Command::new(name)
-            .arg(node("Change only this node [default: the cluster]"))
+            .arg(node("Change only this node [default: cluster-wide]"))
             .arg(confirm::flag(
-                "Do not ask before a change that deletes records or locks clients out",
+                "Skip the confirmation of a change that deletes records or locks out clients",
             ))
             .after_help(ABOUT_CHANGES)
     };
     let list = Command::new("list")
         .visible_aliases(["get", "describe"])
-        .about("Show settings, where each value comes from, and whether a change needs a restart")
+        .about("List broker settings, their sources, and whether a change requires a restart")
         .arg(names().help("The settings to show [default: those that are set]"))
         .arg(node("Show only this node [default: all]"))
-        .arg(switch("all", "Show the settings that have their default too"));
-    let set = changing("set").about("Change settings without a restart").arg(
-        names()
-            .value_name("NAME=VALUE")
-            .allow_negative_numbers(true)
-            .required(true)
-            .help("Sizes and times may have units: log.retention.ms=3d message.max.bytes=8MiB"),
+        .arg(switch("all", "Include settings that have their default value"));
+    let set = changing("set").about("Change dynamic broker settings without a restart").arg(
+        names().value_name("NAME=VALUE").allow_negative_numbers(true).required(true).help(
+            "The settings to change. Sizes and durations accept units: log.retention.ms=3d \
+             message.max.bytes=8MiB",
+        ),
     );
     let unset = changing("unset")
         .visible_alias("delete")
-        .about("Remove values that were set at run time")
-        .arg(names().required(true).help("The settings"));
+        .about("Remove dynamic overrides of broker settings")
+        .arg(names().required(true).help("The settings to reset"));
     let config = Command::new("config")
         .about("Show and change the settings of running brokers")
         .subcommand_required(true)

@@ -24,18 +24,24 @@ pub fn with_flags(command: Command, is_required: bool) -> Command {
     let named = |flag, value, help| Arg::new(flag).long(flag).value_name(value).help(help);
     let others = ["user", "default-user", "client-id", "default-client-id"];
     let flags = [
-        named("user", "USER", "A user").value_parser(user_name),
-        switch("default-user", "Each user that has no quota of its own")
+        named("user", "USER", "The user that the quota applies to").value_parser(user_name),
+        switch("default-user", "The default quota for users")
             .alias("user-defaults")
             .conflicts_with("user"),
-        named("client-id", "ID", "A client id, alone or of that user")
-            .alias("client")
-            .value_parser(name),
-        switch("default-client-id", "Each client id that has no quota of its own")
+        named(
+            "client-id",
+            "ID",
+            "The client ID that the quota applies to, alone or combined with a user",
+        )
+        .alias("client")
+        .value_parser(name),
+        switch("default-client-id", "The default quota for client IDs")
             .alias("client-defaults")
             .conflicts_with("client-id"),
-        named("ip", "ADDRESS", "An IP address").value_parser(address).conflicts_with_all(others),
-        switch("default-ip", "Each address that has no quota of its own")
+        named("ip", "ADDRESS", "The IP address that the quota applies to")
+            .value_parser(address)
+            .conflicts_with_all(others),
+        switch("default-ip", "The default quota for IP addresses")
             .alias("ip-defaults")
             .conflicts_with_all(others)
             .conflicts_with("ip"),

@@ -37,24 +37,23 @@ pub fn command() -> Command {
     });
     let create = with_flags(Command::new("create"), true)
         .visible_aliases(["set", "alter"])
-        .about("Set limits for a user, a client id or an address, and keep its other limits")
+        .about("Set quotas for a user, client ID or IP address, leaving its other quotas unchanged")
         .args(limits)
         .after_help(
             "Example:\n  chronik-server quota create --user alice --producer-byte-rate 10MB",
         );
     let list = with_flags(Command::new("list"), false)
         .visible_alias("describe")
-        .about("Show all quotas, or those that name a user, a client id or an address");
+        .about("List all quotas, or those of a user, client ID or IP address");
     let only = RATES.iter().map(|rate| {
-        flag(rate).action(ArgAction::SetTrue).help("Delete this limit").help_heading("Limits")
+        flag(rate).action(ArgAction::SetTrue).help("Delete this quota").help_heading("Limits")
     });
     let delete = with_flags(Command::new("delete"), true)
-        .about("Delete all limits of a user, a client id or an address, or the named ones")
+        .about("Delete all or selected quotas of a user, client ID or IP address")
         .arg(switch("if-exists", "Succeed if there is no such quota"))
-        .arg(confirm::flag("Delete without asking"))
+        .arg(confirm::flag("Delete without confirmation"))
         .args(only);
-    family("quota", "Create, list and delete quotas, which limit the rates of clients")
-        .subcommands([create, list, delete])
+    family("quota", "Create, list and delete client quotas").subcommands([create, list, delete])
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {

@@ -22,31 +22,31 @@ pub const RATES: &[Rate] = &[
     Rate {
         name: "producer_byte_rate",
         placeholder: "SIZE",
-        help: "Bytes a second that may be produced on each node, such as 10MB or 512KiB/s",
+        help: "The produce quota per node in bytes per second, such as 10MB or 512KiB/s",
         parse: bytes,
     },
     Rate {
         name: "consumer_byte_rate",
         placeholder: "SIZE",
-        help: "Bytes a second that may be fetched from each node",
+        help: "The fetch quota per node in bytes per second",
         parse: bytes,
     },
     Rate {
         name: "request_percentage",
         placeholder: "PERCENT",
-        help: "The share of one core that requests may take on each node",
+        help: "The request time quota per node, as a percentage of one core",
         parse: |text| fraction(text.trim().trim_end_matches('%')),
     },
     Rate {
         name: "controller_mutation_rate",
         placeholder: "N",
-        help: "Partitions a second that may be created or deleted",
+        help: "The maximum number of partitions created or deleted per second",
         parse: |text| fraction(per_second(text)),
     },
     Rate {
         name: OF_ADDRESSES,
         placeholder: "N",
-        help: "New connections a second from an address to each node",
+        help: "The maximum number of new connections per second from an IP address to each node",
         parse: |text| whole(amounts::integer(per_second(text))?, i32::MAX.into()),
     },
 ];

@@ -30,30 +30,30 @@ pub fn command() -> Command {
             .long("iterations")
             .value_name("N")
             .value_parser(iterations)
-            .help("Rounds of hashing, 4096 to 16384 [default: as before, or 4096]");
-        password::with_flags(command.arg(users().required(true).help("The user's name")))
+            .help("The SCRAM iteration count, 4096 to 16384 [default: the current count, or 4096]");
+        password::with_flags(command.arg(users().required(true).help("The user name")))
             .arg(iterations)
-            .after_help("If no flag gives a password, one is generated and shown once.")
+            .after_help("If no password is specified, one is generated and printed once.")
     };
     let create = with_password(Command::new("create"))
-        .about("Create a user with a password")
+        .about("Create a user with SCRAM credentials")
         .arg(mechanisms("Create a credential only for this mechanism [default: both]"))
         .arg(switch("if-not-exists", "Succeed if the user already exists, and leave it unchanged"));
     let alter = with_password(Command::new("alter"))
         .visible_aliases(["passwd", "update"])
-        .about("Change the password of a user, for every mechanism that the user has")
-        .arg(mechanisms("Add this mechanism, if the user lacks it"))
-        .arg(confirm::flag("Replace the password by a generated one without asking"));
+        .about("Change a user's password for all of the user's SCRAM mechanisms")
+        .arg(mechanisms("Add a credential for this mechanism if the user has none"))
+        .arg(confirm::flag("Replace the password with a generated one without confirmation"));
     let list = Command::new("list")
         .visible_alias("describe")
-        .about("Show the users and their mechanisms")
+        .about("List users and their SCRAM mechanisms")
         .arg(users().num_args(1..).help("The users to show [default: all]"));
     let delete = Command::new("delete")
-        .about("Delete users; their ACLs, quotas and open connections stay")
-        .arg(users().num_args(1..).required(true).help("Their names"))
+        .about("Delete users; their ACLs, quotas and open connections are unaffected")
+        .arg(users().num_args(1..).required(true).help("The users to delete"))
         .arg(mechanisms("Delete only the credential of this mechanism [default: both]"))
         .arg(switch("if-exists", "Succeed if a user does not exist"))
-        .arg(confirm::flag("Delete without asking"));
+        .arg(confirm::flag("Delete without confirmation"));
     family("user", "Create, list and delete users, and change their passwords")
         .subcommands([create, alter, list, delete])
 }

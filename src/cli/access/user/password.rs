@@ -29,7 +29,7 @@ pub fn with_flags(command: Command) -> Command {
         .short('p')
         .value_name("TEXT")
         .allow_hyphen_values(true)
-        .help("The password itself; other users of this machine can see it");
+        .help("The password; other local users can see it in the process list");
     command
         .arg(file)
         .arg(switch("password-stdin", "Read the password from the first line of standard input"))

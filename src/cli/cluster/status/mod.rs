@@ -28,10 +28,12 @@ const NO_RELEASES: &str = "note: to see versions and format levels, ask a node o
 
 pub fn command() -> Command {
     Command::new("status")
-        .about("Show the nodes, who leads what, and the partitions that lack replicas")
+        .about("Show nodes, leadership and under-replicated partitions")
         .long_about(
-            "Show the nodes, who leads what, and the partitions that lack replicas. With several racks, it says for each whether the cluster would survive its loss. Exits with 1 if the \
-             cluster has no majority or a partition has no leader: then some records are refused.",
+            "Show nodes, leadership and under-replicated partitions. With multiple racks, also \
+             show whether the cluster would survive the loss of each rack. Exits with code 1 if \
+             the cluster has no quorum or a partition has no leader, in which case some writes \
+             are rejected.",
         )
 }
 
