@@ -13,80 +13,108 @@ use kafka_protocol::messages::ApiKey;
 const HEAD: &str = "\
 # Kafka APIs
 
-Every API of a Kafka 4.4.0 broker, the versions that Kafka advertises, and those that Chronik serves. A test writes this
-file from the table that the broker itself uses (`net/src/registry.rs`; `UPDATE_GOLDEN=1 cargo test -p chronik-net`).
-Refused APIs are advertised and answered with error 35, as Kafka does for a feature that is off. Numbers in the notes are Kafka's
-error codes.
+This page lists every API of a Kafka 4.4.0 broker, with the versions that Kafka advertises and the versions that Chronik
+serves. The notes describe differences from Kafka. APIs marked `refused` are advertised but return `UNSUPPORTED_VERSION`,
+as Kafka does for a disabled feature. A test generates this page from the broker's API registry (`net/src/registry.rs`;
+`UPDATE_GOLDEN=1 cargo test -p chronik-net`); do not edit it.
 
-`tests/broker/versions.rs` sends every served API to the real binary. `tests/differential` sends thousands
-of requests to Apache Kafka 4.4.0 and to this broker, and compares the answers field by field;
+`tests/broker/versions.rs` tests every served API against the broker binary. `tests/differential` sends thousands
+of requests to both Apache Kafka 4.4.0 and Chronik, and compares the responses field by field;
 [its table](../../tests/differential/ACCEPTED.md) gives the reason for each remaining difference.
 
 | key | API | Kafka 4.4.0 | served | note |
 |---|---|---|---|---|
 ";
 
-const QUOTAS: &str = "The Fetch that overdraws a quota still gets its records; later ones do not.";
-const ACLS: &str = "Hosts are IP addresses or CIDR blocks. Whatever is invalid gets error 42.";
-const TOKENS: &str = "A token is valid for one day, and can be renewed for seven.";
-const SASL: &str = "There is no GSSAPI. PLAIN uses the SCRAM users. Frames before a login are \
-                    limited to 12 KiB.";
+const QUOTAS: &str = "The Fetch request that exceeds a quota still returns records; subsequent \
+                      requests return none while the client is throttled.";
+const ACLS: &str = "Hosts must be IP addresses or CIDR blocks. All invalid input returns \
+                    `INVALID_REQUEST`.";
+const TOKENS: &str = "A delegation token expires after one day, and can be renewed up to a \
+                      lifetime of seven days.";
+const SASL: &str = "GSSAPI (Kerberos) is not supported. PLAIN authenticates against the SCRAM \
+                    credentials. Requests are limited to 12 KiB before authentication.";
 
 /// The note on an API, or an empty string.
 fn note(key: ApiKey) -> &'static str {
     use ApiKey as K;
     match key {
         K::Produce => {
-            "Versions 0 to 2 are advertised but not served, as in Kafka: librdkafka compresses only \
-             if they are advertised. Records inside a compressed batch are read only if the topic \
-             is compacted, if it has another codec, or if the header's timestamps are out of \
-             bounds; Kafka always reads them. A malformed batch does not add its partition to a \
-             transaction. If a batch of an idempotent producer has failed with a retriable error \
-             and is not stored, its next batch gets error 19 once; Kafka answers 45, or appends \
-             it if the producer is new to the partition."
+            "As in Kafka, versions 0 to 2 are advertised but not supported, because librdkafka \
+             disables compression otherwise. The records in a compressed batch are validated only \
+             if the topic is compacted or uses a different codec, or if the batch header's \
+             timestamps are out of range; Kafka always validates them. A malformed batch does not \
+             add its partition to a transaction. If an idempotent producer's batch fails with a \
+             retriable error and is not stored, its next batch fails once with \
+             `NOT_ENOUGH_REPLICAS`; Kafka returns `OUT_OF_ORDER_SEQUENCE_NUMBER`, or appends the \
+             batch if the producer is new to the partition."
         }
-        K::Fetch => "Only complete batches are returned. A consumer that names its rack is sent to a follower there.",
-        K::Metadata => "A new topic exists when the answer is sent. A topic without name and id gets error 42, not -1.",
-        K::OffsetCommit => "A group without a name is refused with error 24.",
-        K::OffsetFetch => "A group without a name is refused with error 24. A partition that is named twice has one answer.",
-        K::FindCoordinator => {
-            "For share groups: error 42."
+        K::Fetch => {
+            "Responses contain only complete batches. A consumer that sets `client.rack` is \
+             redirected to a follower in that rack (KIP-392)."
         }
+        K::Metadata => {
+            "An auto-created topic exists by the time the response is sent. A topic with neither \
+             a name nor an ID returns `INVALID_REQUEST` instead of `UNKNOWN_SERVER_ERROR`."
+        }
+        K::OffsetCommit => "An empty group ID returns `INVALID_GROUP_ID`.",
+        K::OffsetFetch => {
+            "An empty group ID returns `INVALID_GROUP_ID`. Partitions are deduplicated in the \
+             response."
+        }
+        K::FindCoordinator => "A lookup of a share coordinator returns `INVALID_REQUEST`.",
         K::JoinGroup => {
-            "If a join is repeated on another connection, the first one gets error 27; Kafka never \
-             answers it. The protocols of a group's members may take at most eight times \
-             `max.message.bytes` of `__consumer_offsets`; a member that would exceed this gets \
-             error 81."
+            "If a member repeats its request on another connection, the first request returns \
+             `REBALANCE_IN_PROGRESS`; Kafka never responds to it. A group's total protocol \
+             metadata is limited to eight times the `max.message.bytes` of `__consumer_offsets`; \
+             a member that would exceed the limit receives `GROUP_MAX_SIZE_REACHED`."
         }
         K::SaslHandshake | K::SaslAuthenticate => SASL,
         K::CreateTopics => {
-            "If two names in one request differ only in `.` and `_`, the second one is refused."
+            "If two topic names in a request differ only in `.` and `_`, the second is rejected."
         }
-        K::DeleteTopics => "Metadata no longer contains the topics when the answer is sent.",
+        K::DeleteTopics => "The topics are removed from the metadata before the response is sent.",
         K::CreatePartitions => {
-            "A request with too many partitions is refused as a whole; Kafka fails in the middle of it. \
-             The number of partitions of `__consumer_offsets` cannot be changed."
+            "A request with too many partitions is rejected entirely; Kafka fails partway through \
+             it. The partition count of `__consumer_offsets` cannot be changed."
         }
-        K::DescribeConfigs => "Broker loggers have no configurations. A resource that is named twice has one answer.",
-        K::DescribeGroups | K::DescribeProducers => "What is named twice has one answer.",
-        K::IncrementalAlterConfigs => "Unknown broker keys are refused; log levels cannot be changed.",
-        K::ElectLeaders => "An unclean election keeps the best replica that runs, and deletes the others. It needs format level 2.",
+        K::DescribeConfigs => {
+            "Broker logger resources have no configurations. Resources are deduplicated in the \
+             response."
+        }
+        K::DescribeGroups | K::DescribeProducers => {
+            "Entries that the request repeats are deduplicated in the response."
+        }
+        K::IncrementalAlterConfigs => {
+            "Unknown broker configurations are rejected. Log levels cannot be changed."
+        }
+        K::ElectLeaders => {
+            "An unclean election keeps the most up-to-date live replica (preferring an intact \
+             one) and deletes the others. It requires format level 2."
+        }
         K::UpdateFeatures => "Only `chronik.version`, the format level, can be changed.",
-        K::UnregisterBroker => "A broker that is running, or that a partition needs for its majority, cannot be unregistered.",
+        K::UnregisterBroker => {
+            "A broker cannot be unregistered while it is running, or while a partition needs it \
+             for quorum."
+        }
         K::DescribeAcls | K::CreateAcls | K::DeleteAcls => ACLS,
         K::CreateDelegationToken
         | K::RenewDelegationToken
         | K::ExpireDelegationToken
         | K::DescribeDelegationToken => TOKENS,
         K::DescribeClientQuotas | K::AlterClientQuotas => QUOTAS,
-        K::AlterUserScramCredentials => "A salt or a salted password of a wrong length gets error 93.",
+        K::AlterUserScramCredentials => {
+            "A salt or salted password of invalid length returns `UNACCEPTABLE_CREDENTIAL`."
+        }
         K::InitProducerId | K::AddPartitionsToTxn | K::AddOffsetsToTxn | K::EndTxn => {
-            "Waits up to 100 ms for the markers of the previous transaction before it answers 51."
+            "The coordinator waits up to 100 ms for the previous transaction's markers before it \
+             returns `CONCURRENT_TRANSACTIONS`."
         }
         K::ConsumerGroupHeartbeat => {
-            "A regular expression is resolved at once. A member of an unknown group gets error 25, so \
-             that it joins again. A 33rd different expression in a group gets error 42; subscriptions \
-             above eight times `max.message.bytes` get error 81."
+            "Regular expression subscriptions are resolved immediately. A member of an unknown \
+             group receives `UNKNOWN_MEMBER_ID`, so that it rejoins. More than 32 distinct \
+             expressions in a group return `INVALID_REQUEST`; subscriptions larger than eight \
+             times `max.message.bytes` return `GROUP_MAX_SIZE_REACHED`."
         }
         _ => "",
     }
