@@ -34,8 +34,8 @@ fn cell(text: &str) -> String {
 #[test]
 fn commands_are_current() {
     let mut page = format!(
-        "# Commands\n\nThis is the `--help` of every command; the first one has the exit codes. \
-         {GENERATED}\n"
+        "# Commands\n\nThis page contains the `--help` output of every command. The exit codes \
+         are listed under [chronik-server](#chronik-server). {GENERATED}\n"
     );
     let settings = printed(&["config", "reference"]);
     let headings: Vec<&str> = settings.lines().filter_map(section_title).collect();
@@ -65,7 +65,7 @@ fn describe_command(page: &mut String, words: &[&str], headings: &[&str]) {
     let title = [&["chronik-server"], words].concat().join(" ");
     write!(page, "\n{level} {title}\n\n```text\n{}\n```\n", kept.trim_end()).unwrap();
     if has_settings {
-        page.push_str("\nIt also takes the flags of the [settings](settings.md).\n");
+        page.push_str("\nThis command also accepts [settings](settings.md) as flags.\n");
     }
     for name in subcommands {
         describe_command(page, &[words, &[name]].concat(), headings);
@@ -79,10 +79,11 @@ fn section_title(line: &str) -> Option<&str> {
 #[test]
 fn settings_are_current() {
     let mut page = format!(
-        "# Settings\n\nThe flag of a setting is its name with dashes (`--kafka-port`), and its \
-         variable is `CHRONIK_` and its name in capitals (`CHRONIK_KAFKA_PORT`).\n\
-         [Configuration](../configuration.md) explains the sources. `chronik-server config \
-         reference` prints the same as a TOML file.\n{GENERATED}\n"
+        "# Settings\n\nThis page lists all broker settings. A setting's flag is its name with \
+         dashes (`--kafka-port`), and its environment variable is `CHRONIK_` plus its name in \
+         upper case (`CHRONIK_KAFKA_PORT`). Passwords and the gossip key have no flags.\n\
+         [Configuration](../configuration.md) explains the order of precedence. `chronik-server \
+         config reference` prints this reference as a TOML file.\n{GENERATED}\n"
     );
     let reference = printed(&["config", "reference"]);
     for paragraph in reference.split("\n\n").skip(1).map(str::trim_end) {
@@ -118,13 +119,17 @@ fn setting_row(paragraph: &str) -> String {
 #[test]
 fn metrics_are_current() {
     let mut page = format!(
-        "# Metrics\n\n`GET /metrics` shows these families; [Monitoring](../monitoring.md) has the \
-         alerts and dashboards. A node with certificates also has the gauge\n\
-         `chronik_certificate_expiry_time_seconds`: when the first of them expires, in seconds \
-         since 1970. With OAUTHBEARER it has `chronik_oauth_keys`: how many keys of the issuer it \
-         knows. A partition with an open transaction has `chronik_partition_transaction_age_seconds`. \
-         A node of a cluster has `chronik_peer_round_trip_seconds` for each `peer` that is up: the median of its last \
-         50 round trips. \
+        "# Metrics\n\n`GET /metrics` exposes these metrics in the Prometheus text format. See \
+         [Monitoring](../monitoring.md) for alerts and dashboards. WAL stands for write-ahead log, \
+         and ISR for in-sync replica set.\n\n\
+         Four gauges are not in the table, because they are exported only where they apply:\n\n\
+         - `chronik_certificate_expiry_time_seconds`, with TLS: the earliest expiry of the node's \
+         certificates, in seconds since the Unix epoch.\n\
+         - `chronik_oauth_keys`, with OAUTHBEARER: the number of signing keys loaded.\n\
+         - `chronik_partition_transaction_age_seconds`: the age of a partition's oldest open \
+         transaction.\n\
+         - `chronik_peer_round_trip_seconds`, in a cluster: the median of the last 50 round-trip \
+         times to each live `peer`.\n\n\
          {GENERATED}\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
     );
     for line in read("tests/golden/metrics.txt").lines() {
