@@ -1,6 +1,6 @@
 //! The broker: partitions, request handlers, group coordinators, metadata.
 //!
-//! Lives on every shard of a node; see ARCHITECTURE.md for the life of a produce and of a fetch.
+//! Lives on every shard of a node; see docs/internals/data-path.md for the life of a produce and of a fetch.
 
 pub mod api;
 pub mod backup;

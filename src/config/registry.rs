@@ -35,7 +35,7 @@ impl Section {
             Section::Transactions => "Transactions",
             Section::Limits => "Limits",
             Section::Security => "Security",
-            Section::ObjectStore => "Backup and tiered storage",
+            Section::ObjectStore => "Object storage",
             Section::Operations => "Operations",
         }
     }

@@ -4,8 +4,8 @@
 //! that its io_uring has already submitted to the disk. They can complete after the next process
 //! has started. The kernel counts such writes per file, and `fallocate` waits until a file has none
 //! (on ext4 and XFS). Requests that had not reached the disk are harmless: kernel threads that
-//! still execute one hold the process's lock, and all others are cancelled. ARCHITECTURE.md, "The
-//! lock on the data folder", has the measurement.
+//! still execute one hold the process's lock, and all others are cancelled. docs/internals/storage.md, "The
+//! data directory lock", has the measurement.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind};

@@ -2,7 +2,7 @@
 //!
 //! Level 0 is what release 26be897 knows. A node uses the formats of a level only when the cluster has
 //! reached it, so builds can run side by side and be rolled back until an operator raises the level. It
-//! never falls. Each change of a format takes the next level (docs/internals/contributing.md). Pure; any shard.
+//! never falls. Each change of a format takes the next level (CONTRIBUTING.md). Pure; any shard.
 
 use super::command::{Command, Outcome};
 use super::error::MetaError;

@@ -38,11 +38,12 @@ use Mode::{ClusterWide, Fixed, PerBroker, ReadOnly};
 const THREADS: Effect = Effect::None("each CPU runs one shard, whatever the number of threads");
 const COMPACTION: Effect = Effect::None("the cleaner chooses the size of its buffers itself");
 const DURABLE: Effect = Effect::None(
-    "every acknowledged record is durable already, which is stronger than any interval",
+    "records are fsynced before they are acknowledged, unless the flush mode is relaxed",
 );
 const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
-const THROTTLE: Effect = Effect::None("replication is not throttled");
+const THROTTLE: Effect =
+    Effect::None("the setting replication.catch_up_bytes_per_s throttles replication");
 const TIERED: Effect =
     Effect::None("the options of the section object_store govern tiered storage");
 const GROUPS: Effect = Effect::None("share groups and streams groups are not supported");
