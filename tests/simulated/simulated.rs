@@ -6,3 +6,6 @@ mod cluster;
 mod disk;
 mod node;
 mod simulation;
+
+#[global_allocator]
+static ALLOCATOR: rt::Allocator = rt::Allocator;

@@ -57,6 +57,14 @@ pub(super) struct State {
     pub(super) crashes_due: BTreeMap<usize, CrashKind>,
     /// Nodes whose process exits at the end of this step.
     pub(super) stops_due: BTreeSet<usize>,
+    /// The buffer of [`Inner::pick`].
+    ready: Vec<usize>,
+}
+
+enum Pick {
+    Ready(Rc<Core>),
+    /// No shard has work before its first timer fires.
+    IdleUntil(Instant),
 }
 
 /// The effect of an event, with its time as an argument.
@@ -105,12 +113,7 @@ impl Trace {
     }
 
     pub(super) fn add_bytes(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.add(&[u64::from_le_bytes(word)]);
-        }
-        self.add(&[bytes.len() as u64]);
+        self.add(&[crate::crc32c_append(0, bytes).into(), bytes.len() as u64]);
     }
 }
 
@@ -173,6 +176,7 @@ impl Inner {
             wall_origin_ms: 1_750_000_000_000,
             crashes_due: BTreeMap::new(),
             stops_due: BTreeSet::new(),
+            ready: Vec::new(),
         };
         Rc::new(Inner {
             // Like a real clock, this one does not begin at zero.
@@ -325,47 +329,43 @@ impl Inner {
             self.crash_where_due();
             return true;
         }
-        if let Some(core) = self.pick() {
-            self.turn(&core);
-            self.crash_where_due();
-            return true;
-        }
-        let next_timer = {
-            let shards = self.shards.borrow();
-            let running = shards.iter().filter(|core| !self.is_paused(core));
-            let deadline = |core: &Rc<Core>| core.timers.borrow().next_deadline();
-            running.filter_map(deadline).map(Instant::as_nanos).min()
+        let next_timer = match self.pick() {
+            Pick::Ready(core) => {
+                self.turn(&core);
+                self.crash_where_due();
+                return true;
+            }
+            Pick::IdleUntil(time) => time.as_nanos(),
         };
         let next_event = self.state.borrow().events.keys().next().map(|(time, _)| *time);
-        match next_timer.into_iter().chain(next_event).min() {
-            Some(time) if time <= end && time < u64::MAX => {
-                self.now.set(self.now.get().max(time));
-                true
-            }
-            _ => false,
+        let time = next_event.map_or(next_timer, |time| time.min(next_timer));
+        let advances = time <= end && time < u64::MAX;
+        if advances {
+            self.now.set(self.now.get().max(time));
         }
+        advances
     }
 
     /// A random one of the shards that have work.
-    fn pick(&self) -> Option<Rc<Core>> {
+    fn pick(&self) -> Pick {
         let now = Instant::from_nanos(self.now.get());
-        let is_ready = |core: &&Rc<Core>| {
-            let is_due = |deadline| deadline <= now;
-            let has_work =
-                !core.queue.is_idle() || core.timers.borrow().next_deadline().is_some_and(is_due);
-            has_work && !self.is_paused(core)
-        };
-        let shards = self.shards.borrow();
-        let ready = shards.iter().filter(is_ready).count();
-        if ready == 0 {
-            return None;
+        let (shards, state) = (self.shards.borrow(), &mut *self.state.borrow_mut());
+        let mut next_timer = Instant::FAR;
+        state.ready.clear();
+        for (place, core) in shards.iter().enumerate() {
+            if state.nodes[node_of(core)].paused {
+                continue;
+            }
+            let deadline = core.timers.borrow().next_deadline().unwrap_or(Instant::FAR);
+            next_timer = next_timer.min(deadline);
+            if deadline <= now || !core.queue.is_idle() {
+                state.ready.push(place);
+            }
         }
-        let place = self.state.borrow_mut().rng.usize(..ready);
-        shards.iter().filter(is_ready).nth(place).cloned()
-    }
-
-    fn is_paused(&self, core: &Rc<Core>) -> bool {
-        self.state.borrow().nodes[node_of(core)].paused
+        match state.ready.len() {
+            0 => Pick::IdleUntil(next_timer),
+            count => Pick::Ready(Rc::clone(&shards[state.ready[state.rng.usize(..count)]])),
+        }
     }
 
     fn run_event(&self, now: u64) -> bool {
