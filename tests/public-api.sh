@@ -1,0 +1,44 @@
+#!/usr/bin/env bash
+# Checks that the library crates still offer every public item of a release, at the same path and with the same signature.
+#
+#   tests/public-api.sh [COMMIT]        default: the last release
+#
+# It compares rustdoc's JSON, follows re-exports between our crates, and ignores version numbers. A new field, variant or required
+# trait item fails too, if a program could list all of them. tests/public-api/exceptions.txt has the accepted differences.
+# It does not see behaviour, the values of constants, the auto traits of returned futures, the methods of types without a public
+# path, or the versions of other projects' types. Exits with 77 if this clone does not have the commit.
+set -euo pipefail
+[ $# -le 1 ] || { sed -n '2,/^set/{s/^# \{0,1\}//p}' "$0" >&2; exit 2; }
+cd "$(dirname "$0")/.."
+release=${1:-71c90a5}
+if ! commit=$(git rev-parse --verify --quiet "$release^{commit}"); then
+    echo "NOT CHECKED: this clone does not have the commit $release; \`git fetch --unshallow\` gets the history" >&2
+    exit 77
+fi
+. tests/clients/install.sh
+need python3 python3
+
+# In the usual target directory, the variables of `describe` would make cargo build the dependencies again.
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}/public-api")
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# describe WORKSPACE: writes one JSON file for each library crate into $target/doc.
+describe() {
+    rm -rf "$target/doc"
+    RUSTC_BOOTSTRAP=1 CFLAGS=-O0 RUSTDOCFLAGS="-Zunstable-options --output-format json --document-hidden-items --cap-lints allow" \
+        cargo doc --quiet --locked --workspace --lib --no-deps --manifest-path "$1/Cargo.toml" --target-dir "$target"
+}
+
+released=$target/$commit-$(rustc --version | cksum | cut -d' ' -f1)
+if [ ! -d "$released" ]; then
+    git archive "$commit" | tar --touch -x -C "$work"
+    # With this tree's profiles, both revisions share their dependencies.
+    git show "$commit:Cargo.toml" | awk '/^\[/ { profile = /^\[profile/ } !profile' >"$work/Cargo.toml"
+    awk '/^\[/ { profile = /^\[profile/ } profile' Cargo.toml >>"$work/Cargo.toml"
+    # A wrapper gives the release's crates other file names. Otherwise cargo would take them for fresh builds of this tree.
+    RUSTC_WORKSPACE_WRAPPER=/usr/bin/env describe "$work"
+    mv "$target/doc" "$released"
+fi
+describe .
+python3 -B tests/public-api/compare.py "$released" "$target/doc" tests/public-api/exceptions.txt

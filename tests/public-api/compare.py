@@ -1,0 +1,190 @@
+"""Prints what a release offered and the tree lacks or has changed, and fails if there is any.
+
+    python3 compare.py RELEASE_JSON_DIRECTORY TREE_JSON_DIRECTORY [EXCEPTIONS_FILE]
+
+Each public item becomes a set of facts, and every fact of the release must still hold.
+"""
+
+import gc
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from surface import Item, Json, Workspace
+
+Facts = Iterator[tuple[str, str]]
+
+# Programs cannot name the first three. The others change with private fields, and the broker never unwinds.
+IGNORED_TRAITS = {"Freeze", "StructuralPartialEq", "UnsafeUnpin", "UnwindSafe", "RefUnwindSafe"}
+
+
+@dataclass(frozen=True)
+class Describer:
+    workspace: Workspace
+    item: Item
+    # The definitions in the tree of the release's types, so that a type may move behind a re-export.
+    moved: dict[Item, str]
+    # What `Self` and the parameters of a type alias stand for.
+    bindings: dict[str, str] = field(default_factory=dict)
+
+    def facts(self) -> Facts:
+        item = self.item
+        if not item.json:
+            yield "", item.definition
+        elif item.kind == "function":
+            yield from self.function()
+        elif item.kind in ("struct", "enum", "union", "trait"):
+            yield "", f"{item.kind} {self.text(item.inner['generics'])}"
+            yield from self.trait() if item.kind == "trait" else self.data_type()
+        elif item.kind == "variant":
+            yield "", "variant"
+            yield from self.fields()
+        elif item.kind == "struct_field":
+            yield "", self.text(item.inner)
+        elif item.kind in ("module", "macro"):
+            yield "", item.kind
+        else:
+            yield "", f"{item.kind} {self.text(item.inner['type'])} {self.text(item.inner.get('bounds'))}"
+
+    def members(self, prefix: str, numbers: list[int]) -> Facts:
+        for member in self.item.children(numbers):
+            for name, fact in replace(self, item=member).facts():
+                yield f"{prefix}{member.json['name']}{name}", fact
+
+    def function(self) -> Facts:
+        header, signature = self.item.inner["header"], self.item.inner["sig"]
+        qualifiers = "async " * header["is_async"] + "unsafe " * header["is_unsafe"]
+        inputs = ", ".join("self: " * (name == "self") + self.text(each) for name, each in signature["inputs"])
+        output = self.text(signature["output"]) or "()"
+        yield "", f"{qualifiers}fn({inputs}) -> {output} {self.text(self.item.inner['generics'])}"
+        if header["is_const"]:
+            yield " as const fn", "const"
+
+    def trait(self) -> Facts:
+        inner = self.item.inner
+        yield from self.members("::", inner["items"])
+        default = {"function": "has_body", "assoc_const": "value", "assoc_type": "type"}
+        required = [each for each in self.item.children(inner["items"]) if not each.inner[default[each.kind]]]
+        yield " required items", names(required)
+        yield " supertraits", self.text(inner["bounds"])
+        if inner["is_dyn_compatible"]:
+            yield " as dyn", "dyn"
+        for each in self.item.children(inner["implementations"]):
+            # Our public types list their own implementations, and those of private types may change.
+            if not (implementor := self.text(each.inner["for"])).startswith("chronik_"):
+                yield f" for {implementor}", "impl"
+
+    def data_type(self) -> Facts:
+        inner = self.item.inner
+        if self.item.kind == "enum":
+            yield from self.members("::", inner["variants"])
+            if "non_exhaustive" not in self.item.json["attrs"]:
+                yield " variants", names(self.item.children(inner["variants"]))
+        else:
+            yield from self.fields()
+        for block in (each.inner for each in self.item.children(inner["impls"])):
+            if block["blanket_impl"] or block["is_negative"]:
+                continue
+            within = replace(self, bindings={"Self": self.text(block["for"])})
+            bounds = "" if block["is_synthetic"] else within.text(block["generics"])
+            if not block["trait"]:
+                yield from ((name, f"{fact} {bounds}") for name, fact in within.members("::", block["items"]))
+            elif block["trait"]["path"] not in IGNORED_TRAITS:
+                name = f" impl {within.path(block['trait'])} for {within.bindings['Self']}"
+                yield name, f"impl {bounds}"
+                types = [each for each in block["items"] if self.item.crate.item(each).kind == "assoc_type"]
+                yield from within.members(f"{name}::", types)
+
+    def fields(self) -> Facts:
+        match self.item.inner.get("kind", {"plain": self.item.inner}):
+            case {"tuple": numbers}:
+                has_private = None in numbers
+            case {"plain": shape} | {"struct": shape}:
+                numbers, has_private = shape["fields"], shape["has_stripped_fields"]
+            case _:
+                numbers, has_private = [], False
+        yield from self.members(".", numbers)
+        # A further field breaks literals and patterns.
+        if not has_private and "non_exhaustive" not in self.item.json["attrs"]:
+            yield " fields", names(self.item.children(numbers))
+
+    def text(self, node: Json) -> str:
+        """Renders types and bounds: the common ones as Rust, and the others in the structure of their JSON."""
+        match node:
+            case {"id": _, "path": _}:
+                return self.path(node)
+            case {"generic": name}:
+                return self.bindings.get(name, str(name))
+            case {"borrowed_ref": to}:
+                lifetime = f"{to['lifetime']} " if to["lifetime"] else ""
+                return f"&{lifetime}{'mut ' * to['is_mutable']}{self.text(to['type'])}"
+            case {"tuple": parts}:
+                return f"({self.text(parts)})"
+            case {"angle_bracketed": within}:
+                arguments = self.text(within["args"] + within["constraints"])
+                return arguments and f"<{arguments}>"
+            case {"resolved_path": only} | {"primitive": only} | {"type": only} | {"lifetime": only} if len(node) == 1:
+                return self.text(only)
+            case {"kind": {"type": {"is_synthetic": True}}} | None | False | "none" | "'_":
+                return ""
+            case dict():
+                return " ".join(f"{key}({text})" for key, value in node.items() if (text := self.text(value)))
+            case list():
+                return ", ".join(filter(None, map(self.text, node)))
+        return str(node)
+
+    def path(self, node: Json) -> str:
+        target = self.item.crate.item(node["id"])
+        if target.number not in target.crate.json["paths"]:
+            return str(node["path"]) + self.text(node["args"])
+        target = self.workspace.resolve(target)
+        if target.json and target.kind == "type_alias":
+            parameters = [each["name"] for each in target.inner["generics"]["params"]]
+            arguments = node["args"]["angle_bracketed"]["args"] if node["args"] else []
+            bindings = dict(zip(parameters, map(self.text, arguments)))
+            return replace(self, item=target, bindings=bindings).text(target.inner["type"])
+        return self.moved.get(target, target.definition) + self.text(node["args"])
+
+
+def names(items: list[Item]) -> str:
+    return ", ".join(sorted(item.json["name"] for item in items))
+
+
+def breaks(release: Workspace, tree: Workspace) -> Facts:
+    # A function may return a type that has no public path. If that moves, only its name identifies it.
+    added = {path.split("::")[-1]: path for _, path in sorted(tree.definitions.keys() - release.definitions.keys())}
+    removed = (old for key, old in release.definitions.items() if key not in tree.definitions)
+    moved = {old: added.get(old.definition.split("::")[-1], old.definition) for old in removed}
+    moved |= {old: tree.paths[name].definition for name, old in release.paths.items() if name in tree.paths}
+    compared = set()
+    for name, old in sorted(release.paths.items(), key=lambda entry: (entry[0][1].count("::"), entry[0])):
+        path, new = name[1], tree.paths.get(name)
+        if new is None:
+            yield path, "is missing"
+        elif (old, new) not in compared:
+            compared.add((old, new))
+            facts = list(Describer(tree, new, {}).facts())
+            for member, fact in Describer(release, old, moved).facts():
+                if (member, fact) not in facts:
+                    now = dict(facts).get(member)
+                    yield path + member, "is missing" if now is None else f"changed\n    was: {fact}\n    now: {now}"
+
+
+def main(release_directory: str, tree_directory: str, exceptions_file: str | None = None) -> int:
+    release, tree = Workspace(Path(release_directory)), Workspace(Path(tree_directory))
+    if not release.paths:
+        sys.exit(f"error: {release_directory} describes no public item: remove it, and run the check again")
+    lines = Path(exceptions_file).read_text().splitlines() if exceptions_file else []
+    exceptions = {line for line in lines if line and not line.startswith("#")}
+    found = dict(breaks(release, tree))
+    problems = [f"{name}: {problem}" for name, problem in found.items() if name not in exceptions]
+    problems += [f"{name}: is no break; remove it from {exceptions_file}" for name in sorted(exceptions - set(found))]
+    print(*problems, f"public API: {len(release.paths)} released paths, {len(problems)} problems", sep="\n")
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    # The collector would scan the large JSON trees again and again.
+    gc.disable()
+    sys.exit(main(*sys.argv[1:]))
