@@ -59,11 +59,11 @@ pub struct Space {
 #[derive(Clone)]
 pub struct Dir {
     path: Rc<PathBuf>,
-    inner: DirInner,
+    pub(crate) inner: DirInner,
 }
 
 #[derive(Clone)]
-enum DirInner {
+pub(crate) enum DirInner {
     Uring(uring::fs::Dir),
     Sim(sim::fs::Dir),
 }
@@ -278,7 +278,7 @@ impl Dir {
         result.map(|inner| Mapped { inner }).map_err(|error| located("map", &path, error))
     }
 
-    fn join(&self, name: &str) -> io::Result<PathBuf> {
+    pub(crate) fn join(&self, name: &str) -> io::Result<PathBuf> {
         if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\0']) {
             let error = io::Error::new(io::ErrorKind::InvalidInput, "not a plain file name");
             return Err(located("name", &self.path.join(name), error));

@@ -13,6 +13,7 @@
 mod allocator;
 mod buf;
 mod checksum;
+mod compat;
 mod datagrams;
 mod disk_budget;
 mod epoll;
@@ -43,6 +44,8 @@ pub mod uring;
 pub use allocator::Allocator;
 pub use buf::{Buf, BLOCK_BYTES};
 pub use checksum::{crc32c_append, crc32c_join};
+#[allow(deprecated)]
+pub use compat::{cross, use_small_pages, LockGuard};
 pub use datagrams::DatagramSocket;
 pub use disk_budget::DiskBudget;
 pub use error::{os_code, BlockingError, Elapsed};

@@ -13,6 +13,7 @@
 //! lost, and no later sync makes them durable, only writing them again does. Pure: time and
 //! randomness are arguments.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 use std::rc::{Rc, Weak};
@@ -31,6 +32,7 @@ pub(super) type Outcome<T> = Result<T, Code>;
 /// Keeps the contents of an unlinked file while it is open.
 pub(super) struct Open {
     pub(super) inode: u64,
+    pub(super) is_locked: Cell<bool>,
 }
 
 pub(super) struct Disk {
@@ -218,7 +220,7 @@ impl Disk {
     fn open(&mut self, inode: u64) -> Outcome<Rc<Open>> {
         let file = self.file_mut(inode)?;
         Ok(file.open.upgrade().unwrap_or_else(|| {
-            let open = Rc::new(Open { inode });
+            let open = Rc::new(Open { inode, is_locked: Cell::new(false) });
             file.open = Rc::downgrade(&open);
             open
         }))

@@ -43,7 +43,7 @@ impl Dir {
         Dir { shard: shard.clone(), path: Rc::new(path.to_owned()) }
     }
 
-    async fn io<T: Send + 'static>(
+    pub(crate) async fn io<T: Send + 'static>(
         &self,
         path: &Path,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,

@@ -1,0 +1,75 @@
+//! Public items of earlier releases that the broker no longer uses.
+//!
+//! They keep programs working that were written against those releases. New code never calls them.
+
+use std::any::Any;
+use std::fs::{File, TryLockError};
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use crate::error::located;
+use crate::fs::{Dir, DirInner};
+
+/// The former names of [`crate::thread_channel`].
+pub mod cross {
+    pub use crate::thread_channel::{
+        channel, oneshot, ThreadAnswer as CrossAnswer, ThreadOneshot as CrossOneshot,
+        ThreadReceiver as CrossReceiver, ThreadSender as CrossSender,
+    };
+}
+
+/// Disables transparent huge pages for this process, if the kernel allows that. Call this before
+/// threads start.
+#[deprecated(note = "use `restrict_huge_pages`, which keeps huge pages for disk buffers")]
+pub fn use_small_pages() {
+    let (on, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
+    // SAFETY: takes plain numbers and touches no memory of ours.
+    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, on, unused, unused, unused) };
+}
+
+/// An exclusive lock, held until it is dropped or the process exits.
+pub struct LockGuard {
+    _held: Box<dyn Any>,
+}
+
+impl Dir {
+    /// Locks a file, which is created if it is missing, and writes `owner` into it. If the file is
+    /// already locked, this fails with `WouldBlock` and names that owner.
+    #[deprecated(note = "use `std::fs::File::try_lock` before the shards start")]
+    pub async fn lock(&self, name: &str, owner: &str) -> io::Result<LockGuard> {
+        let (path, owner) = (self.join(name)?, owner.to_owned());
+        let guard = match &self.inner {
+            DirInner::Uring(dir) => {
+                dir.io(&path, move |path| lock(path, &owner)).await.and_then(guard)
+            }
+            DirInner::Sim(dir) => dir.lock(name, owner).await.and_then(guard),
+        };
+        guard.map_err(|error| located("lock", &path, error))
+    }
+}
+
+/// Returns the locked file, or its content if another owner has the lock.
+fn lock(path: &Path, owner: &str) -> io::Result<Result<File, Vec<u8>>> {
+    let mut file =
+        File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+    match file.try_lock() {
+        Ok(()) => {
+            file.set_len(0)?;
+            file.write_all(owner.as_bytes())?;
+            Ok(Ok(file))
+        }
+        Err(TryLockError::WouldBlock) => {
+            let mut holder = Vec::new();
+            file.read_to_end(&mut holder)?;
+            Ok(Err(holder))
+        }
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}
+
+fn guard(attempt: Result<impl Any, Vec<u8>>) -> io::Result<LockGuard> {
+    attempt.map(|held| LockGuard { _held: Box::new(held) }).map_err(|holder| {
+        let message = format!("held by {}", String::from_utf8_lossy(&holder).trim());
+        io::Error::new(io::ErrorKind::WouldBlock, message)
+    })
+}
