@@ -9,6 +9,7 @@ pub mod allowances;
 pub mod api_versions;
 pub mod batch;
 pub mod client;
+mod compat;
 pub mod connection;
 pub mod error;
 mod frames;
@@ -31,6 +32,7 @@ mod unserved;
 pub mod wire;
 
 pub use batch::{builder, compress, decompress, record_scan, record_summary, records, rewrite};
+pub use compat::{scan, software, unfold};
 pub use connection::{serve_connection, serve_moved, serve_on_listener};
 pub use error::ErrorCode;
 pub use http::http_client;
