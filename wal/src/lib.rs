@@ -15,6 +15,7 @@ pub mod ages;
 mod background;
 mod buffers;
 mod builder;
+mod compat;
 mod core;
 mod error;
 mod fields;
