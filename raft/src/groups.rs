@@ -318,20 +318,15 @@ impl Groups {
         self.wake();
     }
 
-    /// Wakes all groups that rest. To be called when a connection from another node has ended or was
+    /// Wakes the resting groups that may have a replica on a node whose connection has ended or was
     /// replaced, however short the interruption: that node may have lost its leaderships, or its data.
-    pub fn wake_all(&self) {
-        self.wake_where(|_| true);
-    }
-
-    /// The same for a caller that knows which groups may have a replica on that node.
     pub fn wake_where(&self, is_affected: impl Fn(GroupId) -> bool) {
         self.inner.driver.borrow_mut().wake_where(is_affected);
         self.wake();
     }
 
     /// Says which replicas are on nodes that are down: the others of their groups may rest without them. When
-    /// such a node is back, [`Groups::wake_all`] must be called. Can be set once.
+    /// such a node is back, [`Groups::wake_where`] must be called. Can be set once.
     pub fn note_absences(&self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
         self.inner.driver.borrow_mut().note_absences(is_absent);
     }

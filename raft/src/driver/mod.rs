@@ -9,6 +9,7 @@
 //! If the journal fails during a turn, the driver returns the error and must not be used any more.
 //! A panic inside raft-rs is not caught.
 
+mod compat;
 mod effects;
 mod feeding;
 mod fetched;

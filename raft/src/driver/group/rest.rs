@@ -62,7 +62,7 @@ impl Group {
     }
 
     /// Whether every replica that is not absent has all entries and knows that they are committed.
-    fn is_settled(&self) -> bool {
+    pub fn is_settled(&self) -> bool {
         let raft = &self.raw.raft;
         let last = raft.raft_log.last_index();
         self.announced.is_leader
