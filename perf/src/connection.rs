@@ -5,6 +5,7 @@
 
 use std::io::{self, ErrorKind, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -21,7 +22,8 @@ const PATIENCE: Duration = Duration::from_millis(250);
 const ASK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Says whether an answer that is late is still wanted.
-type Watch = Box<dyn FnMut() -> bool + Send>;
+/// The mutex is never locked: it only keeps a connection `Sync`.
+type Watch = Mutex<Box<dyn FnMut() -> bool + Send>>;
 
 pub struct Connection {
     stream: TcpStream,
@@ -53,7 +55,7 @@ impl Connection {
         is_wanted: impl FnMut() -> bool + Send + 'static,
     ) -> Result<Connection, PerfError> {
         let connection = Connection::open(broker)?;
-        Ok(Connection { watch: Some((Box::new(is_wanted), limit)), ..connection })
+        Ok(Connection { watch: Some((Mutex::new(Box::new(is_wanted)), limit)), ..connection })
     }
 
     /// Sends a request and waits for its answer.
@@ -86,6 +88,7 @@ impl Connection {
     /// Waits for the first byte of an answer, if the connection is watched.
     fn wait_while_wanted(&mut self) -> io::Result<()> {
         let Some((is_wanted, limit)) = &mut self.watch else { return Ok(()) };
+        let is_wanted = is_wanted.get_mut().expect("the mutex is never locked");
         let begin = Instant::now();
         self.stream.set_read_timeout(Some(PATIENCE))?;
         while let Err(error) = self.stream.peek(&mut [0]) {

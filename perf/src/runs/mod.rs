@@ -6,6 +6,7 @@
 //! table can be made from rounds that were run hours apart.
 
 pub mod cluster;
+mod compat;
 pub mod counters;
 pub mod disk_floor;
 pub mod java_producer;
@@ -23,3 +24,5 @@ pub mod stage;
 pub mod store;
 pub mod subject;
 pub mod table;
+
+pub use compat::congestion;
