@@ -263,6 +263,7 @@ const ROOMS: &[&str] = &[
     "backup",
     "http",
     "connections",
+    "compat.rs",
     "lib.rs",
 ];
 

@@ -4,6 +4,7 @@
 
 pub mod api;
 pub mod backup;
+mod compat;
 pub mod config;
 pub mod connections;
 pub mod fetch;
@@ -13,6 +14,7 @@ pub mod partition;
 pub mod repair;
 pub mod shard;
 
+pub use compat::root::*;
 pub use shard::controller::levels::Release;
 pub use shard::controller::offline;
 pub use shard::controller::{End, UNTRUSTED};

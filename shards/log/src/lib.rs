@@ -11,6 +11,7 @@
 mod checkpoint;
 mod codec;
 mod compaction;
+mod compat;
 mod context;
 mod disks;
 mod epochs;
@@ -41,6 +42,7 @@ pub use codec::FormatError;
 pub use compaction::{
     AbortedTransaction, Compacted, CompactionConfig, CompactionLimits, Transactions,
 };
+pub use compat::{EmptyEntry, Foreign};
 pub use context::{LogContext, LogStats};
 pub use epochs::{EpochList, EpochStart};
 pub use flush::segment_flush::{

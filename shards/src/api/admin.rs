@@ -5,13 +5,17 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome, SubmitError};
+use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome};
 use net::ConnectionContext;
 
 use crate::config::Settings;
 pub use crate::shard::controller::quorum::{Quorum, Voter};
 use crate::shard::healing::replacement::ReplaceError;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
+
+#[allow(deprecated)]
+pub use crate::compat::answer_of_admin as answer;
+pub use metadata::SubmitError;
 
 /// The broker, as these handlers use it.
 pub trait Admin {

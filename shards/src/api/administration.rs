@@ -29,7 +29,7 @@ pub(super) fn answer(broker: Broker, request: Request, body: RequestKind) -> Loc
 }
 
 /// Returns the body if the request is not one of this table.
-pub(super) async fn answer_of_administration<A: Admin>(
+pub(crate) async fn answer_of_administration<A: Admin>(
     admin: &A,
     context: &ConnectionContext,
     version: i16,

@@ -23,10 +23,11 @@ pub(crate) mod quotas;
 pub mod records;
 pub mod scatter;
 pub mod security;
-mod table;
+pub(crate) mod table;
 pub mod topics;
 pub mod transactions;
 
+pub use crate::compat::handlers::*;
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
 pub use authorization::{answer, Caller};
 

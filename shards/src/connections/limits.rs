@@ -19,9 +19,9 @@ use crate::shard::Broker;
 #[derive(Clone)]
 pub struct ConnectionCounts(Arc<Mutex<Counts>>);
 
-struct Counts {
+pub(crate) struct Counts {
     /// Invariant: the sum of these is the sum of `addresses`.
-    shards: Vec<u32>,
+    pub(crate) shards: Vec<u32>,
     /// Only addresses with a connection.
     addresses: BTreeMap<IpAddr, u32>,
     creation: Bucket,
@@ -43,7 +43,7 @@ impl ConnectionCounts {
         })))
     }
 
-    fn counts(&self) -> MutexGuard<'_, Counts> {
+    pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 

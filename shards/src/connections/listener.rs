@@ -38,8 +38,16 @@ fn listen_options(addr: SocketAddr, reuse_port: bool) -> ListenOptions {
 
 /// Binds this shard's listeners and accepts on them until the broker stops.
 pub fn open(broker: &Broker) -> io::Result<()> {
-    broker.set_port(broker.options().kafka_port);
-    for options in broker.options().listeners() {
+    bind(broker, broker.options().kafka_port)
+}
+
+pub(crate) fn bind(broker: &Broker, kafka_port: u16) -> io::Result<()> {
+    broker.set_port(kafka_port);
+    for mut options in broker.options().listeners() {
+        if broker.options().security.listeners.is_empty() {
+            options.advertised_port = broker.options().advertised_port.unwrap_or(kafka_port);
+            options.bind.set_port(kafka_port);
+        }
         let listener = broker.shard().listen(listen_options(options.bind, true))?;
         broker.shard().spawn(accept(broker.clone(), listener, Arc::new(options))).detach();
     }

@@ -15,6 +15,8 @@ use net::ErrorCode;
 use rt::Instant;
 use uuid::Uuid;
 
+pub use crate::compat::Told;
+
 /// A session that was used more recently than this is not evicted for a new one
 /// (`min.incremental.fetch.session.eviction.ms`).
 const EVICTION_AGE: Duration = Duration::from_secs(120);

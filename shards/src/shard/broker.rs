@@ -445,9 +445,8 @@ impl Broker {
         self.inner.topic_configs.borrow().get(&topic).cloned()
     }
 
-    /// The data folder. Kafka's tools take only absolute paths.
-    pub fn data_folder(&self) -> String {
-        absolute(&self.options().data_dir)
+    pub(crate) fn reserved_producer_ids(&self) -> &RefCell<ProducerIdBlock> {
+        &self.inner.producer_ids
     }
 
     /// All data folders: the first one, then the further ones as the options list them.

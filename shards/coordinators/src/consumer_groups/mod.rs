@@ -6,6 +6,7 @@
 //! and timers. Members use the classic protocol (`rebalance`, `sync`) or [`consumer_protocol`].
 
 mod alarms;
+mod compat;
 pub mod consumer_protocol;
 pub mod coordinator;
 mod group;

@@ -12,6 +12,9 @@ use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::shard::healing::replacement::ReplaceError;
 
+#[allow(deprecated)]
+pub use crate::compat::replace_node as replace;
+
 pub async fn handle<A: Admin>(
     admin: &A,
     request: &UnregisterBrokerRequest,

@@ -207,7 +207,7 @@ impl Broker {
 }
 
 /// The topics that shards must look at: all of them if the defaults of their configurations have changed.
-fn changes(old: &Image, new: &Image) -> Vec<TopicChange> {
+pub(crate) fn changes(old: &Image, new: &Image) -> Vec<TopicChange> {
     let mut changes = new.topics_changed_since(old);
     if old.broker_configs_version() != new.broker_configs_version() {
         changes.retain(|change| change.new.is_none());
@@ -223,17 +223,7 @@ fn changes(old: &Image, new: &Image) -> Vec<TopicChange> {
 impl PartitionTable {
     /// Opens or creates the partitions that `new` adds to this shard, and reconfigures those that
     /// it changes. `known` is the state of `__meta`'s checkpoint at the start of the node.
-    pub async fn prepare(
-        &self,
-        broker: &Broker,
-        old: &Image,
-        new: &Image,
-        known: &Image,
-    ) -> Change {
-        self.follow(broker, &changes(old, new), new, known).await
-    }
-
-    async fn follow(
+    pub(crate) async fn follow(
         &self,
         broker: &Broker,
         changes: &[TopicChange],

@@ -31,6 +31,8 @@ use crate::partition::producers::PIECE_MIN_BYTES;
 use crate::partition::PartitionRef;
 use crate::shard::disk_failure;
 
+pub use crate::compat::{retention_config, segment_config};
+
 /// The index with which every replica of a new group starts. It is not 0, so that an empty replica
 /// cannot be mistaken for one of the group.
 pub const FIRST_INDEX: Index = Index(5);

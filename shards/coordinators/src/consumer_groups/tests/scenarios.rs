@@ -463,6 +463,7 @@ impl Player {
         coordinator.loaded(self.world.now());
         assert_eq!(coordinator.live_records().collect::<Vec<_>>(), self.world.live());
         self.world.coordinator = coordinator;
+        self.world.check_deprecated_readers();
     }
 }
 
