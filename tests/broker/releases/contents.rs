@@ -16,10 +16,13 @@ use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
 
 use super::nodes::{message, text, Nodes};
+use super::tiered::EXCLUDED;
 use super::workload::{BEGIN_MS, COMPACTED, TRANSACTIONAL_ID};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+/// A position in a batch.
+const AFTER_LEADER_EPOCH: usize = 16;
 
 /// `is_later`: the release has transactions, users and ACLs.
 pub fn of(nodes: &Nodes, is_later: bool) -> String {
@@ -50,6 +53,29 @@ pub fn of(nodes: &Nodes, is_later: bool) -> String {
     lines.join("\n") + "\n"
 }
 
+/// What a restore from the bucket keeps. The cluster id, leader epochs and producers are new then.
+pub fn restorable(nodes: &Nodes) -> String {
+    let mut lines = access(nodes);
+    for line in of(nodes, false).lines() {
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["cluster" | "replicas" | "batch" | "epoch" | "producer" | "group", ..] => continue,
+            ["offsets" | "time", EXCLUDED, ..] => continue,
+            [_, topic, ..] if topic.starts_with("__") => continue,
+            ["offsets", topic, number, start, end] if topic != COMPACTED => {
+                let [start, end] = [start, end].map(|offset| offset.parse().unwrap());
+                for batch in read(nodes, topic, number.parse().unwrap(), start, end).0 {
+                    let crc = crc32c::crc32c(&batch.bytes[AFTER_LEADER_EPOCH..]);
+                    let offset = batch.header.base_offset;
+                    lines.push(format!("records {topic} {number} {offset} {crc:08x}"));
+                }
+            }
+            _ => {}
+        }
+        lines.push(line.to_owned());
+    }
+    lines.join("\n") + "\n"
+}
+
 pub fn assert_same(expected: &str, found: &str, what: &str) {
     let (expected, found): (BTreeSet<_>, BTreeSet<_>) =
         (expected.lines().collect(), found.lines().collect());
@@ -74,15 +100,7 @@ fn settings(nodes: &Nodes, kind: i8, name: &str) -> Vec<String> {
 }
 
 fn partition(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
-    let offset_at = |timestamp| {
-        let asked =
-            message!(ListOffsetsPartition { partition_index: number, timestamp: timestamp });
-        let topic = message!(ListOffsetsTopic { name: text(topic), partitions: vec![asked] });
-        let request =
-            message!(ListOffsetsRequest { replica_id: BrokerId(-1), topics: vec![topic] });
-        let answer = nodes.ask(7, &request, |it| it.topics[0].partitions[0].error_code);
-        answer.topics[0].partitions[0].offset
-    };
+    let offset_at = |timestamp| offset_at(nodes, topic, number, timestamp);
     let (start, end) = (offset_at(-2), offset_at(-1));
     let mut lines = vec![format!("offsets {topic} {number} {start} {end}")];
     let (batches, aborted) = read(nodes, topic, number, start, end);
@@ -104,6 +122,16 @@ fn partition(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
         |epoch| format!("epoch {topic} {number} {epoch} {}", end_of(nodes, topic, number, epoch));
     lines.extend(epochs.into_iter().map(end));
     lines
+}
+
+pub fn offset_at(nodes: &Nodes, topic: &str, number: i32, timestamp: i64) -> i64 {
+    let asked = message!(ListOffsetsPartition { partition_index: number, timestamp: timestamp });
+    let topic = message!(ListOffsetsTopic { name: text(topic), partitions: vec![asked] });
+    let request = message!(ListOffsetsRequest { replica_id: BrokerId(-1), topics: vec![topic] });
+    // Only the question for the first local offset needs version 8.
+    let version = if timestamp < -3 { 8 } else { 7 };
+    let response = nodes.ask(version, &request, |it| it.topics[0].partitions[0].error_code);
+    response.topics[0].partitions[0].offset
 }
 
 /// The batches, and the producers and first offsets of aborted transactions.

@@ -14,8 +14,13 @@ use crate::support::{chronik, eventually, output, Broker, PATIENCE};
 
 /// Runs a `cluster` command; returns whether it has succeeded, and what it has said.
 pub fn cluster_command(address: &str, arguments: &[&str]) -> (bool, String) {
+    admin_command(address, &[&["cluster"], arguments].concat())
+}
+
+/// The same for any command.
+pub fn admin_command(address: &str, arguments: &[&str]) -> (bool, String) {
     let mut command = chronik();
-    command.arg("cluster").args(arguments).args(["-b", address]);
+    command.args(arguments).args(["-b", address]);
     let ended = output(command.env("CHRONIK_ADMIN_TOKEN_FILE", admin_token_file()));
     (ended.status.success(), String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap())
 }
@@ -25,6 +30,16 @@ pub fn is_at(broker: &Broker, level: u16) -> bool {
     let metric = format!("\nchronik_format_level {level}\n");
     let is_recorded = node.starts_with("chronik-node 1\n") == (level == 0);
     get(broker.port(), "/metrics").body.contains(&metric) && is_recorded
+}
+
+/// Waits until a new cluster has the highest level of its release, and returns that level.
+pub fn wait_for_highest_level(cluster: &mut Cluster) -> u16 {
+    let metrics = get(cluster.port(1), "/metrics").body;
+    let highest = metrics.lines().find_map(|line| line.strip_prefix("chronik_format_level_max "));
+    // The release of level 0 lacks the metric.
+    let Some(level) = highest.map(|level| level.parse().unwrap()) else { return 0 };
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), level)));
+    level
 }
 
 #[test]

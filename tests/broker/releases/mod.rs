@@ -3,13 +3,17 @@
 //! `tests/releases/COMMIT` has data folders that the binary of that release has written, what it served from
 //! them, and the names of its interface. `tests/releases/add` records them for the next release.
 
+mod api;
 mod contents;
+mod healing;
 mod levels;
 mod nodes;
 mod recording;
 mod rolling;
 mod surface;
+mod tiered;
 mod workload;
+mod yaml;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -45,7 +49,24 @@ const LATER_FLAGS: [&str; 6] = [
 const FIRST: &str = "444127c";
 /// The release of format level 0.
 const BEFORE_LEVELS: &str = "26be897";
+/// The first release with format levels, a bucket, several data directories and `/api/v1`.
+const WITH_LEVELS: &str = "71c90a5";
 const ENDINGS: [&str; 2] = ["stopped", "killed"];
+
+/// Whether this is [`WITH_LEVELS`] or a later release.
+fn has_levels(release: &str) -> bool {
+    ![FIRST, BEFORE_LEVELS].contains(&release)
+}
+
+/// As [`flags`], for a node that has a rack and admits new members.
+fn member_flags(release: &str, node: usize) -> Vec<&'static str> {
+    let rack = ["--rack=fra", "--rack=ams", "--rack=lon"][node - 1];
+    let mut flags = flags(release);
+    if has_levels(release) {
+        flags.extend([rack, "--raft-trusted-network=true"]);
+    }
+    flags
+}
 
 fn flags(release: &str) -> Vec<&'static str> {
     let later = [&LATER_FLAGS[..], &["--admin-token-file", admin_token_file()]].concat();
@@ -72,7 +93,9 @@ fn releases() -> Vec<String> {
     let entries = folder_of("").read_dir().unwrap().map(Result::unwrap);
     let folders = entries.filter(|entry| entry.path().is_dir());
     let names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
-    assert!([FIRST, BEFORE_LEVELS].iter().all(|known| names.iter().any(|name| name == known)));
+    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS]
+        .iter()
+        .all(|known| names.iter().any(|name| name == known)));
     names
 }
 
@@ -85,6 +108,11 @@ fn unpack(release: &str, name: &str) -> TempDir {
         output(tar.arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(folder.path()));
     assert!(unpacked.status.success(), "{unpacked:?}");
     folder
+}
+
+fn files_below(directory: &Path) -> Vec<PathBuf> {
+    let paths = directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
 
 fn recorded(release: &str, name: &str) -> String {
@@ -107,7 +135,7 @@ fn open_cluster(release: &str, name: &str) -> Cluster {
     let mut cluster = Cluster::new();
     for node in 1..=3 {
         let folder = unpack(release, &format!("{name}-{node}"));
-        cluster.begin_at(node, Box::new(|_| {}), folder, &flags(release));
+        cluster.begin_at(node, Box::new(|_| {}), folder, &member_flags(release, node));
     }
     cluster.wait_until_ready();
     cluster

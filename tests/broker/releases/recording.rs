@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::levels::wait_for_highest_level;
 use super::nodes::Nodes;
-use super::{contents, flags, folder_of, surface, workload, ENDINGS, FIRST};
+use super::{contents, files_below, flags, folder_of, has_levels, healing, member_flags};
+use super::{surface, tiered, workload, ENDINGS, FIRST};
 use crate::cluster::Cluster;
 use crate::support::{eventually, output, running, Broker};
 
@@ -22,6 +24,9 @@ fn record() {
     std::fs::create_dir_all(folder_of(&release)).unwrap();
     let mut surface = BTreeSet::new();
     for ending in ENDINGS {
+        if has_levels(&release) {
+            surface.extend(tiered::record(&release, &program, ending));
+        }
         surface.extend(record_node(&release, &program, ending));
         if release != FIRST {
             surface.extend(record_cluster(&release, &program, ending));
@@ -58,10 +63,16 @@ fn record_node(release: &str, program: &Path, ending: &str) -> BTreeSet<String> 
 fn record_cluster(release: &str, program: &Path, ending: &str) -> BTreeSet<String> {
     let mut cluster = Cluster::new();
     for node in 1..=3 {
-        cluster.begin_at(node, running(program), tempfile::tempdir().unwrap(), &flags(release));
+        cluster.begin_at(
+            node,
+            running(program),
+            tempfile::tempdir().unwrap(),
+            &member_flags(release, node),
+        );
     }
     cluster.wait_until_ready();
     eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));
+    wait_for_highest_level(&mut cluster);
     let nodes = Nodes::of_cluster(&cluster);
     workload::begin(&nodes);
     for node in 1..=3 {
@@ -71,6 +82,14 @@ fn record_cluster(release: &str, program: &Path, ending: &str) -> BTreeSet<Strin
     }
     workload::later_features(&nodes);
     eventually("a topic is compacted", || is_compacted(&cluster.node(1).data_dir().join("topics")));
+    if has_levels(release) {
+        workload::leader_racks(&nodes);
+        healing::break_and_heal(&mut cluster, release, program);
+        // One cluster keeps these commands in its log, and the other their results in a snapshot.
+        if ending == "stopped" {
+            workload::snapshot_metadata(&nodes);
+        }
+    }
     workload::end(&nodes);
     let name = format!("cluster-{ending}");
     store(release, &name, &contents::of(&nodes, true));
@@ -83,23 +102,22 @@ fn record_cluster(release: &str, program: &Path, ending: &str) -> BTreeSet<Strin
 }
 
 fn is_compacted(folder: &Path) -> bool {
-    let mut entries = folder.read_dir().into_iter().flatten().flatten();
-    entries.any(|entry| entry.file_name() == "compaction" || is_compacted(&entry.path()))
+    files_below(folder).iter().any(|file| file.ends_with("compaction"))
 }
 
-fn end(broker: &mut Broker, ending: &str) {
+pub fn end(broker: &mut Broker, ending: &str) {
     match ending {
         "killed" => broker.kill(),
         _ => assert!(broker.terminate().success()),
     }
 }
 
-fn store(release: &str, name: &str, text: &str) {
+pub fn store(release: &str, name: &str, text: &str) {
     std::fs::write(folder_of(release).join(format!("{name}.txt")), text).unwrap();
 }
 
 /// The file `lock` names this machine, and means nothing.
-fn pack(release: &str, name: &str, broker: &Broker) {
+pub fn pack(release: &str, name: &str, broker: &Broker) {
     let mut tar = Command::new("tar");
     tar.args([
         "--exclude=lock",
@@ -112,6 +130,8 @@ fn pack(release: &str, name: &str, broker: &Broker) {
         "-cf",
     ]);
     tar.arg(folder_of(release).join(format!("{name}.tar.gz")));
-    let packed = output(tar.arg("-C").arg(broker.data_dir().parent().unwrap()).arg("data"));
+    let parent = broker.data_dir().parent().unwrap().to_owned();
+    let directories = parent.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+    let packed = output(tar.arg("-C").arg(&parent).args(directories.collect::<BTreeSet<_>>()));
     assert!(packed.status.success(), "{packed:?}");
 }

@@ -7,21 +7,26 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{open_node, recorded, releases, BEFORE_LEVELS};
+use super::api::Api;
+use super::{open_node, recorded, releases, tiered, BEFORE_LEVELS, WITH_LEVELS};
 use crate::support::http::{get, request};
 use crate::support::{command_of, output, ports};
 
-type Lines = BTreeSet<String>;
+pub type Lines = BTreeSet<String>;
 
 #[test]
 fn no_name_of_a_release_is_gone() {
     let broker = open_node(BEFORE_LEVELS, "node-stopped");
     let mut today = of_program(Path::new(env!("CARGO_BIN_EXE_chronik-server")), broker.port());
     today.extend(of_node(broker.port()));
+    let with_bucket = tiered::open(WITH_LEVELS, "tiered-stopped");
+    today.extend(of_node_with_api(with_bucket.port()));
     // Some metrics appear only in a cluster, or after an event. Another test holds this page against the binary.
     let metrics = document("docs/reference/metrics.md");
     let rows = metrics.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
-    today.extend(rows.map(|(name, _)| format!("metric {name}")));
+    let introduction = metrics.lines().take_while(|line| !line.starts_with('|'));
+    let named = introduction.flat_map(|line| line.split('`').skip(1).step_by(2));
+    today.extend(rows.map(|(name, _)| name).chain(named).map(|name| format!("metric {name}")));
     for release in releases() {
         let recorded = recorded(&release, "surface");
         let gone: Vec<_> = recorded.lines().filter(|line| !today.contains(*line)).collect();
@@ -110,6 +115,13 @@ fn exit_codes(program: &Path, used_port: u16) -> Lines {
         .into_iter()
         .map(|(what, arguments)| format!("exit code {} for {what}", code(arguments)))
         .collect()
+}
+
+/// As [`of_node`], with the names of `/api/v1`.
+pub fn of_node_with_api(port: u16) -> Lines {
+    let api = Api::of_node(port);
+    api.assert_served();
+    &api.names() | &of_node(port)
 }
 
 /// What a running node answers over HTTP. The routes that are tried are those of the manual.

@@ -25,7 +25,7 @@ pub const BEGIN_MS: i64 = 1_700_000_000_000;
 pub const COMPACTED: &str = "compacted";
 pub const TRANSACTIONAL_ID: &str = "payments";
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
-const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
+pub const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
 const TIMEOUT_MS: i32 = 60_000;
 
 /// What the release will have written to segments and snapshots.
@@ -47,10 +47,19 @@ pub fn begin(nodes: &Nodes) {
         let id = producer_id(nodes, None).0;
         send(nodes, "producers", 0, plain(id % 200, 40).producer(id, 0, 0));
     }
-    // So many that there is a snapshot of the metadata.
+    snapshot_metadata(nodes);
+    commit(nodes, "simple", None, 1);
+}
+
+/// Makes so many changes that there is a snapshot of the metadata.
+pub fn snapshot_metadata(nodes: &Nodes) {
     (0..520)
         .for_each(|number| alter(nodes, 2, "idle", "retention.bytes", &format!("9{number:09}")));
-    commit(nodes, "simple", None, 1);
+}
+
+/// Closes the active segment of partition 0, in a topic with [`SMALL_SEGMENTS`].
+pub fn roll_segments(nodes: &Nodes, topic: &str) {
+    (0..3).for_each(|number| _ = send(nodes, topic, 0, plain(50 + number, 600_000)));
 }
 
 /// A batch in a leader epoch of its own, if the node has restarted.
@@ -60,13 +69,7 @@ pub fn after_a_restart(nodes: &Nodes, number: i64) {
 
 /// What a killed release will have only in its write-ahead log.
 pub fn end(nodes: &Nodes) {
-    for topic in ["deleted", "again"] {
-        let request = message!(DeleteTopicsRequest {
-            topic_names: vec![text(topic)],
-            timeout_ms: TIMEOUT_MS
-        });
-        nodes.ask(5, &request, |it| it.responses[0].error_code);
-    }
+    ["deleted", "again"].iter().for_each(|topic| delete(nodes, topic));
     create(nodes, "again", 2, &[("compression.type", "zstd")]);
     create(nodes, "late", 1, &[]);
     let more = message!(create_partitions_request::CreatePartitionsTopic {
@@ -89,7 +92,7 @@ pub fn end(nodes: &Nodes) {
 }
 
 /// Batches of all codecs and sizes, from an idempotent producer.
-fn records(nodes: &Nodes, first: i64) {
+pub fn records(nodes: &Nodes, first: i64) {
     let id = producer_id(nodes, None).0;
     for partition in 0..3 {
         let sizes = [0, 1, 100, 4000, 70_000, 140_000, 400_000].into_iter().cycle();
@@ -138,6 +141,12 @@ pub fn later_features(nodes: &Nodes) {
     let epoch = nodes.ask(1, &join, |it| it.error_code).member_epoch;
     commit(nodes, "consumer", Some(("member".to_owned(), epoch)), 9);
     secure(nodes);
+}
+
+/// What came with format level 5.
+pub fn leader_racks(nodes: &Nodes) {
+    create(nodes, "placed", 1, &[("leader.racks", "ams,fra")]);
+    send(nodes, "placed", 0, plain(1, 10));
 }
 
 fn secure(nodes: &Nodes) {
@@ -239,12 +248,12 @@ pub fn go_on(nodes: &Nodes, recorded: &str) {
     commit(nodes, "simple", None, 11);
 }
 
-fn plain(number: i64, bytes: usize) -> BatchBuilder {
+pub fn plain(number: i64, bytes: usize) -> BatchBuilder {
     let (key, value) = (number.to_string(), vec![number as u8; bytes]);
     BatchBuilder::new().record(BEGIN_MS + number, Some(key.as_bytes()), Some(&value))
 }
 
-fn send(nodes: &Nodes, topic: &str, partition: i32, batch: BatchBuilder) -> i64 {
+pub fn send(nodes: &Nodes, topic: &str, partition: i32, batch: BatchBuilder) -> i64 {
     produce(nodes, topic, partition, batch.build().unwrap().bytes)
 }
 
@@ -264,7 +273,7 @@ pub fn produce(nodes: &Nodes, topic: &str, partition: i32, batch: Bytes) -> i64 
     answer.responses[0].partition_responses[0].base_offset
 }
 
-fn create(nodes: &Nodes, name: &str, partitions: i32, settings: &[(&str, &str)]) {
+pub fn create(nodes: &Nodes, name: &str, partitions: i32, settings: &[(&str, &str)]) {
     let setting = |(name, value): &(&str, &str)| {
         message!(CreatableTopicConfig { name: text(name), value: Some(text(value)) })
     };
@@ -278,7 +287,13 @@ fn create(nodes: &Nodes, name: &str, partitions: i32, settings: &[(&str, &str)])
     nodes.ask(7, &request, |it| it.topics[0].error_code);
 }
 
-fn alter(nodes: &Nodes, kind: i8, resource: &str, name: &str, value: &str) {
+pub fn delete(nodes: &Nodes, topic: &str) {
+    let request =
+        message!(DeleteTopicsRequest { topic_names: vec![text(topic)], timeout_ms: TIMEOUT_MS });
+    nodes.ask(5, &request, |it| it.responses[0].error_code);
+}
+
+pub fn alter(nodes: &Nodes, kind: i8, resource: &str, name: &str, value: &str) {
     let configs = vec![message!(AlterableConfig { name: text(name), value: Some(text(value)) })];
     let resource = message!(AlterConfigsResource {
         resource_type: kind,
@@ -289,7 +304,7 @@ fn alter(nodes: &Nodes, kind: i8, resource: &str, name: &str, value: &str) {
     nodes.ask(1, &request, |it| it.responses[0].error_code);
 }
 
-fn trim(nodes: &Nodes, topic: &str, offset: i64) {
+pub fn trim(nodes: &Nodes, topic: &str, offset: i64) {
     let partitions = vec![message!(DeleteRecordsPartition { offset: offset })];
     let topics = vec![message!(DeleteRecordsTopic { name: text(topic), partitions: partitions })];
     let request = message!(DeleteRecordsRequest { topics: topics, timeout_ms: TIMEOUT_MS });
@@ -333,7 +348,7 @@ fn join_classic(nodes: &Nodes) -> (String, i32) {
     (member, generation)
 }
 
-fn commit(nodes: &Nodes, group: &str, member: Option<(String, i32)>, offset: i64) {
+pub fn commit(nodes: &Nodes, group: &str, member: Option<(String, i32)>, offset: i64) {
     find_coordinator(nodes, 0, group);
     let (member, generation) = member.unwrap_or((String::new(), -1));
     let partition = |number: i32| {
