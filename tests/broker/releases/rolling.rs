@@ -1,13 +1,18 @@
 //! A cluster of an earlier release is upgraded node by node under load, for `tests/releases/upgrade`.
+//!
+//! If this build has a higher format level, the raise must wait for all nodes, and then keep the
+//! release out. Otherwise there is nothing to raise, and a node can still go back at the end.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::levels::{cluster_command, is_at};
+use shards::metadata::FORMAT_LEVEL;
+
+use super::levels::{cluster_command, is_at, wait_for_highest_level};
 use super::nodes::Nodes;
 use super::recording::given;
-use super::{contents, flags, workload};
+use super::{contents, flags, has_levels, workload};
 use crate::cluster::{judge, tell, Cluster, TOPIC};
 use crate::load::Load;
 use crate::support::{eventually, running, Host};
@@ -25,6 +30,7 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     }
     cluster.wait_until_ready();
     eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));
+    let has_new_level = wait_for_highest_level(&mut cluster) < FORMAT_LEVEL;
     let nodes = Nodes::of_cluster(&cluster);
     workload::begin(&nodes);
     cluster.create_topic(TOPIC, PARTITIONS);
@@ -34,10 +40,16 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     let silence = longest_silence(&load, || {
         replace(&mut cluster, &load, 1, new());
         let (is_done, said) = cluster_command(&first, &["upgrade"]);
-        assert!(!is_done && said.contains("node 2 runs version"), "{said}");
+        match has_new_level {
+            true => assert!(!is_done && said.contains("node 2 runs version"), "{said}"),
+            false => assert!(is_done && said.contains("already"), "{said}"),
+        }
         replace(&mut cluster, &load, 2, new());
         // The old release must read what the new one writes and sends.
         workload::later_features(&nodes);
+        if has_levels(&release) {
+            workload::leader_racks(&nodes);
+        }
         replace(&mut cluster, &load, 3, new());
         workload::end(&nodes);
         replace(&mut cluster, &load, 2, old());
@@ -51,16 +63,18 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     assert!(silence <= Duration::from_secs(allowed));
     let before = contents::of(&nodes, true);
     eventually("all have the level", || {
-        (1..=3).all(|node| is_at(cluster.node(node), shards::metadata::FORMAT_LEVEL))
+        (1..=3).all(|node| is_at(cluster.node(node), FORMAT_LEVEL))
     });
     let node = cluster.node(3);
     node.terminate();
     node.move_to(old());
-    assert_eq!(node.try_restart().and_then(|ended| ended.code()), Some(4));
-    node.wait_for_line("written by a newer version of Chronik");
-    node.move_to(new());
+    if has_new_level {
+        assert_eq!(node.try_restart().and_then(|ended| ended.code()), Some(4));
+        node.wait_for_line("written by a newer version of Chronik");
+        node.move_to(new());
+    }
     node.restart();
-    contents::assert_same(&before, &contents::of(&nodes, true), "after the refused start");
+    contents::assert_same(&before, &contents::of(&nodes, true), "after the start of the release");
 }
 
 /// Restarts a node with another binary, as the manual says.
