@@ -7,7 +7,9 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 
 use super::nodes::{message, text, Nodes};
-use super::{admin_token_file, assert_whole, open_cluster, open_node, BEFORE_LEVELS, FIRST};
+use super::{
+    admin_token_file, assert_whole, open_cluster, open_node, workload, BEFORE_LEVELS, FIRST,
+};
 use crate::cluster::Cluster;
 use crate::support::http::get;
 use crate::support::{chronik, eventually, output, Broker, PATIENCE};
@@ -48,7 +50,13 @@ fn what_this_build_founds_has_its_highest_level() {
     let mut cluster = Cluster::new();
     cluster.begin(&[1, 2]);
     cluster.wait_for(&[1, 2]);
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    // Each node could raise the level now, and a raise that it has proposed precedes its change.
+    for node in [2, 1] {
+        let address = cluster.address(node);
+        eventually("both respond", || cluster_command(&address, &["upgrade", "--dry-run"]).0);
+        let value = format!("500{node}");
+        workload::alter(&Nodes(vec![cluster.port(node)]), 4, "", "max.connections", &value);
+    }
     assert!(is_at(cluster.node(1), 0), "the third listed node may run an older release");
     cluster.begin(&[3]);
     cluster.wait_for(&[3]);
