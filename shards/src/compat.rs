@@ -54,7 +54,6 @@ pub mod root {
         /// Binds this shard's listeners, with `port` in place of `Options::kafka_port`.
         #[deprecated(note = "use `connections::listener::open`")]
         pub fn open(broker: &crate::Broker, port: u16) -> std::io::Result<()> {
-            broker.set_administration(crate::api::administration::answer);
             crate::connections::listener::bind(broker, port)
         }
     }

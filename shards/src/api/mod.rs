@@ -6,7 +6,7 @@
 //! of the connection.
 
 pub mod admin;
-mod administration;
+pub(crate) mod administration;
 mod answer_memory;
 pub(crate) mod audit;
 mod audit_text;
