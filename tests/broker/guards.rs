@@ -123,7 +123,11 @@ fn a_listed_node_is_admitted_after_the_founding() {
 #[test]
 fn a_change_that_the_log_of_one_node_cannot_hold_is_refused() {
     let port = reserve_pair();
-    let first = member("1", port, &[&["--bootstrap", "--wal-budget-bytes", "256MiB"]]);
+    let first = member(
+        "1",
+        port,
+        &[&["--bootstrap", "--wal-budget-bytes", "256MiB", "--log-level", "debug"]],
+    );
     let first = Broker::start_with(&words(&first));
     let second = member(
         "2",
@@ -142,8 +146,7 @@ fn a_change_that_the_log_of_one_node_cannot_hold_is_refused() {
     let topics = (0..200).map(|number| topic.clone().with_name(name(&format!("long-{number}"))));
     let request =
         CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
-    // Nodes tell each other their limits when they have connected.
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    first.wait_for_line("the WAL of node 2 limits metadata entries");
     let answer: CreateTopicsResponse = wire.ask(ApiKey::CreateTopics, 4, &request);
     assert!(answer.topics.iter().all(|it| it.error_code != 0));
     create(&mut wire, "short", &[]);

@@ -23,11 +23,14 @@ fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or_else(|| panic!("{value} is no count"))
 }
 
-/// Starts a run with one partition, and waits until it has written `records`.
-fn begin(subject: &Subject, flags: &str, records: &str) -> Child {
+/// Starts a run with one partition.
+fn begin(subject: &Subject, flags: &str) -> Child {
     let line = format!("bench -p 1 --connections 1 --record-size 10 --max-bytes 2MiB {flags}");
     let mut command = subject.command(&words(&line));
-    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+fn await_first_record(subject: &Subject) {
     let mut topic = None;
     eventually("the topic exists", || {
         let topics = subject.run(&["topic", "list"]);
@@ -35,9 +38,8 @@ fn begin(subject: &Subject, flags: &str, records: &str) -> Child {
         topic.is_some()
     });
     // The values are random bytes, so the output is no text.
-    let read = ["consume", topic.as_deref().unwrap(), "--from-beginning", "-n", records];
+    let read = ["consume", topic.as_deref().unwrap(), "--from-beginning", "-n", "1"];
     eventually("it has records", || output(&mut subject.command(&read)).status.success());
-    child
 }
 
 #[test]
@@ -100,7 +102,8 @@ fn the_topic_is_deleted_after_an_error_and_after_a_signal() {
         let (code, message) = subject.refused(&words("bench -r 2"));
         assert!(code == 1 && message.contains("INVALID_REPLICATION_FACTOR"), "{code}: {message}");
 
-        let child = begin(subject, "--duration 10m --rate 20", "1");
+        let child = begin(subject, "--duration 10m --rate 20");
+        await_first_record(subject);
         kill_process(Pid::from_child(&child), Signal::INT).unwrap();
         let ended = child.wait_with_output().unwrap();
         assert_eq!(ended.stdout, b"");
@@ -113,12 +116,17 @@ fn the_topic_is_deleted_after_an_error_and_after_a_signal() {
 #[test]
 fn a_stall_shows_in_all_records_that_were_due_in_it() {
     let subject = Subject::open(&[]);
-    let child = begin(&subject, "--duration 12s --rate 100 --output json", "61");
-    subject.broker.signal(Signal::STOP);
-    std::thread::sleep(Duration::from_millis(1_500));
-    subject.broker.signal(Signal::CONT);
+    let mut child = begin(&subject, "--duration 8s --rate 100 --output json");
+    // The stalls repeat, so the four seconds of the latency phase contain one whenever they begin.
+    eventually("the run ends", || {
+        subject.broker.signal(Signal::STOP);
+        std::thread::sleep(Duration::from_millis(1_500));
+        subject.broker.signal(Signal::CONT);
+        std::thread::sleep(Duration::from_secs(1));
+        child.try_wait().unwrap().is_some()
+    });
     let report: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();
-    // Timed from the sending, only one of the 540 records would be slow.
+    // Timed from the sending, only one record of each stall would be slow.
     assert!(report["latency"]["p90_ms"].as_f64().unwrap() > 500.0, "{report}");
 }
 

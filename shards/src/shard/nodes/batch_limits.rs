@@ -61,7 +61,12 @@ impl Broker {
     /// Applies the limits that the nodes of the cluster have told.
     pub(crate) fn limit_batches(&self) {
         let (image, limits) = (self.image(), self.nodes().batch_limits());
+        let before = limits.lowest.get();
         limits.update(&image, self.own_batch_max_bytes());
+        let changed = limits.lowest.get().filter(|lowest| Some(*lowest) != before);
+        if let Some((node, bytes)) = changed.filter(|_| self.shard().id() == META_SHARD) {
+            tracing::debug!("the WAL of node {node} limits metadata entries to {bytes} bytes");
+        }
         let max_bytes = self.batch_max_bytes();
         self.groups().limit_proposals(max_bytes);
         self.groups().limit_controls(limits.lowest_bytes().unwrap_or(u64::MAX));
