@@ -5,6 +5,7 @@
 mod cluster;
 mod disk;
 mod node;
+mod seeds;
 mod simulation;
 
 #[global_allocator]

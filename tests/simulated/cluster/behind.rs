@@ -12,11 +12,12 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use net::builder::BatchBuilder;
-use rt::sim::{for_seeds, CrashKind, DiskFaults};
+use rt::sim::{CrashKind, DiskFaults};
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
 use crate::cluster::{check, write};
+use crate::seeds::for_seeds;
 
 /// More than `__meta` executes between two checkpoints.
 const COMMANDS: usize = 530;
@@ -120,7 +121,7 @@ fn interrupt_switch(cluster: &Cluster, node: usize) {
 /// A node lacks more commands than any log has, topics that were created and deleted among them.
 #[test]
 fn a_node_takes_over_the_metadata_that_it_has_missed() {
-    for_seeds("--test simulated that_it_has_missed", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         cluster.client(|client| async move {
@@ -178,7 +179,7 @@ fn generation(path: &Path) -> Option<u32> {
 /// leads, it knows the offsets, and the producer whose records are gone.
 #[test]
 fn a_replica_begins_anew_when_what_it_lacks_was_deleted() {
-    for_seeds("--test simulated a_replica_begins_anew", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         let long = "long enough to fill blocks ".repeat(400);

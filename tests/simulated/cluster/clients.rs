@@ -26,6 +26,8 @@ use crate::cluster::history::{stored, Sent, Shared, Stored};
 /// How long these clients wait for an answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(60);
+/// What a lull adds to a pause at most. It is below the session timeout of group members.
+const LULL_MAX_MS: u64 = 4_000;
 const IN_FLIGHT: usize = 5;
 const PRODUCE_VERSION: i16 = 9;
 pub const TOPIC: &str = "history";
@@ -104,6 +106,14 @@ impl ClusterClient {
         }
     }
 
+    /// The pause between two requests of a steady load.
+    pub async fn pace(&self, history: &Shared, pause: Duration) {
+        self.shard.sleep(pause).await;
+        let Some(lull) = history.borrow().lull.clone() else { return };
+        let longer = Duration::from_millis(self.shard.random() % LULL_MAX_MS);
+        let _ = self.shard.timeout(longer, lull.notified()).await;
+    }
+
     async fn pause(&self) {
         self.shard.sleep(PAUSE).await;
     }
@@ -137,7 +147,7 @@ pub async fn write(client: ClusterClient, history: Shared, number: usize) {
     let shared = history.clone();
     let mut writer = Writer { client, history, number, partition, producer, window };
     while writer.pump().await.is_err() {
-        writer.client.pause().await;
+        writer.client.pace(&shared, PAUSE).await;
     }
     shared.borrow_mut().finished += 1;
 }
@@ -171,7 +181,7 @@ impl Writer {
             let told = &answer.responses[0].partition_responses[0];
             self.answered(leader, told.error_code, told.base_offset)?;
             sent -= 1;
-            shard.sleep(Duration::from_micros(shard.random() % 100_000)).await;
+            self.client.pace(&self.history, Duration::from_micros(shard.random() % 100_000)).await;
         }
     }
 
@@ -238,7 +248,7 @@ pub async fn read(client: ClusterClient, history: Shared, partitions: usize) {
             }
         }
         let pause_us = client.shard.random() % 200_000;
-        client.shard.sleep(Duration::from_micros(pause_us)).await;
+        client.pace(&history, Duration::from_micros(pause_us)).await;
     }
 }
 
@@ -257,7 +267,7 @@ pub async fn measure(client: ClusterClient, history: Shared, partitions: usize) 
                 ));
             }
         }
-        client.pause().await;
+        client.pace(&history, PAUSE).await;
     }
 }
 
@@ -271,7 +281,7 @@ pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
         let found =
             found.ok().and_then(|answer| usize::try_from(answer.coordinators[0].node_id.0).ok());
         let Some(coordinator) = found else {
-            client.pause().await;
+            client.pace(&history, PAUSE).await;
             continue;
         };
         offset += 1;
@@ -284,7 +294,7 @@ pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
                 history.borrow_mut().refused = format!("node {coordinator} to a commit: {code}");
             }
         }
-        client.shard.sleep(Duration::from_millis(client.shard.random() % 200)).await;
+        client.pace(&history, Duration::from_millis(client.shard.random() % 200)).await;
     }
     history.borrow_mut().finished += 1;
 }
@@ -304,7 +314,7 @@ pub async fn watch_offsets(client: ClusterClient, history: Shared, first: usize)
         if history.borrow().offset_of(group + 1) >= 0 {
             group += 1;
         }
-        client.pause().await;
+        client.pace(&history, PAUSE).await;
     }
 }
 

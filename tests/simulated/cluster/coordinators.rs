@@ -13,7 +13,7 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
-use rt::sim::{for_seeds, CrashKind, DiskFaults};
+use rt::sim::{CrashKind, DiskFaults};
 
 use crate::cluster::client::{
     commit_request, committed_request, coordinator_request, group_id, name, ClusterClient,
@@ -23,6 +23,7 @@ use crate::cluster::elections::with_records;
 use crate::cluster::ground::{Cluster, LIMIT};
 use crate::cluster::operators::OFFSETS;
 use crate::cluster::PARTITIONS;
+use crate::seeds::for_seeds;
 
 const GROUPS: usize = 60;
 const PAUSE: Duration = Duration::from_millis(50);
@@ -97,7 +98,7 @@ async fn poll(
 
 #[test]
 fn a_new_coordinator_does_not_deny_offsets_that_it_has_not_loaded() {
-    for_seeds("--test simulated that_it_has_not_loaded", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         cluster.client(|client| async move {
@@ -353,7 +354,7 @@ impl Consumer {
 /// goes back, and no member is forgotten.
 #[test]
 fn a_group_of_the_consumer_protocol_outlives_its_coordinators() {
-    for_seeds("--test simulated outlives_its_coordinators", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         cluster.client(|client| async move {

@@ -4,12 +4,13 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, DiskFaults, DiskImage, World, WorldOptions};
+use rt::sim::{CrashKind, DiskFaults, DiskImage, World, WorldOptions};
 use rt::{Shard, ShardId};
 use wal::layout::Layout;
 use wal::{Flush, GroupId, Wal};
 
 use crate::cluster::ground::{options, Cluster, LIMIT, SHARDS};
+use crate::seeds::for_seeds;
 
 const PARTITIONS: usize = 4;
 
@@ -78,7 +79,7 @@ fn new_partitions_have_leaders_when_their_creation_is_answered() {
 /// A shard may lead a new partition before the other shards of its node know that partition.
 #[test]
 fn new_partitions_are_shown_with_all_replicas() {
-    for_seeds("--test simulated cluster::creation::", 3, |seed| {
+    for_seeds(3, |seed| {
         let cluster = with_a_slow_disk(seed, 20);
         cluster.client(|client| async move {
             assert_eq!(client.create(1, "spread", PARTITIONS, 3).await, 0);

@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, World};
+use rt::sim::{CrashKind, World};
 use shards::config::{DiscoveryOptions, Method, Options};
 
 use crate::cluster::ground::{discovering, Cluster, LIMIT};
 use crate::cluster::{check, write};
+use crate::seeds::for_seeds;
 
 const RECORDS: &str = "_chronik-raft._tcp.test.";
 const ALL: [(&str, u16); 5] =
@@ -29,7 +30,7 @@ fn publish(world: &World, records: &[(&str, u16)]) {
 /// while each node is started, or long after that. Nobody founds anything with a part of them.
 #[test]
 fn records_that_appear_late_lead_to_one_cluster() {
-    for_seeds("--test simulated cluster::discovery::", 6, |seed| {
+    for_seeds(6, |seed| {
         let order = ORDERS[seed as usize % 6];
         let mut starts = [Duration::ZERO; 3];
         if seed % 2 == 1 {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 use shards::config::{Bootstrap, DiscoveryOptions, GossipOptions, Method, Options};
 
 use crate::cluster::ground::{joining, Cluster};
+use crate::seeds::for_seeds;
 
 /// A node with `--join` and port 7946 of these nodes; it only joins if it expects none.
 fn told(node: usize, others: &[usize], expected: u16, raft_port: u16) -> Options {
@@ -23,7 +24,7 @@ fn told(node: usize, others: &[usize], expected: u16, raft_port: u16) -> Options
 /// The fourth node only joins. With odd seeds, 7946 is the Raft port of all.
 #[test]
 fn nodes_found_and_join_in_any_order_and_after_a_power_cut() {
-    for_seeds("--test simulated cluster::either::nodes_found", 8, |seed| {
+    for_seeds(8, |seed| {
         let port = [9093, 7946][seed as usize % 2];
         let options = move |node, _| match node {
             4 => told(4, &[1], 0, port),

@@ -8,11 +8,12 @@ use std::time::Duration;
 use net::batch::Batches;
 use net::builder::BatchBuilder;
 use net::records::DecompressedRecords;
-use rt::sim::{for_seeds, CrashKind, DiskFaults, World};
+use rt::sim::{CrashKind, DiskFaults, World};
 
 use crate::cluster::client::{fetch_request, produce_request, ClusterClient};
 use crate::cluster::ground::{Cluster, LIMIT};
 use crate::cluster::{write, NOT_LEADER};
+use crate::seeds::for_seeds;
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
@@ -43,7 +44,7 @@ pub fn with_records(seed: u64, records: i64) -> Cluster {
 /// at least a second.
 #[test]
 fn a_killed_leader_is_replaced_at_once() {
-    for_seeds("cluster::replaced", 3, |seed| {
+    for_seeds(3, |seed| {
         let cluster = with_records(seed, 1);
         let dead = 1 + seed as usize % 3;
         cluster.crash(dead, CrashKind::Kill);
@@ -154,7 +155,7 @@ fn a_follower_that_is_cut_off_does_not_end_the_log() {
 /// Consumers that read from it before, during and after the truncation get only the committed ones.
 #[test]
 fn a_follower_that_is_truncated_serves_only_committed_records() {
-    for_seeds("--test simulated that_is_truncated", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = with_records(seed, 4);
         cluster.isolate(1);
         cluster.client(|client| async move {
@@ -188,7 +189,7 @@ fn a_follower_that_is_truncated_serves_only_committed_records() {
 /// The last of three nodes cannot append anything. It says why, and its records can be read.
 #[test]
 fn a_node_that_is_left_alone_refuses_writes_and_serves_reads() {
-    for_seeds("cluster::alone", 3, |seed| {
+    for_seeds(3, |seed| {
         let cluster = with_records(seed, 4);
         let left = 1 + seed as usize % 3;
         if seed == 1 {
@@ -249,7 +250,7 @@ fn a_leader_that_is_cut_off_gives_way() {
 /// older than those that the new coordinator has acknowledged: a consumer would read records again.
 #[test]
 fn committed_offsets_never_go_back() {
-    for_seeds("cluster::offsets", 3, |seed| {
+    for_seeds(3, |seed| {
         let cluster = with_records(seed, 1);
         let home = Rc::new(Cell::new(0));
         let found = home.clone();
@@ -323,7 +324,7 @@ fn a_node_that_hangs_is_replaced_soon() {
 /// fills the disk can be deleted. When it has space again, it catches up and leads again.
 #[test]
 fn a_full_disk_stops_one_node_only() {
-    for_seeds("cluster::full", 1, |seed| {
+    for_seeds(1, |seed| {
         let cluster = with_records(seed, 1);
         let full = 1 + seed as usize % 3;
         let has = cluster.disk(full).space();

@@ -17,7 +17,7 @@ use kafka_protocol::messages::delete_records_request::{
 };
 use kafka_protocol::messages::DeleteRecordsRequest;
 use net::builder::{BatchBuilder, Marker};
-use rt::sim::{assert_revealed, for_seeds, CrashKind, DiskFaults, World, WorldOptions};
+use rt::sim::{assert_revealed, CrashKind, DiskFaults, World, WorldOptions};
 use rt::Mutation;
 use shards::config::Options;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
@@ -30,6 +30,7 @@ use crate::cluster::ground::{options, Cluster, LIMIT, PORT};
 use crate::cluster::history::{History, Shared};
 use crate::cluster::transactional::{Committed, Producer, Record, INPUT};
 use crate::cluster::workers::{row, work, Ledger, Progress, SharedLedger, FEEDER, OUTPUTS, TABLE};
+use crate::seeds::for_seeds;
 
 const WORKERS: [&str; 3] = ["a", "b", "c"];
 /// The topics whose records name their transactions.
@@ -309,7 +310,7 @@ fn run(seed: u64, nodes: usize, mutation: Option<Mutation>) -> Result<usize, Str
 
 #[test]
 fn transactions_are_atomic_under_every_fault() {
-    let commits = for_seeds("--test simulated atomic_under_every_fault", 2, |seed| {
+    let commits = for_seeds(2, |seed| {
         run(seed, if seed.is_multiple_of(3) { 1 } else { 3 }, None)
             .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
@@ -372,9 +373,7 @@ fn interrupt_compaction(seed: u64, mutation: Option<Mutation>) -> Result<usize, 
 
 #[test]
 fn compaction_survives_a_crash_at_any_step() {
-    for_seeds("--test simulated crash_at_any_step", 4, |seed| {
-        interrupt_compaction(seed, None).unwrap()
-    });
+    for_seeds(4, |seed| interrupt_compaction(seed, None).unwrap());
 }
 
 /// A batch that ends with its block is moved to its segment as a whole. Then the checkpoint

@@ -9,7 +9,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use rt::sim::{assert_revealed, for_seeds, CrashKind, DiskFaults};
+use rt::sim::{assert_revealed, CrashKind, DiskFaults};
 use rt::Mutation;
 
 use crate::cluster::client::ClusterClient;
@@ -17,6 +17,7 @@ use crate::cluster::clients::{self, TOPIC};
 use crate::cluster::ground::Cluster;
 use crate::cluster::history::{History, Shared};
 use crate::cluster::members::{self, SharedOwners};
+use crate::seeds::for_seeds;
 
 pub const PARTITIONS: usize = 3;
 const WRITERS: usize = 4;
@@ -104,6 +105,17 @@ impl Stage {
         let time = Duration::from_millis(self.below(low_ms, high_ms));
         self.cluster.world.run_until(|_| self.history.borrow().violation.is_some(), time);
         self.history.borrow().violation.clone().map_or(Ok(()), Err)
+    }
+
+    /// Slows the clients down, so that waiting for a timeout of the cluster costs little.
+    pub fn begin_lull(&self) {
+        self.history.borrow_mut().lull.get_or_insert_with(rt::Notify::new);
+    }
+
+    pub fn end_lull(&self) {
+        if let Some(lull) = self.history.borrow_mut().lull.take() {
+            lull.notify_all();
+        }
     }
 
     pub fn restart_stopped(&self) {
@@ -292,10 +304,8 @@ fn run(seed: u64, mutation: Option<Mutation>) -> Result<usize, String> {
 
 #[test]
 fn acknowledged_records_survive_every_fault_of_a_cluster() {
-    let seeds = "--test simulated survive_every_fault";
-    let acknowledged = for_seeds(seeds, 4, |seed| {
-        run(seed, None).unwrap_or_else(|what| panic!("seed {seed}: {what}"))
-    });
+    let acknowledged =
+        for_seeds(4, |seed| run(seed, None).unwrap_or_else(|what| panic!("seed {seed}: {what}")));
     println!("records acknowledged: {acknowledged:?}");
 }
 

@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 use shards::config::Options;
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::{options, Cluster};
+use crate::seeds::for_seeds;
 
 const PARTITIONS: usize = 4;
 
@@ -23,7 +24,7 @@ async fn write(client: &ClusterClient, topic: &str, offset: i64) {
 
 #[test]
 fn folders_are_added_whatever_interrupts_that() {
-    for_seeds("--test simulated cluster::folders::", 6, |seed| {
+    for_seeds(6, |seed| {
         let more = Rc::new(Cell::new(seed % 2));
         let count = more.clone();
         let cluster = Cluster::with_options(seed, &[Duration::ZERO], move |node, nodes| Options {

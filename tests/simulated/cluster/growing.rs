@@ -4,13 +4,14 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 use shards::config::Options;
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::{joining, options, Cluster};
 use crate::cluster::operators::OFFSETS;
 use crate::cluster::write;
+use crate::seeds::for_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -35,7 +36,7 @@ impl ClusterClient {
 /// while it becomes a member.
 #[test]
 fn a_broker_that_has_stood_alone_becomes_one_of_three() {
-    for_seeds("cluster::one_becomes_three", 6, |seed| {
+    for_seeds(6, |seed| {
         let is_member = Rc::new(Cell::new(false));
         let told = is_member.clone();
         let options = move |node, nodes| {
@@ -198,7 +199,7 @@ fn replicas_move_to_a_rack_that_has_none_only_if_a_setting_says_so() {
 /// The pod is started again whenever it ends. It loses its power while it sets its data aside.
 #[test]
 fn a_removed_pod_stands_by_until_it_gets_replicas_or_goes_away() {
-    for_seeds("cluster::removed_pod", 4, |seed| {
+    for_seeds(4, |seed| {
         let cluster = with_a_new_node(seed, |options| options.healing.rejoins = true);
         let remove_and_return = |times| {
             cluster.client(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 use shards::config::Options;
 
 use crate::cluster::client::ClusterClient;
@@ -10,6 +10,7 @@ use crate::cluster::elections::with_records;
 use crate::cluster::ground::{joining, Cluster};
 use crate::cluster::operators::UNCLEAN;
 use crate::cluster::write;
+use crate::seeds::for_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 const REPLACE: &str = "/cluster/remove?node=3&action=replace";
@@ -109,7 +110,7 @@ fn a_setting_keeps_the_empty_node_out() {
 
 #[test]
 fn an_empty_node_waits_while_a_partition_needs_its_predecessor() {
-    for_seeds("cluster::accepted_loss", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = with_partition(seed, 3, &[3, 1], |_| {});
         cluster.wipe(3);
         cluster.restart(3);
@@ -162,7 +163,7 @@ fn a_node_is_not_given_up_while_another_replica_is_down() {
 /// The replica that stays loses its power at some step of becoming the only voter. The others return afterwards.
 #[test]
 fn a_recovery_keeps_the_best_replica_through_a_crash() {
-    for_seeds("cluster::recovery", 12, |seed| {
+    for_seeds(12, |seed| {
         let cluster = with_partition(seed, 5, &[1, 2, 3], |_| {});
         cluster.crash(2, CrashKind::Kill);
         cluster.client(|client| async move { write(&client, 1, 5..7).await });

@@ -87,6 +87,8 @@ pub struct History {
     commits: BTreeMap<usize, (i64, i64)>,
     /// Clients are to finish.
     pub finish: bool,
+    /// Set while a test only waits: clients then send few requests. It is notified at its end.
+    pub lull: Option<rt::Notify>,
     pub clients: usize,
     pub finished: usize,
     pub violation: Option<String>,

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::CreateTopicsRequest;
-use rt::sim::{for_seeds, CrashKind, World};
+use rt::sim::{CrashKind, World};
 
 use crate::cluster::client::{name, ClusterClient};
 use crate::cluster::ground::Cluster;
 use crate::cluster::write;
+use crate::seeds::for_seeds;
 
 const TOPICS: usize = 12;
 const PARTITIONS: usize = 10;
@@ -149,7 +150,7 @@ fn the_death_of_a_node_wakes_no_partition_that_it_has_no_replica_of() {
 /// A node loses its disk. Its successor gets all replicas back, also those without records.
 #[test]
 fn a_replaced_disk_is_filled_again() {
-    for_seeds("cluster::idle::a_replaced_disk", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = settled(seed);
         let lost = 1 + seed as usize % 3;
         let asked = lost % 3 + 1;

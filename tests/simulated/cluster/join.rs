@@ -5,10 +5,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 
 use crate::cluster::ground::{joining, Cluster};
 use crate::cluster::{check, write};
+use crate::seeds::for_seeds;
 
 const NODES: usize = 4;
 const TOPIC_ALREADY_EXISTS: i16 = 36;
@@ -17,7 +18,7 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 /// all may start anew: nobody needs the one that was asked when it joined.
 #[test]
 fn nodes_join_one_after_the_other() {
-    for_seeds("--test simulated cluster::join::", 8, |seed| {
+    for_seeds(8, |seed| {
         let pause_ms = [0, 700, 3_000][seed as usize % 3];
         let times: Vec<_> =
             (0..NODES as u64).map(|nth| Duration::from_millis(nth * pause_ms)).collect();
@@ -119,7 +120,7 @@ fn a_node_that_has_moved_is_found_again() {
 /// it joins that instead of founding a second one.
 #[test]
 fn a_founder_without_its_disk_founds_nothing() {
-    for_seeds("--test simulated cluster::join::", 4, |seed| {
+    for_seeds(4, |seed| {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], joining);
         cluster.await_starts(1);
         cluster.client(|client| async move { client.acquainted(3).await });

@@ -4,11 +4,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 use shards::config::Options;
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::{options, Cluster};
+use crate::seeds::for_seeds;
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 
@@ -73,7 +74,7 @@ async fn create(
 
 #[test]
 fn five_voters_survive_any_rack_and_silent_ones_are_replaced() {
-    for_seeds("--test simulated cluster::large::five", 3, |seed| {
+    for_seeds(3, |seed| {
         let cluster = started(seed, 9, in_racks);
         assert_spread(&voters(&cluster, 9));
         let (lost, others): (Vec<_>, Vec<_>) = (1..=9).partition(|it| rack(*it) as u64 == seed % 3);

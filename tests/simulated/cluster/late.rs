@@ -5,11 +5,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, World};
+use rt::sim::{CrashKind, World};
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::{joining, options, Cluster};
 use crate::cluster::{check, write};
+use crate::seeds::for_seeds;
 
 const NODES: usize = 3;
 const PARTITIONS: usize = 3;
@@ -57,7 +58,7 @@ fn outlive_each(cluster: &Cluster) {
 /// of them has a vote.
 #[test]
 fn a_node_joins_whenever_it_starts() {
-    for_seeds("--test simulated cluster::late::", 6, |seed| {
+    for_seeds(6, |seed| {
         let plan = World::new(seed, rt::sim::WorldOptions::default());
         let longest = [1_000, 3_000, 30_000][seed as usize % 3];
         let times: Vec<Duration> = (0..NODES).map(|_| random_ms(&plan, longest)).collect();
@@ -94,7 +95,7 @@ fn a_node_joins_whenever_it_starts() {
 /// way and moment, and comes back.
 #[test]
 fn a_join_survives_every_crash() {
-    for_seeds("--test simulated cluster::late::", 12, |seed| {
+    for_seeds(12, |seed| {
         let late = 1 + seed as usize % NODES;
         let mut times = [Duration::ZERO; NODES];
         times[late - 1] = Duration::from_secs(4);
@@ -121,7 +122,7 @@ fn a_join_survives_every_crash() {
 /// old one was a founder or came late, and the cluster goes on; the old one is welcome.
 #[test]
 fn a_node_that_has_lost_its_disk_is_refused() {
-    for_seeds("--test simulated cluster::late::", 3, |seed| {
+    for_seeds(3, |seed| {
         let late = 1 + seed as usize % NODES;
         let mut times = [Duration::ZERO; NODES];
         times[late - 1] = Duration::from_secs(4);
@@ -225,7 +226,7 @@ fn a_partition_that_was_set_back_is_offline() {
 /// vote.
 #[test]
 fn a_node_that_is_removed_can_be_replaced() {
-    for_seeds("--test simulated cluster::late::", 6, |seed| {
+    for_seeds(6, |seed| {
         let cluster = Cluster::started_at(seed, &[Duration::ZERO; NODES]);
         cluster.await_starts(1);
         cluster.client(|client| async move { client.acquainted(NODES).await });

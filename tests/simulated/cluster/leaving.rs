@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::elections::with_records;
 use crate::cluster::ground::{joining, Cluster};
 use crate::cluster::write;
+use crate::seeds::for_seeds;
 
 const NODES: usize = 4;
 const RECORDS: i64 = 3;
@@ -42,7 +43,7 @@ async fn has_all(client: &ClusterClient, asked: usize) {
 /// the node ends. The others can then do without any one of them.
 #[test]
 fn a_node_leaves_when_the_others_have_everything() {
-    for_seeds("--test simulated cluster::leaving::", 6, |seed| {
+    for_seeds(6, |seed| {
         let cluster = four(seed);
         let node = 1 + seed as usize % NODES;
         let asked = 1 + (cluster.world.random() as usize) % NODES;

@@ -62,7 +62,7 @@ pub async fn run(client: ClusterClient, history: Shared, owners: SharedOwners) {
     let mut member = Member { client, history, owners, id: "".into() };
     loop {
         if member.take_part().await.is_err() {
-            member.client.shard.sleep(Duration::from_millis(100)).await;
+            member.client.pace(&member.history, Duration::from_millis(100)).await;
         }
         if member.client.shard.random().is_multiple_of(6) {
             // It has vanished, and somebody new comes.
@@ -107,7 +107,7 @@ impl Member {
                 generation,
                 newest,
             )?;
-            self.client.shard.sleep(BEAT).await;
+            self.client.pace(&self.history, BEAT).await;
             let request = HeartbeatRequest::default()
                 .with_group_id(group_id(GROUP))
                 .with_generation_id(generation)

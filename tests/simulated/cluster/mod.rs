@@ -48,7 +48,9 @@ use std::time::Duration;
 
 use client::ClusterClient;
 use ground::Cluster;
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
+
+use crate::seeds::for_seeds;
 
 const PARTITIONS: usize = 6;
 const NOT_LEADER: i16 = 6;
@@ -84,7 +86,7 @@ async fn check(client: &ClusterClient, records: i64) {
 /// Each partition has one replica, on any of the nodes; `__meta` has one on each.
 #[test]
 fn three_nodes_in_any_order_are_one_cluster_that_survives_lost_power() {
-    for_seeds("cluster::one_cluster", 6, |seed| {
+    for_seeds(6, |seed| {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         let asked = 1 + seed as usize % 3;
@@ -137,7 +139,7 @@ fn metadata_changes_need_a_majority() {
 /// The records of three replicas survive any one of them, and a power cut of all.
 #[test]
 fn a_replicated_partition_outlives_its_leader() {
-    for_seeds("cluster::replicated", 4, |seed| {
+    for_seeds(4, |seed| {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         cluster.client(move |client| async move {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, DiskFaults};
+use rt::sim::{CrashKind, DiskFaults};
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::elections::with_records;
 use crate::cluster::ground::Cluster;
 use crate::cluster::write;
+use crate::seeds::for_seeds;
 
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -33,7 +34,7 @@ impl ClusterClient {
 /// Each of four nodes has the partition for some time, and one dies during each move. All records stay.
 #[test]
 fn a_partition_moves_through_the_cluster_while_nodes_fail() {
-    for_seeds("cluster::moves", 4, |seed| {
+    for_seeds(4, |seed| {
         let cluster = Cluster::new(seed, 4);
         cluster.await_starts(1);
         cluster.client(|client| async move {
@@ -131,7 +132,7 @@ fn a_new_replica_has_no_vote_until_it_has_the_records() {
 /// A node that was cut off learns at once that its replica has gone and that it has a new one.
 #[test]
 fn a_replica_returns_to_a_node_that_did_not_see_it_go() {
-    for_seeds("cluster::returns", 3, |seed| {
+    for_seeds(3, |seed| {
         let cluster = Cluster::new(seed, 4);
         cluster.await_starts(1);
         cluster.client(|client| async move {

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ElectLeadersRequest;
-use rt::sim::{for_seeds, CrashKind, DiskFaults};
+use rt::sim::{CrashKind, DiskFaults};
 use shards::config::Options;
 
 use crate::cluster::client::ClusterClient;
 use crate::cluster::elections::with_records;
 use crate::cluster::ground::{Cluster, PORT};
 use crate::cluster::write;
+use crate::seeds::for_seeds;
 
 pub const OFFSETS: &str = "__consumer_offsets";
 const PAUSE: Duration = Duration::from_millis(50);
@@ -64,7 +65,7 @@ impl ClusterClient {
 /// Before work on a machine its node gives everything away, and gets it back when asked.
 #[test]
 fn an_operator_moves_leaders_and_they_stay() {
-    for_seeds("cluster::transfer", 3, |seed| {
+    for_seeds(3, |seed| {
         let cluster = with_records(seed, 1);
         let (drained, asked) = (1 + seed as usize % 3, 1 + (seed as usize + 1) % 3);
         cluster.client(move |client| async move {
@@ -110,7 +111,7 @@ fn an_unclean_election_is_refused_without_a_majority_of_the_nodes() {
 /// Consumer groups are used while the third node is missing. When it has come, it has their offsets too.
 #[test]
 fn internal_topics_grow_with_the_cluster() {
-    for_seeds("cluster::growth", 2, |seed| {
+    for_seeds(2, |seed| {
         let late = Duration::from_secs(20);
         let cluster = Cluster::started_at(seed, &[Duration::ZERO, Duration::ZERO, late]);
         cluster.await_start_of(1, 1);

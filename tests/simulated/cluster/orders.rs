@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, DiskFaults};
+use rt::sim::{CrashKind, DiskFaults};
 use shards::config::{Bootstrap, Options};
 
 use crate::cluster::client::ClusterClient;
@@ -11,6 +11,7 @@ use crate::cluster::elections::with_records;
 use crate::cluster::ground::{joining, options, Cluster};
 use crate::cluster::successions::send;
 use crate::cluster::{check, write};
+use crate::seeds::for_seeds;
 
 impl ClusterClient {
     async fn order(&self, node: usize, path: &str) -> String {
@@ -32,7 +33,7 @@ fn waiting(node: usize, nodes: usize) -> Options {
 /// those that have voted goes on.
 #[test]
 fn listed_nodes_found_a_cluster_when_they_are_told_to() {
-    for_seeds("--test simulated cluster::orders::", 6, |seed| {
+    for_seeds(6, |seed| {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 3], waiting);
         cluster.world.run_for(Duration::from_secs(20));
         assert!(!cluster.serves(), "nobody has asked for a cluster");
@@ -178,7 +179,7 @@ fn lose_a_founder(cluster: &Cluster) {
 /// they return, are refused. If the power fails while the logs are changed, the same is done again.
 #[test]
 fn one_node_goes_on_when_the_others_are_lost() {
-    for_seeds("--test simulated cluster::orders::", 6, |seed| {
+    for_seeds(6, |seed| {
         let cluster = with_records(seed, 3);
         let left = 1 + seed as usize % 3;
         for node in 1..=3 {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 use shards::config::{DiscoveryOptions, Method, Options};
 
 use crate::cluster::ground::{discovering, Cluster};
+use crate::seeds::for_seeds;
 
 /// The TTL of simulated records, and ten seconds.
 const STEADY: Duration = Duration::from_secs(15);
@@ -118,7 +119,7 @@ fn two_halves_of_a_cut_network_found_nothing_when_their_records_shrink() {
 /// A node loses power at some write of the founding, and the records grow meanwhile.
 #[test]
 fn a_crash_in_the_founding_and_new_records_lead_to_one_cluster() {
-    for_seeds("--test simulated cluster::records::a_crash", 9, |seed| {
+    for_seeds(9, |seed| {
         let cluster = Cluster::with_options(seed, &[Duration::ZERO; 4], counting);
         show(&cluster, &ALL, &[1, 2, 3]);
         stays_unfounded(&cluster, seconds(12));

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind};
+use rt::sim::CrashKind;
 
 use crate::cluster::elections::with_records;
 use crate::cluster::ground::Cluster;
 use crate::cluster::write;
+use crate::seeds::for_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,7 +25,7 @@ fn restart(cluster: &Cluster, nodes: &[usize]) {
 /// are snapshots of running machines, and only the partitions have two histories.
 #[test]
 fn a_node_with_another_history_is_fenced_or_ends() {
-    for_seeds("cluster::restores", 6, |seed| {
+    for_seeds(6, |seed| {
         let cluster = with_records(seed, 3);
         let (is_cold, lost, new) = (seed % 2 == 0, 3, [1, 3, 6][seed as usize % 3]);
         let copies = [1, 2].map(|node| cluster.disk(node).after(CrashKind::Kill, 0));

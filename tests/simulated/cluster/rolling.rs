@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use net::builder::BatchBuilder;
-use rt::sim::for_seeds;
 use rt::Instant;
 
 use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::ground::{Cluster, LIMIT};
+use crate::seeds::for_seeds;
 
 const NODES: usize = 4;
 const PARTITIONS: usize = 20;
@@ -70,7 +70,7 @@ async fn move_all(client: ClusterClient, rounds: RangeInclusive<usize>) {
 
 #[test]
 fn nodes_restart_in_turn_while_replicas_move() {
-    for_seeds("--test simulated cluster::rolling::", 1, |seed| {
+    for_seeds(1, |seed| {
         let cluster = Cluster::new(seed, NODES);
         cluster.await_starts(1);
         cluster.client(|client| async move {

@@ -5,14 +5,14 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
-use rt::sim::{assert_revealed, for_seeds, CrashKind, Disk, DiskFaults, World};
+use rt::sim::{assert_revealed, CrashKind, Disk, DiskFaults, World};
 use rt::Mutation;
 
 use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::ground::{Cluster, LIMIT};
+use crate::seeds::for_seeds;
 
 const PAUSE: Duration = Duration::from_millis(10);
-const TEST: &str = "--test simulated cluster::successions::";
 /// Seeds of a plain run, and those among which five must reveal a fault.
 const SEEDS: u64 = 2;
 const SEEDS_BROKEN: u64 = 400;
@@ -174,17 +174,17 @@ const FAULTS: [(Mutation, Scenario, &str); 3] = [
 
 #[test]
 fn a_batch_that_was_replaced_is_taken_again() {
-    for_seeds(TEST, SEEDS, |seed| retried_at_an_old_leader(seed, None));
+    for_seeds(SEEDS, |seed| retried_at_an_old_leader(seed, None));
 }
 
 #[test]
 fn a_new_leader_counts_all_records() {
-    for_seeds(TEST, SEEDS, |seed| written_after_a_death(seed, None));
+    for_seeds(SEEDS, |seed| written_after_a_death(seed, None));
 }
 
 #[test]
 fn a_place_in_a_segment_changes_only_when_nothing_points_to_it() {
-    for_seeds(TEST, SEEDS, |seed| power_lost_when_a_place_changes(seed, None));
+    for_seeds(SEEDS, |seed| power_lost_when_a_place_changes(seed, None));
 }
 
 #[test]

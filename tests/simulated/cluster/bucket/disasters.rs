@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::{assert_revealed, for_seeds, BucketFaults};
+use rt::sim::{assert_revealed, BucketFaults};
 use rt::Mutation;
 
 use super::{consistent_points, newest, require_whole, Plan, Site, PAUSE};
@@ -16,6 +16,7 @@ use crate::cluster::client::ClusterClient;
 use crate::cluster::exactly_once::{audit, create_topics};
 use crate::cluster::transactional::Producer;
 use crate::cluster::workers::{Ledger, Progress, SharedLedger, TABLE};
+use crate::seeds::for_seeds;
 
 /// The first point that must have each confirmed transaction, by its number.
 type Due = Rc<RefCell<BTreeMap<usize, u64>>>;
@@ -104,7 +105,7 @@ fn lose_everything(seed: u64) -> Result<usize, String> {
 
 #[test]
 fn a_cluster_comes_back_from_its_bucket() {
-    let commits = for_seeds("--test simulated back_from_its_bucket", 2, |seed| {
+    let commits = for_seeds(2, |seed| {
         lose_everything(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
     println!("transactions restored: {commits:?}");
@@ -127,9 +128,7 @@ fn restore_every_point(seed: u64, mutation: Option<Mutation>) -> Result<(), Stri
 
 #[test]
 fn no_point_has_half_a_transaction() {
-    for_seeds("--test simulated half_a_transaction", 1, |seed| {
-        restore_every_point(seed, None).unwrap()
-    });
+    for_seeds(1, |seed| restore_every_point(seed, None).unwrap());
 }
 
 #[test]

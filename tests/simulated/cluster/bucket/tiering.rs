@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use backup::format::{Summary, HEADER_BYTES};
-use rt::sim::{assert_revealed, for_seeds};
+use rt::sim::assert_revealed;
 use rt::Mutation;
 
 use super::{damage, require_whole, Plan, Site};
 use crate::cluster::client::{fetch_request, ClusterClient};
 use crate::cluster::history::Shared;
 use crate::cluster::transactional::{Producer, Record};
+use crate::seeds::for_seeds;
 
 const TIERED: &str = "tiered";
 const PLAIN: &str = "plain";
@@ -123,7 +124,7 @@ fn tier_under_faults(seed: u64) -> Result<usize, String> {
 
 #[test]
 fn a_tiered_topic_reads_like_a_plain_one() {
-    let records = for_seeds("--test simulated like_a_plain_one", 2, |seed| {
+    let records = for_seeds(2, |seed| {
         tier_under_faults(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
     println!("records compared: {records:?}");

@@ -9,9 +9,10 @@ use super::{Operator, NODES, OTHER};
 use crate::cluster::client::{name, produce_request, ClusterClient};
 use crate::cluster::clients::TOPIC;
 use crate::cluster::faults::PARTITIONS;
+use crate::cluster::history::Shared;
 
 /// Writes short and long batches with few keys to the other topic, so that it is compacted and cut all the time.
-pub(super) async fn churn(client: ClusterClient) {
+pub(super) async fn churn(client: ClusterClient, history: Shared) {
     loop {
         let (random, node) = (client.shard.random(), client.random_node());
         let value = vec![b'.'; [100, 3_000, 40_000][random as usize % 3]];
@@ -21,7 +22,7 @@ pub(super) async fn churn(client: ClusterClient) {
         let request =
             produce_request(OTHER, (random >> 16) as usize % 2, batch.expect("a batch").bytes);
         let _ = client.ask(node, &request, 9).await;
-        client.shard.sleep(std::time::Duration::from_millis(100)).await;
+        client.pace(&history, std::time::Duration::from_millis(100)).await;
     }
 }
 
@@ -133,6 +134,7 @@ impl Operator {
             let count = self.stage.cluster.damage_segments(node);
             self.steps.push(format!("{count} segments of node {node} are damaged"));
             self.stage.cluster.restart(node);
+            self.stage.begin_lull();
             self.stage.run_for(20_000, 20_000)?;
             self.calm()?;
         }

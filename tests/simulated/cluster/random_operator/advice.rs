@@ -67,6 +67,8 @@ impl Operator {
             self.follow_advice()?;
             self.stage.restart_stopped();
             self.stage.run_for(1_000, 1_000)?;
+            // Recovery begins under the full load.
+            self.stage.begin_lull();
             let status = self.http("GET", "/cluster/status".to_owned());
             if status.contains(r#""stands_by":true"#) {
                 self.post("/admin/rebalance".to_owned());
@@ -86,7 +88,10 @@ impl Operator {
             calm_looks = if is_calm { calm_looks + 1 } else { 0 };
             match calm_looks {
                 1 => ends = self.ends(&partitions),
-                CALM_LOOKS => return self.check_in_sync(&partitions, ends).map(|()| partitions),
+                CALM_LOOKS => {
+                    self.stage.end_lull();
+                    return self.check_in_sync(&partitions, ends).map(|()| partitions);
+                }
                 _ => {}
             }
             let line = |(topic, it): &(String, _)| format!("\n{topic}: {it:?}");

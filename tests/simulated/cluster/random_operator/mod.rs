@@ -15,12 +15,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use rt::sim::for_seeds;
 use shards::config::Options;
 
 use crate::cluster::clients;
 use crate::cluster::faults::{Stage, PARTITIONS};
 use crate::cluster::ground::{discovering, joining, options, Cluster};
+use crate::seeds::for_seeds;
 
 const NODES: usize = 5;
 /// A topic whose records are not checked.
@@ -107,19 +107,23 @@ impl Operator {
         let hosts = ["broker1", "broker2", "broker3", "broker4", "broker5"];
         cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&hosts.map(|host| (host, 9093))));
         let stage = Stage::on(cluster, NODES, 3);
-        stage.add_client(|client, _| actions::churn(client));
+        stage.add_client(actions::churn);
         // The manual says so for a node that was started with `bootstrap`.
         settings.borrow_mut().joins.extend((way == Way::FirstNode).then_some(1));
         Operator { stage, settings, lost: None, steps: Vec::new() }
     }
 
-    fn run(&mut self) -> Result<(), String> {
+    /// Returns the number of actions and faults.
+    fn run(&mut self) -> Result<u64, String> {
+        let mut events = 0;
         self.create_or_delete();
         for _ in 0..self.stage.below(3, 6) {
             for _ in 0..self.stage.below(1, 3) {
                 self.act()?;
+                events += 1;
             }
             self.stage.round()?;
+            events += 1;
             self.follow_advice()?;
             self.stage.cluster.id();
         }
@@ -129,17 +133,22 @@ impl Operator {
             self.force_founding()?;
         }
         self.stage.cluster.id();
-        self.stage.audit(async |client, history| clients::audit(client, history, PARTITIONS).await)
+        self.stage
+            .audit(async |client, history| clients::audit(client, history, PARTITIONS).await)?;
+        Ok(events)
     }
 }
 
 #[test]
 fn a_cluster_survives_its_operator() {
-    for_seeds("--test simulated survives_its_operator", 3, |seed| {
+    let runs = for_seeds(3, |seed| {
         let mut operator = Operator::new(seed);
-        if let Err(what) = operator.run() {
+        let events = operator.run().unwrap_or_else(|what| {
             operator.steps.truncate(STEPS_SHOWN_MAX);
             panic!("seed {seed}: {what}\nafter:\n{}", operator.steps.join("\n"));
-        }
+        });
+        (events, operator.stage.cluster.world.now() - rt::Instant::ZERO)
     });
+    println!("{:>12} actions and faults", runs.iter().map(|run| run.0).sum::<u64>());
+    println!("{:>12} simulated seconds", runs.iter().map(|run| run.1).sum::<Duration>().as_secs());
 }

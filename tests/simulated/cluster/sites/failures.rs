@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, Link};
+use rt::sim::{CrashKind, Link};
 
 use super::load::{Load, Rate};
 use super::{ms, seconds, Plan, TRIANGLE_MS};
 use crate::cluster::clients;
 use crate::cluster::faults::{Stage, PARTITIONS};
 use crate::cluster::history::History;
+use crate::seeds::for_seeds;
 
-const REPLAY: &str = "--test simulated cluster::sites::failures";
 const REQUEST_MEMORY_BYTES: u64 = 4 << 20;
 
 /// Three sites whose leaders should be in the first of these racks.
@@ -77,14 +77,14 @@ fn lose_a_site(seed: u64, limit: Duration, fault: impl Fn(&Stage, usize)) {
 
 #[test]
 fn writes_go_on_within_a_second_when_a_site_is_killed() {
-    for_seeds(REPLAY, 4, |seed| {
+    for_seeds(4, |seed| {
         lose_a_site(seed, seconds(1), |stage, lost| stage.cluster.crash(lost, CrashKind::Kill));
     });
 }
 
 #[test]
 fn writes_go_on_within_three_seconds_when_a_site_is_cut_off() {
-    for_seeds(REPLAY, 4, |seed| {
+    for_seeds(4, |seed| {
         lose_a_site(seed, seconds(3), |stage, lost| match seed % 2 {
             0 => stage.cluster.isolate(lost),
             _ => stage.cluster.crash(lost, CrashKind::PowerCut),
@@ -95,7 +95,7 @@ fn writes_go_on_within_three_seconds_when_a_site_is_cut_off() {
 /// The metadata must reach every node, whatever `leader.racks` says.
 #[test]
 fn leaders_stay_where_they_are_while_one_link_is_cut() {
-    for_seeds(REPLAY, 3, |seed| {
+    for_seeds(3, |seed| {
         let trial = Trial::new(seed, "fra,ams");
         let cluster = &trial.stage.cluster;
         [&[(1, 2), (2, 1)][..], &[(1, 2)], &[(2, 1)]][seed as usize % 3]
@@ -155,7 +155,7 @@ fn links_that_are_slower_than_the_clients_slow_those_down() {
 
 #[test]
 fn acknowledged_records_survive_random_faults_of_three_sites() {
-    for_seeds(REPLAY, 2, |seed| {
+    for_seeds(2, |seed| {
         let shape = |link| Link { jitter_percent: 20, loss_per_million: 10_000, ..link };
         let plan = Plan { seed, shape, ..Plan::new(TRIANGLE_MS) };
         let stage = Stage::on(plan.with_topic("fra,ams", 1), 3, 3);

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
-use rt::sim::{for_seeds, CrashKind, Link};
+use rt::sim::{CrashKind, Link};
 
 use super::load::{Load, Rate};
 use super::{ms, near, seconds, Plan, FAR_MS, TOPIC, TRIANGLE_MS};
 use crate::cluster::client::end_request;
 use crate::disk::said::{heard, Lines};
+use crate::seeds::for_seeds;
 
 #[test]
 fn a_produce_takes_the_round_trip_to_the_nearest_site() {
@@ -63,7 +64,7 @@ fn the_ends_of_many_partitions_take_one_round_trip() {
 /// The times of campaigns and the limit of a hand-over are those of one datacentre, and are enough.
 #[test]
 fn leaders_move_to_the_next_site_within_a_second_at_80_ms() {
-    for_seeds("--test simulated sites::timings::leaders_move", 2, |seed| {
+    for_seeds(2, |seed| {
         let cluster = Plan { seed, ..Plan::new(FAR_MS) }.with_topic("fra,lon", 30);
         let load = Load::start(&cluster, Rate { interval: ms(10), ..Rate::trickle(3) });
         let since = cluster.world.now();
