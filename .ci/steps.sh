@@ -2,34 +2,41 @@
 # Runs the steps that .ci/run declares. Sourced by bash with `set -euo pipefail`, in the root of the tree.
 #
 # A step passes only if its command exits with 0 before its limit. Exit code 77 means that this machine cannot do all of the
-# step; the run goes on, and its summary says so. Everything else ends the run.
+# step, which is a failure unless CHRONIK_CI_ALLOW_SKIP names the step. A failure ends the run, except in a full run.
 #
 # There are three lanes, and each runs one step at a time. A step begins when the steps above it have ended, both in its own lane
 # and in the main lane. The output of the main lane appears at once, and that of the others between two of its steps.
 
+# `full` runs these parts. The part `soak` runs only if it is named.
+full_parts=(simulation clients faults release)
+all_parts=(gate "${full_parts[@]}" soak)
+
 names=()
-declare -A lanes=() limits=() kinds=() commands=() predecessors=() last_of_lane=()
+declare -A lanes=() limits=() parts=() commands=() predecessors=() last_of_lane=()
 # A step has a session while it runs. Its limit applies to the seconds in `charged`.
 declare -A sessions=() ended=() results=() begins=() durations=() charged=()
 # The steps whose output is still in a file, and the step that has ended the run.
 unprinted=() culprit=""
+keeps_going="" failures=0
 
-# step|side|idle NAME quick|full LIMIT_SECONDS COMMAND…
+# step|side|idle NAME PART LIMIT_SECONDS COMMAND…
 step() { declare_step main "$@"; }
 side() { declare_step side "$@"; }
 # Such a step gets only the processor time that the others leave. So its limit counts only the time in which it runs alone.
 idle() { declare_step idle "$@"; }
 
+is_part() { [[ $1 != *" "* && " ${all_parts[*]} " = *" $1 "* ]]; }
+
 declare_step() {
     local lane=$1
     shift
-    if [ $# -lt 4 ] || [ -n "${kinds[$1]:-}" ] || [[ ! "$2 $3" =~ ^(quick|full)\ [1-9][0-9]*$ ]]; then
-        echo "error: expected 'step NEW_NAME quick|full SECONDS COMMAND', but found 'step $*'" >&2
+    if [ $# -lt 4 ] || [ -n "${parts[$1]:-}" ] || ! is_part "$2" || [[ ! $3 =~ ^[1-9][0-9]*$ ]]; then
+        echo "error: expected 'step NEW_NAME PART SECONDS COMMAND', but found 'step $*'" >&2
         exit 2
     fi
     names+=("$1")
     lanes[$1]=$lane
-    kinds[$1]=$2
+    parts[$1]=$2
     limits[$1]=$3
     commands[$1]=$(printf ' %q' "${@:4}")
     predecessors[$1]="${last_of_lane[main]:-} ${last_of_lane[$lane]:-}"
@@ -38,20 +45,20 @@ declare_step() {
 
 # await STEP: the steps below begin only when the lane of this step has got past it.
 await() {
-    if [ $# != 1 ] || [ -z "${kinds[$1]:-}" ]; then
+    if [ $# != 1 ] || [ -z "${parts[$1]:-}" ]; then
         echo "error: expected 'await EARLIER_STEP', but found 'await $*'" >&2
         exit 2
     fi
     last_of_lane[main]+=" $1"
 }
 
-# run_steps RUN_LIMIT_SECONDS [--list | quick | STEP…]
+# run_steps RUN_LIMIT_SECONDS [--list | full [PART…] | STEP…]
 run_steps() {
     local run_limit=$1 name
     shift
     if [ "${1:-}" = --list ]; then
         for name in "${names[@]}"; do
-            printf '%-20s %s %-5s %5d%s\n' "$name" "${lanes[$name]}" "${kinds[$name]}" "${limits[$name]}" "${commands[$name]}"
+            printf '%-20s %s %-10s %5d%s\n' "$name" "${lanes[$name]}" "${parts[$name]}" "${limits[$name]}" "${commands[$name]}"
         done
         return
     fi
@@ -65,24 +72,48 @@ run_steps() {
         for name in "${!sessions[@]}"; do watch_step "$name" "$run_limit"; done
         start_ready_steps
     done
+    [ "$failures" = 0 ]
 }
 
-# choose [quick | STEP…]: gives each step that is to run an entry in `results`.
+# choose [full [PART…] | STEP…]: gives each step that is to run an entry in `results`.
 choose() {
-    local word name
-    local -A wanted=([programs]=1)
-    for word in "$@"; do
-        if [ -z "$word" ] || { [ "$word" != quick ] && [ -z "${kinds[$word]:-}" ]; }; then
-            echo "error: there is no step '$word'; the steps are: ${names[*]}" >&2
-            exit 2
-        fi
-        wanted[$word]=1
-        # The step must not judge a binary of older sources.
-        [[ ${commands[$word]:-} != *target/debug/* ]] || wanted[build]=1
-    done
+    local word
+    [ $# -gt 0 ] || set -- gate
+    [ "$*" != full ] || set -- full "${full_parts[@]}"
+    if [ "$1" = full ]; then
+        keeps_going=1
+        for word in "${@:2}"; do choose_part "$word"; done
+    else
+        for word in "$@"; do
+            case $word in
+            gate | quick) choose_part gate ;;
+            *) choose_step "$word" ;;
+            esac
+        done
+    fi
+    results[programs]="not run"
+}
+
+choose_part() {
+    local name
+    if ! is_part "$1"; then
+        echo "error: there is no part '$1'; the parts are: ${all_parts[*]}" >&2
+        exit 2
+    fi
     for name in "${names[@]}"; do
-        if [ $# = 0 ] || [ -n "${wanted[$name]:-}${wanted[${kinds[$name]}]:-}" ]; then results[$name]="not run"; fi
+        [ "${parts[$name]}" != "$1" ] || choose_step "$name"
     done
+}
+
+choose_step() {
+    if [ -z "$1" ] || [ -z "${parts[$1]:-}" ]; then
+        echo "error: there is no step '$1'; the steps are: ${names[*]}" >&2
+        exit 2
+    fi
+    results[$1]="not run"
+    # The step must not judge a binary of older sources.
+    [[ ${commands[$1]} != *target/debug/* ]] || results[build]="not run"
+    [[ ${commands[$1]} != *target/release/* ]] || results[release-build]="not run"
 }
 
 # A step that is not chosen ends when it could begin, so the chosen ones keep the order of a whole run.
@@ -131,7 +162,7 @@ lead_session() {
     return $status
 }
 
-# watch_step NAME RUN_LIMIT_SECONDS: ends the run unless the step is within its limits, has passed or is skipped.
+# watch_step NAME RUN_LIMIT_SECONDS: records the result of a step that has ended or has reached a limit.
 watch_step() {
     local name=$1 status=0 before=${durations[$1]:-0}
     durations[$name]=$((SECONDS - ${begins[$name]}))
@@ -139,16 +170,21 @@ watch_step() {
         charged[$name]=$((${charged[$name]:-0} + ${durations[$name]} - before))
     fi
     if kill -0 "${sessions[$name]}" 2>/dev/null; then
-        [ "${charged[$name]:-0}" -le "${limits[$name]}" ] || fail_step "$name" "stopped at its limit of ${limits[$name]} s"
-        [ "$SECONDS" -le "$2" ] || fail_step "$name" "stopped at the limit of the whole run, $2 s"
-        return
+        if [ "$SECONDS" -gt "$2" ]; then
+            keeps_going=""
+            fail_step "$name" "stopped at the limit of the whole run, $2 s"
+        fi
+        [ "${charged[$name]:-0}" -gt "${limits[$name]}" ] || return 0
+        fail_step "$name" "stopped at its limit of ${limits[$name]} s"
+    else
+        wait "${sessions[$name]}" || status=$?
+        case $status,${CHRONIK_CI_ALLOW_SKIP:-}, in
+        0,*) results[$name]=passed ;;
+        77*,"$name",*) results[$name]="SKIPPED in whole or in part, as CHRONIK_CI_ALLOW_SKIP allows" ;;
+        77,*) fail_step "$name" "this machine lacks what the output names; to accept that, add $name to CHRONIK_CI_ALLOW_SKIP" ;;
+        *) fail_step "$name" "exit code $status" ;;
+        esac
     fi
-    wait "${sessions[$name]}" || status=$?
-    case $status in
-    0) results[$name]=passed ;;
-    77) results[$name]="SKIPPED in whole or in part: this machine lacks something, which the step's output names" ;;
-    *) fail_step "$name" "exit code $status" ;;
-    esac
     end_sessions "${sessions[$name]}"
     unset "sessions[$name]"
     ended[$name]=1
@@ -158,8 +194,12 @@ watch_step() {
 # fail_step NAME REASON
 fail_step() {
     results[$1]="FAILED: $2"
-    culprit=$1
-    exit 1
+    failures=$((failures + 1))
+    # After a failed build, further steps would judge an older binary.
+    if [ -z "$keeps_going" ] || [[ $1 =~ ^(programs|build|release-build)$ ]]; then
+        culprit=$1
+        exit 1
+    fi
 }
 
 # end_sessions SESSION…: ends what still runs of these steps. Their scripts get up to 30 seconds to unmount and remove what they made.

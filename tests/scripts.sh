@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # The checks themselves can fail: each script gets something that is broken on purpose, in a copy of the tree with fake programs.
 #
-#   tests/scripts.sh [PART…]        parts: readme steps lanes install select simulate unit words fuzz seccomp lint (default: all of these),
+#   tests/scripts.sh [PART…]        parts: readme parts steps lanes install select simulate unit words fuzz seccomp lint (default: all of these),
 #                                   and other_linters, which installs the tools for Go, Java and JavaScript
 set -u
 root=$(cd "$(dirname "$0")/.." && pwd)
 # shellcheck source=clients/lib.sh
 . "$root/tests/clients/lib.sh"
-[ $# -gt 0 ] || set -- readme steps lanes install select simulate unit words fuzz seccomp lint
+[ $# -gt 0 ] || set -- readme parts steps lanes install select simulate unit words fuzz seccomp lint
 need python3 python3
 need pgrep procps
 need systemd-analyze systemd
@@ -41,7 +41,28 @@ part_readme() {
     check "the step 'tests' of .ci/run is the README's test command"
     command=$(sed -n '/^cargo test/{s/ *#.*//;p;q}' "$root/README.md")
     run "$root/.ci/run" --list
-    [ "$(sed -n 's/^tests  *main quick  *[0-9]* //p' "$out")" = "${command:-none}" ] || wrong "the README says: ${command:-nothing}"
+    [ "$(sed -n 's/^tests  *main gate  *[0-9]* //p' "$out")" = "${command:-none}" ] || wrong "the README says: ${command:-nothing}"
+}
+
+part_parts() {
+    local part steps step
+    check "each step of .ci/run is in its part"
+    run "$root/.ci/run" --list
+    while read -r part steps; do
+        for step in $steps; do prints "^$step +[a-z]+ $part "; done
+    done <<'END'
+gate programs formatting linters scripts systemd-unit console-build dependencies clippy tests build other-crates readme kills
+gate epoll-rt old-kernel-rt clients-short cluster-short
+simulation sim-founding sim-mutations sim-broker sim-cluster sim-distant sim-operator sim-transactions sim-backup sim-parts
+simulation sim-long fuzzers-build fuzzers
+clients clients exactly-once differential security stores issuer console
+faults cluster disks limits backup discovery sites epoll-kills epoll-cluster old-kernel-kills old-kernel-cluster broker-long
+release last-release upgrade upgrade-levels deploy monitoring benches measure measure-kafka advisories
+release release-build release-readme release-kills oldest-rust rustdoc public-api
+soak sim-large sim-day
+END
+    check "no simulation stops by the clock"
+    lacks 'simulate.sh.* --(seconds|search)'
 }
 
 part_steps() {
@@ -49,17 +70,18 @@ part_steps() {
     program ci <<'END'
 set -euo pipefail
 . .ci/steps.sh
-step programs quick 60 true
-step build    quick 60 true
-step skips    quick 60 sh -c 'exit 77'
-step uses     full  60 echo target/debug/program
-step hangs    full   1 sh -c 'trap "exit 0" TERM; timeout 200 sleep 200 & echo $! >child; wait'
-step breaks   full  60 sh -c 'exit 124'
-step waits    full 200 sleep 200
+step programs gate   60 true
+step build    gate   60 test ! -e broken
+step skips    gate   60 sh -c 'exit 77'
+step uses     faults  60 echo target/debug/program
+step hangs    faults   1 sh -c 'trap "exit 0" TERM; timeout 200 sleep 200 & echo $! >child; wait'
+step breaks   faults  60 sh -c 'exit 124'
+step last     release 60 true
+step waits    soak   200 sleep 200
 run_steps "${LIMIT:-600}" "$@"
 END
     check "a step that is stopped fails the run, even if it then exits with 0, and its processes end"
-    fails ./ci
+    fails ./ci hangs breaks
     prints '^hangs .* FAILED: stopped at its limit'
     prints '^breaks .* not run$'
     fails pgrep --runstates R,S,D --pidfile child
@@ -68,10 +90,29 @@ END
     prints '^breaks .* FAILED: exit code 124$'
     fails env LIMIT=1 ./ci waits
     prints 'FAILED: stopped at the limit of the whole run'
-    check "steps are chosen by kind and by name, and a skip is reported"
-    run ./ci quick
+    check "a skipped step fails unless the caller names it"
+    fails ./ci
+    prints '^skips .* FAILED: .* add skips to CHRONIK_CI_ALLOW_SKIP'
+    fails env CHRONIK_CI_ALLOW_SKIP=skips-too ./ci
+    fails env CHRONIK_CI_ALLOW_SKIP=breaks ./ci breaks
+    run env CHRONIK_CI_ALLOW_SKIP=other,skips ./ci quick
     prints '^skips .* SKIPPED'
     lacks '^uses'
+    check "a full run continues after a failure and then fails, but ends at a failed build"
+    fails ./ci full
+    prints_count 2 '^(hangs|breaks) .* FAILED'
+    prints_count 3 '^(build|uses|last) .* passed$'
+    lacks '^(skips|waits) '
+    fails pgrep --runstates R,S,D --pidfile child
+    touch broken
+    fails ./ci full
+    prints '^uses .* not run$'
+    rm broken
+    check "steps are chosen by part and by name"
+    run ./ci full release
+    prints_count 2 ' passed$'
+    fails ./ci full absent
+    prints "there is no part 'absent'"
     run ./ci uses
     prints_count 3 '^(programs|build|uses) .* passed$'
     lacks '^skips'
@@ -90,19 +131,19 @@ END
     program ci <<'END'
 set -euo pipefail
 . .ci/steps.sh
-step first   full  60 sh -c 'sleep 0.5; touch first'
-side a       full  60 sh -c 'test -e first && meet a b c && sleep 0.5 && touch late'
-side unused  full  60 false
-idle b       full  60 sh -c 'meet b a c; chrt --pid $$; cat /proc/$$/autogroup || echo nice 19'
-step c       full  60 meet c a b
+step first   faults  60 sh -c 'sleep 0.5; touch first'
+side a       faults  60 sh -c 'test -e first && meet a b c && sleep 0.5 && touch late'
+side unused  faults  60 false
+idle b       faults  60 sh -c 'meet b a c; chrt --pid $$; cat /proc/$$/autogroup || echo nice 19'
+step c       faults  60 meet c a b
 await unused
-step follows full  60 test -e late
-step burns   full  60 python3 -c 'while __import__("time").process_time() < 1.1: pass'
-side breaks  full  60 sh -c 'meet breaks child; exit 3'
-idle hangs   full   1 sh -c 'echo $$ >pid; mv pid child; exec sleep 200'
-step sleeps  full  60 sleep 3
-step refuses full  60 sh -c 'meet refuses child; exit 4'
-step waits   full 200 sleep 200
+step follows faults  60 test -e late
+step burns   faults  60 python3 -c 'while __import__("time").process_time() < 1.1: pass'
+side breaks  faults  60 sh -c 'meet breaks child; exit 3'
+idle hangs   faults   1 sh -c 'echo $$ >pid; mv pid child; exec sleep 200'
+step sleeps  faults  60 sleep 3
+step refuses faults  60 sh -c 'meet refuses child; exit 4'
+step waits   faults 200 sleep 200
 run_steps 600 "$@"
 END
     check "three lanes run at once, after the main steps above them, and await holds even for a step that is not chosen"
@@ -157,11 +198,12 @@ fake_cargo() {
 fn body() {
     let is_named = |variable| std::env::var(variable) == std::env::var("CARGO_PKG_NAME");
     if is_named("ABORTS") { std::process::abort() }
+    if is_named("FAILS") { eprintln!("replay with: CHRONIK_SEED=7 cargo test --test simulated -- --exact cluster::survives_its_operator") }
     assert!(!is_named("FAILS"), "on purpose");
 }
 macro_rules! case { ($name:ident $(, $mark:meta)?) => { #[test] $(#[$mark])? fn $name() { crate::body() } } }
 mod simulation { case!(acknowledged); case!(elsewhere); case!(mutation_a, ignore); }
-mod cluster { case!(survive_every_fault); case!(mutation_b, ignore); }
+mod cluster { case!(survive_every_fault); case!(survives_its_operator); case!(mutation_b, ignore); }
 mod disk { case!(damage); }
 mod tests { mod power { case!(cuts); } mod search { case!(orders); } mod simulation { case!(histories); } }
 END
@@ -197,13 +239,17 @@ part_simulate() {
     fake_cargo
     copy tests/simulate.sh
     check "tests/simulate.sh passes in every mode if the tests do"
-    for mode in 5 --cluster --parts --mutations --founding; do run tests/simulate.sh $mode; done
+    for mode in 5 --cluster --parts --mutations --founding --long --search; do run tests/simulate.sh $mode; done
     check "tests/simulate.sh fails if one of several programs aborts or fails"
     fails env ABORTS=chronik-shards tests/simulate.sh --parts
     prints ' FAILED$'
     fails env FAILS=chronik-wal tests/simulate.sh --parts
     prints 'on purpose'
     fails env ABORTS=chronik-founding tests/simulate.sh --founding
+    check "a search begins at another seed each time, and prints a command that repeats a failure"
+    [ "$(tests/simulate.sh --search 1 | grep ^seeds)" != "$(tests/simulate.sh --search 1 | grep ^seeds)" ] || wrong "the same seeds"
+    fails env FAILS=chronik-simulated CHRONIK_ROUND_TRIP_MS=80 tests/simulate.sh --search 1
+    prints '^replay with: CHRONIK_ROUND_TRIP_MS=80 CHRONIK_SEED=7 cargo test --workspace --profile=simulation --test simulated -- '
     check "tests/simulate.sh fails without a test or without a seed"
     fails tests/simulate.sh --cluster=elsewhere
     prints 'matches no test'

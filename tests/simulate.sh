@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
-# The simulator, many seeds on all cores.
+# Builds the simulator optimised, and runs many seeds on all cores.
+#   tests/simulate.sh --search [SECONDS, 60] [TEST]         fresh seeds of the simulated operator, or of another test of clusters
+#   tests/simulate.sh --long                                the long variants of the simulations in `cargo test`
 #   tests/simulate.sh [SEEDS, 500] [FIRST, 0]               one broker
 #   tests/simulate.sh --cluster [SEEDS, 200] [FIRST, 0]     clusters of three and five brokers
 #   tests/simulate.sh --cluster=TEST [SEEDS] [FIRST]        another test of clusters, such as late:: or coordinators::
@@ -9,10 +11,11 @@
 #   tests/simulate.sh --day                                 three sites for a day, with jitter and loss
 #   tests/simulate.sh --founding [STATES, 200000] [RUNS, 2000]   every order of events in the founding of a cluster, so many states in
 #                                                           each search, and random histories of 3, 5 and 7 nodes
+# FIRST may be `fresh`, which is a random seed. With several values of FIRST, SEEDS seeds run from each.
 # `--seconds N` before SEEDS begins no seed after that time; SEEDS may be left out then, and FIRST is 1000.
 # Prints what fails with the command that replays it, and seeds per second; for one broker also what the seeds went through.
 # Fails if a test fails, if a program aborts, or if a pattern of the table below matches no test.
-# CHRONIK_THREADS limits the cores; CHRONIK_PROFILE names another cargo profile than dev. With CHRONIK_ROUND_TRIP_MS,
+# CHRONIK_THREADS limits the cores; CHRONIK_PROFILE=dev uses the build of `cargo test`. With CHRONIK_ROUND_TRIP_MS,
 # all brokers of a cluster are so far apart.
 set -eu
 cd "$(dirname "$0")/.."
@@ -27,6 +30,7 @@ parts      chronik-wal        --test room       -- .
 parts      chronik-shards     --test replicas   -- .
 parts      chronik-log        --lib             -- ^tests::power::
 parts      chronik-simulated  --test simulated  -- ^disk::
+long       chronik-simulated  --test simulated  -- .
 mutations  chronik-simulated  --test simulated  -- ^cluster::.*mutation_ ^simulation::.*mutation_ --ignored
 large      chronik-simulated  --test simulated  -- ^cluster::large:: --ignored
 day        chronik-simulated  --test simulated  -- ^cluster::sites::.*a_day_ --ignored
@@ -40,6 +44,9 @@ count() {
     export "$1=$2"
 }
 
+if [ "${1:-}" = --search ]; then
+    set -- "--cluster=${3:-survives_its_operator}" --seconds "${2:-60}" 1000000000 fresh
+fi
 mode=broker default=500 first=0 cluster_test=survive_every_fault
 case ${1:-} in
 --cluster) mode=cluster default=200 ;;
@@ -48,41 +55,63 @@ case ${1:-} in
     mode=parts default=30
     export CHRONIK_DAMAGE=1 CHRONIK_POINTS=150 CHRONIK_REPAIRS=100
     ;;
---mutations | --founding | --large | --day) mode=${1#--} ;;
+--long | --mutations | --founding | --large | --day) mode=${1#--} ;;
 esac
 [ $mode = broker ] || shift
-export RUST_BACKTRACE=0 CHRONIK_THREADS="${CHRONIK_THREADS:-$(nproc)}"
+export RUST_BACKTRACE=0 CHRONIK_LONG=1 CHRONIK_THREADS="${CHRONIK_THREADS:-$(nproc)}"
 if [ "${1:-}" = --seconds ]; then
     count CHRONIK_SECONDS "${2:-}"
     default=1000000 first=1000
     shift 2
 fi
+firsts=()
 if [ $mode = founding ]; then
     count CHRONIK_FOUNDING_STATES "${1:-200000}"
     count CHRONIK_FOUNDING_RUNS "${2:-2000}"
-elif [ $mode != mutations ] && [ $mode != large ] && [ $mode != day ]; then
+elif [ $mode = broker ] || [ $mode = cluster ] || [ $mode = parts ]; then
     count CHRONIK_SEEDS "${1:-$default}"
-    export CHRONIK_SEED="${2:-$first}"
-    [ "$CHRONIK_SEED" = 0 ] || count CHRONIK_SEED "$CHRONIK_SEED"
+    for first in "${2:-$first}" "${@:3}"; do
+        [ "$first" != fresh ] || first=$((1000000 + $(od -An -N4 -tu4 /dev/urandom)))
+        [ "$first" = 0 ] || count CHRONIK_SEED "$first"
+        firsts+=("$first")
+    done
 fi
+
+# run_row PACKAGE ARGUMENT…
+run_row() {
+    local profile=dev variables
+    # The other packages are optimised in the dev profile, and would build the unit tests of every crate again.
+    [ "$1" != chronik-simulated ] || profile=simulation
+    profile=${CHRONIK_PROFILE:-$profile}
+    # These change what a seed does.
+    variables=$(env | grep -E '^CHRONIK_(ROUND_TRIP_MS|DAMAGE|POINTS|REPAIRS)=' | tr '\n' ' ')
+    tests/select.sh "$1" "--profile=$profile" "${@:2}" --nocapture "--test-threads=$CHRONIK_THREADS" 2>&1 |
+        sed -uE "s/replay with: (.* cargo test)( -p [^ ]+)?/replay with: $variables\1 --workspace --profile=$profile/" |
+        tee "$log" |
+        grep --line-buffered -E '^seed|replay with|revealed by|^ +[0-9]+ | states, |histories, |after [0-9]+ events|replays this' |
+        cat
+    if [ "${PIPESTATUS[0]}" != 0 ]; then
+        failed=1
+        echo "---- the last lines of: tests/select.sh $*"
+        tail -n 40 "$log"
+    fi
+    cat "$log" >>"$log.all"
+}
 
 log=$(mktemp)
 trap 'rm -f "$log" "$log.all"' EXIT
 mapfile -t rows < <(table | sed -n "s/^$mode  *//p")
 failed=$((${#rows[@]} == 0))
-for row in "${rows[@]}"; do
-    read -r -a words <<<"$row"
-    tests/select.sh "${words[0]}" ${CHRONIK_PROFILE:+"--profile=$CHRONIK_PROFILE"} "${words[@]:1}" \
-        --nocapture "--test-threads=$CHRONIK_THREADS" 2>&1 |
-        tee "$log" |
-        grep --line-buffered -E '^seed|^replay with|revealed by|^ +[0-9]+ | states, |histories, |after [0-9]+ events|replays this' |
-        cat
-    if [ "${PIPESTATUS[0]}" != 0 ]; then
-        failed=1
-        echo "---- the last lines of: tests/select.sh ${words[*]}"
-        tail -n 40 "$log"
+echo "building what has changed, which takes minutes the first time" >&2
+for first in "${firsts[@]:-}"; do
+    if [ -n "$first" ]; then
+        export CHRONIK_SEED=$first
+        echo "seeds from $first"
     fi
-    cat "$log" >>"$log.all"
+    for row in "${rows[@]}"; do
+        read -r -a words <<<"$row"
+        run_row "${words[@]}"
+    done
 done
 awk -v failed=$failed '
     / seeds(, [0-9]+ failed)?$/ && /^ +[0-9]/ { seeds += $1 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Clusters of three processes under every fault: tests/broker/cluster/run.sh [ROUNDS, 3]
+# Clusters of three processes under every fault: tests/broker/cluster/run.sh [ROUNDS, 3] [PATTERN of the tests]
 #
 # librdkafka and Apache Kafka's VerifiableProducer write, and everything is read back. The disk of one node is a small
 # file system in memory, which only this script and its children see. Where such a one cannot be made, that test is left out,
@@ -14,7 +14,7 @@ fetch_kafka
 disk=$(mktemp -d)
 trap 'rm -rf "$disk" "$out"' EXIT
 export CHRONIK_CLUSTER_ROUNDS=${1:-3} CHRONIK_TEST_KAFKA=$kafka_lib CHRONIK_TEST_DISK=$disk
-tests=(tests/select.sh chronik-server --test broker -- --ignored --test-threads=1 --nocapture ^cluster::)
+tests=(tests/select.sh chronik-server --test broker -- --ignored --test-threads=1 --nocapture "^cluster::.*${2:-}")
 # The broker writes past the page cache, which file systems in memory allow since Linux 6.6.
 small='mount -t tmpfs -o size=300M chronik "$CHRONIK_TEST_DISK" &&
     dd if=/dev/zero of="$CHRONIK_TEST_DISK/probe" bs=4096 count=1 oflag=direct status=none && rm "$CHRONIK_TEST_DISK/probe"'

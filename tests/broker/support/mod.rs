@@ -24,9 +24,11 @@ use rustix::process::{kill_process, Pid, Signal};
 /// seconds for each sync, and for the turn of each process. No test judges speed.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A command of the binary, in an environment without options.
+/// A command of the binary, in an environment without options. `CHRONIK_TEST_SERVER` names
+/// another build of it.
 pub fn chronik() -> Command {
-    command_of(Path::new(env!("CARGO_BIN_EXE_chronik-server")))
+    let other = std::env::var("CHRONIK_TEST_SERVER");
+    command_of(Path::new(other.as_deref().unwrap_or(env!("CARGO_BIN_EXE_chronik-server"))))
 }
 
 /// The same of any release's binary.
