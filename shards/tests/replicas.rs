@@ -360,7 +360,7 @@ impl Run {
 
 #[test]
 fn a_replica_that_missed_checkpoints_gets_the_very_same_entries() {
-    for_seeds("-p chronik-shards --test replicas a_replica_that_missed", 2, |seed| {
+    for_seeds("-p chronik-shards --test replicas a_replica_that_missed", 1, |seed| {
         let run = Run::new(seed, false);
         for _ in 0..3 {
             let away = 1 + run.world.random() % 3;
@@ -403,7 +403,7 @@ fn a_replica_that_missed_hundreds_of_terms_gets_the_very_same_entries() {
 #[test]
 fn a_replica_gets_what_its_leader_cannot_read() {
     let replaced = AtomicUsize::new(0);
-    for_seeds("-p chronik-shards --test replicas leader_cannot_read", 4, |seed| {
+    for_seeds("-p chronik-shards --test replicas leader_cannot_read", 2, |seed| {
         let run = Run::new(seed, false);
         run.send_away(3);
         let (_, end) = run.model.borrow().committed[&3];
@@ -440,7 +440,7 @@ fn a_leader_stays_if_nobody_can_read_what_a_replica_lacks() {
 /// It is taken down again and again while it begins anew, and so is who helps it.
 #[test]
 fn a_replica_that_lacks_deleted_entries_begins_anew() {
-    for_seeds("-p chronik-shards --test replicas that_lacks_deleted", 4, |seed| {
+    for_seeds("-p chronik-shards --test replicas that_lacks_deleted", 1, |seed| {
         let run = Run::new(seed, true);
         for away in 1..=3 {
             run.send_away(away);

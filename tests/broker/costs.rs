@@ -19,6 +19,7 @@ use crate::hostile::{create, produce, produce_request};
 use crate::kept::{batch_of, commit, create_topic, init, join, subscribe};
 use crate::metrics::{commit_to, scrape, value};
 use crate::support::confined::limit_memory;
+use crate::support::length::short_or_long;
 use crate::support::memory::Memory;
 use crate::support::wire::{encode, Wire};
 use crate::support::{eventually, Broker};
@@ -97,7 +98,11 @@ fn requests(
     mut random: impl FnMut() -> u8,
 ) -> Vec<(String, i16, Bytes)> {
     let (mut all, batch) = (Vec::new(), batch_of(-1, -1));
-    for (name, is_numbered) in names().iter().flat_map(|name| [(name, false), (name, true)]) {
+    let names = names();
+    let variants = names.iter().flat_map(|name| [(name, false), (name, true)]);
+    // The short test gives each API one of the six variants.
+    let step = short_or_long(6, 1);
+    for (name, is_numbered) in variants.skip(api.key as usize % step).step_by(step) {
         let span = (api.max - api.served_min + 1) as u8;
         // The newest versions have the most arrays.
         let version = api.max - i16::from((random() % span).min(random() % span));
@@ -118,8 +123,8 @@ fn requests(
             shapes[arrays - 1].count = inner;
             shapes[long] = Shape { count: 2, is_numbered };
             let step = body(&choices, &shapes).0.len() - shortest.len();
-            let elements =
-                variable("CHRONIK_COSTS_ELEMENTS", 20_000).min((256 << 20) / name.len() / 5);
+            let elements = variable("CHRONIK_COSTS_ELEMENTS", short_or_long(5_000, 20_000))
+                .min((256 << 20) / name.len() / 5);
             shapes[long].count = (elements / inner).min(REQUEST_MAX_BYTES / step);
             let counts = Vec::from_iter(shapes.iter().map(|it| it.count));
             let what = format!(
@@ -166,7 +171,7 @@ fn no_request_of_any_api_exhausts_a_node_with_large_state() {
         }
     }
     assert!(
-        asked > 300 && 10 * answered > 8 * asked,
+        asked > short_or_long(50, 300) && 10 * answered > 8 * asked,
         "{answered} of {asked} have reached their handlers"
     );
 }

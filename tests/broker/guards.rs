@@ -126,7 +126,7 @@ fn a_change_that_the_log_of_one_node_cannot_hold_is_refused() {
     let first = member(
         "1",
         port,
-        &[&["--bootstrap", "--wal-budget-bytes", "256MiB", "--log-level", "debug"]],
+        &[&["--bootstrap", "--wal-budget-bytes", "256MiB", "--log-filter", "debug"]],
     );
     let first = Broker::start_with(&words(&first));
     let second = member(

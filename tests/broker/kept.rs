@@ -16,6 +16,7 @@ use net::builder::BatchBuilder;
 
 use crate::hostile::{name, produce, produce_request};
 use crate::metrics::{commit_to, scrape, value};
+use crate::support::length::short_or_long;
 use crate::support::memory::Memory;
 use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{eventually, run, Broker};
@@ -331,7 +332,7 @@ fn add_acls(wire: &mut Wire, numbers: std::ops::Range<usize>) {
     }
 }
 
-/// Prints the figures of docs/limits.md. Buffers and caches grow too, so only the order of size is judged.
+/// The long variant prints the figures of docs/limits.md. Buffers and caches grow too, so only the order of size is judged.
 #[test]
 fn what_is_counted_is_about_what_it_takes() {
     let kinds: [(&str, &str, usize, f64, Add); 7] = [
@@ -364,7 +365,7 @@ fn what_is_counted_is_about_what_it_takes() {
             (Memory::of(broker.process()).resident_bytes as f64, kept(&broker, limit) * unit_bytes)
         };
         let before = measure();
-        for numbers in [0..usual, usual..10 * usual] {
+        for numbers in [0..usual, usual..10 * usual].into_iter().take(short_or_long(1, 2)) {
             add(&mut wire, numbers.clone());
             let now = measure();
             let (resident, counted) = ((now.0 - before.0) / 1e6, (now.1 - before.1) / 1e6);

@@ -4,6 +4,8 @@
 
 mod cluster;
 mod disk;
+#[path = "../broker/support/length.rs"]
+mod length;
 mod node;
 mod seeds;
 mod simulation;

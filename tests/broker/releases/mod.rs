@@ -22,6 +22,7 @@ use std::sync::LazyLock;
 use tempfile::TempDir;
 
 use crate::cluster::Cluster;
+use crate::support::length::short_or_long;
 use crate::support::{output, run, Broker};
 use nodes::Nodes;
 
@@ -52,6 +53,11 @@ const BEFORE_LEVELS: &str = "26be897";
 /// The first release with format levels, a bucket, several data directories and `/api/v1`.
 const WITH_LEVELS: &str = "71c90a5";
 const ENDINGS: [&str; 2] = ["stopped", "killed"];
+
+/// The endings that are opened. A killed node has both segments and a WAL to recover.
+fn endings() -> impl Iterator<Item = &'static str> {
+    ENDINGS.into_iter().skip(short_or_long(1, 0))
+}
 
 /// Whether this is [`WITH_LEVELS`] or a later release.
 fn has_levels(release: &str) -> bool {
@@ -143,7 +149,9 @@ fn open_cluster(release: &str, name: &str) -> Cluster {
 
 #[test]
 fn a_node_of_every_release_opens_whole_and_goes_on() {
-    for (release, ending) in releases().iter().flat_map(|it| ENDINGS.map(|ending| (it, ending))) {
+    for (release, ending) in
+        releases().iter().flat_map(|it| endings().map(move |ending| (it, ending)))
+    {
         let name = format!("node-{ending}");
         let mut broker = open_node(release, &name);
         let nodes = Nodes::of_broker(&broker);
@@ -166,7 +174,7 @@ fn a_node_of_every_release_opens_whole_and_goes_on() {
 fn a_cluster_of_every_release_opens_whole_and_goes_on() {
     let releases = releases();
     for release in releases.iter().filter(|release| *release != FIRST) {
-        for name in ENDINGS.map(|ending| format!("cluster-{ending}")) {
+        for name in endings().map(|ending| format!("cluster-{ending}")) {
             let cluster = open_cluster(release, &name);
             let nodes = Nodes::of_cluster(&cluster);
             assert_whole(&nodes, release, &name);

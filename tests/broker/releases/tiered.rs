@@ -13,7 +13,7 @@ use super::nodes::Nodes;
 use super::surface::{self, Lines};
 use super::workload::{self, plain, send, SMALL_SEGMENTS};
 use super::{contents, files_below, has_levels, member_flags, recorded, recording};
-use super::{releases, unpack, ENDINGS};
+use super::{endings, releases, unpack};
 use crate::support::http::get;
 use crate::support::{eventually, run, running, Broker, Host};
 
@@ -76,7 +76,7 @@ fn without_epoch_ends(contents: &str) -> String {
 /// The releases and the names of their archives.
 fn archives() -> impl Iterator<Item = (String, String)> {
     let releases = releases().into_iter().filter(|release| has_levels(release));
-    releases.flat_map(|it| ENDINGS.map(|ending| (it.clone(), format!("tiered-{ending}"))))
+    releases.flat_map(|it| endings().map(move |ending| (it.clone(), format!("tiered-{ending}"))))
 }
 
 /// Returns when this build has continued the backup of the release.

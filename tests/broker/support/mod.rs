@@ -6,6 +6,7 @@
 pub mod confined;
 pub mod device;
 pub mod http;
+pub mod length;
 pub mod memory;
 pub mod ports;
 pub mod wire;

@@ -310,7 +310,7 @@ fn run(seed: u64, nodes: usize, mutation: Option<Mutation>) -> Result<usize, Str
 
 #[test]
 fn transactions_are_atomic_under_every_fault() {
-    let commits = for_seeds(2, |seed| {
+    let commits = for_seeds(4, |seed| {
         run(seed, if seed.is_multiple_of(3) { 1 } else { 3 }, None)
             .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
@@ -517,6 +517,7 @@ fn lose_a_decision(seed: u64, mutation: Option<Mutation>) -> Result<(), String> 
 }
 
 #[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_marker_before_decision() {
     let mutation = Mutation::MarkerBeforeDecision;
     assert_revealed(mutation, 40, &["ABORTED"], |seed| {

@@ -2,7 +2,7 @@
 //!
 //! Until the layout has switched, every file of the old release must be as it was, so that one opens the
 //! folder. And today's code must always open it, with every batch that the old release has served.
-//! `CHRONIK_POINTS` is how many of the steps are tried (40).
+//! `CHRONIK_POINTS` is how many of the steps are tried (40 in the long variant).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,6 +22,7 @@ use rt::{Shard, ShardId};
 use shards::config::Options;
 
 use super::number;
+use crate::length::short_or_long;
 
 const LIMIT: std::time::Duration = std::time::Duration::from_secs(600);
 const LAYOUT: &str = "/data/layout";
@@ -150,7 +151,7 @@ impl OldFolder {
         assert!(run.world.run_until(|_| !has("/data/migration"), LIMIT));
         let (all, points) = (
             run.world.disk(run.node).operations() + 4,
-            number("CHRONIK_POINTS").unwrap_or(40) as u64,
+            number("CHRONIK_POINTS").unwrap_or(short_or_long(6, 40)) as u64,
         );
         // Every step of the switch, and a share of the others.
         let mut steps: Vec<u64> =

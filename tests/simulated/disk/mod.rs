@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use rt::sim::CrashKind;
 
+use crate::length::short_or_long;
 use author::{Size, CLIENTS};
 use damage::{Damage, Ground, Kind, Table, Twins};
 use reader::{Fate, Outcome, Plan};
@@ -38,7 +39,7 @@ fn damage_is_refused_or_repaired_and_never_served() {
         assert!(ground.count(kind) > 0, "the run leaves no {kind:?}");
     }
     let (mut table, mut wrong) = (Table::default(), Vec::new());
-    let (more, step) = number("CHRONIK_DAMAGE").map_or((1, 2), |more| (more, 1));
+    let (more, step) = number("CHRONIK_DAMAGE").map_or((1, short_or_long(11, 2)), |more| (more, 1));
     for (seed, (path, kind, damage)) in ground.cases(more).into_iter().enumerate().step_by(step) {
         let outcome = ground.run(&path, &damage, seed as u64, Plan::default());
         if let Some(what) = outcome.wrong() {

@@ -16,9 +16,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use crate::length::short_or_long;
 use scenario::{Faults, Report};
 
-/// Seeds of a plain test run.
+/// Seeds of the long variant.
 const SEEDS: u64 = 14;
 /// The first so many of them run twice, with equal traces.
 const TWICE: u64 = 2;
@@ -65,7 +66,7 @@ fn run_seed(seed: u64, twice: bool, tally: &Mutex<Tally>) {
 fn acknowledged_records_survive_every_fault() {
     let asked = number("CHRONIK_SEED").is_some() || number("CHRONIK_SEEDS").is_some();
     let first = number("CHRONIK_SEED").unwrap_or(0);
-    let count = number("CHRONIK_SEEDS").unwrap_or(if asked { 1 } else { SEEDS });
+    let count = number("CHRONIK_SEEDS").unwrap_or(if asked { 1 } else { short_or_long(3, SEEDS) });
     let end = number("CHRONIK_SECONDS").map(|limit| Instant::now() + Duration::from_secs(limit));
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let threads = number("CHRONIK_THREADS").unwrap_or(cores).max(1);

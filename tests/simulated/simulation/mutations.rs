@@ -29,6 +29,7 @@ fn mutation_empty_ready_reported_early() {
 }
 
 #[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_recover_without_sync() {
     // A partition whose first records are lost answers every read with error 56.
     let signs = ["LOST", "(0, 56)"];
@@ -51,11 +52,13 @@ fn mutation_accept_stale_block() {
 }
 
 #[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_ignore_checksum() {
     is_revealed(Mutation::IgnoreChecksum, Faults::Acknowledgements, 60, &["INVENTED", "LOST"]);
 }
 
 #[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_checkpoint_before_sync() {
     // If the offsets of groups are lost, their coordinator is not available.
     let signs = ["LOST", "refused: coordinator 15"];
@@ -63,6 +66,7 @@ fn mutation_checkpoint_before_sync() {
 }
 
 #[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_dedupe_window_of_one() {
     let signs = ["DIVERGED: producer"];
     is_revealed(Mutation::DedupeWindowOfOne, Faults::Crashes, 100, &signs);
