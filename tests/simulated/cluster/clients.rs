@@ -108,7 +108,10 @@ impl ClusterClient {
 
     /// The pause between two requests of a steady load.
     pub async fn pace(&self, history: &Shared, pause: Duration) {
-        self.shard.sleep(pause).await;
+        if !history.borrow().is_light {
+            return self.shard.sleep(pause).await;
+        }
+        self.shard.sleep(3 * pause).await;
         let Some(lull) = history.borrow().lull.clone() else { return };
         let longer = Duration::from_millis(self.shard.random() % LULL_MAX_MS);
         let _ = self.shard.timeout(longer, lull.notified()).await;

@@ -107,7 +107,7 @@ impl Stage {
         self.history.borrow().violation.clone().map_or(Ok(()), Err)
     }
 
-    /// Slows the clients down, so that waiting for a timeout of the cluster costs little.
+    /// Slows a light load down further, so that waiting for a timeout of the cluster costs little.
     pub fn begin_lull(&self) {
         self.history.borrow_mut().lull.get_or_insert_with(rt::Notify::new);
     }

@@ -153,8 +153,22 @@ impl Cluster {
         times: &[Duration],
         options: impl Fn(usize, usize) -> Options + Clone + 'static,
     ) -> Cluster {
-        let machines =
-            WorldOptions { disk_bytes: 1 << 30, tasks_per_turn_max: 16, ..WorldOptions::default() };
+        Cluster::with_network(seed, times, true, options)
+    }
+
+    /// The same. `net_fragment` says whether the network splits writes into segments of random size.
+    pub fn with_network(
+        seed: u64,
+        times: &[Duration],
+        net_fragment: bool,
+        options: impl Fn(usize, usize) -> Options + Clone + 'static,
+    ) -> Cluster {
+        let machines = WorldOptions {
+            disk_bytes: 1 << 30,
+            tasks_per_turn_max: 16,
+            net_fragment,
+            ..WorldOptions::default()
+        };
         let world = World::new(seed, machines);
         let (refusals, serving, ids) = (Refusals::default(), Starts::default(), Ids::default());
         let (stops, survivor) = (Stops::default(), Survivor::default());

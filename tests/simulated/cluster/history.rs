@@ -87,6 +87,8 @@ pub struct History {
     commits: BTreeMap<usize, (i64, i64)>,
     /// Clients are to finish.
     pub finish: bool,
+    /// Clients send a third of their usual requests, and heed lulls.
+    pub is_light: bool,
     /// Set while a test only waits: clients then send few requests. It is notified at its end.
     pub lull: Option<rt::Notify>,
     pub clients: usize,

@@ -12,7 +12,7 @@ use crate::seeds::for_seeds;
 
 #[test]
 fn replicas_of_a_topic_that_is_gone_are_not_taken_for_those_of_its_successor() {
-    for_seeds(2, |seed| {
+    for_seeds(4, |seed| {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         cluster.client(|client| async move {

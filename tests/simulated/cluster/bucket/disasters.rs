@@ -105,7 +105,7 @@ fn lose_everything(seed: u64) -> Result<usize, String> {
 
 #[test]
 fn a_cluster_comes_back_from_its_bucket() {
-    let commits = for_seeds(2, |seed| {
+    let commits = for_seeds(4, |seed| {
         lose_everything(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
     println!("transactions restored: {commits:?}");

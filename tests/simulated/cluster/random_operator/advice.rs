@@ -62,13 +62,12 @@ impl Operator {
     /// Ends the faults, and waits until all nodes are members, nothing moves, and all replicas are in sync.
     pub(super) fn calm(&mut self) -> Result<Partitions, String> {
         let (mut calm_looks, mut seen, mut ends) = (0, String::new(), Vec::new());
+        self.stage.begin_lull();
         for look in 0..LOOKS_MAX {
             self.stage.heal();
             self.follow_advice()?;
             self.stage.restart_stopped();
             self.stage.run_for(1_000, 1_000)?;
-            // Recovery begins under the full load.
-            self.stage.begin_lull();
             let status = self.http("GET", "/cluster/status".to_owned());
             if status.contains(r#""stands_by":true"#) {
                 self.post("/admin/rebalance".to_owned());

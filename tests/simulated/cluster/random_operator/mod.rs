@@ -25,6 +25,9 @@ use crate::seeds::for_seeds;
 const NODES: usize = 5;
 /// A topic whose records are not checked.
 const OTHER: &str = "other";
+/// One in so many seeds has the full load all the time, and a network that splits writes. Such a
+/// seed costs several times as much as the others.
+const HEAVY_EVERY: u64 = 11;
 const STEPS_SHOWN_MAX: usize = 80;
 
 type Partitions = Vec<(String, MetadataResponsePartition)>;
@@ -101,12 +104,15 @@ impl Operator {
         let settings =
             Rc::new(RefCell::new(Settings { way, joins, hosts: BTreeMap::new(), are_pods }));
         let told = settings.clone();
-        let cluster = Cluster::with_options(seed, &[Duration::ZERO; NODES], move |node, _| {
-            told.borrow().of(node)
-        });
+        let is_heavy = seed % HEAVY_EVERY == HEAVY_EVERY - 1;
+        let cluster =
+            Cluster::with_network(seed, &[Duration::ZERO; NODES], is_heavy, move |node, _| {
+                told.borrow().of(node)
+            });
         let hosts = ["broker1", "broker2", "broker3", "broker4", "broker5"];
         cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&hosts.map(|host| (host, 9093))));
         let stage = Stage::on(cluster, NODES, 3);
+        stage.history.borrow_mut().is_light = !is_heavy;
         stage.add_client(actions::churn);
         // The manual says so for a node that was started with `bootstrap`.
         settings.borrow_mut().joins.extend((way == Way::FirstNode).then_some(1));
@@ -141,7 +147,7 @@ impl Operator {
 
 #[test]
 fn a_cluster_survives_its_operator() {
-    let runs = for_seeds(3, |seed| {
+    let runs = for_seeds(HEAVY_EVERY, |seed| {
         let mut operator = Operator::new(seed);
         let events = operator.run().unwrap_or_else(|what| {
             operator.steps.truncate(STEPS_SHOWN_MAX);
