@@ -123,8 +123,8 @@ fn requests(
             shapes[arrays - 1].count = inner;
             shapes[long] = Shape { count: 2, is_numbered };
             let step = body(&choices, &shapes).0.len() - shortest.len();
-            let elements = variable("CHRONIK_COSTS_ELEMENTS", short_or_long(5_000, 20_000))
-                .min((256 << 20) / name.len() / 5);
+            let elements =
+                variable("CHRONIK_COSTS_ELEMENTS", 20_000).min((256 << 20) / name.len() / 5);
             shapes[long].count = (elements / inner).min(REQUEST_MAX_BYTES / step);
             let counts = Vec::from_iter(shapes.iter().map(|it| it.count));
             let what = format!(

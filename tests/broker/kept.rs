@@ -370,7 +370,10 @@ fn what_is_counted_is_about_what_it_takes() {
             let now = measure();
             let (resident, counted) = ((now.0 - before.0) / 1e6, (now.1 - before.1) / 1e6);
             println!("{} {kind}: {resident:.1} MB resident, {counted:.1} MB counted", numbers.end);
-            assert!(counted > 0.0 && resident < 2.0 * counted + 64.0, "{kind}");
+            assert!(
+                counted > 0.0 && resident < 2.0 * counted + short_or_long(24.0, 64.0),
+                "{kind}"
+            );
         }
     }
 }
