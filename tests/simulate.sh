@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the simulator optimised, and runs many seeds on all cores.
 #   tests/simulate.sh --search [SECONDS, 60] [TEST]         fresh seeds of the simulated operator, or of another test of clusters
-#   tests/simulate.sh --long                                the long variants of the simulations in `cargo test`
+#   tests/simulate.sh --long                                the long simulations, and the long variants of those in `cargo test`
 #   tests/simulate.sh [SEEDS, 500] [FIRST, 0]               one broker
 #   tests/simulate.sh --cluster [SEEDS, 200] [FIRST, 0]     clusters of three and five brokers
 #   tests/simulate.sh --cluster=TEST [SEEDS] [FIRST]        another test of clusters, such as late:: or coordinators::
@@ -29,8 +29,9 @@ parts      chronik-wal        --test power_cut  -- .
 parts      chronik-wal        --test room       -- .
 parts      chronik-shards     --test replicas   -- .
 parts      chronik-log        --lib             -- ^tests::power::
-parts      chronik-simulated  --test simulated  -- ^disk::
-long       chronik-simulated  --test simulated  -- .
+parts      chronik-simulated  --test simulated  -- ^disk:: --include-ignored
+long       chronik-simulated  --test simulated  -- . --include-ignored --skip=mutation_ --skip=a_day_ --skip=cluster::large::
+long       chronik-simulated  --test simulated  -- ^cluster::large::
 mutations  chronik-simulated  --test simulated  -- ^cluster::.*mutation_ ^simulation::.*mutation_ --ignored
 large      chronik-simulated  --test simulated  -- ^cluster::large:: --ignored
 day        chronik-simulated  --test simulated  -- ^cluster::sites::.*a_day_ --ignored

@@ -50,6 +50,7 @@ fn metric(broker: &Broker, name: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "long: .ci/run broker-long runs it"]
 fn a_round_has_few_files_open_and_waits_if_it_gets_none() {
     let (mut broker, mut wire) = start(&["--shards", "1"], 1200);
     eventually("the log has its files", || {
@@ -77,6 +78,7 @@ fn a_round_has_few_files_open_and_waits_if_it_gets_none() {
 }
 
 #[test]
+#[ignore = "long: .ci/run broker-long runs it"]
 fn short_batches_take_no_more_memory_than_the_cache_allows() {
     let (broker, mut wire) = start(&["--shards", "1", "--cache-memory-bytes", "16MiB"], 1000);
     produce_to(&mut wire, 1000, 1);

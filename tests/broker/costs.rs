@@ -177,6 +177,7 @@ fn no_request_of_any_api_exhausts_a_node_with_large_state() {
 }
 
 #[test]
+#[ignore = "long: .ci/run broker-long runs it"]
 fn clients_that_do_not_read_large_answers_take_turns() {
     let broker = large_state();
     let (mut wire, group) = (Wire::connect(broker.port()), &names()[0]);

@@ -16,7 +16,6 @@ use net::builder::BatchBuilder;
 
 use crate::hostile::{name, produce, produce_request};
 use crate::metrics::{commit_to, scrape, value};
-use crate::support::length::short_or_long;
 use crate::support::memory::Memory;
 use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{eventually, run, Broker};
@@ -332,8 +331,9 @@ fn add_acls(wire: &mut Wire, numbers: std::ops::Range<usize>) {
     }
 }
 
-/// The long variant prints the figures of docs/limits.md. Buffers and caches grow too, so only the order of size is judged.
+/// Prints the figures of docs/limits.md. Buffers and caches grow too, so only the order of size is judged.
 #[test]
+#[ignore = "long: .ci/run broker-long runs it"]
 fn what_is_counted_is_about_what_it_takes() {
     let kinds: [(&str, &str, usize, f64, Add); 7] = [
         ("groups with ten offsets", "groups_max_bytes", 1000, 1.0, add_offsets),
@@ -365,15 +365,12 @@ fn what_is_counted_is_about_what_it_takes() {
             (Memory::of(broker.process()).resident_bytes as f64, kept(&broker, limit) * unit_bytes)
         };
         let before = measure();
-        for numbers in [0..usual, usual..10 * usual].into_iter().take(short_or_long(1, 2)) {
+        for numbers in [0..usual, usual..10 * usual] {
             add(&mut wire, numbers.clone());
             let now = measure();
             let (resident, counted) = ((now.0 - before.0) / 1e6, (now.1 - before.1) / 1e6);
             println!("{} {kind}: {resident:.1} MB resident, {counted:.1} MB counted", numbers.end);
-            assert!(
-                counted > 0.0 && resident < 2.0 * counted + short_or_long(24.0, 64.0),
-                "{kind}"
-            );
+            assert!(counted > 0.0 && resident < 2.0 * counted + 64.0, "{kind}");
         }
     }
 }

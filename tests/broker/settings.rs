@@ -194,6 +194,7 @@ fn batch_of_bytes(bytes: usize) -> Vec<u8> {
 
 /// The log of each shard has files of 4 MiB. The first batch after a start finds no room in its segment.
 #[test]
+#[ignore = "long: .ci/run broker-long runs it"]
 fn a_batch_may_be_as_long_as_a_request() {
     let options = [&SMALL_LOG[..], &["--message-max-bytes", "2147483647"]].concat();
     let mut broker = Broker::start_with(&options);

@@ -10,5 +10,9 @@ pub fn for_seeds<T: Send>(count: u64, body: impl Fn(u64) -> T + Sync) -> Vec<T> 
     let count = short_or_long((count / 2).clamp(1, 2), count);
     let thread = std::thread::current();
     let test = thread.name().expect("the thread of a test has its name");
-    rt::sim::for_seeds(&format!("--test simulated -- --exact {test}"), count, body)
+    rt::sim::for_seeds(
+        &format!("--test simulated -- --include-ignored --exact {test}"),
+        count,
+        body,
+    )
 }

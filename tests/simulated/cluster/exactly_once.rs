@@ -319,6 +319,7 @@ fn transactions_are_atomic_under_every_fault() {
 
 /// The others compact past the entries that it lacks, and remove tombstones that it has never seen.
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn a_replica_that_was_away_copies_the_compacted_log() {
     let stage = stage(1, 3, "3", None);
     let ledger = stage.add_workers();

@@ -57,6 +57,7 @@ fn outlive_each(cluster: &Cluster) {
 /// In whatever order and with whatever pauses three nodes start, they become one cluster in which each
 /// of them has a vote.
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn a_node_joins_whenever_it_starts() {
     for_seeds(6, |seed| {
         let plan = World::new(seed, rt::sim::WorldOptions::default());

@@ -242,6 +242,7 @@ fn a_crash_at_any_step_leaves_a_folder_that_one_release_opens_whole() {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn an_error_of_the_disk_at_any_step_loses_nothing() {
     let old = OldFolder::load("node-stopped");
     let mut failed = 0;
@@ -265,6 +266,7 @@ fn an_error_of_the_disk_at_any_step_loses_nothing() {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn a_full_disk_leaves_the_folder_to_the_old_release_and_little_space_is_enough() {
     let old = OldFolder::load("node-killed");
     let mut is_migrated = Vec::new();

@@ -91,6 +91,7 @@ fn a_distant_site_catches_up_like_a_near_one_while_clients_write() {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn an_idle_cluster_fills_a_distant_site_as_fast_as_its_socket_buffers_allow() {
     const BATCHES: usize = 200;
     let rate = |plan: Plan| {
@@ -133,6 +134,7 @@ fn the_limit_does_not_hold_for_a_follower_that_a_new_leader_needs() {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn compacted_batches_are_copied_in_large_pieces() {
     const BATCHES: usize = 80;
     const COMPACTED: [(&str, &str); 3] = [

@@ -94,6 +94,7 @@ fn writes_go_on_within_three_seconds_when_a_site_is_cut_off() {
 
 /// The metadata must reach every node, whatever `leader.racks` says.
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn leaders_stay_where_they_are_while_one_link_is_cut() {
     for_seeds(3, |seed| {
         let trial = Trial::new(seed, "fra,ams");
@@ -113,6 +114,7 @@ fn leaders_stay_where_they_are_while_one_link_is_cut() {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn a_site_that_flaps_stops_writes_only_once() {
     let trial = Trial::new(1, "fra,ams");
     let cluster = &trial.stage.cluster;
@@ -131,6 +133,7 @@ fn a_site_that_flaps_stops_writes_only_once() {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn links_that_are_slower_than_the_clients_slow_those_down() {
     let trial = Trial::new(1, "fra,ams");
     let (cluster, plan) = (&trial.stage.cluster, &trial.plan);

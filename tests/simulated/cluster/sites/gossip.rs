@@ -77,6 +77,7 @@ async fn talk(shard: Shard, node: i32, timings: Timings, seen: Rc<Seen>) {
 
 /// With less loss, a suspect objects in time even with the timings of one datacentre.
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn only_a_node_that_is_gone_is_lost_although_a_fifth_of_all_datagrams_is() {
     assert!(Pool::new(ms(80), 200_000, near()).losses_in(seconds(900)) > 0);
     let pool = Pool::new(ms(80), 200_000, Timings::for_round_trip(ms(80)));

@@ -37,6 +37,7 @@ fn assert_risks(cluster: &Cluster, risks: [(bool, usize); 3]) {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn replicas_end_up_in_three_sites_also_if_one_was_down() {
     let plan = Plan { nodes: 9, ..Plan::new(TRIANGLE_MS) };
     let cluster = plan.tuned(|options| options.healing.repair_racks = true).with_topic("fra", 9);

@@ -24,6 +24,7 @@ fn a_produce_takes_the_round_trip_to_the_nearest_site() {
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn a_thousand_appends_a_second_wait_for_no_other() {
     let p99 = |plan: Plan| {
         let cluster = plan.with_topic("fra", 1);
@@ -96,6 +97,7 @@ fn false_alarms(plan: Plan, loss_per_million: u32, time: Duration) -> (usize, us
 }
 
 #[test]
+#[ignore = "long: tests/simulate.sh --long runs it"]
 fn retransmissions_in_a_row_cause_few_elections() {
     let far = Plan::new(FAR_MS);
     let without =
