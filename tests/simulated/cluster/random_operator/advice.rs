@@ -38,6 +38,12 @@ impl Operator {
         if advice.contains("--accept-loss") {
             self.remove(node, "replace&accept_loss=true");
         }
+        // The decommission and the replacement wait for each other (docs/limits.md).
+        if advice.contains("is being removed")
+            && self.http("GET", "/cluster/moves".to_owned()).contains("partition recover")
+        {
+            self.remove(node, "cancel");
+        }
         Ok(())
     }
 
