@@ -86,7 +86,6 @@ pub(super) struct Inner {
     early_failures: RefCell<FailedBatches<u64>>,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
-    /// Set when that port is opened.
     console: OnceCell<Rc<dyn Hooks>>,
     /// Set while the disk has too little space left for more records.
     allowances: Allowances,
