@@ -52,11 +52,31 @@ pub enum Mutation {
     CollectAdopted,
     /// A block from the bucket is served without its check.
     IgnoreBlockChecksum,
+    /// A corrupt replica is deleted although too few other replicas have its records.
+    RefillWithoutCopies,
+    /// A returning follower receives fewer bytes than clients write.
+    CatchUpStarves,
+    /// A node keeps its leaderships, and reports no problem, while one of its disks is slow or hangs.
+    IgnoreSlowDisk,
+    /// A follower accepts records although its disk has reached the reserve.
+    FollowerIgnoresReserve,
+    /// A follower learns the log start offset only after all the records before that entry.
+    LogStartBehindRecords,
+    /// A read error in a segment does not count as corruption.
+    ReadErrorIsNoDamage,
+    /// A node with a corrupt metadata replica exits instead of re-replicating it.
+    CorruptMetadataStopsNode,
+    /// A copy of a node takes the place of the node while that one is running.
+    AdmitClone,
+    /// A node that was rejected for a duplicate id replaces the member once that one is down.
+    RefusedNodeReplacesMember,
+    /// A node ignores that its peers belong to another cluster.
+    SecondClusterUnnoticed,
 }
 
 impl Mutation {
     /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 23] = [
+    pub const ALL: [Mutation; 33] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::EmptyReadyReportedEarly,
         Mutation::SkipVoteSync,
@@ -80,10 +100,20 @@ impl Mutation {
         Mutation::LocalStartAhead,
         Mutation::CollectAdopted,
         Mutation::IgnoreBlockChecksum,
+        Mutation::RefillWithoutCopies,
+        Mutation::CatchUpStarves,
+        Mutation::IgnoreSlowDisk,
+        Mutation::FollowerIgnoresReserve,
+        Mutation::LogStartBehindRecords,
+        Mutation::ReadErrorIsNoDamage,
+        Mutation::CorruptMetadataStopsNode,
+        Mutation::AdmitClone,
+        Mutation::RefusedNodeReplacesMember,
+        Mutation::SecondClusterUnnoticed,
     ];
 
     /// Its bit in a set of mutations.
-    pub(crate) fn bit(self) -> u32 {
+    pub(crate) fn bit(self) -> u64 {
         1 << self as u32
     }
 }

@@ -28,7 +28,7 @@ type Main = Rc<dyn Fn(Shard) -> Pin<Box<dyn Future<Output = ()>>>>;
 
 pub(crate) struct Inner {
     pub(super) now: Cell<u64>,
-    pub(super) mutations: Cell<u32>,
+    pub(super) mutations: Cell<u64>,
     pub(super) state: RefCell<State>,
     /// The running shards, ordered by node and number.
     shards: RefCell<Vec<Rc<Core>>>,
