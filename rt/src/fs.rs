@@ -316,11 +316,11 @@ impl File {
         &self.path
     }
 
-    /// The number of the file's disk; 0 if it is unknown. A simulated node has one disk.
+    /// The number of the file's disk; 0 if it is unknown.
     pub(crate) fn device(&self) -> u64 {
         match &self.inner {
             FileInner::Uring(file) => file.status().map_or(0, |status| status.st_dev),
-            FileInner::Sim(_) => 0,
+            FileInner::Sim(file) => file.device(),
         }
     }
 

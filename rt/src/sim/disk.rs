@@ -1,4 +1,4 @@
-//! The simulated disk of one node. It survives the node's processes.
+//! The contents of one simulated disk. It survives the node's processes.
 //!
 //! Fault model. Every file has two states: what a process reads, and what survives a power cut. A
 //! completed write changes the first state. It changes the second one when it completes if the file
@@ -15,6 +15,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 use std::rc::{Rc, Weak};
 
@@ -45,6 +46,8 @@ pub(super) struct Disk {
     pub(super) capacity_bytes: u64,
     /// Files with bad sectors, of which every read fails.
     unreadable: BTreeSet<u64>,
+    /// Sectors that cannot be read until they are written again, by file and number.
+    bad_sectors: BTreeSet<(u64, u64)>,
     allocated_pages: u64,
 }
 
@@ -113,6 +116,7 @@ impl Disk {
             next_write: 0,
             capacity_bytes,
             unreadable: BTreeSet::new(),
+            bad_sectors: BTreeSet::new(),
             allocated_pages: 0,
         }
     }
@@ -390,6 +394,9 @@ impl Disk {
             file.pending.push(Pending::Write { position, bytes: bytes.to_vec() });
         }
         self.allocated_pages += grown;
+        let end = position + bytes.len() as u64;
+        let covered = position.div_ceil(SECTOR_BYTES as u64)..end / SECTOR_BYTES as u64;
+        self.bad_sectors.retain(|(file, sector)| *file != inode || !covered.contains(sector));
         Ok(())
     }
 
@@ -401,7 +408,9 @@ impl Disk {
 
     pub(super) fn read(&self, inode: u64, position: u64, len: usize) -> Outcome<Vec<u8>> {
         let file = self.file(inode)?;
-        match self.unreadable.contains(&inode) {
+        let len = len.min(file.cache.len().saturating_sub(position) as usize);
+        let is_bad = self.bad_sectors_in(inode, sectors(position, len as u64)).next().is_some();
+        match is_bad || self.unreadable.contains(&inode) {
             false => Ok(file.cache.read(position, len)),
             true => Err(libc::EIO),
         }
@@ -410,6 +419,30 @@ impl Disk {
     /// From now on every read of the file fails.
     pub(super) fn spoil(&mut self, inode: u64) {
         self.unreadable.insert(inode);
+    }
+
+    pub(super) fn spoil_sectors(&mut self, inode: u64, position: u64, len: u64) {
+        self.bad_sectors.extend(sectors(position, len).map(|sector| (inode, sector)));
+    }
+
+    fn bad_sectors_in(&self, inode: u64, sectors: Range<u64>) -> impl Iterator<Item = u64> + '_ {
+        self.bad_sectors.range((inode, sectors.start)..(inode, sectors.end)).map(|it| it.1)
+    }
+
+    /// The bytes of a file, with zeros for those that cannot be read.
+    pub(super) fn salvage(&self, inode: u64) -> Option<Vec<u8>> {
+        let pages = &self.file(inode).ok()?.cache;
+        let mut bytes = pages.read(0, pages.len() as usize);
+        for sector in self.bad_sectors_in(inode, sectors(0, pages.len())) {
+            bytes[sector as usize * SECTOR_BYTES..]
+                .iter_mut()
+                .take(SECTOR_BYTES)
+                .for_each(|it| *it = 0);
+        }
+        if self.unreadable.contains(&inode) {
+            bytes.fill(0);
+        }
+        Some(bytes)
     }
 
     pub(super) fn size(&self, inode: u64) -> Outcome<u64> {
@@ -428,6 +461,8 @@ impl Disk {
         file.pending.push(Pending::SetLen(len));
         let freed = before - file.cache.allocated();
         self.allocated_pages -= freed;
+        let kept = sectors(0, len);
+        self.bad_sectors.retain(|(file, sector)| *file != inode || kept.contains(sector));
         Ok(())
     }
 
@@ -521,6 +556,7 @@ impl Disk {
             next_write: self.next_write,
             capacity_bytes: self.capacity_bytes,
             unreadable: self.unreadable.clone(),
+            bad_sectors: self.bad_sectors.clone(),
             allocated_pages: self.allocated_pages,
         };
         let writes = self.inflight.values();
@@ -596,16 +632,18 @@ impl Disk {
         reachable
     }
 
-    /// The paths of all files that a process would see; for tests.
-    pub(super) fn files(&self) -> Vec<PathBuf> {
+    /// The paths and inodes of the files that a process would see at or below an inode; for tests.
+    pub(super) fn files_below(&self, top: u64) -> Vec<(PathBuf, u64)> {
         let mut found = Vec::new();
-        let mut todo = vec![(ROOT, PathBuf::from("/"))];
-        while let Some((inode, path)) = todo.pop() {
+        let mut todo = vec![(ROOT, PathBuf::from("/"), false)];
+        while let Some((inode, path, is_below)) = todo.pop() {
+            let is_below = is_below || inode == top;
             match self.dir(inode) {
                 Ok(dir) => {
-                    todo.extend(dir.cache.iter().map(|(name, inode)| (*inode, path.join(name))));
+                    let entries = dir.cache.iter();
+                    todo.extend(entries.map(|(name, inode)| (*inode, path.join(name), is_below)));
                 }
-                Err(_) => found.push(path),
+                Err(_) => found.extend(is_below.then_some((path, inode))),
             }
         }
         found.sort();
@@ -716,6 +754,12 @@ fn journal_fate(count: usize, rng: &mut fastrand::Rng) -> Vec<bool> {
         }
         _ => (0..count).map(|_| rng.bool()).collect(),
     }
+}
+
+/// The sectors that these bytes touch.
+fn sectors(position: u64, len: u64) -> Range<u64> {
+    let first = position / SECTOR_BYTES as u64;
+    first..if len == 0 { first } else { (position + len).div_ceil(SECTOR_BYTES as u64) }
 }
 
 fn names(path: &Path) -> impl Iterator<Item = String> + '_ {

@@ -3,14 +3,16 @@
 
 use std::future::Future;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use bytes::Bytes;
 
 use super::disk::{Code, Disk, Open, Outcome, WriteFailure};
 use super::host::{Cost, Host};
-use super::world::State;
+use super::volume::Device;
+use super::world::{Event, State};
+use super::{DiskState, NodeId, Removal};
 use crate::local::oneshot::{oneshot, Receiver};
 use crate::{Buf, DirEntry, FileOptions, Space};
 
@@ -30,20 +32,22 @@ impl Drop for Lock {
 #[derive(Clone)]
 pub(crate) struct Dir {
     host: Host,
+    device: Device,
     inode: u64,
 }
 
 impl Dir {
     pub(crate) async fn open(host: &Host, path: &Path) -> io::Result<Dir> {
-        let path = path.to_owned();
-        let inode = disk(host, move |disk| disk.find(&path).and_then(|i| disk.list(i).map(|_| i)));
-        Ok(Dir { host: host.clone(), inode: inode.await? })
+        let (device, path) = (device_of(host, path), path.to_owned());
+        let inode =
+            disk(host, device, move |disk| disk.find(&path).and_then(|i| disk.list(i).map(|_| i)));
+        Ok(Dir { host: host.clone(), device, inode: inode.await? })
     }
 
     pub(crate) async fn create(host: &Host, path: &Path) -> io::Result<Dir> {
-        let path = path.to_owned();
-        let inode = change(host, move |disk| disk.create_dir_all(&path)).await?;
-        Ok(Dir { host: host.clone(), inode })
+        let (device, path) = (device_of(host, path), path.to_owned());
+        let inode = change(host, device, move |disk| disk.create_dir_all(&path)).await?;
+        Ok(Dir { host: host.clone(), device, inode })
     }
 
     pub(crate) async fn file(
@@ -54,11 +58,11 @@ impl Dir {
     ) -> io::Result<File> {
         let (dir, name) = (self.inode, name.to_owned());
         let open = if create {
-            change(&self.host, move |disk| disk.create_file(dir, &name)).await?
+            change(&self.host, self.device, move |disk| disk.create_file(dir, &name)).await?
         } else {
-            disk(&self.host, move |disk| disk.open_file(dir, &name)).await?
+            disk(&self.host, self.device, move |disk| disk.open_file(dir, &name)).await?
         };
-        Ok(File { host: self.host.clone(), open, options })
+        Ok(File { host: self.host.clone(), device: self.device, open, options })
     }
 
     /// Returns the lock, or the file's content if another owner has it.
@@ -68,7 +72,7 @@ impl Dir {
         owner: String,
     ) -> io::Result<Result<Lock, Vec<u8>>> {
         let (dir, name) = (self.inode, name.to_owned());
-        let attempt = change(&self.host, move |disk| {
+        let attempt = change(&self.host, self.device, move |disk| {
             let open = disk.open_file(dir, &name).or_else(|_| disk.create_file(dir, &name))?;
             let inode = open.inode;
             if open.is_locked.replace(true) {
@@ -84,54 +88,64 @@ impl Dir {
 
     pub(crate) async fn open_subdir(&self, name: &str) -> io::Result<Dir> {
         let (dir, name) = (self.inode, name.to_owned());
-        let inode = disk(&self.host, move |disk| disk.open_dir(dir, &name)).await?;
-        Ok(Dir { host: self.host.clone(), inode })
+        let inode = disk(&self.host, self.device, move |disk| disk.open_dir(dir, &name)).await?;
+        Ok(Dir { inode, ..self.clone() })
     }
 
     pub(crate) async fn create_subdir(&self, name: &str) -> io::Result<Dir> {
         let (dir, name) = (self.inode, name.to_owned());
-        let inode = change(&self.host, move |disk| disk.create_dir(dir, &name)).await?;
-        Ok(Dir { host: self.host.clone(), inode })
+        let inode =
+            change(&self.host, self.device, move |disk| disk.create_dir(dir, &name)).await?;
+        Ok(Dir { inode, ..self.clone() })
     }
 
     pub(crate) async fn rename(&self, from: &str, target: &Dir, to: &str) -> io::Result<()> {
-        let (dir, target) = (self.inode, target.inode);
+        let (dir, target) = (self.inode, self.on_same_disk(target)?);
         let (from, to) = (from.to_owned(), to.to_owned());
-        change(&self.host, move |disk| disk.rename(dir, &from, target, &to)).await
+        let replaced = Doomed::Entry(target, to.clone());
+        let rename = move |disk: &mut Disk| disk.rename(dir, &from, target, &to);
+        remove(&self.host, self.device, Some(replaced), rename).await
     }
 
     pub(crate) async fn link(&self, name: &str, target: &Dir, to: &str) -> io::Result<()> {
-        let (dir, target) = (self.inode, target.inode);
+        let (dir, target) = (self.inode, self.on_same_disk(target)?);
         let (name, to) = (name.to_owned(), to.to_owned());
-        change(&self.host, move |disk| disk.link(dir, &name, target, &to)).await
+        change(&self.host, self.device, move |disk| disk.link(dir, &name, target, &to)).await
+    }
+
+    fn on_same_disk(&self, target: &Dir) -> io::Result<u64> {
+        let is_same = self.device.number == target.device.number;
+        is_same.then_some(target.inode).ok_or_else(|| error(libc::EXDEV))
     }
 
     pub(crate) async fn unlink(&self, name: &str) -> io::Result<()> {
         let (dir, name) = (self.inode, name.to_owned());
-        change(&self.host, move |disk| disk.unlink(dir, &name)).await
+        let doomed = Some(Doomed::Entry(dir, name.clone()));
+        remove(&self.host, self.device, doomed, move |disk| disk.unlink(dir, &name)).await
     }
 
     pub(crate) async fn remove_subdir_all(&self, name: &str) -> io::Result<()> {
         let (dir, name) = (self.inode, name.to_owned());
-        change(&self.host, move |disk| disk.remove_dir_all(dir, &name)).await
+        let doomed = Some(Doomed::Entry(dir, name.clone()));
+        remove(&self.host, self.device, doomed, move |disk| disk.remove_dir_all(dir, &name)).await
     }
 
     pub(crate) async fn list(&self) -> io::Result<Vec<DirEntry>> {
         let dir = self.inode;
-        disk(&self.host, move |disk| disk.list(dir)).await
+        disk(&self.host, self.device, move |disk| disk.list(dir)).await
     }
 
     pub(crate) async fn sync(&self) -> io::Result<()> {
-        let dir = self.inode;
+        let (dir, device) = (self.inode, self.device);
         begin(&self.host);
-        let done = self.host.submit(Cost::Sync, move |state, node| {
-            state.disk_step(node);
-            match sync_error(state, node) {
+        let done = self.host.submit((device, true), Cost::Sync, move |state| {
+            state.disk_step(device.node);
+            match sync_error(state, device) {
                 Some(code) => Err(code),
-                None => state.nodes[node].disk.sync_dir(dir),
+                None => state.volume(device).disk.sync_dir(dir),
             }
         });
-        done.await.map_err(error)
+        done.await
     }
 
     pub(crate) async fn read(&self, name: &str) -> io::Result<Bytes> {
@@ -148,7 +162,7 @@ impl Dir {
         content: &[u8],
     ) -> io::Result<()> {
         let (dir, new, content) = (self.inode, temporary.to_owned(), content.to_vec());
-        let open = change(&self.host, move |disk| {
+        let open = change(&self.host, self.device, move |disk| {
             if disk.lookup(dir, &new).is_ok() {
                 disk.unlink(dir, &new)?;
             }
@@ -157,29 +171,36 @@ impl Dir {
             Ok(open)
         });
         let open = open.await?;
-        File { host: self.host.clone(), open, options: FileOptions::READ }.sync().await?;
+        File { host: self.host.clone(), device: self.device, open, options: FileOptions::READ }
+            .sync()
+            .await?;
         self.rename(temporary, self, name).await?;
         self.sync().await
     }
 
     pub(crate) async fn exists(&self, name: &str) -> io::Result<bool> {
         let (dir, name) = (self.inode, name.to_owned());
-        disk(&self.host, move |disk| Ok(disk.lookup(dir, &name).is_ok())).await
+        disk(&self.host, self.device, move |disk| Ok(disk.lookup(dir, &name).is_ok())).await
     }
 
     pub(crate) async fn space(&self) -> io::Result<Space> {
-        disk(&self.host, |disk| Ok(disk.space())).await
+        disk(&self.host, self.device, |disk| Ok(disk.space())).await
     }
 }
 
 #[derive(Clone)]
 pub(crate) struct File {
     host: Host,
+    device: Device,
     open: Rc<Open>,
     options: FileOptions,
 }
 
 impl File {
+    pub(crate) fn device(&self) -> u64 {
+        self.device.number as u64
+    }
+
     pub(crate) fn write_at(&self, buf: Buf, position: u64) -> Receiver<io::Result<Buf>> {
         let (sender, receiver) = oneshot();
         if !self.host.is_alive() {
@@ -191,35 +212,38 @@ impl File {
             return receiver;
         }
         let (node, dsync, inode) = (self.host.node(), self.options.dsync, self.open.inode);
+        let device = self.device;
         let mut state = self.host.world().state.borrow_mut();
         let state = &mut *state;
         state.trace.add(&[5, node as u64, inode, position]);
         state.trace.add_bytes(&buf);
         let transfer = buf.len() as u64 / 2;
-        let mut at = state.finish_time(node, Cost::Write, self.host.world().now.get()) + transfer;
+        let mut at = state.finish_time(device, Cost::Write, self.host.world().now.get()) + transfer;
         if dsync {
-            let sync = state.nodes[node].faults.sync_ns.0;
+            let sync = state.volume(device).faults.sync_ns.0;
             at += sync;
         }
-        let id = state.nodes[node].disk.start_write(inode, position, buf, dsync);
+        let id = state.volume(device).disk.start_write(inode, position, buf, dsync);
         state.disk_step(node);
-        state.at(at, self.host.owner(), move |state, now| {
+        let act = Box::new(move |state: &mut State, now| {
             state.trace.add(&[6, node as u64, id, now]);
-            let failure = write_error(state, node).map(WriteFailure::Write);
-            let sync_fails = |state: &mut State| sync_error(state, node).map(WriteFailure::Sync);
+            let failure = write_error(state, device).map(WriteFailure::Write);
+            let sync_fails = |state: &mut State| sync_error(state, device).map(WriteFailure::Sync);
             let failure = failure.or_else(|| dsync.then(|| sync_fails(state)).flatten());
-            let result = state.nodes[node].disk.finish_write(id, failure, &mut state.rng);
+            let disk = &mut state.nodes[node].volumes[device.number].disk;
+            let result = disk.finish_write(id, failure, &mut state.rng);
             state.disk_step(node);
             // The result is dropped if the caller no longer waits.
             let _ = sender.send(result.map_err(error));
         });
+        state.complete_at(at, (device, true), Event { owner: self.host.owner(), act });
         receiver
     }
 
     pub(crate) async fn read_at(&self, position: u64, len: usize) -> io::Result<Bytes> {
-        let open = Rc::clone(&self.open);
-        let done = self.host.submit(Cost::Read, move |state, node| {
-            let faults = &mut state.nodes[node].faults;
+        let (open, device) = (Rc::clone(&self.open), self.device);
+        let done = self.host.submit((device, false), Cost::Read, move |state| {
+            let faults = &mut state.volume(device).faults;
             let chance = faults.read_error_per_million;
             if let Some(code) = faults.fail_next_read.take() {
                 return Err(code);
@@ -227,9 +251,9 @@ impl File {
             if chance > 0 && state.rng.u32(..1_000_000) < chance {
                 return Err(libc::EIO);
             }
-            state.nodes[node].disk.read(open.inode, position, len)
+            state.volume(device).disk.read(open.inode, position, len)
         });
-        done.await.map(Bytes::from).map_err(error)
+        done.await.map(Bytes::from)
     }
 
     /// Reads once, at most `most` bytes, and appends them to `buf`.
@@ -245,67 +269,105 @@ impl File {
     }
 
     pub(crate) async fn sync(&self) -> io::Result<()> {
-        let open = Rc::clone(&self.open);
+        let (open, device) = (Rc::clone(&self.open), self.device);
         begin(&self.host);
-        let mark = {
-            let state = self.host.world().state.borrow();
-            state.nodes[self.host.node()].disk.sync_mark(open.inode)
-        };
-        let done = self.host.submit(Cost::Sync, move |state, node| {
-            let failure = sync_error(state, node);
-            let disk = &mut state.nodes[node].disk;
+        let mark = self.host.world().state.borrow_mut().volume(device).disk.sync_mark(open.inode);
+        let done = self.host.submit((device, true), Cost::Sync, move |state| {
+            let failure = sync_error(state, device);
+            let disk = &mut state.nodes[device.node].volumes[device.number].disk;
             let result = disk.finish_sync(open.inode, mark, failure, &mut state.rng);
-            state.disk_step(node);
+            state.disk_step(device.node);
             result
         });
-        done.await.map_err(error)
+        done.await
     }
 
     pub(crate) async fn size(&self) -> io::Result<u64> {
         let open = Rc::clone(&self.open);
-        disk(&self.host, move |disk| disk.size(open.inode)).await
+        disk(&self.host, self.device, move |disk| disk.size(open.inode)).await
     }
 
     pub(crate) async fn is_named(&self) -> io::Result<bool> {
         let open = Rc::clone(&self.open);
-        disk(&self.host, move |disk| Ok(disk.is_named(open.inode))).await
+        disk(&self.host, self.device, move |disk| Ok(disk.is_named(open.inode))).await
     }
 
     pub(crate) async fn set_len(&self, len: u64) -> io::Result<()> {
         let open = Rc::clone(&self.open);
-        change(&self.host, move |disk| disk.set_len(open.inode, len)).await
+        let doomed = Some(Doomed::Tail(open.inode, len));
+        remove(&self.host, self.device, doomed, move |disk| disk.set_len(open.inode, len)).await
     }
 
     pub(crate) async fn allocate(&self, len: u64) -> io::Result<()> {
         let open = Rc::clone(&self.open);
-        change(&self.host, move |disk| disk.allocate(open.inode, len)).await
+        change(&self.host, self.device, move |disk| disk.allocate(open.inode, len)).await
     }
+}
+
+fn device_of(host: &Host, path: &Path) -> Device {
+    host.device(host.world().state.borrow().nodes[host.node()].volume_of(path))
 }
 
 /// Runs an operation that changes nothing.
 fn disk<T: 'static>(
     host: &Host,
+    device: Device,
     act: impl FnOnce(&mut Disk) -> Outcome<T> + 'static,
 ) -> impl Future<Output = io::Result<T>> {
-    let done = host.submit(Cost::Metadata, |state, node| act(&mut state.nodes[node].disk));
-    async move { done.await.map_err(error) }
+    host.submit((device, false), Cost::Metadata, move |state| act(&mut state.volume(device).disk))
 }
 
-/// Runs an operation that changes a directory or a length.
+/// Runs an operation that changes a directory or a length, and destroys no bytes.
 fn change<T: 'static>(
     host: &Host,
+    device: Device,
+    act: impl FnOnce(&mut Disk) -> Outcome<T> + 'static,
+) -> impl Future<Output = io::Result<T>> {
+    remove(host, device, None, act)
+}
+
+/// The bytes that an operation destroys.
+enum Doomed {
+    /// The file of this name in a directory, or all files below that name.
+    Entry(u64, String),
+    /// A file from this position on.
+    Tail(u64, u64),
+}
+
+/// Runs an operation that changes a directory or a length, and reports the watched bytes that it
+/// destroys.
+fn remove<T: 'static>(
+    host: &Host,
+    device: Device,
+    doomed: Option<Doomed>,
     act: impl FnOnce(&mut Disk) -> Outcome<T> + 'static,
 ) -> impl Future<Output = io::Result<T>> {
     begin(host);
-    let done = host.submit(Cost::Metadata, |state, node| {
-        let result = match write_error(state, node) {
+    host.submit((device, true), Cost::Metadata, move |state| {
+        let removals = doomed.and_then(|doomed| removals(state, device, doomed));
+        let result = match write_error(state, device) {
             Some(code) => Err(code),
-            None => act(&mut state.nodes[node].disk),
+            None => act(&mut state.volume(device).disk),
         };
-        state.disk_step(node);
+        state.removals.extend(removals.filter(|_| result.is_ok()).into_iter().flatten());
+        state.disk_step(device.node);
         result
-    });
-    async move { done.await.map_err(error) }
+    })
+}
+
+fn removals(state: &mut State, device: Device, doomed: Doomed) -> Option<Vec<Removal>> {
+    let (extension, disk) = (state.watched?, &state.volume(device).disk);
+    let (top, position) = match doomed {
+        Doomed::Entry(dir, name) => (disk.lookup(dir, &name).ok()?, 0),
+        Doomed::Tail(inode, position) => (inode, position),
+    };
+    let removal = |(path, inode): (PathBuf, u64)| {
+        let bytes =
+            path.extension().filter(|it| *it == extension).and_then(|_| disk.salvage(inode));
+        let bytes = bytes?.get(position as usize..).filter(|it| !it.is_empty())?.to_vec();
+        Some(Removal { node: NodeId(device.node as u16), path, bytes })
+    };
+    Some(disk.files_below(top).into_iter().filter_map(removal).collect())
 }
 
 /// Counts the beginning of an operation. A crash may be planned for it.
@@ -315,15 +377,18 @@ fn begin(host: &Host) {
     }
 }
 
-fn write_error(state: &mut State, node: usize) -> Option<Code> {
-    let faults = &mut state.nodes[node].faults;
+fn write_error(state: &mut State, device: Device) -> Option<Code> {
+    if state.volume(device).state == DiskState::Failed {
+        return Some(libc::EIO);
+    }
+    let faults = &mut state.volume(device).faults;
     let chance = faults.write_error_per_million;
     let once = faults.fail_next_write.take();
     once.or_else(|| (chance > 0 && state.rng.u32(..1_000_000) < chance).then_some(libc::EIO))
 }
 
-fn sync_error(state: &mut State, node: usize) -> Option<Code> {
-    let faults = &mut state.nodes[node].faults;
+fn sync_error(state: &mut State, device: Device) -> Option<Code> {
+    let faults = &mut state.volume(device).faults;
     let chance = faults.sync_error_per_million;
     let once = faults.fail_next_sync.take();
     once.or_else(|| (chance > 0 && state.rng.u32(..1_000_000) < chance).then_some(libc::EIO))

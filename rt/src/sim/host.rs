@@ -10,8 +10,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::rc::Rc;
 
-use super::world::{answered, Inner, State};
-use super::SERVICE_TTL;
+use super::disk::Outcome;
+use super::volume::Device;
+use super::world::{answered, Event, Inner, State};
+use super::{DiskState, SERVICE_TTL};
 use crate::error::BlockingError;
 use crate::local::oneshot::oneshot;
 use crate::pool::panic_text;
@@ -40,6 +42,10 @@ impl Host {
 
     pub(super) fn node(&self) -> usize {
         self.node
+    }
+
+    pub(super) fn device(&self, number: usize) -> Device {
+        Device { node: self.node, number }
     }
 
     pub(super) fn world(&self) -> &Rc<Inner> {
@@ -95,30 +101,42 @@ impl Host {
     ) -> impl Future<Output = Result<T, BlockingError>> {
         let result = catch_unwind(AssertUnwindSafe(work));
         let result = result.map_err(|panic| BlockingError::Panicked(panic_text(&*panic)));
-        let answer = self.submit(Cost::Metadata, |_, _| {});
+        let (sender, receiver) = oneshot();
+        if self.is_alive() {
+            let (node, mut state) = (self.node, self.world.state.borrow_mut());
+            let at = state.finish_time(self.device(0), Cost::Metadata, self.world.now.get());
+            state.at(at, self.owner(), move |state, now| {
+                state.trace.add(&[4, node as u64, Cost::Metadata as u64, now]);
+                // The caller may no longer wait.
+                let _ = sender.send(());
+            });
+        }
+        let answer = answered(receiver);
         async move {
             answer.await;
             result
         }
     }
 
-    /// Runs `act` on the node after the operation's latency, and returns its value.
+    /// Runs `act` on a disk after the operation's latency, and returns its result.
     pub(super) fn submit<T: 'static>(
         &self,
+        (device, is_change): (Device, bool),
         cost: Cost,
-        act: impl FnOnce(&mut State, usize) -> T + 'static,
-    ) -> impl Future<Output = T> {
+        act: impl FnOnce(&mut State) -> Outcome<T> + 'static,
+    ) -> impl Future<Output = io::Result<T>> {
         let (sender, receiver) = oneshot();
         if self.is_alive() {
             let mut state = self.world.state.borrow_mut();
-            let at = state.finish_time(self.node, cost, self.world.now.get());
-            let node = self.node;
-            state.at(at, self.owner(), move |state, now| {
-                state.trace.add(&[4, node as u64, cost as u64, now]);
-                let value = act(state, node);
-                // The value is dropped if the caller no longer waits.
-                let _ = sender.send(value);
+            let at = state.finish_time(device, cost, self.world.now.get());
+            let act = Box::new(move |state: &mut State, now| {
+                state.trace.add(&[4, device.node as u64, cost as u64, now]);
+                let has_failed = state.volume(device).state == DiskState::Failed;
+                let result = if has_failed { Err(libc::EIO) } else { act(state) };
+                // The result is dropped if the caller no longer waits.
+                let _ = sender.send(result.map_err(io::Error::from_raw_os_error));
             });
+            state.complete_at(at, (device, is_change), Event { owner: self.owner(), act });
         }
         answered(receiver)
     }
@@ -126,8 +144,8 @@ impl Host {
 
 impl State {
     /// The time at which an operation that begins now will be complete.
-    pub(super) fn finish_time(&mut self, node: usize, cost: Cost, now: u64) -> u64 {
-        let faults = &self.nodes[node].faults;
+    pub(super) fn finish_time(&mut self, device: Device, cost: Cost, now: u64) -> u64 {
+        let faults = &self.volume(device).faults;
         let (low, high) = match cost {
             Cost::Read => faults.read_ns,
             Cost::Write => faults.write_ns,

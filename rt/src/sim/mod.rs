@@ -1,8 +1,8 @@
 //! The seeded simulator: whole clusters in one thread, with one seed and virtual time.
 //!
-//! A [`World`] contains nodes. A node is a machine with a disk and a network address. It runs the
+//! A [`World`] contains nodes. A node is a machine with disks and a network address. It runs the
 //! same main function on each of its shards, again after every restart. A client in a test is just
-//! another node. The headers of `disk`, `network` and `link` describe the fault model. [`Disk`] and the
+//! another node. The headers of `disk`, `volume`, `network` and `link` describe the fault model. [`Disk`] and the
 //! methods of [`World`] activate faults; crashes can happen at any await point. The same seed
 //! always gives the same run, with the same [`World::trace_hash`].
 //!
@@ -18,12 +18,14 @@ mod network;
 mod objects;
 mod pages;
 mod seeds;
+mod volume;
 mod world;
 
 pub(crate) use host::Host;
 pub use link::Link;
 pub use objects::{Bucket, BucketCounts, BucketFaults};
 pub use seeds::{assert_revealed, for_seeds};
+pub use volume::DiskState;
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -35,6 +37,7 @@ use std::time::Duration;
 
 use crate::{Instant, Mutation, Services, Shard, Space};
 use network::NetFaults;
+use volume::{Device, Volume};
 use world::Inner;
 
 /// For how long the records of [`World::set_services`] hold.
@@ -142,16 +145,28 @@ impl Default for DiskFaults {
     }
 }
 
+/// Bytes that a process has destroyed by removing, replacing or truncating a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Removal {
+    pub node: NodeId,
+    pub path: PathBuf,
+    /// As [`Disk::salvage_file`] would have returned them.
+    pub bytes: Vec<u8>,
+}
+
+type Watcher = Box<dyn FnMut(&World, Vec<Removal>)>;
+
 /// A simulated world. Dropping it ends all nodes.
 pub struct World {
     inner: Rc<Inner>,
     options: WorldOptions,
     seed: u64,
+    watcher: RefCell<Option<Watcher>>,
 }
 
 impl World {
     pub fn new(seed: u64, options: WorldOptions) -> World {
-        World { inner: Inner::new(seed, &options), options, seed }
+        World { inner: Inner::new(seed, &options), options, seed, watcher: RefCell::default() }
     }
 
     pub fn seed(&self) -> u64 {
@@ -202,13 +217,35 @@ impl World {
     /// Runs one turn of one shard or one event, or advances the time. False if nothing is left to
     /// do.
     pub fn step(&self) -> bool {
-        self.inner.step(u64::MAX)
+        self.step_until(u64::MAX)
+    }
+
+    fn step_until(&self, end: u64) -> bool {
+        let has_stepped = self.inner.step(end);
+        if let Some(watcher) = &mut *self.watcher.borrow_mut() {
+            let removals = std::mem::take(&mut self.inner.state.borrow_mut().removals);
+            if !removals.is_empty() {
+                watcher(self, removals);
+            }
+        }
+        has_stepped
+    }
+
+    /// Calls `watcher` after each operation with which a process destroys bytes of files that have
+    /// this extension, before anything else happens. The watcher must not run the world.
+    pub fn watch_removals(
+        &self,
+        extension: &'static str,
+        watcher: impl FnMut(&World, Vec<Removal>) + 'static,
+    ) {
+        self.inner.state.borrow_mut().watched = Some(extension);
+        self.watcher.replace(Some(Box::new(watcher)));
     }
 
     /// Runs for this long in virtual time.
     pub fn run_for(&self, duration: Duration) {
         let end = (self.now() + duration).as_nanos();
-        while self.inner.now.get() <= end && self.inner.step(end) {}
+        while self.inner.now.get() <= end && self.step_until(end) {}
         self.inner.now.set(self.inner.now.get().max(end));
     }
 
@@ -220,7 +257,7 @@ impl World {
             if done(self) {
                 return true;
             }
-            if self.inner.now.get() > end || !self.inner.step(end) {
+            if self.inner.now.get() > end || !self.step_until(end) {
                 return false;
             }
         }
@@ -272,9 +309,31 @@ impl World {
         node.crash_at_operation = Some((operation, kind));
     }
 
-    /// The node's disk, for use by the test.
+    /// The node's first disk, for use by the test.
     pub fn disk(&self, node: NodeId) -> Disk<'_> {
-        Disk { world: self, node: node.index() }
+        Disk { world: self, device: Device { node: node.index(), number: 0 } }
+    }
+
+    /// A further disk of the node, which holds everything below `mount_point`. The first call adds
+    /// it, empty and as [`WorldOptions`] describes; make it before the node uses the path. The
+    /// methods of the disk take whole paths, including the mount point.
+    pub fn disk_at(&self, node: NodeId, mount_point: impl AsRef<Path>) -> Disk<'_> {
+        let (path, options) = (mount_point.as_ref(), &self.options);
+        let volumes = &mut self.inner.state.borrow_mut().nodes[node.index()].volumes;
+        let number = volumes.iter().position(|it| it.mount_point == path).unwrap_or_else(|| {
+            let mut volume = Volume::new(path, options.disk_bytes, options.disk.clone());
+            assert!(volume.disk.create_dir_all(path).is_ok(), "a new disk has no files");
+            volumes.push(volume);
+            volumes.len() - 1
+        });
+        Disk { world: self, device: Device { node: node.index(), number } }
+    }
+
+    /// All disks of the node, the first one first.
+    pub fn disks(&self, node: NodeId) -> Vec<Disk<'_>> {
+        let (node, state) = (node.index(), self.inner.state.borrow());
+        let disk = |number| Disk { world: self, device: Device { node, number } };
+        (0..state.nodes[node].volumes.len()).map(disk).collect()
     }
 
     /// Moves the node's wall clock.
@@ -361,45 +420,64 @@ impl Drop for World {
 /// times.
 pub struct DiskImage(disk::Disk);
 
-/// The disk of a node, for use by the test. It survives the node's processes.
+/// A disk of a node, for use by the test. It survives the node's processes.
 pub struct Disk<'w> {
     world: &'w World,
-    node: usize,
+    device: Device,
 }
 
 impl Disk<'_> {
-    fn with<T>(&self, act: impl FnOnce(&mut world::Node) -> T) -> T {
-        act(&mut self.world.inner.state.borrow_mut().nodes[self.node])
+    fn with<T>(&self, act: impl FnOnce(&mut Volume) -> T) -> T {
+        act(self.world.inner.state.borrow_mut().volume(self.device))
+    }
+
+    pub fn state(&self) -> DiskState {
+        self.with(|volume| volume.state)
+    }
+
+    /// Applies to the operations in flight too. Those that hang continue if the new state allows.
+    pub fn set_state(&self, state: DiskState) {
+        let inner = &self.world.inner;
+        inner.state.borrow_mut().set_disk_state(self.device, state, inner.now.get());
+    }
+
+    /// While a further disk is not mounted, its paths lead to the first disk, where its mount point
+    /// is an empty directory. Directories that are open stay where they are.
+    pub fn set_mounted(&self, is_mounted: bool) {
+        let volumes = &mut self.world.inner.state.borrow_mut().nodes[self.device.node].volumes;
+        volumes[self.device.number].is_mounted = is_mounted;
+        let path = volumes[self.device.number].mount_point.clone();
+        assert!(volumes[0].disk.create_dir_all(&path).is_ok(), "a file is at the mount point");
     }
 
     pub fn faults(&self) -> DiskFaults {
-        self.with(|node| node.faults.clone())
+        self.with(|volume| volume.faults.clone())
     }
 
     pub fn set_faults(&self, faults: DiskFaults) {
-        self.with(|node| node.faults = faults);
+        self.with(|volume| volume.faults = faults);
     }
 
     /// A smaller capacity makes writes fail with ENOSPC.
     pub fn set_capacity(&self, bytes: u64) {
-        self.with(|node| node.disk.capacity_bytes = bytes);
+        self.with(|volume| volume.disk.capacity_bytes = bytes);
     }
 
     pub fn space(&self) -> Space {
-        self.with(|node| node.disk.space())
+        self.with(|volume| volume.disk.space())
     }
 
-    /// The number of writes, syncs and directory changes since the world began. Each counts twice:
-    /// when it begins and when it is complete.
+    /// The number of writes, syncs and directory changes on all disks of the node since the world
+    /// began. Each counts twice: when it begins and when it is complete.
     pub fn operations(&self) -> u64 {
-        self.with(|node| node.operations)
+        self.world.inner.state.borrow().nodes[self.device.node].operations
     }
 
     /// The contents of the disk after a crash at this moment. The node continues undisturbed. Only
     /// `seed` decides what survives, so one run can be tested with a crash at each of its steps.
     pub fn after(&self, kind: CrashKind, seed: u64) -> DiskImage {
         let mut rng = fastrand::Rng::with_seed(seed);
-        self.with(|node| DiskImage(node.disk.after(kind, &mut rng)))
+        self.with(|volume| DiskImage(volume.disk.after(kind, &mut rng)))
     }
 
     /// Replaces this disk by a copy of `image`.
@@ -408,25 +486,29 @@ impl Disk<'_> {
     pub fn replace(&self, image: &DiskImage) {
         // A kill does not change a disk without operations in flight, so every copy is the same.
         let copy = image.0.after(CrashKind::Kill, &mut fastrand::Rng::with_seed(0));
-        self.with(|node| {
-            assert!(!node.running || node.operations == 0, "the disk of a running node");
-            node.disk = copy;
-        });
+        let node = &mut self.world.inner.state.borrow_mut().nodes[self.device.node];
+        assert!(!node.running || node.operations == 0, "the disk of a running node");
+        let volume = &mut node.volumes[self.device.number];
+        volume.disk = copy;
+        assert!(
+            volume.disk.create_dir_all(&volume.mount_point).is_ok(),
+            "a file is at the mount point"
+        );
     }
 
     /// Writes a file durably and replaces an existing one. False if its folder does not exist.
     pub fn write_file(&self, path: impl AsRef<Path>, bytes: &[u8]) -> bool {
         let path = path.as_ref();
-        self.with(|node| {
-            let dir = path.parent().map_or(Ok(disk::ROOT), |parent| node.disk.find(parent));
+        self.with(|volume| {
+            let dir = path.parent().map_or(Ok(disk::ROOT), |parent| volume.disk.find(parent));
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
             let (Ok(dir), Some(name)) = (dir, name) else { return false };
             // The file may not exist.
-            let _ = node.disk.unlink(dir, &name);
-            let made = node.disk.create_file(dir, &name).and_then(|open| {
-                node.disk.write_now(open.inode, 0, bytes)?;
-                node.disk.sync_dir(dir)?;
-                node.disk.tamper(open.inode, |pages| pages.write(0, bytes))
+            let _ = volume.disk.unlink(dir, &name);
+            let made = volume.disk.create_file(dir, &name).and_then(|open| {
+                volume.disk.write_now(open.inode, 0, bytes)?;
+                volume.disk.sync_dir(dir)?;
+                volume.disk.tamper(open.inode, |pages| pages.write(0, bytes))
             });
             made.is_ok()
         })
@@ -434,16 +516,25 @@ impl Disk<'_> {
 
     /// The bytes that a process would read now.
     pub fn read_file(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
-        self.with(|node| {
-            let inode = node.disk.find(path.as_ref()).ok()?;
-            let len = node.disk.size(inode).ok()?;
-            node.disk.read(inode, 0, len as usize).ok()
+        self.with(|volume| {
+            let inode = volume.disk.find(path.as_ref()).ok()?;
+            let len = volume.disk.size(inode).ok()?;
+            volume.disk.read(inode, 0, len as usize).ok()
         })
+    }
+
+    /// The bytes of a file, with zeros in place of those that cannot be read.
+    pub fn salvage_file(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
+        self.with(|volume| volume.disk.salvage(volume.disk.find(path.as_ref()).ok()?))
+    }
+
+    pub fn file_len(&self, path: impl AsRef<Path>) -> Option<u64> {
+        self.with(|volume| volume.disk.find(path.as_ref()).and_then(|it| volume.disk.size(it)).ok())
     }
 
     /// All files, by path.
     pub fn files(&self) -> Vec<PathBuf> {
-        self.with(|node| node.disk.files())
+        self.with(|volume| volume.disk.files_below(disk::ROOT).into_iter().map(|it| it.0).collect())
     }
 
     /// Bit rot: inverts the bits of `mask` in one byte. False if there is no such byte.
@@ -462,9 +553,18 @@ impl Disk<'_> {
 
     /// From now on every read of the file fails, as with bad sectors. False if there is no such file.
     pub fn spoil_file(&self, path: impl AsRef<Path>) -> bool {
-        self.with(|node| {
-            let inode = node.disk.find(path.as_ref());
-            inode.map(|inode| node.disk.spoil(inode)).is_ok()
+        self.with(|volume| {
+            let inode = volume.disk.find(path.as_ref());
+            inode.map(|inode| volume.disk.spoil(inode)).is_ok()
+        })
+    }
+
+    /// Every read that touches a sector of these bytes fails with EIO, until that sector is written
+    /// again or truncated. False if there is no such file.
+    pub fn spoil_sectors(&self, path: impl AsRef<Path>, position: u64, len: u64) -> bool {
+        self.with(|volume| {
+            let inode = volume.disk.find(path.as_ref());
+            inode.map(|inode| volume.disk.spoil_sectors(inode, position, len)).is_ok()
         })
     }
 
@@ -474,20 +574,20 @@ impl Disk<'_> {
     }
 
     fn tamper(&self, path: &Path, change: impl Fn(&mut pages::Pages)) -> bool {
-        self.with(|node| {
-            let inode = node.disk.find(path);
-            inode.is_ok_and(|inode| node.disk.tamper(inode, change).is_ok())
+        self.with(|volume| {
+            let inode = volume.disk.find(path);
+            inode.is_ok_and(|inode| volume.disk.tamper(inode, change).is_ok())
         })
     }
 
     /// Removes a file, durably. False if there is no such file.
     pub fn remove_file(&self, path: impl AsRef<Path>) -> bool {
         let path = path.as_ref();
-        self.with(|node| {
-            let dir = path.parent().map_or(Ok(disk::ROOT), |parent| node.disk.find(parent));
+        self.with(|volume| {
+            let dir = path.parent().map_or(Ok(disk::ROOT), |parent| volume.disk.find(parent));
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
             let (Ok(dir), Some(name)) = (dir, name) else { return false };
-            node.disk.unlink(dir, &name).and_then(|()| node.disk.sync_dir(dir)).is_ok()
+            volume.disk.unlink(dir, &name).and_then(|()| volume.disk.sync_dir(dir)).is_ok()
         })
     }
 }

@@ -9,15 +9,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
 use super::datagrams::Mailboxes;
-use super::disk::Disk;
 use super::host::Host;
 use super::network::{Later, NetFaults, Network};
-use super::{CrashKind, DiskFaults, WorldOptions};
+use super::volume::Volume;
+use super::{CrashKind, Removal, WorldOptions};
 use crate::local::oneshot;
 use crate::shard::{Backend, Core};
 use crate::task::{Queue, Remote};
@@ -57,6 +58,9 @@ pub(super) struct State {
     pub(super) crashes_due: BTreeMap<usize, CrashKind>,
     /// Nodes whose process exits at the end of this step.
     pub(super) stops_due: BTreeSet<usize>,
+    /// The extension of the files whose removals the test watches, and those of this step.
+    pub(super) watched: Option<&'static str>,
+    pub(super) removals: Vec<Removal>,
     /// The buffer of [`Inner::pick`].
     ready: Vec<usize>,
 }
@@ -70,10 +74,10 @@ enum Pick {
 /// The effect of an event, with its time as an argument.
 type Act = Box<dyn FnOnce(&mut State, u64)>;
 
-struct Event {
+pub(super) struct Event {
     /// The node and life to which the event belongs. It has no effect if that life has ended.
-    owner: Option<(usize, u64)>,
-    act: Act,
+    pub(super) owner: Option<(usize, u64)>,
+    pub(super) act: Act,
 }
 
 pub(super) struct Node {
@@ -87,8 +91,7 @@ pub(super) struct Node {
     /// Whether its tasks are stopped.
     pub(super) paused: bool,
     pub(super) powered: bool,
-    pub(super) disk: Disk,
-    pub(super) faults: DiskFaults,
+    pub(super) volumes: Vec<Volume>,
     /// The number of writes, syncs and directory changes, each counted when it begins and when it
     /// is complete.
     pub(super) operations: u64,
@@ -176,6 +179,8 @@ impl Inner {
             wall_origin_ms: 1_750_000_000_000,
             crashes_due: BTreeMap::new(),
             stops_due: BTreeSet::new(),
+            watched: None,
+            removals: Vec::new(),
             ready: Vec::new(),
         };
         Rc::new(Inner {
@@ -213,8 +218,11 @@ impl Inner {
                 running: false,
                 paused: false,
                 powered: true,
-                disk: Disk::new(options.disk_bytes),
-                faults: options.disk.clone(),
+                volumes: vec![Volume::new(
+                    Path::new("/"),
+                    options.disk_bytes,
+                    options.disk.clone(),
+                )],
                 operations: 0,
                 polls: 0,
                 wall_offset_ms: 0,
@@ -291,12 +299,12 @@ impl Inner {
             let now = self.now.get();
             let silent = match kind {
                 CrashKind::Kill => {
-                    node.disk.kill(&mut state.rng);
+                    node.volumes.iter_mut().for_each(|it| it.disk.kill(&mut state.rng));
                     None
                 }
                 CrashKind::PowerCut => {
                     node.powered = false;
-                    node.disk.power_cut(&mut state.rng);
+                    node.volumes.iter_mut().for_each(|it| it.disk.power_cut(&mut state.rng));
                     Some(now + state.rng.u64(1..=5) * 1_000_000_000)
                 }
             };
@@ -481,6 +489,11 @@ impl Inner {
         self.mains.borrow_mut().clear();
         let events = std::mem::take(&mut self.state.borrow_mut().events);
         drop(events);
+        let mut state = self.state.borrow_mut();
+        let volumes = state.nodes.iter_mut().flat_map(|node| &mut node.volumes);
+        let held: Vec<Event> = volumes.flat_map(|volume| volume.held.drain(..)).collect();
+        drop(state);
+        drop(held);
     }
 
     pub(super) fn node_named(&self, name: &str) -> Option<IpAddr> {

@@ -1,0 +1,188 @@
+//! The disks of a simulated node: where each is mounted, and whether it responds.
+//!
+//! Disk 0 holds every path that no other disk is mounted at. A mount point is reached by its path,
+//! not by opening subdirectories from above it, and renames and links between disks fail with
+//! EXDEV. Each disk has its own capacity, latencies, errors and [`DiskState`]. They outlast a crash
+//! of the node, which hits all its disks. `disk` describes the contents.
+
+use std::path::{Path, PathBuf};
+
+use super::disk::Disk;
+use super::world::{Event, Node, State};
+use super::DiskFaults;
+
+/// Whether a disk responds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiskState {
+    Working,
+    /// Writes, syncs and directory changes wait until the state changes, as after `fsfreeze`.
+    WritesHang,
+    /// Every operation waits until the state changes.
+    Hangs,
+    /// Every operation fails with EIO.
+    Failed,
+}
+
+pub(super) struct Volume {
+    pub(super) disk: Disk,
+    pub(super) faults: DiskFaults,
+    pub(super) mount_point: PathBuf,
+    pub(super) is_mounted: bool,
+    pub(super) state: DiskState,
+    /// The completions of the operations that hang, oldest first.
+    pub(super) held: Vec<Event>,
+}
+
+impl Volume {
+    pub(super) fn new(mount_point: &Path, capacity_bytes: u64, faults: DiskFaults) -> Volume {
+        Volume {
+            disk: Disk::new(capacity_bytes),
+            faults,
+            mount_point: mount_point.to_owned(),
+            is_mounted: true,
+            state: DiskState::Working,
+            held: Vec::new(),
+        }
+    }
+}
+
+/// One disk of one node.
+#[derive(Clone, Copy)]
+pub(super) struct Device {
+    pub(super) node: usize,
+    pub(super) number: usize,
+}
+
+impl Node {
+    /// The number of the disk that holds a path.
+    pub(super) fn volume_of(&self, path: &Path) -> usize {
+        let holds = |it: &Volume| it.is_mounted && path.starts_with(&it.mount_point);
+        self.volumes.iter().rposition(holds).unwrap_or(0)
+    }
+}
+
+impl State {
+    pub(super) fn volume(&mut self, device: Device) -> &mut Volume {
+        &mut self.nodes[device.node].volumes[device.number]
+    }
+
+    /// Completes an operation at `time`, or as soon afterwards as the disk responds.
+    pub(super) fn complete_at(
+        &mut self,
+        time: u64,
+        (device, is_change): (Device, bool),
+        completion: Event,
+    ) {
+        self.at(time, completion.owner, move |state, now| {
+            let volume = state.volume(device);
+            let hangs = volume.state == DiskState::Hangs
+                || (volume.state == DiskState::WritesHang && is_change);
+            if !hangs {
+                return (completion.act)(state, now);
+            }
+            let owner = completion.owner;
+            let again = move |state: &mut State, now| {
+                state.complete_at(now, (device, is_change), completion);
+            };
+            volume.held.push(Event { owner, act: Box::new(again) });
+        });
+    }
+
+    pub(super) fn set_disk_state(&mut self, device: Device, new: DiskState, now: u64) {
+        self.volume(device).state = new;
+        for Event { owner, act } in std::mem::take(&mut self.volume(device).held) {
+            self.at(now, owner, act);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::rc::Rc;
+    use std::time::Duration;
+
+    use super::DiskState;
+    use crate::sim::{CrashKind, NodeId, World, WorldOptions};
+    use crate::{os_code, FileOptions};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The results of a node that replaces a file on each of two disks every 100 ms.
+    type Results = Rc<RefCell<[Vec<Option<i32>>; 2]>>;
+
+    fn writers() -> (World, NodeId, Results) {
+        let (world, results) = (World::new(1, WorldOptions::default()), Results::default());
+        let seen = results.clone();
+        let node = world.add_node("a", 2, move |shard| {
+            let (seen, disk) = (seen.clone(), usize::from(shard.id().0));
+            async move {
+                let dir = shard.create_dir(["/first", "/second/data"][disk]).await.unwrap();
+                loop {
+                    let error = dir.replace("f.log", b"bytes").await.err();
+                    seen.borrow_mut()[disk].push(error.as_ref().and_then(os_code));
+                    shard.sleep(SECOND / 10).await;
+                }
+            }
+        });
+        world.disk_at(node, "/second");
+        (world, node, results)
+    }
+
+    #[test]
+    fn a_second_disk_fails_by_itself() {
+        let (world, node, results) = writers();
+        let second = world.disk_at(node, "/second");
+        let last = || {
+            world.run_for(SECOND);
+            results.take();
+            world.run_for(SECOND);
+            results.take().map(|mut it| it.pop())
+        };
+        assert_eq!(last(), [Some(None), Some(None)]);
+        for (state, result) in [
+            (DiskState::WritesHang, None),
+            (DiskState::Hangs, None),
+            (DiskState::Working, Some(None)),
+            (DiskState::Failed, Some(Some(libc::EIO))),
+        ] {
+            second.set_state(state);
+            assert_eq!(last(), [Some(None), result], "{state:?}");
+        }
+        second.set_state(DiskState::Working);
+        second.set_capacity(0);
+        assert_eq!(last(), [Some(None), Some(Some(libc::ENOSPC))]);
+        assert_eq!(world.disk(node).file_len("/second/data/f.log"), None);
+        world.crash(node, CrashKind::Kill);
+        second.set_mounted(false);
+        world.restart(node);
+        assert_eq!(last(), [Some(None), Some(None)]);
+        assert_eq!(world.disk(node).file_len("/second/data/f.log"), Some(5));
+    }
+
+    #[test]
+    fn a_bad_sector_fails_reads_until_it_is_written() {
+        let world = World::new(1, WorldOptions::default());
+        let node = world.add_node("a", 1, |shard| async move {
+            let dir = shard.open_dir("/").await.unwrap();
+            let file = dir.open_file("f.log", FileOptions::READ_WRITE_DIRECT).await.unwrap();
+            assert_eq!(file.read_at(0, 4096).await.unwrap().len(), 4096);
+            assert_eq!(os_code(&file.read_at(0, 4097).await.unwrap_err()), Some(libc::EIO));
+            let mut block = shard.buffer(4096);
+            block.resize_zeroed(4096);
+            file.write_at(block, 4096).await.unwrap();
+            assert_eq!(file.read_at(0, 8192).await.unwrap().len(), 8192);
+            file.set_len(8000).await.unwrap();
+            dir.unlink("f.log").await.unwrap();
+        });
+        let (disk, removed) = (world.disk(node), Rc::new(RefCell::new(Vec::new())));
+        assert!(disk.write_file("/f.log", &[7; 8192]) && disk.spoil_sectors("/f.log", 4100, 1));
+        assert_eq!(disk.salvage_file("/f.log").unwrap()[4607..4609], [0, 7]);
+        let seen = removed.clone();
+        world.watch_removals("log", move |_, removals| {
+            seen.borrow_mut().extend(removals.iter().map(|it| it.bytes.len()));
+        });
+        assert!(world.run_until(|world| !world.is_running(node), SECOND));
+        assert_eq!(removed.take(), [192, 8000]);
+    }
+}
