@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use crate::buf::{Buf, BLOCK_BYTES};
 use crate::error::located;
+use crate::pending_io::PendingIo;
 use crate::shard::{Backend, Shard};
 use crate::{sim, uring};
 
@@ -59,6 +60,7 @@ pub struct Space {
 #[derive(Clone)]
 pub struct Dir {
     path: Rc<PathBuf>,
+    pending: PendingIo,
     pub(crate) inner: DirInner,
 }
 
@@ -71,6 +73,7 @@ pub(crate) enum DirInner {
 /// Runs an operation on the directory's backend, and adds its name and path to the error.
 macro_rules! on_dir {
     ($dir:expr, $operation:literal, $path:expr, $inner:ident => $call:expr) => {{
+        let _pending = $dir.pending.begin(&$dir.path);
         let result = match &$dir.inner {
             DirInner::Uring($inner) => $call.await,
             DirInner::Sim($inner) => $call.await,
@@ -85,7 +88,11 @@ impl Dir {
             Backend::Uring(_) => uring::fs::Dir::open(shard, path).await.map(DirInner::Uring),
             Backend::Sim(host) => sim::fs::Dir::open(host, path).await.map(DirInner::Sim),
         };
-        Dir::with(path, opened.map_err(|error| located("open directory", path, error))?)
+        Dir::with(
+            shard.pending_io(),
+            path,
+            opened.map_err(|error| located("open directory", path, error))?,
+        )
     }
 
     pub(crate) async fn create(shard: &Shard, path: &Path) -> io::Result<Dir> {
@@ -93,11 +100,15 @@ impl Dir {
             Backend::Uring(_) => uring::fs::Dir::create(shard, path).await.map(DirInner::Uring),
             Backend::Sim(host) => sim::fs::Dir::create(host, path).await.map(DirInner::Sim),
         };
-        Dir::with(path, made.map_err(|error| located("create directory", path, error))?)
+        Dir::with(
+            shard.pending_io(),
+            path,
+            made.map_err(|error| located("create directory", path, error))?,
+        )
     }
 
-    fn with(path: &Path, inner: DirInner) -> io::Result<Dir> {
-        Ok(Dir { path: Rc::new(path.to_owned()), inner })
+    fn with(pending: &PendingIo, path: &Path, inner: DirInner) -> io::Result<Dir> {
+        Ok(Dir { path: Rc::new(path.to_owned()), pending: pending.clone(), inner })
     }
 
     pub fn path(&self) -> &Path {
@@ -122,32 +133,48 @@ impl Dir {
         operation: &'static str,
     ) -> io::Result<File> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin(&self.path);
         let opened = match &self.inner {
             DirInner::Uring(dir) => dir.file(&path, options, create).await.map(FileInner::Uring),
             DirInner::Sim(dir) => dir.file(name, options, create).await.map(FileInner::Sim),
         };
         let inner = opened.map_err(|error| located(operation, &path, error))?;
-        Ok(File { path: Rc::new(path), direct: options.direct, inner })
+        Ok(File {
+            path: Rc::new(path),
+            pending: self.pending.clone(),
+            direct: options.direct,
+            inner,
+        })
     }
 
     pub async fn open_subdir(&self, name: &str) -> io::Result<Dir> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin(&self.path);
         let opened = match &self.inner {
             DirInner::Uring(dir) => dir.open_subdir(&path).await.map(DirInner::Uring),
             DirInner::Sim(dir) => dir.open_subdir(name).await.map(DirInner::Sim),
         };
-        Dir::with(&path, opened.map_err(|error| located("open directory", &path, error))?)
+        Dir::with(
+            &self.pending,
+            &path,
+            opened.map_err(|error| located("open directory", &path, error))?,
+        )
     }
 
     /// Creates a directory. Fails with `AlreadyExists` if the name is taken. The new entry is
     /// durable only after `sync` of this directory.
     pub async fn create_subdir(&self, name: &str) -> io::Result<Dir> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin(&self.path);
         let made = match &self.inner {
             DirInner::Uring(dir) => dir.create_subdir(&path).await.map(DirInner::Uring),
             DirInner::Sim(dir) => dir.create_subdir(name).await.map(DirInner::Sim),
         };
-        Dir::with(&path, made.map_err(|error| located("create directory", &path, error))?)
+        Dir::with(
+            &self.pending,
+            &path,
+            made.map_err(|error| located("create directory", &path, error))?,
+        )
     }
 
     /// Opens a subdirectory, and creates it if it is missing. On return its entry is durable, even
@@ -180,6 +207,7 @@ impl Dir {
     pub async fn rename_into(&self, from: &str, target: &Dir, to: &str) -> io::Result<()> {
         let old = self.join(from)?;
         let new = target.join(to)?;
+        let _pending = self.pending.begin(&self.path);
         let result = match (&self.inner, &target.inner) {
             (DirInner::Uring(dir), DirInner::Uring(_)) => dir.rename(&old, &new).await,
             (DirInner::Sim(dir), DirInner::Sim(target)) => dir.rename(from, target, to).await,
@@ -193,6 +221,7 @@ impl Dir {
     pub async fn link_into(&self, name: &str, target: &Dir, to: &str) -> io::Result<()> {
         let old = self.join(name)?;
         let new = target.join(to)?;
+        let _pending = self.pending.begin(&self.path);
         let result = match (&self.inner, &target.inner) {
             (DirInner::Uring(dir), DirInner::Uring(_)) => dir.link(&old, &new).await,
             (DirInner::Sim(dir), DirInner::Sim(target)) => dir.link(name, target, to).await,
@@ -204,6 +233,7 @@ impl Dir {
     /// Removes a file. Open handles can still use it until they are closed.
     pub async fn unlink(&self, name: &str) -> io::Result<()> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin_removal(&self.path);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.unlink(&path).await,
             DirInner::Sim(dir) => dir.unlink(name).await,
@@ -214,6 +244,7 @@ impl Dir {
     /// Removes a directory and all its contents.
     pub async fn remove_subdir_all(&self, name: &str) -> io::Result<()> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin_removal(&self.path);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.remove_subdir_all(&path).await,
             DirInner::Sim(dir) => dir.remove_subdir_all(name).await,
@@ -236,6 +267,7 @@ impl Dir {
     /// The whole content of a small file.
     pub async fn read(&self, name: &str) -> io::Result<Bytes> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin(&self.path);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.read(&path).await,
             DirInner::Sim(dir) => dir.read(name).await,
@@ -246,6 +278,7 @@ impl Dir {
     /// Replaces a small file atomically and durably: temporary file, sync, rename, directory sync.
     pub async fn replace(&self, name: &str, content: &[u8]) -> io::Result<()> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin(&self.path);
         let temporary = format!("{name}.tmp");
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.replace(&path, &self.join(&temporary)?, content).await,
@@ -256,6 +289,7 @@ impl Dir {
 
     pub async fn exists(&self, name: &str) -> io::Result<bool> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin(&self.path);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.exists(&path).await,
             DirInner::Sim(dir) => dir.exists(name).await,
@@ -271,6 +305,7 @@ impl Dir {
     /// dropped. Later changes of the file and faults of its disk do not affect the copy.
     pub async fn map(&self, name: &str) -> io::Result<Mapped> {
         let path = self.join(name)?;
+        let _pending = self.pending.begin(&self.path);
         let result = match &self.inner {
             DirInner::Uring(dir) => dir.map(&path).await.map(MappedInner::Map),
             DirInner::Sim(dir) => dir.read(name).await.map(MappedInner::Heap),
@@ -291,6 +326,7 @@ impl Dir {
 #[derive(Clone)]
 pub struct File {
     path: Rc<PathBuf>,
+    pending: PendingIo,
     direct: bool,
     inner: FileInner,
 }
@@ -303,6 +339,7 @@ enum FileInner {
 
 macro_rules! on_file {
     ($file:expr, $operation:literal, $inner:ident => $call:expr) => {{
+        let _pending = $file.pending.begin(&$file.path);
         let result = match &$file.inner {
             FileInner::Uring($inner) => $call.await,
             FileInner::Sim($inner) => $call.await,
@@ -345,8 +382,9 @@ impl File {
             FileInner::Uring(file) => file.write_at(buf, position),
             FileInner::Sim(file) => file.write_at(buf, position),
         };
-        let path = Rc::clone(&self.path);
+        let (path, pending) = (Rc::clone(&self.path), self.pending.begin(&self.path));
         async move {
+            let _pending = pending;
             match answer.await {
                 Ok(result) => result.map_err(|error| located("write", &path, error)),
                 // The shard has ended during the write. Its outcome is unknown, so this never
@@ -380,6 +418,7 @@ impl File {
             let whole = step_bytes > 0 && step_bytes.is_multiple_of(BLOCK_BYTES);
             assert!(whole, "a step of {step_bytes} bytes is not a multiple of 4096");
             let at = start + before as u64;
+            let _pending = self.pending.begin(&self.path);
             let read = match &self.inner {
                 FileInner::Uring(file) => file.read_more(buf, at, step_bytes).await,
                 FileInner::Sim(file) => file.read_more(buf, at, step_bytes).await,

@@ -23,6 +23,7 @@ use crate::datagrams::DatagramSocket;
 use crate::error::{BlockingError, Elapsed};
 use crate::fs::Dir;
 use crate::net::{AcceptedStream, ListenOptions, Listener, Stream};
+use crate::pending_io::PendingIo;
 use crate::process::ProcessUsage;
 use crate::services::Services;
 use crate::task::{Queue, Task};
@@ -62,6 +63,7 @@ pub(crate) struct Core {
     pub(crate) rng: RefCell<fastrand::Rng>,
     pub(crate) common: Common,
     pub(crate) backend: Backend,
+    pub(crate) pending_io: PendingIo,
     /// The shard's main future has returned or its node has crashed.
     pub(crate) ended: Cell<bool>,
 }
@@ -82,6 +84,11 @@ impl Shard {
     /// The number of shards of this node.
     pub fn count(&self) -> u16 {
         self.0.count
+    }
+
+    /// The file operations that this shard has in flight.
+    pub fn pending_io(&self) -> &PendingIo {
+        &self.0.pending_io
     }
 
     /// Monotonic time.

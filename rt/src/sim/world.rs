@@ -263,6 +263,7 @@ impl Inner {
                 rng: RefCell::new(fastrand::Rng::with_seed(seed)),
                 common: Arc::clone(&common),
                 backend: Backend::Sim(Host::new(Rc::clone(self), number, life)),
+                pending_io: crate::PendingIo::default(),
                 ended: Cell::new(false),
             });
             let shard = Shard(Rc::clone(&core));

@@ -141,6 +141,7 @@ fn core(spec: &Spec, ring: Rc<Ring>, bell: Arc<Bell>) -> Rc<Core> {
         rng: RefCell::new(fastrand::Rng::with_seed(u64::from_le_bytes(seed))),
         common: Arc::clone(&spec.common),
         backend: Backend::Uring(host),
+        pending_io: crate::PendingIo::default(),
         ended: Cell::new(false),
     })
 }
