@@ -21,6 +21,7 @@ use raft_proto::eraftpb::ConfState;
 use rt::{Instant, Mutation, Notify, Shard, Task};
 use wal::{FrameNumber, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal, WalError};
 
+pub use self::room::AcceptsRecords;
 use crate::catch_up::{CatchUp, Ration};
 use crate::driver::{
     Answer, Awaited, Broken, Call, Driver, DriverOptions, Effects, Fetch, Follower, JournalError,
@@ -76,6 +77,8 @@ struct Inner {
     /// When the pace of catching up is reconsidered.
     catch_up_at: Cell<Instant>,
     outbound: RefCell<Option<Rc<dyn Outbound>>>,
+    /// See [`Groups::restrict_records`].
+    accepts_records: RefCell<Option<AcceptsRecords>>,
     /// Notified when a turn has something to do.
     work: Notify,
     /// Notified when a group may need ticks.
@@ -122,6 +125,7 @@ impl Groups {
             catch_up: RefCell::new(CatchUp::new(shard, &options.driver)),
             catch_up_at: Cell::new(Instant::FAR),
             outbound: RefCell::default(),
+            accepts_records: RefCell::default(),
             work: Notify::new(),
             clock: Notify::new(),
             commits: Notify::new(),
@@ -583,6 +587,7 @@ impl Drop for LetGo {
         // dropped.
         drop(self.0.driver.replace(nobody));
         drop(self.0.outbound.take());
+        drop(self.0.accepts_records.take());
     }
 }
 
@@ -686,8 +691,8 @@ impl Inner {
         let Some(backlog) = self.driver.borrow().backlog() else { return catch_up.is_over() };
         let now = self.shard.now();
         self.driver.borrow_mut().feed(catch_up.ration(now, backlog));
-        let due = catch_up.due();
-        if due > now && due < self.catch_up_at.get() {
+        if let Some(due) = catch_up.due().filter(|due| *due > now && *due < self.catch_up_at.get())
+        {
             self.catch_up_at.set(due);
             self.shard.spawn(feed_later(Rc::clone(self), due)).detach();
         }

@@ -60,7 +60,7 @@ impl Limit {
             self.pay(now, paid_bytes.unsigned_abs());
         }
         let used_until = Instant::from_nanos(self.used_until.0.load(Ordering::Relaxed));
-        let is_used_up = now < used_until && self.free_bytes < super::SHARE_BYTES as i64;
+        let is_used_up = now < used_until && self.free_bytes < super::LIMITED_READ_BYTES as i64;
         self.waits_until = is_used_up.then_some(used_until);
         // The size of a read is known only when it returns.
         let allows = !is_used_up && !backlog.is_reading;

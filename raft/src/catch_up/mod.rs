@@ -1,15 +1,12 @@
-//! Decides how fast followers that were away get what they lack, so that clients come first.
+//! The byte budget for followers that catch up, shared by all groups of a shard.
 //!
-//! Such entries are read from segments, sent, and written by the follower: work for disks, processors
-//! and links that clients need too, and for which no client waits. So while clients write, a shard
-//! has one read of this kind under way at a time, and rests after it for several times as long as it took
-//! until the follower had the entries. The share of time that catching up takes is therefore bounded
-//! on any hardware, and it slows down by itself when clients keep the disks busy. It ends
-//! nevertheless: the rest is cut short if clients write more to these groups than a read returns.
-//! While nobody writes, there is no limit, and neither is there for groups whose clients wait for the follower.
+//! Catch-up needs the disks, processors and links that clients need too. While clients write, only a
+//! window of bytes may be read and not yet acknowledged. The window is small, so a client's write waits
+//! behind little, and it refills as fast as followers acknowledge, so catch-up uses all that clients leave.
 //!
-//! The way to a distant follower is no work. So a window of bytes may be on that way, and a read counts as done
-//! as soon as it fits into the window. `limit` has the rate that an operator may set besides.
+//! Catch-up also has a guaranteed share: twice the bytes that clients write to the lagging groups. If
+//! it gets less, the window grows by the difference. Followers for which clients wait have no limit.
+//! `limit` has the rate that an operator may set besides.
 //!
 //! One per shard; pure, except for the time of the last commit, which all shards of the node share.
 
@@ -19,32 +16,32 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rt::{Instant, Shard};
+use rt::{Instant, Mutation, Shard};
 
 use crate::driver::DriverOptions;
 use limit::Limit;
 
 /// How long a commit counts as a sign of clients.
 const BUSY_FOR: Duration = Duration::from_millis(500);
-/// The rest after a read, as a multiple of its duration.
-const REST_FACTOR: u32 = 9;
-/// The longest rest for each [`SHARE_BYTES`] that were read. On a busy disk a read mostly waits, and
-/// does not work for all of its duration.
-const REST_MAX: Duration = Duration::from_millis(50);
-/// The shortest rest for each [`SHARE_BYTES`] if there is a window, because the follower's work is not seen then.
-/// A near follower with a fast disk causes about this rest.
-const DISTANT_REST_MIN: Duration = Duration::from_millis(9);
-/// How long the others wait for a follower that does not acknowledge what was read for it.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// The size of a read while clients write. Longer ones delay the writes of the log by more. A read
-/// returns at least one batch, so it may be several times as long.
-const SHARE_BYTES: u64 = 256 << 10;
+/// Two messages: the leader reads one while the follower writes the other.
+const WINDOW_BYTES: u64 = 2 << 20;
+/// The guaranteed bytes for each byte that clients write.
+const SHARE_FACTOR: u64 = 2;
+/// The most by which the window grows.
+const OWED_MAX_BYTES: u64 = 32 << 20;
+/// If the window stays closed for this time, the bytes in it stop counting. Otherwise a follower that does not
+/// acknowledge would stop the others.
+const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The size of a read under an operator's limit. A read returns at least one batch, so it may be longer.
+const LIMITED_READ_BYTES: u64 = 256 << 10;
 
 /// How much the driver may read from archives now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ration {
     /// As much as may be in flight to followers that were away.
     Unlimited,
+    /// Until so many bytes are being read or are not acknowledged.
+    Window(u64),
     /// One read of at most so many bytes.
     One(u64),
     Nothing,
@@ -53,12 +50,10 @@ pub enum Ration {
 /// What the driver knows of followers that were away.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// Reads for them wait.
-    pub waits: bool,
     /// A read has not returned yet.
     pub is_reading: bool,
-    /// A read is under way, or followers have not acknowledged more than fits into the window.
-    pub is_under_way: bool,
+    /// What was read for them, and is not acknowledged.
+    pub sent_bytes: u64,
     /// What clients have ever written to groups with such followers.
     pub written_bytes: u64,
     /// What has ever been read for them.
@@ -70,32 +65,31 @@ pub struct Backlog {
 struct LastCommit(Arc<AtomicU64>);
 
 pub(crate) struct CatchUp {
+    shard: Shard,
     last_commit: LastCommit,
-    rest_min: Duration,
+    window_bytes: u64,
     limit: Option<Limit>,
-    /// When the read began that is under way.
-    reads_since: Option<Instant>,
-    /// The next read is due at this time, ...
-    due: Instant,
-    /// ... and in any case when clients have written so many bytes ([`Backlog::written_bytes`]).
-    due_bytes: u64,
-    /// [`Backlog::read_bytes`] when the last read began, and when it was looked at last.
-    read_before_bytes: u64,
-    read_seen_bytes: u64,
+    /// The backlog at the last call.
+    seen: Backlog,
+    /// What catch-up lacks of its guaranteed share.
+    owed_bytes: u64,
+    /// When a read was last in progress.
+    read_at: Instant,
+    /// The part of [`Backlog::sent_bytes`] whose acknowledgement is overdue.
+    overdue_bytes: u64,
 }
 
 impl CatchUp {
     pub fn new(shard: &Shard, options: &DriverOptions) -> CatchUp {
-        let last_commit = shard.common(|| LastCommit(Arc::default()));
         CatchUp {
-            last_commit,
-            rest_min: DISTANT_REST_MIN * u32::from(options.catch_up_window_bytes > 0),
+            shard: shard.clone(),
+            last_commit: shard.common(|| LastCommit(Arc::default())),
+            window_bytes: WINDOW_BYTES + options.catch_up_window_bytes,
             limit: Limit::new(shard, options.catch_up_bytes_per_second),
-            reads_since: None,
-            due: Instant::ZERO,
-            due_bytes: 0,
-            read_before_bytes: 0,
-            read_seen_bytes: 0,
+            seen: Backlog::default(),
+            owed_bytes: 0,
+            read_at: Instant::ZERO,
+            overdue_bytes: 0,
         }
     }
 
@@ -111,119 +105,95 @@ impl CatchUp {
 
     /// Followers lack nothing any more.
     pub fn is_over(&mut self) {
-        self.reads_since = None;
+        (self.owed_bytes, self.overdue_bytes) = (0, 0);
     }
 
     /// What may be read now. To be asked after every event while there is a backlog.
     pub fn ration(&mut self, now: Instant, backlog: Backlog) -> Ration {
-        let seen_bytes = std::mem::replace(&mut self.read_seen_bytes, backlog.read_bytes);
-        let excess_bytes = (backlog.read_bytes - seen_bytes).saturating_sub(SHARE_BYTES);
-        self.due_bytes += paid_by(excess_bytes);
-        if let Some(since) = self.reads_since {
-            if !backlog.is_under_way || now >= since + PATIENCE {
-                self.reads_since = None;
-                let shares = (backlog.read_bytes - self.read_before_bytes).div_ceil(SHARE_BYTES);
-                let shares = u32::try_from(shares.max(1)).unwrap_or(u32::MAX);
-                let rest = now.saturating_since(since) * REST_FACTOR;
-                self.due = now + rest.clamp(self.rest_min * shares, REST_MAX * shares);
-            }
-        }
+        self.account(now, backlog);
         if self.limit.as_mut().is_some_and(|limit| !limit.allows(now, backlog)) {
             return Ration::Nothing;
         }
-        if !self.is_busy(now) {
-            return if self.limit.is_some() { Ration::One(SHARE_BYTES) } else { Ration::Unlimited };
+        let is_busy = self.is_busy(now);
+        if is_busy && self.shard.broken(Mutation::CatchUpStarves) {
+            let is_due = !backlog.is_reading && 2 * backlog.read_bytes < backlog.written_bytes;
+            return if is_due { Ration::One(LIMITED_READ_BYTES) } else { Ration::Nothing };
         }
-        let is_due = self.reads_since.is_none() && now >= self.due;
-        if !backlog.waits || !is_due && backlog.written_bytes < self.due_bytes {
-            return Ration::Nothing;
+        let window_bytes = self.window_bytes + self.owed_bytes + self.overdue_bytes;
+        match (is_busy, &self.limit) {
+            (false, None) => Ration::Unlimited,
+            (true, None) => Ration::Window(window_bytes),
+            (true, Some(_)) if backlog.sent_bytes >= window_bytes => Ration::Nothing,
+            (_, Some(_)) => Ration::One(LIMITED_READ_BYTES),
         }
-        self.reads_since = Some(now);
-        self.read_before_bytes = backlog.read_bytes;
-        let since_bytes = if is_due { backlog.written_bytes } else { self.due_bytes };
-        self.due_bytes = since_bytes + paid_by(SHARE_BYTES);
-        Ration::One(SHARE_BYTES)
     }
 
-    /// When to ask again if nothing happens before.
-    pub fn due(&self) -> Instant {
-        let due = self.reads_since.map_or(self.due, |since| since + PATIENCE);
-        self.limit.as_ref().and_then(Limit::waits_until).unwrap_or(due)
+    fn account(&mut self, now: Instant, backlog: Backlog) {
+        let seen = std::mem::replace(&mut self.seen, backlog);
+        let earned_bytes = SHARE_FACTOR * (backlog.written_bytes - seen.written_bytes);
+        let read_bytes = backlog.read_bytes - seen.read_bytes;
+        self.owed_bytes =
+            (self.owed_bytes + earned_bytes).saturating_sub(read_bytes).min(OWED_MAX_BYTES);
+        if backlog.is_reading || read_bytes > 0 {
+            self.read_at = now;
+        }
+        self.overdue_bytes = match now.saturating_since(self.read_at) >= ACKNOWLEDGE_TIMEOUT {
+            true => backlog.sent_bytes,
+            false => self.overdue_bytes.min(backlog.sent_bytes),
+        };
     }
-}
 
-/// How much clients may write for a read of this size. A follower gets an eighth more than they
-/// write, or it would never have everything.
-fn paid_by(read_bytes: u64) -> u64 {
-    read_bytes / 9 * 8
+    /// When to ask again if nothing happens before. Groups with lagging followers also get ticks.
+    pub fn due(&self) -> Option<Instant> {
+        self.limit.as_ref()?.waits_until()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const fn at(ms: u64) -> Instant {
-        Instant::from_nanos(1_000_000_000 + ms * 1_000_000)
-    }
+    const MIB: u64 = 1 << 20;
 
-    const WAITS: Backlog = Backlog {
-        waits: true,
-        is_reading: false,
-        is_under_way: false,
-        written_bytes: 0,
-        read_bytes: 0,
-    };
-    const READS: Backlog = Backlog { is_under_way: true, ..WAITS };
-    const SHARE: Ration = Ration::One(SHARE_BYTES);
-
-    fn check(steps: impl Fn(CatchUp) + 'static) {
-        rt::sim::run(
-            1,
-            |shard| async move { steps(CatchUp::new(&shard, &DriverOptions::default())) },
-        );
-    }
-
-    #[test]
-    fn a_shard_rests_after_each_read_while_clients_write() {
-        check(|mut pace| {
-            assert_eq!(pace.ration(at(0), WAITS), Ration::Unlimited, "nobody has written");
-            pace.committed(at(0));
-            assert_eq!(pace.ration(at(1), WAITS), SHARE);
-            assert_eq!(pace.ration(at(2), READS), Ration::Nothing);
-            assert_eq!(pace.ration(at(6), WAITS), Ration::Nothing);
-            assert_eq!(pace.due(), at(51), "it took 5 ms");
-            assert_eq!(pace.ration(at(50), WAITS), Ration::Nothing);
-            assert_eq!(pace.ration(at(51), WAITS), SHARE);
-            assert_eq!(pace.ration(at(501), READS), Ration::Unlimited, "clients have stopped");
+    /// `steps` gets the ration at a time in milliseconds, just after a commit.
+    fn check(steps: impl Fn(&mut dyn FnMut(u64, Backlog) -> Ration) + 'static) {
+        rt::sim::run(1, |shard| async move {
+            let mut pace = CatchUp::new(&shard, &DriverOptions::default());
+            assert_eq!(pace.ration(shard.now(), Backlog::default()), Ration::Unlimited);
+            steps(&mut |ms, backlog| {
+                let now = shard.now() + Duration::from_millis(1 + ms);
+                pace.committed(now);
+                pace.ration(now, backlog)
+            });
         });
     }
 
     #[test]
-    fn followers_get_a_little_more_than_clients_write_whatever_the_size_of_batches() {
-        for batch_bytes in [1, 1 << 20] {
-            check(move |mut pace| {
-                let mut read_bytes = 0;
-                for written_bytes in (0..100 << 20).step_by(100_000) {
-                    pace.committed(at(0));
-                    let backlog = Backlog { written_bytes, read_bytes, ..READS };
-                    if let Ration::One(bytes) = pace.ration(at(0), backlog) {
-                        read_bytes += bytes.max(batch_bytes);
-                    }
+    fn the_window_grows_until_followers_get_twice_what_clients_write() {
+        check(|ration| {
+            let mut window_mib = |written_mib, read_mib| {
+                let (written_bytes, read_bytes) = (written_mib * MIB, read_mib * MIB);
+                match ration(0, Backlog { written_bytes, read_bytes, ..Backlog::default() }) {
+                    Ration::Window(bytes) => bytes / MIB,
+                    other => panic!("{other:?} while clients write"),
                 }
-                assert!((110 << 20..120 << 20).contains(&read_bytes), "{read_bytes} bytes");
-            });
-        }
+            };
+            assert_eq!(window_mib(0, 100), 2);
+            assert_eq!(window_mib(5, 103), 9, "earlier reads are no credit");
+            assert_eq!(window_mib(5, 110), 2);
+            assert_eq!(window_mib(500, 110), 34);
+        });
     }
 
     #[test]
     fn a_follower_that_does_not_answer_delays_the_others_for_a_limited_time() {
-        check(|mut pace| {
-            pace.committed(at(0));
-            assert_eq!(pace.ration(at(0), WAITS), SHARE);
-            pace.committed(at(1_000));
-            assert_eq!(pace.ration(at(999), READS), Ration::Nothing);
-            assert_eq!(pace.ration(at(1_000), READS), Ration::Nothing);
-            assert_eq!(pace.ration(at(1_050), READS), SHARE);
+        check(|ration| {
+            let sent = Backlog { sent_bytes: 3 * MIB, read_bytes: 3 * MIB, ..Backlog::default() };
+            assert_eq!(ration(0, sent), Ration::Window(2 * MIB));
+            assert_eq!(ration(499, sent), Ration::Window(2 * MIB));
+            assert_eq!(ration(500, sent), Ration::Window(5 * MIB));
+            let acknowledged = Backlog { sent_bytes: 0, ..sent };
+            assert_eq!(ration(501, acknowledged), Ration::Window(2 * MIB));
         });
     }
 }

@@ -80,6 +80,8 @@ pub(crate) struct Turn<'a> {
     pub load: &'a mut Load,
     /// Archived entries that followers lack.
     pub wanted: &'a mut Vec<WantedEntries>,
+    /// Followers for which no archived entries are read. `None` while clients wait for a follower.
+    pub(super) full_disks: Option<&'a Absences>,
     pub options: &'a DriverOptions,
     pub is_stalled: bool,
     /// New leaders give their terms a mark.
@@ -391,7 +393,7 @@ impl Group {
             self.drain(turn)?;
         }
         self.forget_sent();
-        self.want_entries(turn.wanted);
+        self.want_entries(turn);
         self.want_terms(turn.effects);
         Ok(())
     }

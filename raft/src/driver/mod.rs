@@ -88,8 +88,8 @@ pub struct Driver {
     ration: Ration,
     /// See [`Driver::hurry`].
     hurried: BTreeSet<GroupId>,
-    /// See [`Driver::limit_reads`]: the groups, and what they may still read.
-    limited: (BTreeSet<GroupId>, i64),
+    budgets: BTreeMap<u32, feeding::Budget>,
+    full_disks: Absences,
     /// See [`Driver::mark_terms`].
     marks_terms: bool,
     /// Payload bytes proposed to groups whose followers are sent archived entries.
@@ -126,7 +126,8 @@ impl Driver {
             fetching: 0,
             ration: Ration::Unlimited,
             hurried: BTreeSet::new(),
-            limited: (BTreeSet::new(), 0),
+            budgets: BTreeMap::new(),
+            full_disks: Absences::default(),
             marks_terms: false,
             written_behind_bytes: 0,
             read_behind_bytes: 0,
@@ -760,6 +761,7 @@ impl Driver {
             waiting_bytes: &mut self.waiting_bytes,
             load: &mut self.load,
             wanted: &mut self.wanted,
+            full_disks: (!self.hurried.contains(&group.owner().group)).then_some(&self.full_disks),
             options: &self.options,
             is_stalled: self.is_stalled,
             marks_terms: self.marks_terms,

@@ -9,14 +9,19 @@ use wal::{GroupId, ReplicaId};
 use super::group::Group;
 use super::{group_at, Driver};
 
-/// Says whether the node of another replica is down. Nobody has to wait for that replica: when the node is
-/// back, [`Driver::wake_all`] wakes all groups.
+/// Says whether another replica is unavailable: its node is down, or its disk is full. Nobody has to wait for
+/// a node that is down: when it is back, [`Driver::wake_all`] wakes all groups.
 #[derive(Clone, Default)]
 pub(super) struct Absences(Rc<OnceCell<IsAbsent>>);
 
 type IsAbsent = Box<dyn Fn(GroupId, ReplicaId) -> bool>;
 
 impl Absences {
+    pub fn set(&self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
+        let set = self.0.set(Box::new(is_absent));
+        assert!(set.is_ok(), "there is one source of absences");
+    }
+
     pub fn include(&self, group: GroupId, replica: ReplicaId) -> bool {
         self.0.get().is_some_and(|is_absent| is_absent(group, replica))
     }
@@ -25,8 +30,7 @@ impl Absences {
 impl Driver {
     /// From now on `is_absent` says which replicas are on nodes that are down. Can be set once.
     pub fn note_absences(&mut self, is_absent: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
-        let set = self.absences.0.set(Box::new(is_absent));
-        assert!(set.is_ok(), "there is one source of absences");
+        self.absences.set(is_absent);
     }
 
     /// Wakes all groups that rest. To be called when a connection from another node has ended or was

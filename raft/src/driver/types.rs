@@ -30,8 +30,8 @@ pub struct DriverOptions {
     /// The maximum payload bytes that are being read from archives or in flight after it. Clients that
     /// begin to write wait behind them. One message is always allowed.
     pub archived_in_flight_max_bytes: u64,
-    /// The maximum archived bytes in flight to distant followers while clients write. Above it, the next read
-    /// waits for an acknowledgement. 0 if followers are near.
+    /// The archived bytes that may be in flight while clients write, in addition to those for near followers. 0 if
+    /// all followers are near.
     pub catch_up_window_bytes: u64,
     /// How fast all shards of the node together send what followers have missed, beyond what clients write to
     /// those groups. 0 is no limit.

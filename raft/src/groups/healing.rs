@@ -33,4 +33,11 @@ impl Groups {
         self.inner.driver.borrow_mut().limit_reads(groups, bytes);
         self.wake();
     }
+
+    /// The same for one of several budgets; key 0 is that of [`Groups::limit_reads`]. A group reads only while all of
+    /// its budgets have bytes left.
+    pub fn limit_reads_of(&self, key: u32, groups: BTreeSet<GroupId>, bytes: u64) {
+        self.inner.driver.borrow_mut().limit_reads_of(key, groups, bytes);
+        self.wake();
+    }
 }

@@ -4,6 +4,9 @@
 
 use std::time::Duration;
 
+use raft_proto::eraftpb::Entry;
+use wal::{GroupId, ReplicaId};
+
 use super::{Groups, Inner, RECORD_BYTES};
 use crate::transport::Incoming;
 use crate::{entry, EntryKind};
@@ -11,10 +14,14 @@ use crate::{entry, EntryKind};
 /// After this time a payload for which the staging area had no room is proposed again.
 const STAGING_PAUSE: Duration = Duration::from_millis(10);
 
+/// Decides whether a follower accepts records of a group. The flag says that they are committed already.
+pub type AcceptsRecords = Box<dyn Fn(GroupId, bool) -> bool>;
+
 impl Groups {
     /// Handles a message from another node. Records for which the log has no room are dropped, as if the
     /// message was lost: the leader sends them again. Everything else is always accepted.
-    pub fn receive(&self, incoming: Incoming) {
+    pub fn receive(&self, mut incoming: Incoming) {
+        self.inner.drop_unaccepted(&mut incoming);
         let is_oversized = self.inner.driver.borrow().is_oversized(&incoming);
         if is_oversized {
             self.inner.write();
@@ -32,6 +39,16 @@ impl Groups {
             }
         }
         self.wake();
+    }
+
+    /// Sets which records followers accept while the disk is short of space. `None` accepts all.
+    pub fn restrict_records(&self, accepts: Option<AcceptsRecords>) {
+        self.inner.accepts_records.replace(accepts);
+    }
+
+    /// Says which replicas on other nodes would drop records for lack of disk space. Can be set once.
+    pub fn note_full_disks(&self, is_full: impl Fn(GroupId, ReplicaId) -> bool + 'static) {
+        self.inner.driver.borrow_mut().note_full_disks(is_full);
     }
 
     /// From now on, longer control entries are not proposed. They are never staged, so they must fit into a
@@ -55,13 +72,23 @@ impl Groups {
 }
 
 impl Inner {
+    /// Cuts a message before its first record if that is not accepted. The rest still carries the commit index, and
+    /// can prove that the logs have diverged.
+    fn drop_unaccepted(&self, incoming: &mut Incoming) {
+        let Some(accepts) = &*self.accepts_records.borrow() else { return };
+        let Incoming { group, message, payloads } = incoming;
+        let Some(first) = message.entries.iter().position(has_records) else { return };
+        if !accepts(*group, message.entries[first].index <= message.commit) {
+            message.entries.truncate(first);
+            payloads.truncate(first);
+        }
+    }
+
     /// Whether the log accepts the records of a message now. They are counted until the next turn, which
     /// writes them.
     fn has_room_for(&self, incoming: &Incoming) -> bool {
         let entries = incoming.message.entries.iter().zip(&incoming.payloads);
-        let records = entries.filter(|(entry, _)| {
-            entry::decode(&entry.data).is_some_and(|(kind, _)| kind == EntryKind::Data)
-        });
+        let records = entries.filter(|(entry, _)| has_records(entry));
         let bytes: usize = records.map(|(_, payload)| payload.len() + RECORD_BYTES).sum();
         if bytes == 0 {
             return true;
@@ -75,4 +102,8 @@ impl Inner {
         }
         has_room
     }
+}
+
+fn has_records(entry: &Entry) -> bool {
+    entry::decode(&entry.data).is_some_and(|(kind, _)| kind == EntryKind::Data)
 }

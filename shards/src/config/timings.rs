@@ -30,7 +30,7 @@ pub struct Timings {
     pub answer_wait: Duration,
     /// Unacknowledged append messages to one follower.
     pub messages_in_flight_max: usize,
-    /// What a shard may have on its way to followers that were away, beyond one read, while clients write.
+    /// What a shard may have on its way to followers that were away, beyond the usual window, while clients write.
     pub catch_up_window_bytes: u64,
     /// The compacted batches that a replica is sent for each of its calls.
     pub piece_bytes: u64,
@@ -54,7 +54,7 @@ impl Timings {
             probe_period: at_least(200, 6),
             answer_wait: at_least(50, 2),
             messages_in_flight_max: (4 * ms).max(32),
-            catch_up_window_bytes: bytes_in(distance, 40_000_000),
+            catch_up_window_bytes: bytes_in(distance, 200_000_000),
             piece_bytes: bytes_in(round_trip, 100_000_000)
                 .clamp(log::PIECE_BYTES, log::PIECE_MAX_BYTES),
             markers_wait: at_least(100, 5),

@@ -12,9 +12,9 @@
 use std::collections::BTreeMap;
 
 use raft_rs::{GetEntriesContext, Progress};
-use wal::{Index, Owner, Term};
+use wal::{Index, Owner, ReplicaId, Term};
 
-use super::Group;
+use super::{Group, Turn};
 use crate::driver::effects::{Effects, TermsFetch};
 use crate::entry::MEMBERSHIP_MAX_BYTES;
 use crate::{ArchiveRef, ArchivedEntry, EntriesRead, EntryKind, Wanted};
@@ -83,13 +83,20 @@ impl Group {
     }
 
     /// Collects the requests of raft-rs for entries that are not in memory.
-    pub(super) fn want_entries(&mut self, wanted: &mut Vec<WantedEntries>) {
+    pub(super) fn want_entries(&mut self, turn: &mut Turn<'_>) {
         let last = self.log().last();
         for (from, context) in self.raw.store().fetched().take_wanted() {
+            let is_full =
+                |id| turn.full_disks.is_some_and(|it| it.include(self.owner.group, ReplicaId(id)));
+            let asking = self.others().filter(|(_, other)| other.next_idx == from.0);
+            // Such a follower would drop the entries. raft-rs asks again after each of its heartbeat responses.
+            if asking.map(|(id, _)| is_full(id)).min() == Some(true) {
+                continue;
+            }
             let waiting = self.fetches.under_way.entry(from).or_default();
             if waiting.is_empty() {
                 let lacking = last.0 - from.0;
-                wanted.push(WantedEntries { owner: self.owner, from, lacking });
+                turn.wanted.push(WantedEntries { owner: self.owner, from, lacking });
             }
             if waiting.len() < WAITING_MAX {
                 waiting.push(context);
