@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::{figure, Figure};
 use crate::error::PerfError;
+use crate::failover::Stream;
 use crate::load::topics;
 use crate::runs::cluster::Cluster;
 use crate::runs::lab::{number, Turn};
@@ -31,6 +32,12 @@ pub const RETURN_FIGURES: &[Figure] = &[
     figure("before_p99_us", "2k/s p99 us before", 0),
     figure("during_p99_us", "while it catches up", 0),
     figure("caught_up_s", "in sync after, s", 0),
+];
+
+pub const MANY_FIGURES: &[Figure] = &[
+    figure("partitions", "partitions", 0),
+    figure("caught_up_s", "in sync after, s", 1),
+    figure("during_p99_ms", "2k/s p99 ms meanwhile", 1),
 ];
 
 pub(super) const PARTITIONS: usize = 6;
@@ -76,6 +83,39 @@ pub fn returning_node(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
     cluster.wait_until_whole("load", PARTITIONS)?;
     figures.insert("caught_up_s".to_owned(), begin.elapsed().as_secs_f64());
     Ok(figures)
+}
+
+/// Node 3 misses 15 KB in each of 10,000 partitions, and returns while clients write to another topic. The time
+/// includes its startup.
+pub fn returning_to_many(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
+    let mut cluster = Cluster::settled(turn, &[])?;
+    let partitions = turn.scaled(10_000) as usize;
+    for (topic, count) in [("numbers", PARTITIONS), ("many", partitions)] {
+        topics::create(&cluster.address(), &[topic.to_owned()], count, 3, &[])?;
+        cluster.wait_until_whole(topic, count)?;
+    }
+    cluster.end(3, Signal::KILL)?;
+    // The load generator must find the new leaders.
+    std::thread::sleep(Duration::from_secs(5));
+    let flags = format!(
+        "--topic many --partitions {partitions} --record-size 5000 --batch-size 6000 --warm-up 0 --duration 600 \
+         --records {}",
+        3 * partitions
+    );
+    turn.loadgen(&cluster.address(), &flags.split(' ').collect::<Vec<_>>())?;
+    // The leaders flush the records, so they must read them from segments.
+    std::thread::sleep(Duration::from_secs(30));
+    let stream = Stream::start(cluster.addresses(), "numbers", PARTITIONS, 2_000.0)?;
+    let begin_ns = stream.now_ns();
+    cluster.begin_again(3)?;
+    cluster.wait_until_whole("many", partitions)?;
+    let end_ns = stream.now_ns();
+    stream.wait_for_backlog()?;
+    Ok(Figures::from([
+        ("partitions".to_owned(), partitions as f64),
+        ("caught_up_s".to_owned(), (end_ns - begin_ns) as f64 / 1e9),
+        ("during_p99_ms".to_owned(), stream.finish()?.p99(begin_ns, end_ns).as_secs_f64() * 1e3),
+    ]))
 }
 
 /// Writes 10 GB, and returns how many it has become.

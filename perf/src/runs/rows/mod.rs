@@ -402,6 +402,17 @@ pub static ROWS: &[Row] = &[
         run: endurance::returning_node,
     },
     Row {
+        name: "catch-up-partitions",
+        alias: None,
+        title: "a node returns to 10,000 lagging partitions",
+        how: "each lacks three records of 5 KB; clients write 2,000 records/s to another topic",
+        target: "in sync within 20 s",
+        setup: Setup::Fresh,
+        subjects: OURS,
+        figures: endurance::MANY_FIGURES,
+        run: endurance::returning_to_many,
+    },
+    Row {
         name: "refill",
         alias: None,
         title: "a node that has lost 10 GB gets them again",
