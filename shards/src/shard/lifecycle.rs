@@ -21,6 +21,7 @@ use crate::config::{Options, ReplicationOptions};
 use crate::shard::broker::Parts;
 use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{Controller, MetaArchive};
+use crate::shard::disks::log_starts;
 use crate::shard::healing::{refill, scan};
 use crate::shard::leaders::hand_over::hand_over;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
@@ -32,7 +33,7 @@ use crate::shard::nodes::{distances, Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
 use crate::shard::replicas::storage::FIRST_INDEX;
-use crate::shard::replicas::synced;
+use crate::shard::replicas::{synced, throttles};
 use crate::shard::router::{Message, Router};
 use crate::shard::{disk_failure, Broker, META_SHARD};
 
@@ -119,6 +120,8 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
         shard.spawn(leaderships::watch_replicas(broker.clone())).detach();
         shard.spawn(reassignments::follow(broker.clone())).detach();
         shard.spawn(pulse::watch(broker.clone())).detach();
+        shard.spawn(log_starts::follow(broker.clone())).detach();
+        shard.spawn(throttles::follow(broker.clone())).detach();
         shard.spawn(refill::follow(broker.clone())).detach();
     }
     if broker.options().healing.scan_bytes_per_second > 0 {
@@ -173,6 +176,10 @@ fn connect(broker: &Broker) {
     let to_ask = broker.clone();
     broker.groups().note_absences(move |group, replica| {
         to_ask.node_of(group, replica).is_some_and(|node| !to_ask.nodes().is_alive(node))
+    });
+    let to_ask = broker.clone();
+    broker.groups().note_full_disks(move |group, replica| {
+        to_ask.node_of(group, replica).is_some_and(|node| to_ask.nodes().is_full(node))
     });
     if broker.shard().id() == META_SHARD {
         network.set_peers(broker.nodes().peers(&broker.controller().image()));

@@ -10,6 +10,7 @@ pub mod console;
 pub mod controller;
 pub(crate) mod coordination;
 pub mod disk_failure;
+pub(crate) mod disks;
 pub mod healing;
 mod key_refreshes;
 pub(crate) mod leaders;

@@ -4,7 +4,7 @@
 //! ```text
 //! notice 1  leaders   list of { group u64, term u64, list of in-sync node i32 }: groups that the sender leads
 //! notice 2  health    u8: 1 if the sender's disk is full, so that it refuses records, else 0; its clock in ms u64;
-//!                     the longest record batch that it accepts, in bytes u64
+//!                     the longest record batch that it accepts, in bytes u64; u8: 1 if one of its disks is slow
 //! notice 3  hangs     a shard of the sender does not run: groups that rest must see for themselves who leads
 //! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
 //! call 1    propose   a metadata command; the answer comes when the leader's shards serve the outcome
@@ -22,6 +22,7 @@
 //! call 13, 14 and 0x8003 to 0x8005  for the backup (`bucket/calls.rs`)
 //! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
 //! call 16 and 0x8006  for the console (`console.rs`)
+//! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -45,6 +46,7 @@ use super::controller::levels::{Release, RELEASE};
 use super::controller::quorum;
 use super::controller::submission::{encode_placed, propose_here, PROPOSE};
 use super::coordination::leader_calls;
+use super::disks::log_starts;
 use super::healing::{source, survey};
 use super::leaders::pulse::HANGS;
 use super::leaders::{hearsay, leader_moves, leaderships, reach};
@@ -86,6 +88,7 @@ impl NodeRequests {
             Ok((is_full, wall_ms, batch_max_bytes)) => {
                 let (nodes, shard) = (self.broker.nodes(), self.broker.shard());
                 nodes.note_full(node, is_full);
+                nodes.slow_disks().note(node, fields.u8() == Ok(1));
                 nodes.note_clock(shard, node, i64::try_from(wall_ms).unwrap_or(i64::MAX));
                 nodes.batch_limits().note(node, batch_max_bytes);
                 self.broker.limit_batches();
@@ -156,6 +159,7 @@ impl Handlers for NodeRequests {
                 hearsay::HEARSAY => hearsay::answer(&broker, &body),
                 survey::SURVEY => survey::answer(&broker, &body).await,
                 source::VERIFY => source::answer(&broker, &body),
+                log_starts::LOG_STARTS => log_starts::respond(&broker, &body),
                 RELEASE => Some(Release::own().encode()),
                 compaction::PROGRESS => compaction::answer(&broker, &body),
                 controller::PIECE if broker.shard().id() == META_SHARD => {
@@ -249,7 +253,7 @@ pub(super) fn read_leaders(fields: &mut Fields<'_>) -> Result<Vec<Led>, FieldErr
 pub(super) async fn tell_leaders(broker: Broker) {
     let Some(membership) = broker.nodes().membership().cloned() else { return };
     let others = || membership.network.peers().into_iter();
-    let (mut told, mut told_full, mut told_offline) = (BTreeMap::new(), false, false);
+    let (mut told, mut told_disks, mut told_offline) = (BTreeMap::new(), [false; 2], false);
     let (mut digest_at, mut digest_after) = (broker.shard().now(), DIGEST_INTERVAL);
     loop {
         let nodes = broker.nodes();
@@ -258,9 +262,9 @@ pub(super) async fn tell_leaders(broker: Broker) {
         note_metadata_leader(&broker).await;
         let now = broker.shard().now();
         let is_asked = matches!(asked, rt::Either::Right(()));
-        let is_full = broker.is_disk_full();
+        let disks = [broker.is_disk_full(), nodes.slow_disks().includes(nodes.own())];
         let has_news = nodes.take_news();
-        if has_news || is_full != told_full {
+        if has_news || disks != told_disks {
             digest_after = DIGEST_INTERVAL;
             digest_at = digest_at.min(now + digest_after);
         }
@@ -269,12 +273,13 @@ pub(super) async fn tell_leaders(broker: Broker) {
             digest_at = now + digest_after;
             digest_after = (2 * digest_after).min(DIGEST_INTERVAL_MAX);
         }
-        if due || is_full != told_full {
-            told_full = is_full;
-            let mut body = BytesMut::with_capacity(17);
+        if due || disks != told_disks {
+            told_disks = disks;
+            let ([is_full, is_slow], mut body) = (disks, BytesMut::with_capacity(18));
             body.put_u8(is_full.into());
             body.put_u64_le(broker.shard().wall_ms().max(0) as u64);
             body.put_u64_le(broker.own_batch_max_bytes());
+            body.put_u8(is_slow.into());
             let body = body.freeze();
             others().for_each(|node| membership.network.notify(node, HEALTH, body.clone()));
         }

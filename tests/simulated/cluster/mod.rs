@@ -2,6 +2,7 @@
 
 mod behind;
 mod bucket;
+mod catch_up;
 mod client;
 mod clients;
 mod clocks;
@@ -9,6 +10,7 @@ mod compaction;
 mod coordinators;
 mod creation;
 mod discovery;
+mod disks;
 mod either;
 mod elections;
 mod exactly_once;

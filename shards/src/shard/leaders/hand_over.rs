@@ -85,7 +85,12 @@ fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
             let node = node.filter(|_| !racks.is_empty() && groups.is_current(group, it.replica));
             node.map_or(usize::MAX, |node| racks.rank(node))
         };
-        let heir = able.max_by_key(|it| (Reverse(rank(it)), it.matched))?.replica;
+        let is_sound = |it: &Follower| {
+            let node = broker.nodes().node_of(&image, group, it.replica);
+            node.is_some_and(|node| broker.nodes().has_sound_disks(node))
+                && groups.is_current(group, it.replica)
+        };
+        let heir = able.max_by_key(|it| (is_sound(it), Reverse(rank(it)), it.matched))?.replica;
         Some((group, heir))
     };
     metadata.into_iter().chain(partitions).filter_map(heir).collect()

@@ -215,7 +215,7 @@ pub(crate) fn leave_minorities(broker: &Broker) {
 }
 
 /// The replica that is to lead a group in place of this node's: the preferred one, else one in a better rack, or any
-/// if the disk here is full. `in_sync` are the nodes that keep up.
+/// if a disk here is full or slow. `in_sync` are the nodes that keep up.
 fn successor(
     broker: &Broker,
     image: &Image,
@@ -225,7 +225,7 @@ fn successor(
 ) -> Option<ReplicaId> {
     let (own, now, racks) = (broker.node_id(), broker.shard().now(), LeaderRacks::of(image, group));
     let can_lead = |it: &&Replica| {
-        it.node != own && in_sync.contains(&it.node) && !broker.nodes().is_full(it.node)
+        it.node != own && in_sync.contains(&it.node) && broker.nodes().has_sound_disks(it.node)
     };
     let replicas = preferred(image, group);
     let first = replicas.first()?;
@@ -236,8 +236,14 @@ fn successor(
         false => broker.nodes().relapses().probation(node, now),
     };
     let settled = progress.settled(better.map(|it| (it.id, probation(it.node))));
-    if broker.is_disk_full() {
-        return replicas.iter().find(can_lead).map(|it| it.id);
+    if !broker.nodes().has_sound_disks(own) {
+        // A partition takes no records while its next leader catches up.
+        let is_current = |it: &&Replica| broker.groups().is_current(group, it.id);
+        let sound = replicas.iter().filter(can_lead).find(is_current);
+        let has_space =
+            |it: &&Replica| in_sync.contains(&it.node) && !broker.nodes().is_full(it.node);
+        let slow = || replicas.iter().filter(|_| broker.is_disk_full()).find(has_space);
+        return sound.or_else(slow).map(|it| it.id);
     }
     settled.filter(|_| !broker.nodes().is_kept(group, now))
 }
@@ -262,7 +268,8 @@ pub(crate) async fn watch_replicas(broker: Broker) {
         broker.shard().sleep(broker.options().replication.lag_check_interval).await;
         let image = broker.image();
         let is_new = std::mem::replace(&mut version, image.version()) != image.version();
-        let groups: BTreeSet<GroupId> = match is_new || broker.is_disk_full() {
+        let is_urgent = !broker.nodes().has_sound_disks(broker.node_id());
+        let groups: BTreeSet<GroupId> = match is_new || is_urgent {
             true => broker.partition_table().partitions().iter().map(group_of).collect(),
             // Nothing has changed in a group that rests.
             false => broker.groups().awake().into_iter().chain(known.keys().copied()).collect(),
@@ -277,7 +284,7 @@ pub(crate) async fn watch_replicas(broker: Broker) {
                 true => (&mut idle_moves, IDLE_MOVES_MAX),
                 false => (&mut moves, MOVES_MAX),
             };
-            if let Some(to) = to.filter(|_| *moved < moved_max) {
+            if let Some(to) = to.filter(|_| is_urgent || *moved < moved_max) {
                 *moved += 1;
                 hand_over(&broker, group, to);
             }
@@ -358,7 +365,14 @@ fn look_at(
     // A replica that is being added has no vote yet, and cannot be in sync.
     let voters = followers.iter().filter(|follower| follower.is_voter).count() + 1;
     partition.borrow_mut().note_in_sync(nodes.len(), voters);
-    let clients_wait = 2 * nodes.len() <= voters || !partition.borrow().has_min_in_sync();
+    let sound = nodes.iter().filter(|node| broker.nodes().has_sound_disks(**node)).count();
+    let can_help = |it: &Follower| {
+        let node = node_of(it.replica).filter(|node| it.is_voter && !nodes.contains(node));
+        node.is_some_and(|node| broker.nodes().has_sound_disks(node))
+    };
+    let clients_wait = 2 * nodes.len() <= voters
+        || !partition.borrow().has_min_in_sync()
+        || (2 * sound <= voters && followers.iter().any(can_help));
     broker.groups().hurry(group, clients_wait);
     let to = successor(broker, image, group, &nodes, progress);
     Some((nodes, to))

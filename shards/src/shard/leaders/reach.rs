@@ -44,6 +44,24 @@ pub(crate) async fn follow(broker: Broker) {
             give_way(&broker).await;
         }
         prefer_rack(&broker, &mut settling).await;
+        if broker.nodes().slow_disks().includes(broker.node_id()) {
+            leave_slow_disk(&broker);
+        }
+    }
+}
+
+/// Every change of the metadata waits for the controller's disk, so a voter with sound disks takes over.
+fn leave_slow_disk(broker: &Broker) {
+    let is_sound = |replica| {
+        let node = broker.node_of(META_GROUP, replica);
+        node.is_some_and(|node| {
+            broker.nodes().is_alive(node) && broker.nodes().has_sound_disks(node)
+        })
+    };
+    let followers = broker.groups().followers(META_GROUP).into_iter();
+    let able = followers.filter(|it| it.is_voter && it.is_active && is_sound(it.replica));
+    if let Some(heir) = able.max_by_key(|it| it.matched) {
+        hand_over(broker, META_GROUP, heir.replica);
     }
 }
 
@@ -56,7 +74,8 @@ async fn prefer_rack(broker: &Broker, settling: &mut Settling) {
         followers.filter(|it| it.is_voter && broker.groups().is_current(META_GROUP, it.replica));
     let voters =
         voters.filter_map(|it| Some((broker.node_of(META_GROUP, it.replica)?, it.replica)));
-    let is_able = |node| nodes.is_alive(node) && !nodes.is_full(node) && !image.is_leaving(node);
+    let is_able =
+        |node| nodes.is_alive(node) && nodes.has_sound_disks(node) && !image.is_leaving(node);
     let is_better = |node| racks.rank(node) < racks.rank(broker.node_id());
     let mut better: Vec<_> =
         voters.filter(|(node, _)| is_able(*node) && is_better(*node)).collect();
@@ -104,7 +123,8 @@ async fn give_way(broker: &Broker) {
     let voters = broker.nodes().voters(&image);
     let able =
         own.iter().copied().filter(|node| *node != broker.node_id() && voters.contains(node));
-    let able = able.filter(|node| !broker.nodes().is_full(*node) && !image.is_leaving(*node));
+    let able =
+        able.filter(|node| broker.nodes().has_sound_disks(*node) && !image.is_leaving(*node));
     let asked = able.map(|node| async move { Some((reached_by(broker, node).await?.len(), node)) });
     let found = rt::join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten();
     let Some((count, heir)) = found.max().filter(|(count, _)| *count > own.len()) else { return };

@@ -20,6 +20,7 @@ use replication::{ClusterId, Network, NodeUuid, Peer};
 use rt::{Instant, Notify, Shard};
 use wal::{GroupId, Owner, ReplicaId, Term};
 
+use super::disks::slow::SlowDisks;
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
 use super::nodes::departures::Departures;
@@ -124,6 +125,7 @@ struct Inner {
     clocks: Clocks,
     departures: Departures,
     relapses: Relapses,
+    slow_disks: SlowDisks,
     batch_limits: BatchLimits,
     /// The replica of `__meta` from which something has come last, for each node. This node may have to
     /// answer one of which its metadata does not know yet.
@@ -161,6 +163,7 @@ impl Nodes {
             clocks: Clocks::default(),
             departures: Departures::default(),
             relapses: Relapses::default(),
+            slow_disks: SlowDisks::default(),
             batch_limits: BatchLimits::default(),
             heard: RefCell::default(),
             in_sync: RefCell::default(),
@@ -385,6 +388,19 @@ impl Nodes {
         &self.inner.relapses
     }
 
+    pub(crate) fn slow_disks(&self) -> &SlowDisks {
+        &self.inner.slow_disks
+    }
+
+    /// Whether a node's disks have space and respond in time, so that it should lead partitions.
+    pub(crate) fn has_sound_disks(&self, node: NodeId) -> bool {
+        !self.is_full(node) && !self.inner.slow_disks.includes(node)
+    }
+
+    pub(crate) fn is_any_full(&self) -> bool {
+        !self.inner.full.borrow().is_empty()
+    }
+
     pub fn batch_limits(&self) -> &BatchLimits {
         &self.inner.batch_limits
     }
@@ -408,18 +424,21 @@ impl Nodes {
         self.inner.offline.borrow().get(&node).is_some_and(|groups| groups.contains(&group))
     }
 
-    /// Whether another node has told that its disk is full.
+    /// Whether the disk of a node, which may be this one, is full.
     pub fn is_full(&self, node: NodeId) -> bool {
         self.inner.full.borrow().contains(&node)
     }
 
     /// Whether disks are full, and the other nodes, this one included, are no majority of `nodes`.
     pub fn lack_space(&self, nodes: impl FnOnce() -> Vec<NodeId>) -> bool {
-        if self.inner.full.borrow().is_empty() {
-            return false;
-        }
-        let nodes = nodes();
-        let able = nodes.iter().filter(|node| self.is_alive(**node) && !self.is_full(**node));
+        self.is_any_full() && self.lack_space_among(&nodes(), None)
+    }
+
+    /// The same if only the nodes in `in_sync` count towards the majority.
+    pub(crate) fn lack_space_among(&self, nodes: &[NodeId], in_sync: Option<&[NodeId]>) -> bool {
+        let counts = |node: &&NodeId| in_sync.is_none_or(|in_sync| in_sync.contains(node));
+        let able =
+            nodes.iter().filter(counts).filter(|it| self.is_alive(**it) && !self.is_full(**it));
         nodes.iter().any(|node| self.is_full(*node)) && able.count() <= nodes.len() / 2
     }
 

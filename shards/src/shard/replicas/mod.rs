@@ -6,4 +6,5 @@ pub mod placement;
 pub(crate) mod producer_calls;
 pub mod storage;
 pub(crate) mod synced;
+pub(crate) mod throttles;
 pub(crate) mod upkeep;

@@ -90,7 +90,10 @@ impl Replicas for OtherReplicas {
     fn lack_space(&self, group: GroupId, voters: &dyn Fn() -> Vec<u64>) -> bool {
         let image = self.image.borrow();
         let node = |voter| self.nodes.node_of(&image, group, ReplicaId(voter));
-        self.nodes.lack_space(|| voters().into_iter().filter_map(node).collect())
+        self.nodes.is_any_full() && {
+            let nodes: Vec<_> = voters().into_iter().filter_map(node).collect();
+            self.nodes.lack_space_among(&nodes, self.nodes.known_in_sync(group).as_deref())
+        }
     }
 
     fn producers(&self, of: Owner, after: Index) -> ChangesRead {

@@ -1,4 +1,4 @@
-//! The background tasks of a shard: retention, compaction, expiry of producers, free disk space.
+//! The background tasks of a shard: retention, compaction, expiry of producers, the state of disks.
 
 use std::time::Duration;
 
@@ -8,14 +8,8 @@ use crate::config::retention_config;
 use crate::partition::control::Control;
 use crate::partition::PartitionRef;
 use crate::shard::bucket::tiering;
+use crate::shard::disks::{slow, space};
 use crate::shard::{Broker, META_SHARD};
-
-/// How often the free disk space is checked.
-const SPACE_CHECK: Duration = Duration::from_secs(1);
-/// The same while less than [`NEAR_RESERVES`] times the reserve is left: a fast disk can write more
-/// than a small reserve in one second.
-const SPACE_CHECK_NEAR: Duration = Duration::from_millis(50);
-const NEAR_RESERVES: u64 = 4;
 
 /// How often producers are checked for expiry: many times within their expiration time, and within
 /// these limits.
@@ -38,8 +32,9 @@ pub fn start(broker: &Broker) {
     let of = broker.clone();
     let rot = async move { of.partition_table().watch_log(&of).await };
     broker.shard().spawn(rot).detach();
+    broker.shard().spawn(slow::watch(broker.clone())).detach();
     if broker.shard().id() == META_SHARD {
-        broker.shard().spawn(space(broker.clone())).detach();
+        broker.shard().spawn(space::watch(broker.clone())).detach();
     }
 }
 
@@ -147,40 +142,5 @@ async fn producers(broker: Broker) {
             }
             shard.yield_now().await;
         }
-    }
-}
-
-/// Refuses produce requests on every shard while the disk has less free space than the reserve.
-/// Consumers and deletions continue, and records are accepted again as soon as there is space.
-async fn space(broker: Broker) {
-    let reserve = broker.options().disk_reserve_bytes;
-    loop {
-        let mut pause = SPACE_CHECK;
-        match broker.space().await {
-            Ok(space) => {
-                note_space(&broker, space.available_bytes, reserve).await;
-                if space.available_bytes / NEAR_RESERVES < reserve {
-                    pause = SPACE_CHECK_NEAR;
-                }
-            }
-            Err(error) => tracing::warn!("the free disk space cannot be determined: {error}"),
-        }
-        broker.shard().sleep(pause).await;
-    }
-}
-
-async fn note_space(broker: &Broker, available: u64, reserve: u64) {
-    let full = available < reserve;
-    if full == broker.is_disk_full() {
-        return;
-    }
-    broker.call_all(move |broker| async move { broker.set_disk_full(full) }).await;
-    if full {
-        tracing::error!(
-            "the disk has {available} bytes left, less than disk_reserve_bytes = {reserve}; \
-             records are refused until there is space: delete topics or shorten their retention"
-        );
-    } else {
-        tracing::info!("the disk has space again ({available} bytes); records are accepted");
     }
 }

@@ -1,0 +1,110 @@
+//! Keeps `disk_reserve_bytes` free. Shard 0 checks the free space for all shards.
+//!
+//! Below the reserve, a node accepts no records from producers, and none as a follower. The exception is a
+//! partition that has no majority without it. That partition's leader rejects producers, but the entries that it has
+//! accepted must be committed: retention could free nothing while they wait. Reads and deletions always continue.
+
+use std::time::Duration;
+
+use raft::AcceptsRecords;
+use rt::Mutation;
+use wal::{GroupId, ReplicaId};
+
+use crate::shard::Broker;
+
+/// The next check comes before a disk that writes at this rate could reach the reserve, within these limits.
+const FAST_DISK_BYTES_PER_SECOND: f64 = 2e9;
+const CHECK_MIN: Duration = Duration::from_millis(50);
+const CHECK_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Space {
+    Enough,
+    /// A follower catches up only if its partition has no majority without it.
+    BelowReserve,
+    /// No follower catches up.
+    BelowHalfOfReserve,
+}
+
+/// Runs on shard 0 for as long as it lives.
+pub(crate) async fn watch(broker: Broker) {
+    let (reserve, mut known) = (broker.options().disk_reserve_bytes, Space::Enough);
+    loop {
+        let available = match broker.space().await {
+            Ok(space) => space.available_bytes,
+            Err(error) => {
+                tracing::warn!("the free disk space cannot be determined: {error}");
+                broker.shard().sleep(CHECK_MAX).await;
+                continue;
+            }
+        };
+        let space = match available {
+            _ if available < reserve / 2 => Space::BelowHalfOfReserve,
+            _ if available < reserve || cannot_flush(&broker).await => Space::BelowReserve,
+            _ => Space::Enough,
+        };
+        if std::mem::replace(&mut known, space) != space {
+            log_change(&broker, space, available);
+            broker.call_all(move |broker| async move { apply(&broker, space) }).await;
+        }
+        let seconds = available.saturating_sub(reserve) as f64 / FAST_DISK_BYTES_PER_SECOND;
+        let pause = if reserve == 0 { CHECK_MAX } else { Duration::from_secs_f64(seconds) };
+        broker.shard().sleep(pause.clamp(CHECK_MIN, CHECK_MAX)).await;
+    }
+}
+
+/// Whether segments cannot be written, because of a quota or because there is no reserve. A node without peers
+/// goes on until its write-ahead log is full, since nobody could take over.
+async fn cannot_flush(broker: &Broker) -> bool {
+    let of_shard = |broker: Broker| async move {
+        broker.partition_table().storage().context().stats().disk_full
+    };
+    broker.nodes().network().is_some() && broker.call_all(of_shard).await.contains(&true)
+}
+
+fn log_change(broker: &Broker, space: Space, available: u64) {
+    let reserve = broker.options().disk_reserve_bytes;
+    match space {
+        Space::Enough => {
+            tracing::info!("the disk has space again ({available} bytes); records are accepted")
+        }
+        _ if broker.is_disk_full() => {}
+        _ if available < reserve => tracing::error!(
+            "the disk has {available} bytes left, less than disk_reserve_bytes = {reserve}; \
+             records are refused until there is space: enlarge the disk, move replicas to other nodes, or \
+             shorten the retention of topics"
+        ),
+        _ => tracing::error!("segments cannot be written; records are refused until there is space"),
+    }
+}
+
+fn apply(broker: &Broker, space: Space) {
+    let is_full = space != Space::Enough;
+    broker.set_disk_full(is_full);
+    broker.nodes().note_full(broker.node_id(), is_full);
+    let of = broker.clone();
+    let accepts: AcceptsRecords = Box::new(move |group, is_committed| {
+        (!is_committed || space == Space::BelowReserve) && is_needed(&of, group)
+    });
+    let restricts = is_full && !broker.shard().broken(Mutation::FollowerIgnoresReserve);
+    broker.groups().restrict_records(restricts.then_some(accepts));
+}
+
+/// Whether a group cannot commit entries without this node, which follows it.
+fn is_needed(broker: &Broker, group: GroupId) -> bool {
+    let (Some(status), Some(members)) =
+        (broker.groups().status(group), broker.groups().membership(group))
+    else {
+        return false;
+    };
+    let is_voter = |voters: &[u64]| voters.contains(&status.replica.0);
+    // A new leader announces itself after its first commit, and accepts no records before that.
+    let Some(leader) = broker.nodes().leader_of(group).filter(|it| it.term >= status.term) else {
+        return is_voter(&members.voters) || is_voter(&members.voters_outgoing);
+    };
+    let lacks_space = |voters: &[u64]| {
+        let nodes = voters.iter().filter_map(|voter| broker.node_of(group, ReplicaId(*voter)));
+        broker.nodes().lack_space_among(&nodes.collect::<Vec<_>>(), Some(&leader.in_sync))
+    };
+    [&members.voters, &members.voters_outgoing].iter().any(|it| is_voter(it) && lacks_space(it))
+}

@@ -1,0 +1,155 @@
+//! One node's disk is slow, hangs or fills up, and the cluster serves clients while that lasts.
+
+use std::time::Duration;
+
+use rt::sim::{assert_revealed, DiskFaults, DiskState};
+use rt::Mutation;
+use shards::config::Options;
+
+use crate::cluster::catch_up::TOPIC;
+use crate::cluster::client::ClusterClient;
+use crate::cluster::ground::{options, Cluster};
+use crate::seeds::for_seeds;
+
+const PARTITIONS: usize = 3;
+const SECOND: &str = "/second";
+const RESERVE_BYTES: u64 = 3 << 20;
+const BATCH_BYTES: usize = 40_000;
+
+type Outcome = Result<(), String>;
+
+fn require(holds: bool, violation: String) -> Outcome {
+    holds.then_some(()).ok_or(violation)
+}
+
+/// Each node leads one partition.
+fn cluster(seed: u64, mutation: Option<Mutation>, tune: fn(&mut Options)) -> Cluster {
+    let cluster =
+        Cluster::with_network(seed, &[Duration::from_millis(1); 3], false, move |node, nodes| {
+            let mut options = options(node, nodes);
+            tune(&mut options);
+            options
+        });
+    mutation.inspect(|mutation| cluster.world.set_mutation(*mutation, true));
+    (1..=3).for_each(|node| drop(cluster.world.disk_at(cluster.node(node), SECOND)));
+    cluster.await_starts(1);
+    cluster.ask(async |client| {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, TOPIC, PARTITIONS, 3).await, 0);
+        client.set(1, TOPIC, "segment.bytes", "1048576").await;
+        client.settled(1).await;
+    });
+    cluster
+}
+
+/// Produces a batch to each partition, through the leaders that node `asked` shows, with retries.
+async fn round(client: &ClusterClient, asked: usize, bytes: usize) {
+    for partition in 0..PARTITIONS {
+        loop {
+            let leader = client.leaders(asked, TOPIC).await[partition];
+            let producing = client.produce_bytes(leader, partition, bytes);
+            if client.shard.timeout(Duration::from_secs(1), producing).await == Ok(0) {
+                break;
+            }
+            client.shard.sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+/// Produces for this time, and returns the duration of the slowest round.
+fn produce_for(cluster: &Cluster, asked: usize, seconds: u64, bytes: usize) -> Duration {
+    cluster.ask(async move |client| {
+        let (shard, mut slowest) = (&client.shard, Duration::ZERO);
+        let until = shard.now() + Duration::from_secs(seconds);
+        while shard.now() < until {
+            let since = shard.now();
+            let _ = shard
+                .timeout(until - since + Duration::from_millis(200), round(&client, asked, bytes))
+                .await;
+            slowest = slowest.max(shard.now() - since);
+            shard.sleep(Duration::from_millis(100)).await;
+        }
+        slowest
+    })
+}
+
+fn slow_disk(seed: u64, mutation: Option<Mutation>) -> Outcome {
+    let cluster = cluster(seed, mutation, |options| options.more_data_dirs = vec![SECOND.into()]);
+    let (sick, asked) = (1 + seed as usize % 3, 1 + (seed as usize + 1) % 3);
+    let (directory, is_hanging) =
+        [(SECOND, true), ("/data", false), (SECOND, false), ("/data", true)][seed as usize % 4];
+    let disk = match directory {
+        SECOND => cluster.world.disk_at(cluster.node(sick), SECOND),
+        _ => cluster.disk(sick),
+    };
+    produce_for(&cluster, asked, 2, BATCH_BYTES);
+    match is_hanging {
+        true => disk.set_state(DiskState::WritesHang),
+        false => disk.set_faults(DiskFaults { slow_by_ns: 600_000_000, ..DiskFaults::default() }),
+    }
+    produce_for(&cluster, asked, 5, BATCH_BYTES);
+    let slowest = produce_for(&cluster, asked, 12, 4_500);
+    require(slowest < Duration::from_millis(100), format!("SLOW: a round takes {slowest:?}"))?;
+    disk.set_state(DiskState::Working);
+    disk.set_faults(DiskFaults::default());
+    cluster.ask(async move |client| client.settled(asked).await);
+    Ok(())
+}
+
+#[test]
+fn healthy_nodes_take_over_from_a_slow_or_hanging_disk() {
+    for_seeds(12, |seed| slow_disk(seed, None).unwrap());
+}
+
+fn free_bytes(cluster: &Cluster, node: usize) -> u64 {
+    cluster.disk(node).space().available_bytes
+}
+
+/// Node 3 has a small disk, and has reached its reserve.
+fn with_full_follower(seed: u64, mutation: Option<Mutation>) -> Cluster {
+    let cluster = cluster(seed, mutation, |options| {
+        options.disk_reserve_bytes = RESERVE_BYTES;
+        options.settings =
+            options.settings.clone().with("log.retention.check.interval.ms", "1000").unwrap();
+    });
+    let used = cluster.disk(3).space().total_bytes - free_bytes(&cluster, 3);
+    cluster.disk(3).set_capacity(used + RESERVE_BYTES + (14 << 20));
+    produce_for(&cluster, 1, 18, BATCH_BYTES);
+    cluster
+}
+
+fn full_follower(seed: u64, mutation: Option<Mutation>) -> Outcome {
+    let cluster = with_full_follower(seed, mutation);
+    cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2]).await);
+    let free = free_bytes(&cluster, 3);
+    require(free > RESERVE_BYTES / 3, format!("RESERVE: {free} bytes are left"))?;
+    // The leaders keep some of what node 3 has, so it gets no snapshot.
+    let is_in_sync = cluster.ask(async |client| {
+        client.set(1, TOPIC, "retention.bytes", "3000000").await;
+        client
+            .shard
+            .timeout(Duration::from_secs(40), client.in_sync(1, TOPIC, &[1, 2, 3]))
+            .await
+            .is_ok()
+    });
+    require(is_in_sync, format!("FULL: node 3 has {} free bytes", free_bytes(&cluster, 3)))
+}
+
+#[test]
+fn a_follower_keeps_its_reserve_and_retention_frees_it() {
+    for_seeds(3, |seed| full_follower(seed, None).unwrap());
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_of_the_response_to_a_disk() {
+    type Scenario = fn(u64, Option<Mutation>) -> Outcome;
+    let faults: [(Mutation, Scenario, &[&str]); 3] = [
+        (Mutation::IgnoreSlowDisk, slow_disk, &["SLOW", "UNTRUE"]),
+        (Mutation::FollowerIgnoresReserve, full_follower, &["RESERVE"]),
+        (Mutation::LogStartBehindRecords, full_follower, &["FULL"]),
+    ];
+    for (mutation, scenario, signs) in faults {
+        assert_revealed(mutation, 12, signs, |seed| scenario(seed, Some(mutation)));
+    }
+}
