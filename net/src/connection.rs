@@ -25,7 +25,7 @@ use crate::login::Login;
 use crate::moving::{Departure, Moving};
 use crate::pipeline::{Entry, Pipeline, State};
 use crate::registry::{self, Api};
-use crate::service::{Answer, ConnectionContext, Request, Service};
+use crate::service::{Answer, ConnectionContext, LocalFuture, Request, Service};
 use crate::stats::add;
 use crate::tls::Transport;
 use crate::{api_versions, http, schema};
@@ -427,18 +427,26 @@ impl Connection {
             size_bytes: size_bytes as u32,
             context: Rc::clone(&self.context),
         };
-        let mut answer = match of_login {
+        let answer = match of_login {
             Some(response) => Box::pin(std::future::ready(Answer::Message(*response))),
             None => self.service.call(request),
         };
-        // The first poll happens here, in order of arrival. The writing half does all others.
-        let state = match poll_once(|context| answer.as_mut().poll(context).map(Box::new)).await {
-            Poll::Ready(answer) => State::Done(answer),
-            Poll::Pending => State::Running(answer),
-        };
+        let state = self.begin(answer).await;
         let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
         self.pipeline.borrow_mut().started(entry, is_produce);
         Ok(())
+    }
+
+    /// Polls a request until its order among the connection's requests is fixed, which is usually
+    /// once. The writing half does all later polls.
+    async fn begin(&self, answer: LocalFuture<Answer>) -> State {
+        let mut state = State::Running(answer);
+        poll_fn(|context| match state.poll_answer(context) {
+            Poll::Ready(answer) => Poll::Ready(State::Done(Box::new(answer))),
+            Poll::Pending if self.context.delays_next_request.get() => Poll::Pending,
+            Poll::Pending => Poll::Ready(std::mem::replace(&mut state, State::Taken)),
+        })
+        .await
     }
 
     fn note_software(&self, body: &RequestKind, version: i16) {

@@ -60,7 +60,8 @@ pub trait Service {
     /// Answers one request. Requests of one connection are started in order of arrival, each after
     /// the previous one was answered; only consecutive Produce requests overlap. The future is
     /// polled once when the request starts, so everything that must keep the order (such as sending
-    /// batches to shards) must happen before its first await. After that it is polled when its
+    /// batches to shards) must happen before its first await, or else while it has set
+    /// [`ConnectionContext::delays_next_request`]. After that it is polled when its
     /// request is the oldest unanswered one. If the client goes away, a Fetch is dropped at an
     /// await. All other requests run to their end for a limited time, and their answer is
     /// discarded.
@@ -102,6 +103,8 @@ pub struct ConnectionContext {
     pub audited_commit: RefCell<Option<(String, rt::Instant)>>,
     /// How much of the memory budget the request holds that was started last.
     pub request_bytes: Cell<usize>,
+    /// Set by the request that was started last, for as long as the next one could overtake it.
+    pub delays_next_request: Cell<bool>,
     /// None until the client has authenticated.
     principal: OnceCell<String>,
     pub(crate) affinity: RefCell<Affinity>,
@@ -129,6 +132,7 @@ impl ConnectionContext {
             has_delegation_token,
             session_end: Cell::new(None),
             request_bytes: Cell::new(0),
+            delays_next_request: Cell::new(false),
             audited_commit: RefCell::default(),
             principal,
             affinity: RefCell::default(),
@@ -149,6 +153,7 @@ impl ConnectionContext {
             listener: _,
             affinity: _,
             request_bytes: _,
+            delays_next_request: _,
             audited_commit: _,
             software,
             muted_until,

@@ -41,9 +41,9 @@ fn note(key: ApiKey) -> &'static str {
     match key {
         K::Produce => {
             "As in Kafka, versions 0 to 2 are advertised but not supported, because librdkafka \
-             disables compression otherwise. The records in a compressed batch are validated only \
-             if the topic is compacted or uses a different codec, or if the batch header's \
-             timestamps are out of range; Kafka always validates them. A malformed batch does not \
+             disables compression otherwise. A batch that cannot be decompressed gets \
+             `CORRUPT_MESSAGE`, and one with wrong offset deltas `INVALID_RECORD`. \
+             A malformed batch does not \
              add its partition to a transaction. If an idempotent producer's batch fails with a \
              retriable error and is not stored, its next batch fails once with \
              `NOT_ENOUGH_REPLICAS`; Kafka returns `OUT_OF_ORDER_SEQUENCE_NUMBER`, or appends the \

@@ -510,6 +510,16 @@ const BROKER: &[Key] = &[
     kafka(Section::Topics, "log_cleaner_backoff_ms"),
     kafka(Section::Topics, "log_cleaner_dedupe_buffer_size"),
     key(
+        Section::Topics,
+        "validate_compressed_batches",
+        Kind::Bool,
+        Default::Is("true"),
+        "Whether the broker decompresses every produced batch to validate its records, as Kafka \
+         does. `false` saves that CPU time by trusting plausible batch headers, but a faulty \
+         producer can then store records that consumers cannot read.",
+        |config, value| config.validate_compressed_batches = value.flag(),
+    ),
+    key(
         Section::Durability,
         "flush",
         Kind::Choice(&["always", "relaxed"]),

@@ -118,6 +118,7 @@ pub struct Config {
     /// `None`: io_uring where it works, and epoll elsewhere.
     pub io_backend: Option<IoBackend>,
     pub acknowledge: Acknowledge,
+    pub validate_compressed_batches: bool,
     pub wal_flush: FlushMode,
     pub wal_budget_bytes: u64,
     pub staged_min_bytes: u32,
@@ -529,6 +530,7 @@ impl Config {
             shards: None,
             io_backend: None,
             acknowledge: Acknowledge::Durable,
+            validate_compressed_batches: true,
             wal_flush: FlushMode::Probed,
             wal_budget_bytes: 0,
             staged_min_bytes: 0,

@@ -1,5 +1,5 @@
-//! Compressed batches that decompress to hundreds of megabytes: refused where the broker must look
-//! inside, kept where it need not, and either way it stays small and serves others.
+//! Compressed batches that decompress to hundreds of megabytes: refused where the broker must copy
+//! the records, kept where it only validates them, and either way it stays small and serves others.
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{ApiKey, BrokerId, ListOffsetsRequest, ListOffsetsResponse};
@@ -35,7 +35,7 @@ pub fn bomb(codec: Codec) -> Vec<u8> {
 }
 
 /// The error code and offset of a look-up by time.
-fn offset_at(wire: &mut Wire, topic: &str, timestamp: i64) -> (i16, i64) {
+pub fn offset_at(wire: &mut Wire, topic: &str, timestamp: i64) -> (i16, i64) {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
     let asked = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
     let request =

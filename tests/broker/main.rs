@@ -9,6 +9,7 @@ mod cli;
 mod clients;
 mod cluster;
 mod commands;
+mod compressed_batches;
 mod console;
 mod costs;
 mod disks;

@@ -266,15 +266,13 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_stream_is_an_error_or_a_shorter_output() {
+    fn a_truncated_stream_is_an_error() {
         let input = b"a record, and another record, and another record".repeat(50);
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let compressed = compress(codec, None, &input).expect("compresses");
             for length in 0..compressed.len() {
-                match decompress(codec, &compressed[..length], 1 << 20) {
-                    Err(_) => {}
-                    Ok(out) => assert!(input.starts_with(&out), "{codec:?} cut at {length}"),
-                }
+                let out = decompress(codec, &compressed[..length], 1 << 20);
+                assert!(out.is_err() || out == Ok(Vec::new()), "{codec:?} cut at {length}");
             }
         }
     }

@@ -9,12 +9,15 @@
 use std::io::Read;
 
 use crate::batch::compress::{Codec, CompressError, XERIAL_HEADER};
-use crate::batch::Batch;
+use crate::batch::{Batch, HEADER_BYTES};
 
 /// The maximum decompressed size of a small batch inside the broker.
 const DECOMPRESSED_MIN_BYTES: usize = 32 * 1024 * 1024;
 /// The maximum decompressed size of a large batch, as a multiple of its own size.
 const DECOMPRESSED_RATIO: usize = 8;
+
+/// The maximum decompressed size of a batch that is only scanned. No uncompressed batch can be larger.
+pub const SCANNED_MAX_BYTES: usize = i32::MAX as usize;
 
 /// The maximum decompressed size of this batch's records inside the broker. A batch is at most
 /// `max.message.bytes` long, so this limits memory and time by the same configuration.
@@ -33,7 +36,8 @@ enum Decoder<'a> {
     Plain(&'a [u8]),
     Gzip(Box<flate2::read::MultiGzDecoder<&'a [u8]>>),
     Snappy(Snappy<'a>),
-    Lz4(lz4::Decoder<&'a [u8]>),
+    /// `None` after the end of the frame.
+    Lz4(Option<lz4::Decoder<&'a [u8]>>),
     Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>),
 }
 
@@ -49,7 +53,7 @@ impl<'a> Decompression<'a> {
             Codec::None => Decoder::Plain(input),
             Codec::Gzip => Decoder::Gzip(Box::new(flate2::read::MultiGzDecoder::new(input))),
             Codec::Snappy => Decoder::Snappy(Snappy::new(input)?),
-            Codec::Lz4 => Decoder::Lz4(lz4::Decoder::new(input).map_err(damaged)?),
+            Codec::Lz4 => Decoder::Lz4(Some(lz4::Decoder::new(input).map_err(damaged)?)),
             Codec::Zstd => {
                 Decoder::Zstd(zstd::stream::read::Decoder::with_buffer(input).map_err(damaged)?)
             }
@@ -75,12 +79,29 @@ impl<'a> Decompression<'a> {
         let read = match &mut self.from {
             Decoder::Plain(rest) => rest.read(out),
             Decoder::Gzip(from) => from.read(out),
-            Decoder::Lz4(from) => from.read(out),
+            Decoder::Lz4(from) => read_lz4(from, out),
             Decoder::Zstd(from) => from.read(out),
             Decoder::Snappy(from) => return from.read(out, self.left_bytes, self.limit_bytes),
         };
         read.map_err(|_| CompressError::Damaged)
     }
+}
+
+/// The decoder treats a truncated frame and bytes after the frame as a normal end, but consumers fail on both.
+fn read_lz4(from: &mut Option<lz4::Decoder<&[u8]>>, out: &mut [u8]) -> std::io::Result<usize> {
+    let read = from.as_mut().map_or(Ok(0), |from| from.read(out))?;
+    match from.take_if(|_| read == 0 && !out.is_empty()).map(lz4::Decoder::finish) {
+        None | Some(([], Ok(()))) => Ok(read),
+        Some(_) => Err(std::io::ErrorKind::InvalidData.into()),
+    }
+}
+
+/// Whether this is an LZ4 frame whose blocks refer to earlier ones. The Java client cannot read those.
+pub fn has_dependent_blocks(batch: &Batch) -> bool {
+    const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
+    const INDEPENDENT_BLOCKS: u8 = 0x20;
+    let flags = batch.bytes[HEADER_BYTES..].strip_prefix(&MAGIC).and_then(<[u8]>::first);
+    batch.header.codec() == Some(Codec::Lz4) && flags.is_some_and(|it| it & INDEPENDENT_BLOCKS == 0)
 }
 
 /// Decompresses `input` into memory, at most `limit_bytes`. The memory grows with the actual
@@ -114,9 +135,9 @@ struct Snappy<'a> {
 
 /// The bytes of the magic in snappy-java's header.
 const XERIAL_MAGIC_BYTES: usize = 8;
-/// A raw block contains the length of its output. Snappy expands data at most about 64 times, so no
+/// A raw block contains the length of its output. Snappy expands data at most 22 times, so no
 /// memory is allocated for a larger value, which must be false.
-const SNAPPY_RATIO_MAX: usize = 64;
+const SNAPPY_RATIO_MAX: usize = 22;
 
 impl<'a> Snappy<'a> {
     fn new(input: &'a [u8]) -> Result<Snappy<'a>, CompressError> {

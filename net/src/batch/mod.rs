@@ -193,10 +193,17 @@ impl BatchHeader {
 
     /// The largest timestamp, at least the base timestamp: some producers leave the maximum at -1.
     pub fn effective_max_timestamp(&self) -> i64 {
-        match self.has_delete_horizon() {
+        // With LogAppendTime, the base timestamp is still the producer's, and means nothing.
+        match self.has_delete_horizon() || self.timestamp_type() == TimestampType::LogAppendTime {
             true => self.max_timestamp,
             false => self.max_timestamp.max(self.base_timestamp),
         }
+    }
+
+    /// Whether the header itself shows that its largest timestamp cannot be trusted. Sarama before
+    /// 1.45.1 leaves it at -1.
+    pub fn lacks_max_timestamp(&self) -> bool {
+        self.max_timestamp < self.effective_max_timestamp()
     }
 
     /// Clears a delete horizon that a client has set, with a new checksum.

@@ -10,7 +10,7 @@ use std::io;
 use std::ops::{ControlFlow, Range};
 
 use crate::batch::compress::{Codec, CompressError, Compression};
-use crate::batch::decompress::{Decompression, STEP_BYTES};
+use crate::batch::decompress::{decompressed_max_bytes, Decompression, STEP_BYTES};
 use crate::batch::records::{seal, RecordError, Records};
 use crate::batch::{Batch, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES};
 use crate::reader::Reader;
@@ -41,6 +41,24 @@ pub fn scan(
     let body = batch.body();
     let mut window = Window::new(Decompression::new(codec, &body, limit_bytes)?, None);
     window.records(&batch.header, &mut see)
+}
+
+/// The largest timestamp of a stored batch. Its records are read only if its header lacks it.
+pub fn max_timestamp(batch: &Batch) -> i64 {
+    match batch.header.lacks_max_timestamp() {
+        true => largest_timestamp(batch, decompressed_max_bytes(batch)),
+        false => batch.header.max_timestamp,
+    }
+}
+
+/// The largest timestamp of a batch according to its records, or to its header if they cannot be read.
+pub fn largest_timestamp(batch: &Batch, limit_bytes: usize) -> i64 {
+    let mut largest = -1;
+    let scanned = scan(batch, limit_bytes, |seen| {
+        largest = largest.max(seen.timestamp);
+        ControlFlow::Continue(())
+    });
+    scanned.map_or(largest.max(batch.header.effective_max_timestamp()), |()| largest)
 }
 
 /// The records of an uncompressed batch are already in memory.
@@ -227,7 +245,8 @@ impl<'a> Window<'a> {
         while taken < bytes_max {
             self.ensure(1)?;
             let byte = self.buffer[self.filled.start];
-            self.skip(1)?;
+            self.filled.start += 1;
+            self.record_bytes -= 1;
             bytes[taken] = byte;
             taken += 1;
             if byte < 0x80 {

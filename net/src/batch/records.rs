@@ -1,7 +1,7 @@
 //! The records of a batch, decompressed as a whole and iterated lazily: for callers that need keys
 //! and values. All others use `record_scan.rs`.
 //!
-//! The produce path does not check the contents of a compressed batch, so this code treats them as
+//! A stored batch may never have been validated, so this code treats its contents as
 //! untrusted: counts are compared with the remaining bytes, a record must fill exactly its own
 //! length, and offsets must rise and be within the batch. No number in the data determines an
 //! allocation, and the caller sets a limit for decompression. Pure; on any shard, and on threads

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use log::{AbortedTransaction, BatchHead};
+use net::batch::Batch;
+use net::record_scan::max_timestamp;
 use rt::Shard;
 
 use crate::format::{Block, Entry, Kind, PackHead, Reference, Run, SegmentHead};
@@ -43,11 +45,12 @@ impl Chunk {
         let mut heads =
             batches.iter().map(|batch| BatchHead::parse(batch).expect("a verified batch"));
         let first = heads.next()?;
-        let (last, max_timestamp) =
-            heads.fold((first, first.max_timestamp), |(before, newest), head| {
-                assert_eq!(before.next_offset(), head.base_offset, "offsets have no gaps");
-                (head, newest.max(head.max_timestamp))
-            });
+        let last = heads.fold(first, |before, head| {
+            assert_eq!(before.next_offset(), head.base_offset, "offsets have no gaps");
+            head
+        });
+        let parsed = batches.iter().flat_map(|batch| Batch::split_from(&mut batch.clone()));
+        let max_timestamp = parsed.map(|batch| max_timestamp(&batch)).max()?;
         let bytes = Bytes::from(batches.concat());
         let (base, end, crc) =
             (first.base_offset.0, last.next_offset().0, rt::crc32c_append(0, &bytes));

@@ -25,6 +25,7 @@ use super::syncs::Syncs;
 use super::types::{LogEntry, Offset, PartitionIdentity, Payload, SegmentConfig};
 use crate::flush::crowding::Crowd;
 use crate::flush::staged_batches::{StagedEntry, StagingFile};
+use crate::read::record_times::RecordTimes;
 use crate::read::segment_identity::check_active;
 use crate::segment::map::SegmentMap;
 
@@ -112,6 +113,7 @@ pub(super) struct PartitionInner {
     /// Segments whose index was rebuilt by this process. If a read still fails, the segment is
     /// damaged.
     pub rebuilt: RefCell<BTreeSet<Offset>>,
+    pub record_times: RefCell<RecordTimes>,
 }
 
 /// Which files are not named by a checkpoint.
@@ -202,6 +204,7 @@ impl PartitionLog {
             making_room: Cell::new(false),
             asked: Cell::new(None),
             rebuilt: RefCell::default(),
+            record_times: RefCell::default(),
         };
         PartitionLog { inner: Rc::new(inner) }
     }

@@ -36,12 +36,15 @@ pub(super) struct ReadThrottle {
     last_commit: LastCommit,
     /// Allows one step at a time.
     turn: Semaphore,
+    /// Held while stored batches are decompressed on a thread, which bounds memory and threads.
+    pub decompression: Semaphore,
 }
 
 impl ReadThrottle {
     pub fn new(shard: &Shard) -> ReadThrottle {
         let last_commit = shard.common(|| LastCommit(Arc::new(AtomicI64::new(i64::MIN))));
-        ReadThrottle { shard: shard.clone(), last_commit, turn: Semaphore::new(1) }
+        let (turn, decompression) = (Semaphore::new(1), Semaphore::new(1));
+        ReadThrottle { shard: shard.clone(), last_commit, turn, decompression }
     }
 
     /// A record was committed on this shard.

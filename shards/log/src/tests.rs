@@ -19,6 +19,7 @@ mod entries;
 mod golden;
 mod inspect;
 mod power;
+mod record_times;
 mod round_pace;
 mod segment_identity;
 mod starts;

@@ -15,8 +15,7 @@ use super::groups::Groups;
 use super::{audit, cluster, configs, error_codes, groups, records, topics, transactions, Admin};
 use crate::shard::Broker;
 
-/// Starts to handle a request. For Produce, everything before its first wait is done when this
-/// returns.
+/// Starts to handle a request. The order of Produce requests is fixed as [`net::Service::call`] describes.
 pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
     let body = std::mem::replace(&mut request.body, RequestKind::ApiVersions(Default::default()));
     match body {

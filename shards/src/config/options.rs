@@ -234,6 +234,8 @@ pub struct Options {
     pub settings: Settings,
     pub wal_flush: FlushMode,
     pub acknowledge: Acknowledge,
+    /// Whether Produce reads the records of every compressed batch.
+    pub validate_compressed_batches: bool,
     /// For all shards together.
     pub wal_budget_bytes: u64,
     /// None: derived from the budget. Tests use smaller files, which are recycled sooner.
@@ -322,6 +324,7 @@ impl Options {
             settings: Settings::new(node),
             wal_flush: FlushMode::Probed,
             acknowledge: Acknowledge::Durable,
+            validate_compressed_batches: true,
             wal_budget_bytes: 1 << 30,
             wal_file_bytes: None,
             cache_bytes: 128 << 20,

@@ -77,7 +77,7 @@ pub static TOPIC_KEYS: [TopicKey; 39] = [
         "The maximum time that a record remains ineligible for compaction."),
     row("max.decompressed.message.bytes", Type::Int, Some("2147483639"), Rule::Between(1, 2_147_483_639), &[same("max.decompressed.message.bytes")],
         "The maximum size of a record after decompression.")
-        .without(Effect::None("the broker decompresses a batch up to 32 MiB, or eight times its size")),
+        .without(Effect::None("the broker has fixed limits for a whole decompressed batch")),
     row("max.message.bytes", Type::Int, Some("1048588"), Rule::AtLeast(0), &[same("message.max.bytes")],
         "The maximum size of a record batch after compression, including its 12-byte offset and length prefix."),
     row("message.timestamp.after.max.ms", Type::Long, Some("3600000"), Rule::AtLeast(0), &[same("log.message.timestamp.after.max.ms")],

@@ -2,71 +2,34 @@
 //! in a Produce that depends on the topic's configuration but not on the partition's state.
 //!
 //! Pure. The order of the checks is Kafka's (kafka-semantics.md), so that a batch with two faults gets
-//! the same error. The records of an uncompressed batch are checked: their number, offsets and
-//! times. Those of a compressed batch are decompressed only if the header is not enough: to find
-//! missing keys for a compacted topic, when the header's times are out of bounds, or to change the
-//! compression. So the contents of a compressed batch may contradict its header, and every reader
-//! must expect that.
+//! the same error. All records are checked: their number, form, offsets, keys and times. Compressed
+//! ones are streamed, and stored as they came unless the topic has another codec.
+//! The largest timestamp in the header is corrected.
+//!
+//! Earlier releases did not look into compressed batches, and an operator can turn that off. So the
+//! contents of a stored batch may contradict its header, and every reader must expect that.
 
-use std::cell::Cell;
+mod effort;
+mod workers;
+
 use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::Bytes;
 use net::batch::{Batch, BatchError, BatchHeader};
 use net::compress::{Codec, CompressError};
-use net::decompress::decompressed_max_bytes;
+use net::decompress::has_dependent_blocks;
 use net::record_scan::{recompress, scan, Seen, Target};
 use net::record_summary::{summary, Summary};
 use net::records::RecordError;
 use net::ErrorCode;
 
 use crate::config::{Compression, TimestampType, TopicConfig};
+pub use effort::Effort;
+use effort::Purpose;
+pub use workers::Workers;
 
 /// The maximum number of invalid records that an answer lists.
 const OFFENDERS_MAX: usize = 100;
-
-/// What the batches of one request may still cost together.
-pub struct Effort {
-    /// Bytes that may be decompressed. The batch that uses them up is completed.
-    unfolding: Cell<usize>,
-    /// Refusals that may list their invalid records.
-    listings: Cell<usize>,
-}
-
-impl Effort {
-    pub fn of_request(size_bytes: usize) -> Effort {
-        Effort { unfolding: ((64 << 20) + 8 * size_bytes).into(), listings: 100.into() }
-    }
-
-    /// The limit for decompressing this batch.
-    fn allowed(&self, batch: &Batch) -> Result<usize, Refused> {
-        if self.unfolding.get() == 0 && batch.header.codec() != Some(Codec::None) {
-            let message = "the batches of this request decompress to too much; send this one again";
-            // Clients retry, and the first batches of each request pass.
-            return Err(Refused::with_message(ErrorCode::NotEnoughReplicas, message.to_owned()));
-        }
-        Ok(decompressed_max_bytes(batch))
-    }
-
-    fn spend(&self, bytes: usize) {
-        self.unfolding.update(|left| left.saturating_sub(bytes));
-    }
-
-    /// Nobody knows how far a batch was decompressed that cannot be read.
-    fn wasted(&self, batch: &Batch, error: RecordError) -> Refused {
-        if batch.header.codec() != Some(Codec::None) {
-            self.spend(decompressed_max_bytes(batch));
-        }
-        unreadable(error)
-    }
-
-    fn shortened(&self, refused: Refused) -> Refused {
-        match self.listings.replace(self.listings.get().saturating_sub(1)) {
-            0 => Refused { record_errors: Vec::new(), ..refused },
-            _ => refused,
-        }
-    }
-}
 
 /// Why a batch is refused, for the answer to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,7 +84,14 @@ pub fn batch(
     let mut batch = Batch::from_produce(records, version)?;
     batch.check_integrity(limit(config.max_message_bytes), limit(config.segment_bytes))?;
     batch.check_fields()?;
+    if has_dependent_blocks(&batch) {
+        let message = "LZ4 frames with dependent blocks are not supported; use independent blocks";
+        let refused = Refused::with_message(ErrorCode::InvalidRecord, message.to_owned());
+        return Err(Refused { hides_log_start: false, ..refused });
+    }
     batch.header.clear_delete_horizon();
+    // The records have their own times, whatever timestamp type the client has set.
+    batch.header.set_create_time(batch.header.max_timestamp);
     let append_time = config.timestamp_type == TimestampType::LogAppendTime;
     let rules = Rules {
         effort,
@@ -134,11 +104,13 @@ pub fn batch(
     };
     let target = target(config).filter(|target| batch.header.codec() != Some(target.codec));
     let mut max_timestamp = batch.header.max_timestamp;
-    if let Some(target) = target {
-        (batch, max_timestamp) = rules.check_and_recompress(&batch, target)?;
-        batch.check_integrity(limit(config.max_message_bytes), limit(config.segment_bytes))?;
-    } else if rules.must_look_into(&batch.header) {
-        max_timestamp = rules.check(&batch)?;
+    if target.is_some() || rules.must_look_into(&batch.header) {
+        let copy;
+        (copy, max_timestamp) = rules.check(&batch, target)?;
+        if let Some(copy) = copy {
+            copy.check_integrity(limit(config.max_message_bytes), limit(config.segment_bytes))?;
+            batch = copy;
+        }
     }
     if append_time {
         batch.header.set_log_append_time(now_ms);
@@ -178,14 +150,15 @@ struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    /// Whether the records must be checked: always in an uncompressed batch, where it costs little;
-    /// in a compressed one only if its header is not enough.
+    /// Whether the records must be checked. If the operator trusts the headers of compressed batches,
+    /// that is only where the header is not enough.
     fn must_look_into(&self, header: &BatchHeader) -> bool {
-        let suspect = |time| self.is_outside(time);
-        self.keys
+        !self.effort.trusts_headers
+            || self.keys
             || header.codec() == Some(Codec::None)
-            || suspect(header.base_timestamp)
-            || suspect(header.max_timestamp)
+            || header.lacks_max_timestamp()
+            || self.is_outside(header.base_timestamp)
+            || self.is_outside(header.max_timestamp)
     }
 
     fn is_outside(&self, time: i64) -> bool {
@@ -199,31 +172,41 @@ impl Rules<'_> {
         (*all_have_keys || !self.keys) && self.times.as_ref().is_none_or(is_within)
     }
 
-    /// Checks all records and returns their largest time. The error lists the invalid ones.
-    fn check(&self, batch: &Batch) -> Result<i64, Refused> {
-        if let Some(summary) = summary(batch).filter(|summary| self.allow(summary)) {
-            return Ok(summary.latest_ms.max(-1));
+    /// Checks all records. Returns the batch in the target's codec, if there is one, and their largest time.
+    /// The error lists the invalid ones.
+    fn check(
+        &self,
+        batch: &Batch,
+        target: Option<Target>,
+    ) -> Result<(Option<Batch>, i64), Refused> {
+        let usual = target.is_none().then(|| summary(batch)).flatten();
+        if let Some(summary) = usual.filter(|summary| self.allow(summary)) {
+            return Ok((None, summary.latest_ms.max(-1)));
         }
-        let mut found = RecordFindings::default();
-        let scanned = scan(batch, self.effort.allowed(batch)?, |seen| {
+        let purpose = if self.keys || target.is_some() { Purpose::Copy } else { Purpose::Scan };
+        let (limit_bytes, mut found) =
+            (self.effort.allowed(batch, purpose)?, RecordFindings::default());
+        let mut judge = |seen: Seen| {
+            self.effort.spend(purpose, seen.unfolded_bytes);
             self.judge(seen, &mut found);
-            ControlFlow::Continue(())
-        });
-        scanned.map_err(|error| self.effort.wasted(batch, error))?;
-        found.largest_time().map_err(|refused| self.effort.shortened(refused))
-    }
-
-    /// The same, and the batch in another codec.
-    fn check_and_recompress(&self, batch: &Batch, target: Target) -> Result<(Batch, i64), Refused> {
-        let (limit, mut found) = (self.effort.allowed(batch)?, RecordFindings::default());
-        let anew = recompress(batch, target, limit, |seen| self.judge(seen, &mut found));
-        let anew = anew.map_err(|error| self.effort.wasted(batch, error))?;
-        Ok((anew, found.largest_time().map_err(|refused| self.effort.shortened(refused))?))
+        };
+        let copy = match target {
+            Some(target) => recompress(batch, target, limit_bytes, judge).map(Some),
+            None => {
+                let see = |seen| {
+                    judge(seen);
+                    ControlFlow::Continue(())
+                };
+                scan(batch, limit_bytes, see).map(|()| None)
+            }
+        };
+        let copy = copy.inspect_err(|error| self.effort.wasted(batch, purpose, *error));
+        let copy = copy.map_err(unreadable)?;
+        Ok((copy, found.largest_time().map_err(|refused| self.effort.shortened(refused))?))
     }
 
     #[inline]
     fn judge(&self, seen: Seen, found: &mut RecordFindings) {
-        self.effort.spend(seen.unfolded_bytes);
         found.largest = found.largest.max(seen.timestamp);
         if self.keys && !seen.has_key {
             found.offender(ErrorCode::InvalidRecord, || self.keyless());

@@ -30,6 +30,7 @@ use crate::config::{groups_config, BrokerConfig, ConnectionLimits, Options, Topi
 use crate::fetch::sessions::Sessions;
 use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
+use crate::partition::validation::Workers;
 use crate::partition::PartitionRef;
 use crate::shard::bucket::Bucket;
 use crate::shard::console::Hooks;
@@ -84,6 +85,7 @@ pub(super) struct Inner {
     bucket: Option<Bucket>,
     key_refreshes: Refreshes,
     early_failures: RefCell<FailedBatches<u64>>,
+    validation_workers: Workers,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
     console: OnceCell<Rc<dyn Hooks>>,
@@ -129,6 +131,7 @@ impl Broker {
             backlog: Backlog::new(request_memory_bytes / 4),
             bucket: parts.options.bucket.clone().map(|options| Bucket::new(&parts.shard, options)),
             early_failures: RefCell::default(),
+            validation_workers: Workers::default(),
             key_refreshes: Refreshes::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
@@ -432,6 +435,10 @@ impl Broker {
     /// their partition. The topic may be unknown, so a hash of the partition's name is the key.
     pub fn early_failures(&self) -> &RefCell<FailedBatches<u64>> {
         &self.inner.early_failures
+    }
+
+    pub(crate) fn validation_workers(&self) -> &Workers {
+        &self.inner.validation_workers
     }
 
     /// The limits, counters and memory that the connections of this shard share.

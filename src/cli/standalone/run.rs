@@ -449,6 +449,7 @@ fn broker_options(
         partitions_per_shard: config.partitions_per_shard,
         wal_flush: config.wal_flush,
         acknowledge: config.acknowledge,
+        validate_compressed_batches: config.validate_compressed_batches,
         wal_budget_bytes: config.wal_budget_bytes,
         staged_min_bytes: config.staged_min_bytes,
         cache_bytes: config.cache_memory_bytes,

@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use log::{Offset, RecordSearch, SegmentView, TimeHit};
+use net::record_scan::max_timestamp;
 
 use super::Reader;
 use crate::format::{Entry, Kind};
@@ -29,9 +30,7 @@ impl Reader {
                 let blocks = head.blocks.iter().filter(|it| overlaps(it.base..it.end, &within));
                 for block in blocks.filter(|block| block.max_timestamp >= timestamp) {
                     let batches = self.batches(&entry.object, block).await?;
-                    for batch in
-                        batches.iter().filter(|it| it.header.effective_max_timestamp() >= timestamp)
-                    {
+                    for batch in batches.iter().filter(|it| max_timestamp(it) >= timestamp) {
                         let found =
                             search.first_at_or_after(&batch.bytes, timestamp, Offset(within.start));
                         let found = found
@@ -81,11 +80,11 @@ impl Reader {
                     newest = newest.max(Some(block.max_timestamp));
                     continue;
                 }
-                let headers =
-                    self.batches(&entry.object, block).await?.into_iter().map(|batch| batch.header);
-                let inside =
-                    headers.filter(|it| overlaps(it.base_offset..it.next_offset(), &offsets));
-                newest = newest.max(inside.map(|header| header.effective_max_timestamp()).max());
+                let batches = self.batches(&entry.object, block).await?;
+                let inside = batches.iter().filter(|it| {
+                    overlaps(it.header.base_offset..it.header.next_offset(), &offsets)
+                });
+                newest = newest.max(inside.map(max_timestamp).max());
             }
         }
         Ok(newest)

@@ -195,7 +195,9 @@ impl Filter {
         if !stays.contains(&true) {
             return None;
         }
-        if !stays.contains(&false) && new_horizon_ms.is_none() {
+        // The copy has the correct largest timestamp, which an unvalidated batch may lack.
+        let understates = records.iter().flatten().any(|it| it.timestamp > header.max_timestamp);
+        if !stays.contains(&false) && new_horizon_ms.is_none() && !understates {
             return Some(batch.clone());
         }
         let kept =

@@ -98,7 +98,7 @@ impl PartitionLog {
         stable: Offset,
     ) -> Result<bool, ReadError> {
         self.inner.request_roll();
-        let sources = self.inner.sources(config, stable, Index(u64::MAX)).await?;
+        let sources = self.sources(config, stable, Index(u64::MAX)).await?;
         Ok(self.inner.due(config, &sources, Offset(i64::MAX)).await?.is_some())
     }
 
@@ -110,7 +110,7 @@ impl PartitionLog {
         limits: &CompactionLimits,
         transactions: &dyn Fn() -> Transactions,
     ) -> Result<bool, ReadError> {
-        let sources = self.inner.sources(config, limits.stable, limits.replicated).await?;
+        let sources = self.sources(config, limits.stable, limits.replicated).await?;
         let (context, clean) = (&*self.inner.context, self.compacted().clean);
         let dirty = match self.inner.due(config, &sources, limits.clean_elsewhere).await? {
             None => return Ok(false),
@@ -144,9 +144,7 @@ impl PartitionLog {
             ended => ended.map(|()| true),
         }
     }
-}
 
-impl PartitionInner {
     /// The oldest segments, as far as a pass may replace them.
     async fn sources(
         &self,
@@ -155,20 +153,24 @@ impl PartitionInner {
         replicated: Index,
     ) -> Result<Vec<Source>, ReadError> {
         let (mut parts, clean) = {
-            let state = self.state.borrow();
+            let state = self.inner.state.borrow();
             if replicated < state.entries_start {
                 // Another replica may be copying the segments as they are now.
                 return Ok(Vec::new());
             }
             (state.parts(), state.compacted.clean)
         };
-        let (start, end) = (self.state.borrow().log_start, stable.min(self.settled.get()));
+        let (start, end) =
+            (self.inner.state.borrow().log_start, stable.min(self.inner.settled.get()));
         parts.retain(|part| start < part.next_offset && part.next_offset <= end);
-        let (now_ms, mut sources) = (self.context.shard.wall_ms(), Vec::new());
+        let (now_ms, mut sources) = (self.inner.context.shard.wall_ms(), Vec::new());
         for part in parts {
-            let facts = self.closed_facts(part.base_offset).await?;
-            let age_ms = now_ms.saturating_sub(facts.newest_ms()).max(0);
-            let is_young = part.base_offset >= clean && age_ms < config.min_lag_ms;
+            let facts = self.inner.closed_facts(part.base_offset).await?;
+            let threshold_ms = now_ms.saturating_sub(config.min_lag_ms).saturating_add(1);
+            let is_young = part.base_offset >= clean
+                && config.min_lag_ms > 0
+                && self.checked_newest_ms(&facts.times(part.base_offset), threshold_ms).await
+                    >= threshold_ms;
             if is_young || facts.last_index > replicated {
                 break;
             }
@@ -176,7 +178,9 @@ impl PartitionInner {
         }
         Ok(sources)
     }
+}
 
+impl PartitionInner {
     async fn due(
         &self,
         config: &CompactionConfig,

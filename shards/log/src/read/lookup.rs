@@ -1,10 +1,12 @@
 //! Finds offsets by time, and collects the facts about segments that retention needs.
 //!
-//! The caller's `RecordSearch` finds the record within a batch. If a batch header has a wrong
-//! largest timestamp, the search only reads one batch in vain. Belongs to one shard.
+//! The caller's `RecordSearch` finds the record within a batch. If a batch header overstates its
+//! largest timestamp, the search only reads one batch in vain; `record_times` covers headers that
+//! understate it. Belongs to one shard.
 
 use bytes::Bytes;
 
+use super::record_times::SegmentTimes;
 use super::{Damage, ReadError, ReadRequest, SegmentWalk};
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::retention::{new_log_start, RetentionConfig, SegmentView};
@@ -31,6 +33,32 @@ impl PartitionLog {
     /// The first record with a timestamp of at least `timestamp`, at or above the log start and
     /// below `up_to`; `None` when there is none.
     pub async fn first_at_or_after(
+        &self,
+        timestamp: i64,
+        up_to: Offset,
+        search: &dyn RecordSearch,
+    ) -> Result<Option<TimeHit>, ReadError> {
+        let hit = self.first_by_headers(timestamp, up_to, search).await?;
+        let up_to = hit.map_or(up_to, |hit| hit.offset);
+        Ok(self.first_understated(timestamp, up_to, search).await?.or(hit))
+    }
+
+    /// The first record that has the largest timestamp of all, at or above the log start; `None`
+    /// in an empty log.
+    pub async fn max_timestamp(
+        &self,
+        search: &dyn RecordSearch,
+    ) -> Result<Option<TimeHit>, ReadError> {
+        let hit = self.newest_by_headers(search).await?;
+        match self.newest_understated(hit.map_or(0, |hit| hit.timestamp)).await {
+            Some(newest) => {
+                Ok(self.first_at_or_after(newest, self.log_end(), search).await?.or(hit))
+            }
+            None => Ok(hit),
+        }
+    }
+
+    async fn first_by_headers(
         &self,
         timestamp: i64,
         up_to: Offset,
@@ -63,9 +91,7 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// The first record that has the largest timestamp of all, at or above the log start; `None`
-    /// in an empty log.
-    pub async fn max_timestamp(
+    async fn newest_by_headers(
         &self,
         search: &dyn RecordSearch,
     ) -> Result<Option<TimeHit>, ReadError> {
@@ -104,28 +130,57 @@ impl PartitionLog {
         if !config.delete || (config.retention_ms < 0 && config.retention_bytes < 0) {
             return Ok(None);
         }
-        let (views, now_ms) = (self.segment_views().await?, self.inner.context.shard.wall_ms());
+        let now_ms = self.inner.context.shard.wall_ms();
+        let views = self.checked_segment_views(config, now_ms).await?;
         let start = new_log_start(config, &views, self.log_start(), now_ms);
         Ok(start.map(|start| start.min(self.log_end())))
     }
 
-    /// The segments that end above the log start, as retention sees them.
+    /// The segments that end above the log start, with the times in the headers of their batches.
     pub async fn segment_views(&self) -> Result<Vec<SegmentView>, ReadError> {
-        let _reading = self.inner.readers.acquire(1).await;
-        let mut views = Vec::new();
-        let (_, parts) = self.inner.readable_parts();
-        for part in parts.into_iter().filter(|part| part.closed) {
-            let facts = self.inner.closed_facts(part.base_offset).await?;
-            let newest_ms = facts.newest_ms();
-            views.push(SegmentView {
-                base_offset: part.base_offset,
-                next_offset: part.next_offset,
-                bytes: part.end.0,
-                newest_ms,
-            });
+        let segments = self.segment_times(Offset(i64::MAX)).await?;
+        Ok(segments.into_iter().map(|(view, _)| view).collect())
+    }
+
+    /// The same, but no segment is expired at `now_ms` only because a header says so.
+    pub async fn checked_segment_views(
+        &self,
+        config: &RetentionConfig,
+        now_ms: i64,
+    ) -> Result<Vec<SegmentView>, ReadError> {
+        let threshold_ms = now_ms.saturating_sub(config.retention_ms);
+        let (mut views, mut may_expire) = (Vec::new(), config.retention_ms >= 0);
+        for (view, times) in self.segment_times(Offset(i64::MAX)).await? {
+            let newest_ms = match may_expire {
+                true => self.checked_newest_ms(&times, threshold_ms).await,
+                // Retention stops at the first segment that it keeps, so these are not worth a read.
+                false => times.latest_ms(),
+            };
+            may_expire &= newest_ms < threshold_ms;
+            views.push(SegmentView { newest_ms, ..view });
         }
-        views.extend(self.inner.active_view());
         Ok(views)
+    }
+
+    /// The segments that end above the log start and begin below `up_to`.
+    pub(super) async fn segment_times(
+        &self,
+        up_to: Offset,
+    ) -> Result<Vec<(SegmentView, SegmentTimes)>, ReadError> {
+        let _reading = self.inner.readers.acquire(1).await;
+        let mut segments = Vec::new();
+        // The active segment must follow the closed ones, whatever rolls while their maps are read.
+        let ((_, parts), active) = (self.inner.readable_parts(), self.inner.active_times());
+        for part in parts.into_iter().filter(|part| part.closed && part.base_offset < up_to) {
+            let facts = self.inner.closed_facts(part.base_offset).await?;
+            segments.push((part.end.0, facts.times(part.base_offset)));
+        }
+        segments.extend(active.filter(|(_, times)| times.offsets.start < up_to));
+        let view = |(bytes, times): (u64, SegmentTimes)| {
+            let (base_offset, next_offset) = (times.offsets.start, times.offsets.end);
+            (SegmentView { base_offset, next_offset, bytes, newest_ms: times.newest_ms() }, times)
+        };
+        Ok(segments.into_iter().map(view).collect())
     }
 }
 
@@ -245,22 +300,19 @@ impl PartitionInner {
         })
     }
 
-    /// The active segment with all batches that are not flushed yet, for retention.
-    fn active_view(&self) -> Option<SegmentView> {
+    /// The bytes and times of the active segment with all batches that are not flushed yet.
+    fn active_times(&self) -> Option<(u64, SegmentTimes)> {
         let state = self.state.borrow();
         let first = state.pending().next().map(|batch| batch.base_offset);
         let sealed = state.active.as_ref().filter(|active| active.sealed.0 > 0);
         let base_offset = sealed.map(|active| active.base_offset).or(first)?;
         let pending_bytes: u64 = state.pending().map(|batch| u64::from(batch.length)).sum();
         let pending_newest = state.pending().map(|batch| batch.max_timestamp).max();
-        let newest =
+        let max_timestamp =
             sealed.map_or(-1, |a| a.cursor.max_timestamp).max(pending_newest.unwrap_or(-1));
-        Some(SegmentView {
-            base_offset,
-            next_offset: state.next_offset,
-            bytes: sealed.map_or(0, |active| active.sealed.0) + pending_bytes,
-            newest_ms: if newest < 0 { state.last_commit_ms } else { newest },
-        })
+        let (offsets, written_ms) = (base_offset..state.next_offset, state.last_commit_ms);
+        let bytes = sealed.map_or(0, |active| active.sealed.0) + pending_bytes;
+        Some((bytes, SegmentTimes { offsets, max_timestamp, written_ms }))
     }
 }
 
@@ -268,7 +320,7 @@ fn parsed(batch: &Bytes, offset: Offset) -> Result<BatchHead, ReadError> {
     BatchHead::parse(batch).map_err(|fault| ReadError::Search { offset, what: fault.to_string() })
 }
 
-fn look_inside(
+pub(super) fn look_inside(
     batch: &Bytes,
     timestamp: i64,
     from: Offset,

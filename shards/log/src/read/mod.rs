@@ -9,6 +9,7 @@ pub(crate) mod ahead;
 pub(crate) mod entries;
 pub(crate) mod index_rebuild;
 pub(crate) mod lookup;
+pub(crate) mod record_times;
 pub(crate) mod segment_identity;
 mod verify;
 

@@ -1,5 +1,7 @@
 //! Reads segments only to find damage, also where the cache has their batches. Belongs to one shard.
 
+use net::batch::BatchHeader;
+
 use super::{ReadError, SegmentWalk};
 use crate::partition::{PartitionInner, PartitionLog};
 use crate::segment::index::Seek;
@@ -60,7 +62,11 @@ impl SegmentWalk<'_> {
                 self.pass(&head);
                 continue;
             }
-            bytes += self.batch(&head).await?.len() as u64;
+            let batch = self.batch(&head).await?;
+            if BatchHeader::parse(&batch).is_ok_and(|header| header.lacks_max_timestamp()) {
+                self.inner.record_times.borrow_mut().understating.insert(self.part.base_offset);
+            }
+            bytes += batch.len() as u64;
             if bytes >= max_bytes {
                 return Ok((head.next_offset(), bytes));
             }

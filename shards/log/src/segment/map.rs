@@ -9,6 +9,7 @@ use bytes::Bytes;
 use wal::{Fields, Index, Term};
 
 use crate::codec::{preamble, seal, FormatError};
+use crate::read::record_times::SegmentTimes;
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position, BARE_BODY_MAX_BYTES};
 
 /// "CKMP", little endian.
@@ -56,13 +57,9 @@ pub struct ClosedFacts {
 }
 
 impl ClosedFacts {
-    /// The largest timestamp, or the time of the close if no batch has one.
-    pub(crate) fn newest_ms(&self) -> i64 {
-        if self.max_timestamp < 0 {
-            self.closed_ms
-        } else {
-            self.max_timestamp
-        }
+    pub(crate) fn times(&self, base_offset: Offset) -> SegmentTimes {
+        let offsets = base_offset..self.next_offset;
+        SegmentTimes { offsets, max_timestamp: self.max_timestamp, written_ms: self.closed_ms }
     }
 }
 

@@ -12,6 +12,22 @@ const BATCHES: i64 = 4;
 const BATCH_BYTES: usize = 100_000;
 const UNLIMITED: CopyLimits = CopyLimits { bytes_per_s: u64::MAX, free_bytes_min: 0 };
 const ANSWER_TIME: Duration = Duration::from_millis(100);
+pub(super) const EAGER: CompactionConfig = CompactionConfig {
+    dirty_ratio: 0.0,
+    min_lag_ms: 0,
+    max_lag_ms: i64::MAX,
+    delete_retention_ms: 0,
+    timestamp_after_max_ms: 0,
+};
+pub(super) const NO_LIMITS: CompactionLimits = CompactionLimits {
+    stable: Offset(i64::MAX),
+    replicated: Index(u64::MAX),
+    clean_elsewhere: Offset(i64::MAX),
+    elsewhere_ms: i64::MIN,
+    key_map_bytes: 1 << 10,
+    bytes_per_s: u64::MAX,
+    free_bytes_min: 0,
+};
 
 async fn bench(shard: &Shard) -> Bench {
     Bench::start(shard.clone(), Rc::default(), LogOptions::default()).await
@@ -28,25 +44,9 @@ async fn table(bench: &Bench) -> Partition {
 
 /// Returns the length of the new batch.
 async fn add_and_compact(bench: &Bench, partition: &Partition) -> u64 {
-    let config = CompactionConfig {
-        dirty_ratio: 0.0,
-        min_lag_ms: 0,
-        max_lag_ms: i64::MAX,
-        delete_retention_ms: 0,
-        timestamp_after_max_ms: 0,
-    };
-    let limits = CompactionLimits {
-        stable: Offset(i64::MAX),
-        replicated: Index(u64::MAX),
-        clean_elsewhere: Offset(i64::MAX),
-        elsewhere_ms: i64::MIN,
-        key_map_bytes: 1 << 10,
-        bytes_per_s: u64::MAX,
-        free_bytes_min: 0,
-    };
     let length = partition.batch(1, 10_000, 1).len() as u64;
     bench.flusher.round().await.unwrap();
-    assert!(partition.log.compact(&config, &limits, &Transactions::default).await.unwrap());
+    assert!(partition.log.compact(&EAGER, &NO_LIMITS, &Transactions::default).await.unwrap());
     length
 }
 

@@ -5,17 +5,17 @@
 //!
 //! What needs no partition state is checked here, on the connection's shard, in Kafka's order:
 //! topic, form of the batch, CRC, sizes, counts, timestamps. Then the batches go to their shards;
-//! they are sent, in order, before this handler first waits, so that requests of one connection can
-//! overlap. Sequences and offsets are decided on the owning shard.
+//! the connection starts its next request when they are sent, so that requests overlap but keep
+//! their order. Sequences and offsets are decided on the owning shard.
 //!
-//! Departures: records inside compressed batches are not checked unless the topic compacts or
-//! recompresses, or the batch's times are out of bounds. Null records are answered with
+//! Departures: Null records are answered with
 //! INVALID_RECORD (Kafka never answers). A transactional batch that is malformed does not
 //! add its partition to the transaction (KIP-890, version 12). A batch that would overtake the
 //! retry of its producer's previous batch gets NOT_ENOUGH_REPLICAS once
 //! (`partition/failed_batches.rs`).
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -32,12 +32,13 @@ use wal::{GroupId, Index};
 use crate::api::authorization::Caller;
 use crate::api::quotas;
 use crate::api::records::current_leaders::CurrentLeaders;
+use crate::api::records::validate::Produced;
 use crate::api::scatter::{Ask, Scatter};
 use crate::api::transactions::admission_code;
 use crate::config::{Acknowledge, TopicConfig};
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
-use crate::partition::validation::{self, Effort, Refused, Stored};
+use crate::partition::validation::{Effort, Refused, Stored};
 use crate::partition::{AppendError, Appended, Full, Outcome, PartitionRef, Wait};
 use crate::shard::coordination::admission::{self, AdmissionError, Admitted, Claim};
 use crate::shard::Broker;
@@ -132,59 +133,16 @@ impl Terms {
     }
 }
 
-/// Starts at once: the batches have been sent to their shards when this returns.
+/// Sends the batches to their shards at its first poll, unless it has to wait for decompression.
 pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFuture<Answer> {
-    let version = request.version;
-    let adds = version >= ADDS_PARTITIONS_SINCE;
-    let claim = body
-        .transactional_id
-        .as_ref()
-        .map(|id| Claim { transactional_id: id.as_str().into(), adds });
-    let caller = Caller::of(&broker, &request);
-    let terms =
-        caller.iter().try_for_each(|it| it.check_transaction(&body)).and(terms(&body, version));
     let throttle_time_ms =
         quotas::charge(&broker, &request, Rate::Produce, request.size_bytes as usize);
-    let (mut scatter, mut has_failure) = (Scatter::default(), false);
-    let mut names = Vec::with_capacity(body.topic_data.len());
-    {
-        let (image, now_ms) = (broker.image(), broker.shard().wall_ms());
-        let effort = &Effort::of_request(request.size_bytes as usize);
-        for topic in &body.topic_data {
-            let allowed =
-                caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
-            let known = allowed.and(topic_of(&image, topic, version));
-            let config = known.as_ref().ok().and_then(|known| broker.topic_config(known.id));
-            for partition in &topic.partition_data {
-                let mut checked = match (terms, &known) {
-                    (Err(error), _) => Err(Refused::code(error)),
-                    (_, Err(error)) => Err(Refused::code(*error)),
-                    (Ok(terms), Ok(known)) => check(
-                        &broker,
-                        known,
-                        config.as_deref(),
-                        partition,
-                        now_ms,
-                        (terms, effort),
-                        &claim,
-                    ),
-                };
-                has_failure |= track_failures(&broker, topic, partition, &mut checked);
-                match checked {
-                    Ok((group, what)) => scatter.ask(&broker, group, what),
-                    Err(refused) => scatter.answer(answer_of(refused, -1)),
-                }
-            }
-            let indexes = topic.partition_data.iter().map(|partition| partition.index).collect();
-            names.push((topic.name.clone(), topic.topic_id, indexes));
-        }
-    }
-    // The connection must not move away from the shard that remembers its failure.
-    let other = scatter.only_shard().filter(|shard| *shard != broker.shard().id() && !has_failure);
-    request.context.note_produce(other, request.size_bytes);
-    let answers = scatter.send(&broker, append);
-    let is_unanswered = body.acks == 0;
     Box::pin(async move {
+        let is_unanswered = body.acks == 0;
+        request.context.delays_next_request.set(true);
+        let (scatter, names) = check_all(&broker, &request, body).await;
+        let answers = scatter.send(&broker, append);
+        request.context.delays_next_request.set(false);
         let told = answers.await;
         for one in &told {
             broker.stats().told(ApiKey::Produce, one.error.code());
@@ -197,6 +155,55 @@ pub fn handle(broker: Broker, request: Request, body: ProduceRequest) -> LocalFu
         }
         answer(&broker, &request, throttle_time_ms, names, told)
     })
+}
+
+/// Checks the batches in order. Returns the requests for their shards, and the names for the answer.
+async fn check_all(
+    broker: &Broker,
+    request: &Request,
+    body: ProduceRequest,
+) -> (Scatter<PartitionRequest, PartitionAnswer>, Vec<AskedTopic>) {
+    let version = request.version;
+    let adds = version >= ADDS_PARTITIONS_SINCE;
+    let claim = body
+        .transactional_id
+        .as_ref()
+        .map(|id| Claim { transactional_id: id.as_str().into(), adds });
+    let caller = Caller::of(broker, request);
+    let terms =
+        caller.iter().try_for_each(|it| it.check_transaction(&body)).and(terms(&body, version));
+    let (mut scatter, mut has_failure) = (Scatter::default(), false);
+    let mut names = Vec::with_capacity(body.topic_data.len());
+    let (image, now_ms) = (broker.image(), broker.shard().wall_ms());
+    let mut effort = Effort::of_request(request.size_bytes as usize);
+    effort.trusts_headers = !broker.options().validate_compressed_batches;
+    for topic in &body.topic_data {
+        let allowed =
+            caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
+        let known = allowed.and(topic_of(&image, topic, version));
+        let config = known.as_ref().ok().and_then(|known| broker.topic_config(known.id));
+        for partition in &topic.partition_data {
+            let mut checked = match (terms, &known) {
+                (Err(error), _) => Err(Refused::code(error)),
+                (_, Err(error)) => Err(Refused::code(*error)),
+                (Ok(terms), Ok(known)) => {
+                    let limits = (terms, &mut effort);
+                    check(broker, known, config.as_ref(), partition, now_ms, limits, &claim).await
+                }
+            };
+            has_failure |= track_failures(broker, topic, partition, &mut checked);
+            match checked {
+                Ok((group, what)) => scatter.ask(broker, group, what),
+                Err(refused) => scatter.answer(answer_of(refused, -1)),
+            }
+        }
+        let indexes = topic.partition_data.iter().map(|partition| partition.index).collect();
+        names.push((topic.name.clone(), topic.topic_id, indexes));
+    }
+    // The connection must not move away from the shard that remembers its failure.
+    let other = scatter.only_shard().filter(|shard| *shard != broker.shard().id() && !has_failure);
+    request.context.note_produce(other, request.size_bytes);
+    (scatter, names)
 }
 
 /// The kind of acknowledgement, or why the whole request is refused.
@@ -241,7 +248,7 @@ fn topic_of<'a>(
     image: &'a Image,
     topic: &TopicProduceData,
     version: i16,
-) -> Result<&'a std::sync::Arc<Topic>, ErrorCode> {
+) -> Result<&'a Arc<Topic>, ErrorCode> {
     let known = if version >= TOPIC_IDS_SINCE {
         image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)?
     } else {
@@ -256,13 +263,13 @@ fn topic_of<'a>(
 
 /// The checks that need no partition state. Returns the request for the partition's shard: to
 /// append the batch, or only to return the log start.
-fn check(
+async fn check(
     broker: &Broker,
     topic: &Topic,
-    config: Option<&TopicConfig>,
+    config: Option<&Arc<TopicConfig>>,
     data: &PartitionProduceData,
     now_ms: i64,
-    (terms, effort): (Terms, &Effort),
+    (terms, effort): (Terms, &mut Effort),
     claim: &Option<Claim>,
 ) -> Checked {
     let Some((located, config)) = topic.partition(data.index).zip(config) else {
@@ -272,14 +279,9 @@ fn check(
         let message = "the broker's disk has reached disk_reserve_bytes".to_owned();
         return Err(Refused::with_message(ErrorCode::KafkaStorageError, message));
     }
-    let name = (&*topic.name, data.index);
-    let what = match validation::batch(
-        data.records.as_ref(),
-        config,
-        name,
-        now_ms,
-        (terms.version, effort),
-    ) {
+    let (records, partition) = (data.records.as_ref(), (&topic.name, data.index));
+    let produced = Produced { records, config, partition, now_ms, version: terms.version };
+    let what = match produced.validate(broker, effort).await {
         Ok(Stored { batch, log_append_time_ms }) => {
             let claim = claim.clone().filter(|_| batch.header.is_transactional());
             let append = Append { batch, log_append_time_ms, terms, claim, follows_failure: false };

@@ -93,7 +93,7 @@ fn every_records_time_is_checked() {
         let stamped = [old[0], ("message.timestamp.type", "LogAppendTime")];
         assert_eq!(code(&stamped, &at(codec, &[early])), ErrorCode::None);
     }
-    let between = at(Codec::None, &[NOW_MS, early, NOW_MS]);
+    let between = at(Codec::Gzip, &[NOW_MS, early, NOW_MS]);
     assert_eq!(code(&old, &between), ErrorCode::InvalidTimestamp);
     let refused = answer(&old, &between).unwrap_err();
     assert_eq!(
@@ -105,12 +105,52 @@ fn every_records_time_is_checked() {
 
 #[test]
 fn a_headers_largest_time_is_made_true() {
-    let batch = at(Codec::None, &[NOW_MS, NOW_MS + 5]);
-    for lie in [i64::MAX, NOW_MS + 9, 0, -1] {
-        let stored = answer(&[], &patched(&batch, 35, &lie.to_be_bytes())).unwrap();
-        let honest = answer(&[], &batch).unwrap();
-        assert_eq!(stored.batch.header, honest.batch.header, "{lie}");
+    for batch in Codec::ALL.map(|codec| at(codec, &[NOW_MS, NOW_MS + 5, NOW_MS + 1])) {
+        let honest = answer(&[], &batch).unwrap().batch;
+        for lie in [i64::MAX, NOW_MS + 9, NOW_MS, 0, -1] {
+            let wrong = patched(&batch, 35, &lie.to_be_bytes());
+            let as_append_time = patched(&wrong, 22, &[wrong[22] | 8]);
+            for wrong in [wrong, as_append_time] {
+                let stored = answer(&[], &wrong).unwrap().batch;
+                assert_eq!((stored.header, stored.body()), (honest.header, honest.body()), "{lie}");
+            }
+        }
     }
+}
+
+/// The batch with another body.
+fn with_body(batch: &Bytes, body: &[u8]) -> Bytes {
+    let bytes = Bytes::from([&batch[..HEADER_BYTES], body].concat());
+    patched(&bytes, 8, &(bytes.len() as i32 - 12).to_be_bytes())
+}
+
+#[test]
+fn a_compressed_batch_that_consumers_cannot_read_is_refused() {
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let three = at(codec, &[NOW_MS, NOW_MS, NOW_MS]);
+        let body = &three[HEADER_BYTES..];
+        assert_eq!(code(&[], &with_body(&three, body)), ErrorCode::None);
+        let longer = [body, &[1; 12]].concat();
+        for wrong in (0..body.len()).map(|length| &body[..length]).chain([&longer[..]]) {
+            assert!(answer(&[], &with_body(&three, wrong)).is_err(), "{codec:?} {}", wrong.len());
+        }
+        for lie in [2, 4] {
+            assert_eq!(code(&[], &counting(&three, lie)), ErrorCode::InvalidRecord, "{codec:?}");
+        }
+    }
+    let (one, two) = (at(Codec::None, &[NOW_MS]), at(Codec::Gzip, &[NOW_MS, NOW_MS]));
+    let twice = net::compress::compress(Codec::Gzip, None, &one[HEADER_BYTES..].repeat(2)).unwrap();
+    assert_eq!(code(&[], &with_body(&two, &twice)), ErrorCode::InvalidRecord, "one offset twice");
+    let lz4 = at(Codec::Lz4, &[NOW_MS]);
+    let dependent = patched(&lz4, HEADER_BYTES + 4, &[lz4[HEADER_BYTES + 4] & !0x20]);
+    assert!(answer(&[], &dependent).unwrap_err().message.unwrap().contains("dependent blocks"));
+}
+
+#[test]
+fn with_append_time_the_producers_clock_does_not_count() {
+    let stamped = [("message.timestamp.type", "LogAppendTime")];
+    let stored = answer(&stamped, &at(Codec::None, &[NOW_MS * 1000])).unwrap();
+    assert_eq!(stored.batch.header.effective_max_timestamp(), NOW_MS);
 }
 
 #[test]

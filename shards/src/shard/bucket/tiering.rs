@@ -37,15 +37,15 @@ pub(crate) async fn log_start(
         // The age of the remote part is unknown. But if the disk alone has too much, all of that part goes.
         return log.retention(&RetentionConfig { retention_ms: -1, ..*config }).await;
     };
-    let mut local = log.segment_views().await?;
+    let now_ms = broker.shard().wall_ms();
+    let mut local = log.checked_segment_views(config, now_ms).await?;
     // The first local segment may begin in the remote part, and no byte must count twice.
     if let Some(first) = local.first_mut().filter(|it| it.base_offset < log.log_start()) {
         let shared = views.iter().filter(|view| view.next_offset > first.base_offset);
         first.bytes = first.bytes.saturating_sub(shared.map(|view| view.bytes).sum()).max(1);
     }
     views.extend(local);
-    let start =
-        new_log_start(config, &views, Offset(remote.offsets.start), broker.shard().wall_ms());
+    let start = new_log_start(config, &views, Offset(remote.offsets.start), now_ms);
     Ok(start.map(|start| start.min(log.log_end())))
 }
 

@@ -1,0 +1,37 @@
+//! The means of one shard to decompress produced batches without delaying its other tasks.
+//!
+//! Small batches are decompressed on the shard, which yields after a number of bytes. Larger ones go
+//! to threads for blocking work, one batch at a time in each queue, which bounds memory and threads.
+
+use std::cell::Cell;
+
+use rt::{Semaphore, Shard};
+
+/// The shard decompresses about this much before its other tasks run.
+const TURN_BYTES: u64 = 512 << 10;
+
+pub struct Workers {
+    /// Decompressed on the shard since it last yielded.
+    turn_bytes: Cell<u64>,
+    /// The queue for batches that decompress to a usual size.
+    pub usual: Semaphore,
+    /// The queue for all others, which may take seconds each. Only that of shard 0 is used.
+    pub huge: Semaphore,
+}
+
+impl Default for Workers {
+    fn default() -> Workers {
+        Workers { turn_bytes: Cell::new(0), usual: Semaphore::new(1), huge: Semaphore::new(1) }
+    }
+}
+
+impl Workers {
+    /// Counts what the shard has decompressed, and yields if its turn is over.
+    pub async fn pace(&self, shard: &Shard, bytes: u64) {
+        self.turn_bytes.update(|before| before + bytes);
+        if self.turn_bytes.get() >= TURN_BYTES {
+            self.turn_bytes.set(0);
+            shard.yield_now().await;
+        }
+    }
+}
