@@ -20,7 +20,7 @@ use crate::index::{LiveIndex, Replica};
 use crate::options::WalOptions;
 use crate::record::{Damage, Parts, RecordClass};
 use crate::recover::fence_parts;
-use crate::types::{FileSequence, FrameNumber, HeldBack, Identity, Location, Owner};
+use crate::types::{FileSequence, FrameNumber, HeldBack, Identity, Index, Location, Owner};
 
 /// If no frame follows a durable one within this time, an empty frame confirms it.
 pub(crate) const CONFIRM_AFTER: Duration = Duration::from_millis(10);
@@ -103,6 +103,8 @@ pub(crate) struct Core {
     /// The background tasks hold it.
     pub tasks: Gate,
     pub last_written: Cell<Instant>,
+    /// The last entry of each replica that was found damaged by a read; one consumer.
+    pub unreadable: RefCell<BTreeMap<Owner, Index>>,
 }
 
 pub(crate) struct State {
@@ -188,6 +190,7 @@ impl Core {
             room_bell: Notify::new(),
             frame_bell: Notify::new(),
             fence_bell: Notify::new(),
+            unreadable: RefCell::default(),
             mark_bell: Notify::new(),
             end_bell: Notify::new(),
             change: Notify::new(),

@@ -35,6 +35,7 @@ mod options;
 pub mod probe;
 mod progress;
 mod reached;
+pub mod read_errors;
 mod record;
 mod recover;
 mod recycle;

@@ -214,10 +214,19 @@ impl Wal {
             match self.read(location).await {
                 // Relocation may have moved it in the meantime.
                 Err(WalError::Gone(_)) if gone_from != Some(location) => gone_from = Some(location),
+                Err(damaged @ WalError::Damaged(_)) => {
+                    self.core.unreadable.borrow_mut().insert(owner, index);
+                    return Err(damaged);
+                }
                 body => return body.map(Some),
             }
         }
         Ok(None)
+    }
+
+    /// The replicas of which [`Wal::read_entry`] has found a damaged entry since the last call.
+    pub fn take_unreadable(&self) -> Vec<(Owner, Index)> {
+        self.core.unreadable.take().into_iter().collect()
     }
 
     /// Forgets a removed replica: its tombstone is not relocated any more. To be called when the

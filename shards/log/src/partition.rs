@@ -11,6 +11,7 @@ use std::rc::{Rc, Weak};
 use bytes::Bytes;
 use rt::Semaphore;
 use thiserror::Error;
+use wal::read_errors::retry_transient;
 use wal::{Index, Term};
 
 use super::checkpoint::LogCheckpoint;
@@ -27,6 +28,7 @@ use crate::flush::crowding::Crowd;
 use crate::flush::staged_batches::{StagedEntry, StagingFile};
 use crate::read::record_times::RecordTimes;
 use crate::read::segment_identity::check_active;
+use crate::read::ReadError;
 use crate::segment::map::SegmentMap;
 
 /// Why a partition's log cannot be opened.
@@ -114,6 +116,8 @@ pub(super) struct PartitionInner {
     /// damaged.
     pub rebuilt: RefCell<BTreeSet<Offset>>,
     pub record_times: RefCell<RecordTimes>,
+    /// See [`PartitionLog::take_failed_read`].
+    pub failed_read: RefCell<Option<ReadError>>,
 }
 
 /// Which files are not named by a checkpoint.
@@ -147,6 +151,25 @@ impl PartitionLog {
     /// are read when they are needed. `staged`: the entries to be replayed whose batches are
     /// staged.
     pub async fn open(
+        context: &Rc<LogContext>,
+        identity: PartitionIdentity,
+        config: SegmentConfig,
+        checkpoint: &Bytes,
+        staged: &[StagedEntry],
+    ) -> Result<OpenedLog, OpenError> {
+        // After an error the replica counts as corrupt.
+        let attempt = || async {
+            match PartitionLog::try_open(context, identity, config.clone(), checkpoint, staged)
+                .await
+            {
+                Err(OpenError::Io(error)) => Err(error),
+                opened => Ok(opened),
+            }
+        };
+        retry_transient(&context.shard, attempt).await?
+    }
+
+    async fn try_open(
         context: &Rc<LogContext>,
         identity: PartitionIdentity,
         config: SegmentConfig,
@@ -205,6 +228,7 @@ impl PartitionLog {
             asked: Cell::new(None),
             rebuilt: RefCell::default(),
             record_times: RefCell::default(),
+            failed_read: RefCell::default(),
         };
         PartitionLog { inner: Rc::new(inner) }
     }

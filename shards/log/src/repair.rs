@@ -647,5 +647,5 @@ pub async fn read_staged(
     crc: u32,
     edges: &Bytes,
 ) -> Result<Bytes, String> {
-    read_blocks(context, identity, place, crc, edges).await
+    read_blocks(context, identity, place, crc, edges).await.map_err(|error| error.to_string())
 }

@@ -53,7 +53,8 @@ impl Partition {
 
     /// Takes note of damage that a read for another replica has found.
     pub fn note_failed_copy(&mut self) {
-        if let Some(error) = self.successors.as_ref().and_then(|it| it.fault.take()) {
+        let of_entries = self.successors.as_ref().and_then(|it| it.fault.take());
+        if let Some(error) = of_entries.or_else(|| self.log.take_failed_read()) {
             self.note_unreadable(&error);
         }
     }

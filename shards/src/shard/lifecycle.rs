@@ -22,7 +22,7 @@ use crate::shard::broker::Parts;
 use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{Controller, MetaArchive};
 use crate::shard::disks::log_starts;
-use crate::shard::healing::{refill, scan};
+use crate::shard::healing::{failed_reads, refill, scan};
 use crate::shard::leaders::hand_over::hand_over;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
 use crate::shard::membership::{
@@ -122,6 +122,7 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
         shard.spawn(pulse::watch(broker.clone())).detach();
         shard.spawn(log_starts::follow(broker.clone())).detach();
         shard.spawn(throttles::follow(broker.clone())).detach();
+        shard.spawn(failed_reads::follow(broker.clone())).detach();
         shard.spawn(refill::follow(broker.clone())).detach();
     }
     if broker.options().healing.scan_bytes_per_second > 0 {

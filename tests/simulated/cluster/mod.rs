@@ -33,6 +33,7 @@ mod operators;
 mod orders;
 mod outdated;
 mod random_operator;
+mod read_errors;
 mod records;
 mod recreated;
 mod replacements;

@@ -17,7 +17,6 @@ use super::staged_batches::Layout;
 use crate::checkpoint::BLOCK;
 use crate::files::{file_name, parse_name, FileKind};
 use crate::partition::{PartitionInner, Strays};
-use crate::read::ReadError;
 use crate::segment::index::INDEX_BLOCK_BYTES;
 use crate::segment::map::SegmentMap;
 use crate::state::Applied;
@@ -52,11 +51,9 @@ pub(super) async fn write_partition(
         partition.state.borrow_mut().retire(first_left);
         partition.close_lost_room();
     }
-    match partition.load_active_index().await {
-        Err(ReadError::Io(error)) => return Err(FlushError::Poisoned(error)),
-        // Readers report damaged segments; the round continues without an index.
-        Err(_) => partition.state.borrow_mut().active_index = Some(Vec::new()),
-        Ok(()) => {}
+    if partition.load_active_index().await.is_err() {
+        // Readers report segments that cannot be read; the round continues without an index.
+        partition.state.borrow_mut().active_index = Some(Vec::new());
     }
     let since = partition.syncs.now();
     let mut progress = Progress::new(&partition.state.borrow());

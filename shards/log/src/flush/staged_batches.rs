@@ -20,6 +20,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use rt::{Buf, File};
+use wal::read_errors::{is_corruption, retry_transient};
 use wal::{DiskError, Index, Location, PayloadDurable};
 
 use super::segment_flush::FULL_DISK_PAUSE;
@@ -27,6 +28,7 @@ use super::segment_writes::remove_strays;
 use crate::checkpoint::BLOCK;
 use crate::context::LogContext;
 use crate::partition::{OpenError, PartitionInner, PartitionLog, Strays};
+use crate::read::{Damage, ReadError};
 use crate::segment::batch;
 use crate::segment::batch_positions::{Pin, Upcoming};
 use crate::state::Room;
@@ -198,7 +200,17 @@ impl PartitionLog {
         length: u32,
         at: StagedAt,
     ) -> Result<Bytes, String> {
-        self.inner.read_staged(index, location, length, at).await
+        let read = self.inner.read_staged(index, location, length, at).await;
+        read.map_err(|error| {
+            // A wrong checksum is no proof here: the entry may have been truncated meanwhile.
+            if is_corruption(&self.inner.context.shard, &error) {
+                let (offset, fault) = (self.log_end(), Damage::Unreadable(error.to_string()));
+                let StagedAt { segment: base_offset, position } = at;
+                let damaged = ReadError::Damaged { base_offset, position, offset, fault };
+                self.inner.failed_read.replace(Some(damaged));
+            }
+            error.to_string()
+        })
     }
 
     /// Checks that every recovered pointer leads to its batch.
@@ -316,9 +328,9 @@ impl PartitionInner {
         location: Location,
         length: u32,
         at: StagedAt,
-    ) -> Result<Bytes, String> {
-        let owner = self.identity.owner;
-        let (crc, edges) = self.context.reader.read_edges(owner, index, location).await?;
+    ) -> io::Result<Bytes> {
+        let read = self.context.reader.read_edges(self.identity.owner, index, location).await;
+        let (crc, edges) = read.map_err(io::Error::other)?;
         read_blocks(&self.context, &self.identity, (at, length), crc, &edges).await
     }
 }
@@ -330,24 +342,25 @@ pub(crate) async fn read_blocks(
     (at, length): (StagedAt, u32),
     crc: u32,
     edges: &Bytes,
-) -> Result<Bytes, String> {
+) -> io::Result<Bytes> {
     let layout = Layout::new(at.position, length);
     if edges.len() != layout.edges_bytes() {
-        return Err(format!("{} bytes beside its pointer", edges.len()));
+        return Err(io::Error::other(format!("{} bytes beside its pointer", edges.len())));
     }
-    let file = context.files.segment(identity, at.segment).await;
-    let file = file.map_err(|error| error.to_string())?;
     let (head, tail, blocks) = (layout.head(), layout.tail(), layout.blocks());
     let from = layout.start + head.end as u64;
     let room = (blocks.end - from) as usize;
-    let middle = context.read_throttle.read(&file, Position(from), room).await;
-    let middle = middle.map_err(|error| error.to_string())?;
+    let read = || async {
+        let file = context.files.segment(identity, at.segment).await?;
+        context.read_throttle.read(&file, Position(from), room).await
+    };
+    let middle = retry_transient(&context.shard, read).await?;
     let mut batch = BytesMut::with_capacity(length as usize);
     batch.extend_from_slice(&edges[..head.len()]);
     batch.extend_from_slice(&middle);
     batch.extend_from_slice(&edges[edges.len() - tail.len()..]);
     if batch.len() != length as usize || crc32c::crc32c(&batch) != crc {
-        return Err("its checksum is wrong".to_owned());
+        return Err(io::Error::other("its checksum is wrong"));
     }
     Ok(batch.freeze())
 }

@@ -108,7 +108,11 @@ impl PartitionLog {
         for part in closed {
             let read = inner.read_map(part.base_offset).await?;
             let start = BatchStart::first(part.base_offset);
-            let (map, facts) = read.map_err(|fault| inner.damaged(part, start, fault.damage()))?;
+            let (map, facts) = read.map_err(|fault| {
+                let damage = fault.damage();
+                inner.failed_read.replace(Some(inner.damaged(part, start, damage.clone())));
+                inner.damaged(part, start, damage)
+            })?;
             if facts.last_index > Index(0) {
                 note_terms(&mut terms, (map.first_term, map.first_index), &map.bare);
             }

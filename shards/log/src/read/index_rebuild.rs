@@ -40,9 +40,9 @@ pub(super) async fn rebuild_index(
     if part.closed {
         let file = encode_index(part.base_offset, &entries);
         let files = &inner.context.files;
-        let dir = files.dir(&inner.identity).await?;
-        if let Err(error) = dir.replace(&file_name(part.base_offset, FileKind::Index), &file).await
-        {
+        let name = file_name(part.base_offset, FileKind::Index);
+        let write = async { files.dir(&inner.identity).await?.replace(&name, &file).await };
+        if let Err(error) = write.await {
             tracing::warn!("cannot write a rebuilt index, which is only kept in memory: {error}");
         }
         files.keep_index(&inner.identity, part.base_offset, file.into());
@@ -92,8 +92,7 @@ impl PartitionInner {
                 _ => return Ok(()),
             }
         };
-        let dir = self.context.files.dir(&self.identity).await?;
-        let bytes = match dir.read(&file_name(part.base_offset, FileKind::Index)).await {
+        let bytes = match self.read_file(part.base_offset, FileKind::Index).await {
             Ok(bytes) => bytes,
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {

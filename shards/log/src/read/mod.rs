@@ -13,9 +13,12 @@ pub(crate) mod record_times;
 pub(crate) mod segment_identity;
 mod verify;
 
+use std::io;
+
 use bytes::Bytes;
 use net::batch::HEADER_BYTES;
 use thiserror::Error;
+use wal::read_errors::is_corruption;
 
 use super::partition::{PartitionInner, PartitionLog};
 use super::state::{ReadBound, SegmentPart, Source};
@@ -125,6 +128,9 @@ pub enum Damage {
     /// Its `.map` is unreadable, belongs to another segment, or contradicts its neighbours.
     #[error("map: {0}")]
     Map(String),
+    /// The disk cannot read it.
+    #[error("{0}")]
+    Unreadable(String),
 }
 
 impl PartitionLog {
@@ -148,6 +154,12 @@ impl PartitionLog {
             inner.context.count(|stats| stats.damaged_reads += 1);
         }
         answer
+    }
+
+    /// The damage that a read for another replica has found since the last call, if it was not
+    /// returned as a [`ReadError`].
+    pub fn take_failed_read(&self) -> Option<ReadError> {
+        self.inner.failed_read.take()
     }
 }
 
@@ -174,7 +186,10 @@ impl PartitionInner {
                 }
                 Source::Wal { index, location, length, next_offset, staged } => {
                     let read = match staged {
-                        Some(at) => self.read_staged(index, location, length, at).await,
+                        Some(at) => {
+                            let read = self.read_staged(index, location, length, at).await;
+                            read.map_err(|error| error.to_string())
+                        }
                         None => {
                             self.context.reader.read(self.identity.owner, index, location).await
                         }
@@ -318,6 +333,21 @@ impl PartitionInner {
             fault: fault.into(),
         }
     }
+
+    /// What an error of opening or reading a segment means.
+    pub fn failed_read(&self, part: SegmentPart, at: BatchStart, error: io::Error) -> ReadError {
+        if error.kind() == io::ErrorKind::NotFound {
+            return self.damaged(part, at, Damage::Missing);
+        }
+        if !is_corruption(&self.context.shard, &error) {
+            return error.into();
+        }
+        // A read that begins below the log start still keeps consumers from the records above it.
+        let log_start = self.state.borrow().log_start;
+        let offset =
+            if log_start < part.next_offset { at.offset.max(log_start) } else { at.offset };
+        self.damaged(part, BatchStart { offset, ..at }, Damage::Unreadable(error.to_string()))
+    }
 }
 
 impl ReadAnswer {
@@ -368,11 +398,13 @@ pub(super) struct SegmentWalk<'a> {
     at: BatchStart,
     /// The bytes read ahead, which begin with the next batch.
     chunk: Bytes,
+    /// False after a read ahead has failed.
+    reads_ahead: bool,
 }
 
 impl<'a> SegmentWalk<'a> {
     pub fn new(inner: &'a PartitionInner, part: SegmentPart, start: BatchStart) -> Self {
-        SegmentWalk { inner, part, at: start, chunk: Bytes::new() }
+        SegmentWalk { inner, part, at: start, chunk: Bytes::new(), reads_ahead: true }
     }
 
     /// Where the next batch begins.
@@ -474,19 +506,23 @@ impl<'a> SegmentWalk<'a> {
             return Err(self.fault(BatchFault::Length));
         }
         let ahead = want.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX).max(need).min(left);
-        let length = usize::try_from(ahead).map_err(|_| self.fault(BatchFault::Length))?;
-        let (identity, base) = (&self.inner.identity, self.part.base_offset);
-        let file = match self.inner.context.files.segment(identity, base).await {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                return Err(self.inner.damaged(self.part, self.at, Damage::Missing));
-            }
-            opened => opened?,
-        };
-        self.chunk = self.inner.context.read_throttle.read(&file, self.at.position, length).await?;
+        let mut read = self.read(if self.reads_ahead { ahead } else { need }).await;
+        if read.is_err() && std::mem::take(&mut self.reads_ahead) {
+            // The bad sector may belong to a later batch.
+            read = self.read(need).await;
+        }
+        self.chunk = read.map_err(|error| self.inner.failed_read(self.part, self.at, error))?;
         if (self.chunk.len() as u64) < need {
             return Err(self.inner.damaged(self.part, self.at, Damage::Truncated));
         }
         Ok(())
+    }
+
+    async fn read(&self, length: u64) -> io::Result<Bytes> {
+        let (context, length) =
+            (&self.inner.context, usize::try_from(length).map_err(io::Error::other)?);
+        let file = context.files.segment(&self.inner.identity, self.part.base_offset).await?;
+        context.read_throttle.read(&file, self.at.position, length).await
     }
 
     fn fault(&self, fault: BatchFault) -> ReadError {

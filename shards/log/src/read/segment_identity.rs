@@ -12,9 +12,11 @@
 
 use std::io;
 
+use bytes::Bytes;
 use net::batch::{checksum, HEADER_BYTES};
 use rt::File;
 use thiserror::Error;
+use wal::read_errors::is_corruption;
 
 use super::{BatchStart, Damage, ReadError};
 use crate::codec::FormatError;
@@ -102,7 +104,7 @@ pub(crate) async fn check_active(
 
 impl PartitionInner {
     /// Must be called before a closed segment is read. A segment that contradicts its `.map` is
-    /// always refused. If the `.map` is unreadable, only the batches themselves are checked.
+    /// always refused. If the `.map` or the last batch is unreadable, only the batches themselves are checked.
     pub async fn check_origin(&self, part: SegmentPart) -> Result<(), ReadError> {
         let facts = match self.state.borrow_mut().closed_segment(part.base_offset) {
             Some(segment) if segment.known => return Ok(()),
@@ -110,12 +112,7 @@ impl PartitionInner {
         };
         let start = BatchStart::first(part.base_offset);
         let opened = self.context.files.segment(&self.identity, part.base_offset).await;
-        let file = match opened {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(self.damaged(part, start, Damage::Missing));
-            }
-            opened => opened?,
-        };
+        let file = opened.map_err(|error| self.failed_read(part, start, error))?;
         let map = match facts {
             Some(facts) => Ok(facts),
             None => self.read_map(part.base_offset).await?.map(|(_, facts)| facts),
@@ -123,9 +120,11 @@ impl PartitionInner {
         match map {
             Ok(facts) => {
                 let end = Position(facts.length.min(part.end.0));
-                let found =
-                    find_last(&file, Some(&self.context.read_throttle), facts.last, end).await?;
-                found.map_err(|foreign| self.damaged(part, start, foreign))?;
+                match find_last(&file, Some(&self.context.read_throttle), facts.last, end).await {
+                    // The reader of that batch reports it.
+                    Err(error) if is_corruption(&self.context.shard, &error) => {}
+                    found => found?.map_err(|foreign| self.damaged(part, start, foreign))?,
+                }
             }
             Err(MapFault::Unreadable(_)) => {}
             Err(foreign) => return Err(self.damaged(part, start, foreign.damage())),
@@ -136,13 +135,20 @@ impl PartitionInner {
         Ok(())
     }
 
+    /// A whole file of the segment with this base offset.
+    pub async fn read_file(&self, base: Offset, kind: FileKind) -> io::Result<Bytes> {
+        self.context.files.dir(&self.identity).await?.read(&file_name(base, kind)).await
+    }
+
     /// The `.map` of a closed segment, from the disk.
     pub async fn read_map(
         &self,
         base: Offset,
     ) -> io::Result<Result<(SegmentMap, ClosedFacts), MapFault>> {
-        let dir = self.context.files.dir(&self.identity).await?;
-        let bytes = match dir.read(&file_name(base, FileKind::Map)).await {
+        let bytes = match self.read_file(base, FileKind::Map).await {
+            Err(error) if is_corruption(&self.context.shard, &error) => {
+                return Ok(Err(MapFault::Unreadable(error.to_string())));
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Err(MapFault::Unreadable("missing".to_owned())));
             }

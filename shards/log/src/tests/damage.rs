@@ -120,6 +120,20 @@ fn a_lost_or_damaged_index_is_rebuilt() {
     });
 }
 
+#[test]
+fn a_bad_sector_is_damage_of_its_batches_only() {
+    let spoil = |world: &World, node, folder: &str| {
+        let file = format!("{folder}/00000000000000000000.log");
+        assert!(world.disk(node).spoil_sectors(&file, 3 * 4096, 1));
+    };
+    tampered(spoil, |_, partition| async move {
+        // Batches have two offsets and 1,561 bytes, so the eighth one reaches into that block.
+        let (offset, fault) = damage_of(partition.check_from(Offset(0), 40_000).await);
+        assert!(offset == 14 && matches!(fault, Damage::Unreadable(_)), "{offset}: {fault}");
+        partition.check_from(Offset(60), 4_000).await.expect("the others are served");
+    });
+}
+
 /// All index files have bad sectors. That of the closed segment is rebuilt once.
 #[test]
 fn an_unreadable_index_is_rebuilt_once() {

@@ -1,0 +1,34 @@
+//! Marks replicas as corrupt whose entries could not be read for a follower.
+//!
+//! Raft makes those reads, and cannot reach the partition. So the write-ahead log and the partition's
+//! log keep what has failed, and this task collects it. One per shard.
+
+use std::time::Duration;
+
+use log::ReadError;
+
+use crate::shard::Broker;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    loop {
+        broker.shard().sleep(INTERVAL).await;
+        for (owner, index) in broker.wal().take_unreadable() {
+            let partition = broker.partition(owner.group);
+            let Some(partition) = partition.filter(|it| it.borrow().identity().owner == owner)
+            else {
+                continue;
+            };
+            let mut partition = partition.borrow_mut();
+            // The entry's own offset is unknown, but not above the log end.
+            let (offset, what) =
+                (partition.log().log_end(), format!("entry {} is corrupt", index.0));
+            partition.note_unreadable(&ReadError::Wal { offset, what });
+        }
+        for partition in broker.partition_table().partitions() {
+            partition.borrow_mut().note_failed_copy();
+        }
+    }
+}
