@@ -70,6 +70,22 @@ groups:
           summary: "{{ $value }} nodes of {{ $labels.job }} lead the metadata: there are several clusters."
           action: Compare the cluster ids that "chronik-server cluster status" shows for each node. If they differ, find out which cluster has the records that you need before you stop a node of the other one.
 
+      - alert: ChronikCriticalProblem
+        # The excluded kinds have their own alerts.
+        expr: |
+          max by (job, kind, node) (
+            chronik_health_problems{
+              severity="critical",
+              kind!~"no_majority|disk_full|replica_damaged|no_oauth_keys|no_leader|too_few_in_sync|replica_disks_full"
+            }
+          ) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.node }} on node {{ . }}{{ end }}."
+          action: Run "chronik-server cluster status", which describes the problem and its remedy.
+
       - alert: ChronikNodeNotMonitored
         expr: count by (job) (up{job=~"chronik.*"}) < max by (job) (cluster_size)
         for: 15m
@@ -126,8 +142,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.job }} refuse writes: too few replicas are in sync."
-          action: Start the missing nodes. "chronik-server cluster status" lists the partitions.
+          summary: "{{ $value }} partitions of {{ $labels.job }} refuse writes."
+          action: Run "chronik-server cluster status", which names the cause. Usually a node is down, or its disk is full.
 
       - alert: ChronikPartitionsUnderReplicated
         expr: sum by (job) (chronik_partitions_under_replicated) > 0

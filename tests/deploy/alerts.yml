@@ -111,6 +111,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikNodeDown, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNoMajority, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikSeveralControllers, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikCriticalProblem, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNodeNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNodeRestarts, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNodeRefused, exp_alerts: []}
@@ -326,8 +327,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: chronik, severity: critical}
             exp_annotations:
-              summary: '1 partitions of chronik refuse writes: too few replicas are in sync.'
-              action: 'Start the missing nodes. "chronik-server cluster status" lists the partitions.'
+              summary: '1 partitions of chronik refuse writes.'
+              action: 'Run "chronik-server cluster status", which names the cause. Usually a node is down, or its disk is full.'
 
   - name: a follower lags
     interval: 1m
@@ -342,6 +343,22 @@ tests:
             exp_annotations:
               summary: '1 partitions of chronik have had too few replicas in sync for 15 minutes.'
               action: 'If a node is down, start or replace it. If all run, look for a slow disk or network on the node that lags.'
+
+  - name: a node reports a critical problem that has no alert of its own
+    interval: 1m
+    input_series:
+      - {series: 'chronik_health_problems{job="chronik",instance="node2:9092",kind="reads_fail",severity="critical",node="2"}', values: '0x5 1x20'}
+      - {series: 'chronik_health_problems{job="chronik",instance="node2:9092",kind="disk_full",severity="critical",node="2"}', values: '1x25'}
+      - {series: 'chronik_health_problems{job="chronik",instance="node2:9092",kind="backup",severity="warning",node="2"}', values: '1x25'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ChronikCriticalProblem, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ChronikCriticalProblem
+        exp_alerts:
+          - exp_labels: {job: chronik, kind: reads_fail, node: '2', severity: critical}
+            exp_annotations:
+              summary: 'chronik has the problem reads_fail on node 2.'
+              action: 'Run "chronik-server cluster status", which describes the problem and its remedy.'
 
   - name: a partition is damaged
     interval: 1m

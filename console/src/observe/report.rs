@@ -25,6 +25,7 @@ pub struct Report {
     pub disk_available_bytes: Option<u64>,
     #[prost(bool, tag = 4)]
     pub is_disk_full: bool,
+    /// This and `damaged` are for consoles of release 0.2.0.
     #[prost(bool, tag = 5)]
     pub lacks_oauth_keys: bool,
     #[prost(double, repeated, tag = 6)]

@@ -54,8 +54,6 @@ pub struct Tally {
     pub all: usize,
     pub without_leader: usize,
     pub under_replicated: usize,
-    /// They have a leader, but too few replicas for acks=all.
-    pub refusing: usize,
     pub moving: usize,
 }
 
@@ -165,9 +163,8 @@ impl Survey {
                 let found = topics.binary_search_by_key(&key_of(topic), |it| it.key);
                 found.into_iter().for_each(|at| figures.add(&topics[at]));
             }
-            let minimum = broker.topic_config(topic.id).map_or(1, |it| it.min_insync_replicas);
             for partition in &topic.partitions {
-                partitions.add(survey.count(broker, partition, minimum as usize));
+                partitions.add(survey.count(broker, partition));
                 pace.step().await;
             }
             survey.partitions.add(partitions);
@@ -179,7 +176,7 @@ impl Survey {
         survey
     }
 
-    fn count(&mut self, broker: &Broker, partition: &Partition, minimum: usize) -> Tally {
+    fn count(&mut self, broker: &Broker, partition: &Partition) -> Tally {
         let ((leader, in_sync), mut lacks_replica) = (standing(broker, partition), false);
         for replica in &partition.replicas {
             let is_added =
@@ -192,15 +189,11 @@ impl Survey {
             row.behind.extend(is_behind.then(|| Asked::from(partition.group)));
         }
         let before_move = partition.moving.as_ref().map_or(0, |it| it.from.len().min(it.to.len()));
-        let refuses = leader.is_some()
-            && in_sync.len() < partition.needed_in_sync(minimum)
-            && self.image.ruler(partition.group).is_none();
         Tally {
             all: 1,
             without_leader: leader.is_none().into(),
             under_replicated: (leader.is_none() || lacks_replica || in_sync.len() < before_move)
                 .into(),
-            refusing: refuses.into(),
             moving: partition.moving.is_some().into(),
         }
     }
@@ -211,7 +204,6 @@ impl Tally {
         self.all += other.all;
         self.without_leader += other.without_leader;
         self.under_replicated += other.under_replicated;
-        self.refusing += other.refusing;
         self.moving += other.moving;
     }
 }

@@ -63,6 +63,14 @@ impl SecurityOptions {
         self.issuer.as_ref().map(|issuer| issuer.keys.current().count())
     }
 
+    /// When the first of this node's certificates expires, in Unix seconds; none without TLS.
+    pub(crate) fn certificate_expires_s(&self) -> Option<u64> {
+        let for_clients = self.listeners.iter().filter_map(|it| Some(it.tls.as_ref()?.current()));
+        let for_clients = for_clients.chain(self.admin_tls.iter().map(|it| it.current()));
+        let acceptors = for_clients.chain(self.node_tls.iter().map(|it| it.current().acceptor));
+        acceptors.map(|it| it.keystore.expires_s).min()
+    }
+
     /// Whether clients must prove more than those who use the Raft port.
     pub fn distrusts_peers(&self) -> bool {
         self.is_restricted() && self.node_tls.is_none() && !self.trusts_network

@@ -17,10 +17,12 @@ use std::time::Duration;
 use rt::{AcceptedStream, Instant, ListenOptions, Listener, Task};
 
 use crate::api::quotas;
+use crate::config::ConnectionRefusal;
 use crate::config::ListenerOptions;
 use crate::connections::dispatch::Service;
 use crate::connections::limits::{Admitted, ConnectionCounts};
 use crate::connections::users;
+use crate::shard::health::Operation;
 use crate::shard::Broker;
 
 /// The pause after a failed accept, for example because too many files are open.
@@ -129,6 +131,11 @@ async fn accept(broker: Broker, listener: Listener, options: Arc<ListenerOptions
             Ok(admitted) => admitted,
             Err(refusal) => {
                 broker.stats().refused_connection(&refusal);
+                // The limit of one address affects only the client that exceeds it.
+                if matches!(refusal, ConnectionRefusal::Total { .. }) {
+                    let (now, reason) = (broker.shard().now(), refusal.to_string());
+                    broker.stats().failures.failed(Operation::Connect, now, now, &reason);
+                }
                 told.refused(peer, refusal, broker.shard().now());
                 continue;
             }

@@ -49,18 +49,6 @@ pub async fn handle(broker: &Broker, request: HttpRequest) -> HttpAnswer {
     }
 }
 
-/// What `/health` says of the bucket.
-pub(super) async fn problem(broker: &Broker) -> Option<String> {
-    if let Some(bucket) = broker.bucket() {
-        return bucket.problem(broker);
-    }
-    let has_remote = |broker: Broker| async move {
-        broker.partition_table().partitions().iter().any(|it| it.borrow().remote().is_some())
-    };
-    let text = "partitions have records that only a bucket has, but this node has no object store: set it again";
-    broker.call_all(has_remote).await.contains(&true).then(|| text.to_owned())
-}
-
 fn status(broker: &Broker, bucket: &Bucket) -> Value {
     let (catalog, image) = (bucket.view().catalog.unwrap_or_default(), broker.image());
     let (summary, has_points) = (&catalog.summary, catalog.number() > 0);

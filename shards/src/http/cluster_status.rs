@@ -9,6 +9,7 @@ use serde_json::{json, Value};
 use super::leaving::Progress;
 use crate::api::Admin;
 use crate::config::leader_racks;
+use crate::shard::health::Health;
 use crate::shard::membership::survival::{self, Links, RackLoss};
 use crate::shard::nodes::distances;
 use crate::shard::Broker;
@@ -75,15 +76,16 @@ pub async fn status(broker: &Broker) -> Value {
         .collect();
     let releases = broker.releases(alive, RELEASE_PATIENCE).await;
     let links = Links::ask(broker).await;
+    let health = Health::of(broker).await;
+    let problems = health.with_peers(broker).await;
     let image = broker.image();
-    let (mut leads, mut without_leader, mut under_replicated) = (Vec::new(), 0, 0);
+    let (mut leads, mut under_replicated) = (Vec::new(), 0);
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     let mut count = 0;
     for partition in partitions {
         let found = broker.leadership(partition.group);
         let leader = found.leader.filter(|node| broker.nodes().is_heard_of(*node));
         count += 1;
-        without_leader += usize::from(leader.is_none());
         under_replicated += usize::from(found.in_sync.len() < partition.replicas.len());
         leads.extend(leader);
     }
@@ -118,7 +120,7 @@ pub async fn status(broker: &Broker) -> Value {
     let voters_up = voters.iter().filter(|node| broker.nodes().is_alive(**node)).count();
     let controller =
         broker.leadership(META_GROUP).leader.filter(|node| broker.nodes().is_alive(*node));
-    json!({
+    let mut status = json!({
         "cluster_id": image.cluster_id(),
         "node_id": broker.node_id().0,
         "controller_id": controller.map(|node| node.0),
@@ -131,8 +133,11 @@ pub async fn status(broker: &Broker) -> Value {
         "warnings": warnings(broker, &image),
         "partitions": {
             "count": count,
-            "without_leader": without_leader,
+            "without_leader": health.partitions.without_leader,
+            "rejecting_writes": health.partitions.rejecting,
             "under_replicated": under_replicated,
         },
-    })
+    });
+    super::health::add_problems(&mut status, &problems);
+    status
 }

@@ -9,15 +9,10 @@
 //!
 //! ACLs do not apply here. Changes need the admin token if there is one, if ACLs are enabled, or if
 //! a listener authenticates its clients.
-//!
-//! `/health/live`: the process answers. `/health/ready`: clients may use this node. Orchestrators send
-//! nobody to a node that is not ready, so one damaged partition or a full disk is no reason: the other
-//! partitions, consumers and deletions would go offline too. Both answers name what is damaged.
-//! `/health` does so as JSON, and fails on a full disk and without OAuth keys too, because people watch it.
-//! `/health/synced`: the node is ready, and has caught up since its start.
 
 mod backup;
 mod cluster_status;
+mod health;
 mod leader_requests;
 mod leaving;
 mod member_requests;
@@ -30,13 +25,10 @@ mod upgrade;
 
 use std::net::IpAddr;
 
-use metadata::NodeId;
 use net::{HttpAnswer, HttpRequest};
 
-use crate::api::{audit, Admin};
+use crate::api::audit;
 use crate::config::{Options, SecurityOptions};
-use crate::shard::replicas::partition_table::PartitionFault;
-use crate::shard::replicas::synced::lagging;
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::warnings;
 use orders::Order;
@@ -58,8 +50,6 @@ const CHANGES: [&str; 6] = [
 /// The paths that monitors read.
 const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
-/// So many damaged partitions are described; `/metrics` has all of them.
-const FAULTS_SHOWN_MAX: usize = 100;
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
     let options = broker.options();
@@ -135,9 +125,9 @@ async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
         }
         ("/metrics", _) => metrics(&broker).await,
         ("/health/live", _) => HttpAnswer::text(200, "live\n"),
-        ("/health/ready", _) => ready(&broker).await,
-        ("/health/synced", _) => synced(&broker),
-        ("/health", _) => health(&broker).await,
+        ("/health/ready", _) => health::ready(&broker).await,
+        ("/health/synced", _) => health::synced(&broker),
+        ("/health", _) => health::health(&broker).await,
         ("/cluster/moves", _) => moves::moves(&broker, &request).await,
         ("/cluster/status", _) => json(200, &cluster_status::status(&broker).await),
         _ => HttpAnswer::text(
@@ -221,184 +211,8 @@ async fn metrics(broker: &Broker) -> HttpAnswer {
     HttpAnswer { status: 200, content_type: METRICS_TEXT, body }
 }
 
-async fn ready(broker: &Broker) -> HttpAnswer {
-    let health = Health::of(broker).await;
-    let first = match health.code() {
-        200 => "ready",
-        _ if health.is_stopping => "the broker is stopping",
-        _ => "the cluster serves no clients before it is restored, or knows that it need not be",
-    };
-    let problems = health.problems();
-    let lines = problems.iter().map(|problem| format!("degraded: {problem}\n"));
-    HttpAnswer::text(health.code(), format!("{first}\n{}", lines.collect::<String>()))
-}
-
-fn synced(broker: &Broker) -> HttpAnswer {
-    if broker.is_stopping() {
-        return HttpAnswer::text(503, "the broker is stopping\n");
-    }
-    if broker.nodes().has_synced() {
-        return HttpAnswer::text(200, "synced\n");
-    }
-    let lagging = lagging(broker);
-    let line = |(topic, number): &(String, i32)| {
-        format!("partition {number} of topic {topic} is not in sync\n")
-    };
-    let lines: String = lagging.iter().take(FAULTS_SHOWN_MAX).map(line).collect();
-    HttpAnswer::text(503, format!("this node has not caught up since its start\n{lines}"))
-}
-
-async fn health(broker: &Broker) -> HttpAnswer {
-    let health = Health::of(broker).await;
-    let problems = health.problems();
-    let status = match problems.is_empty() {
-        _ if health.is_stopping => "stopping",
-        _ if health.awaits_restore => "waiting",
-        true => "ready",
-        false => "degraded",
-    };
-    let fault = |fault: &PartitionFault| {
-        serde_json::json!({
-            "topic": &*fault.topic,
-            "partition": fault.partition,
-            "offline": fault.offline,
-            "reason": fault.reason,
-        })
-    };
-    let body = serde_json::json!({
-        "status": status,
-        "node_id": broker.node_id().0,
-        "cluster_id": broker.image().cluster_id(),
-        "shards": broker.shard().count(),
-        "problems": problems,
-        "damaged_partitions": health.faults.iter().take(FAULTS_SHOWN_MAX).map(fault).collect::<Vec<_>>(),
-    });
-    json(if health.is_disk_full || health.lacks_keys { 503 } else { health.code() }, &body)
-}
-
 pub(super) fn json(status: u16, body: &serde_json::Value) -> HttpAnswer {
     HttpAnswer { status, content_type: JSON, body: format!("{body}\n").into() }
-}
-
-/// What is not as it should be on this node.
-struct Health {
-    is_stopping: bool,
-    is_disk_full: bool,
-    awaits_restore: bool,
-    backup: Option<String>,
-    /// OAUTHBEARER is enabled, and no key of the issuer could be fetched yet.
-    lacks_keys: bool,
-    /// Members of the cluster that cannot be reached, and whether the others are a majority.
-    unreachable: (Vec<NodeId>, bool),
-    /// Whether the cluster has nodes with replicas that do not vote on the metadata.
-    has_learners: bool,
-    /// The partitions with a replica here that refuse records with acks=all for lack of replicas, and one of them.
-    below_minimum: (usize, String),
-    /// By topic and partition.
-    faults: Vec<PartitionFault>,
-}
-
-impl Health {
-    async fn of(broker: &Broker) -> Health {
-        let of_shard = |broker: Broker| async move {
-            let partitions = broker.partition_table();
-            (partitions.faults(&broker.image()), partitions.storage().context().stats().disk_full)
-        };
-        let (faults, full): (Vec<_>, Vec<_>) = broker.call_all(of_shard).await.into_iter().unzip();
-        let mut faults: Vec<PartitionFault> = faults.into_iter().flatten().collect();
-        faults.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        let is_disk_full = broker.is_disk_full() || full.contains(&true);
-        let image = broker.image();
-        let (unreachable, voters) =
-            (broker.nodes().unreachable(&image), broker.nodes().voters(&image));
-        let has_learners =
-            image.brokers().any(|it| !voters.contains(&it.id) && !image.stands_by(it.id));
-        let below_minimum = below_minimum(broker);
-        Health {
-            is_stopping: broker.is_stopping(),
-            is_disk_full,
-            awaits_restore: broker.bucket().is_some_and(|bucket| bucket.keeps_clients_out(broker)),
-            backup: backup::problem(broker).await,
-            lacks_keys: broker.options().security.issuer_keys() == Some(0),
-            unreachable,
-            has_learners,
-            below_minimum,
-            faults,
-        }
-    }
-
-    fn code(&self) -> u16 {
-        if self.is_stopping || self.awaits_restore {
-            503
-        } else {
-            200
-        }
-    }
-
-    /// What an operator must look after; clients can use the rest.
-    fn problems(&self) -> Vec<String> {
-        let full =
-            "the disk is full, or has less space than disk_reserve_bytes: records are refused";
-        let full = self.is_disk_full.then(|| full.to_owned());
-        let keyless = "sasl_oauthbearer_jwks_endpoint_url has given no keys yet: all OAuth tokens are refused";
-        let keyless = self.lacks_keys.then(|| keyless.to_owned());
-        let (down, has_majority) = &self.unreachable;
-        let nodes: Vec<String> = down.iter().map(|node| node.to_string()).collect();
-        let lost = (!down.is_empty()).then(|| {
-            let effect = match has_majority {
-                true => "the others do its work",
-                false if self.has_learners => "the voters have no majority, so topics cannot be changed",
-                false => {
-                    "the cluster has no majority, so records are refused and topics cannot be changed"
-                }
-            };
-            format!("node {} cannot be reached: {effect}", nodes.join(", node "))
-        });
-        let (count, first) = &self.below_minimum;
-        let below = (*count > 0).then(|| {
-            format!(
-                "{count} partition(s) have fewer replicas than they need to take records, for example {first}: a \
-                 majority of the replicas must run, and min.insync.replicas of them be in sync"
-            )
-        });
-        let describe = |fault: &PartitionFault| {
-            let PartitionFault { topic, partition, offline, reason } = fault;
-            let what = if *offline { "is offline" } else { "has records that cannot be read" };
-            format!("partition {partition} of topic {topic} {what}: {reason}")
-        };
-        let shown = self.faults.iter().take(FAULTS_SHOWN_MAX).map(describe);
-        let more = self.faults.len().saturating_sub(FAULTS_SHOWN_MAX);
-        let more = (more > 0).then(|| format!("{more} more partitions are damaged"));
-        let general = [full, keyless, lost, below, self.backup.clone()];
-        general.into_iter().flatten().chain(shown).chain(more).collect()
-    }
-}
-
-/// Counts the partitions with a replica here whose other replicas are too few, and names the first. An election
-/// alone does not count.
-fn below_minimum(broker: &Broker) -> (usize, String) {
-    let (image, nodes, mut found) = (broker.image(), broker.nodes(), (0, String::new()));
-    for topic in image.topics() {
-        let minimum = broker.topic_config(topic.id).map_or(1, |it| it.min_insync_replicas as usize);
-        for (number, partition) in
-            topic.partitions.iter().enumerate().filter(|(_, it)| it.is_on(broker.node_id()))
-        {
-            let led = broker.leadership(partition.group);
-            let counts = |node: NodeId| {
-                let is_in_sync = led.leader.is_none() || led.in_sync.contains(&node);
-                is_in_sync && nodes.is_alive(node) && !nodes.is_offline(node, partition.group)
-            };
-            let usable = partition.replicas.iter().filter(|replica| counts(replica.node)).count();
-            if usable < partition.needed_in_sync(minimum) && image.ruler(partition.group).is_none()
-            {
-                if found.0 == 0 {
-                    found.1 = format!("partition {number} of topic {}", topic.name);
-                }
-                found.0 += 1;
-            }
-        }
-    }
-    found
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod backup;
 mod distances;
+mod health;
 pub(crate) mod io;
 pub(crate) mod node;
 pub(crate) mod partitions;

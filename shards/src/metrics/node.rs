@@ -3,6 +3,8 @@
 //! Collected on the shard that answers the scrape. The process's own figures have the names that
 //! Prometheus client libraries give them.
 
+use std::time::Duration;
+
 use net::allowances::Allowance;
 use rt::{IoBackend, ProcessUsage, Space};
 
@@ -11,6 +13,9 @@ use crate::metrics::distances::Distances;
 use crate::metrics::{Kind, Labels, Samples};
 use crate::shard::membership::racks;
 use crate::shard::Broker;
+
+/// A disk that hangs must not fail the scrape.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many nodes of the cluster can be reached, this one included, and how many there are.
 pub fn reachable(broker: &Broker) -> (usize, usize) {
@@ -49,13 +54,9 @@ impl Node {
         let (reachable, members) = reachable(broker);
         let (security, voters) =
             (&broker.options().security, broker.nodes().voters(&broker.image()));
-        let for_clients =
-            security.listeners.iter().filter_map(|it| Some(it.tls.as_ref()?.current()));
-        let for_clients = for_clients.chain(security.admin_tls.iter().map(|it| it.current()));
-        let acceptors = for_clients.chain(security.node_tls.iter().map(|it| it.current().acceptor));
         Node {
             members,
-            certificate_expires_s: acceptors.map(|it| it.keystore.expires_s).min(),
+            certificate_expires_s: security.certificate_expires_s(),
             issuer_keys: security.issuer_keys(),
             allowances: allowances(broker),
             reachable,
@@ -71,7 +72,12 @@ impl Node {
                 .io_backend()
                 .map(|it| (it, broker.options().io_backend_reason)),
             disk_full: broker.is_disk_full(),
-            space: broker.space().await.ok(),
+            space: broker
+                .shard()
+                .timeout(SPACE_TIMEOUT, broker.space())
+                .await
+                .ok()
+                .and_then(Result::ok),
             usage: broker.shard().process_usage().await,
         }
     }

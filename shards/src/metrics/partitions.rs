@@ -29,7 +29,6 @@ pub(super) struct Partitions {
     troubled: usize,
     led: usize,
     under_replicated: usize,
-    refusing: usize,
     damaged: usize,
 }
 
@@ -62,7 +61,6 @@ impl Partitions {
         if partition.is_leader() {
             self.led += 1;
             self.under_replicated += usize::from(in_sync.replicas < in_sync.assigned);
-            self.refusing += usize::from(!in_sync.is_enough);
         }
         let is_damaged = partition.unreadable().is_some();
         self.damaged += usize::from(is_damaged);
@@ -104,30 +102,11 @@ impl Partitions {
         gauge("chronik_partitions_led", "Partitions that this node leads.", self.led);
         let help = "Under-replicated partitions led by this node: a replica is not in the ISR.";
         gauge("chronik_partitions_under_replicated", help, self.under_replicated);
-        let help = "Partitions led by this node that reject acks=all because the ISR is too small.";
-        gauge("chronik_partitions_refusing_writes", help, self.refusing);
         let help = "Replicas on this node that are offline or contain unreadable records.";
         gauge("chronik_partitions_damaged", help, self.damaged);
         let help = "Partitions whose series are omitted because of partition_series_max.";
         gauge("chronik_partitions_without_series", help, self.omitted);
     }
-}
-
-/// Counts the partitions of the whole cluster that have no leader.
-pub(super) async fn without_leader(broker: &Broker) -> Samples {
-    let (image, mut count) = (broker.image(), 0);
-    for (number, partition) in image.topics().flat_map(|topic| &topic.partitions).enumerate() {
-        let (group, nodes) = (partition.group, broker.nodes());
-        let is_led_elsewhere = || nodes.leader_of(group).is_some_and(|it| nodes.is_alive(it.node));
-        count += u32::from(broker.led_in(group).is_none() && !is_led_elsewhere());
-        if number % PARTITIONS_AT_ONCE == 0 {
-            broker.shard().yield_now().await;
-        }
-    }
-    let mut samples = Samples::default();
-    let help = "Partitions in the cluster without a live leader, as seen by this node.";
-    samples.gauge("chronik_partitions_without_leader", help, &Labels::none(), count.into());
-    samples
 }
 
 fn labels_of(topic: &str, partition: i32) -> Labels {

@@ -12,7 +12,7 @@ use replication::Snapshot;
 
 use crate::metrics::io::shard_labels;
 use crate::metrics::node::Node;
-use crate::metrics::partitions::{self, Partitions, PARTITIONS_AT_ONCE};
+use crate::metrics::partitions::{Partitions, PARTITIONS_AT_ONCE};
 use crate::metrics::{Labels, Samples};
 use crate::partition::Partition;
 use crate::shard::Broker;
@@ -33,12 +33,12 @@ type Ends = BTreeMap<Arc<str>, BTreeMap<i32, i64>>;
 pub async fn scrape(broker: &Broker) -> String {
     let shards = broker.call_all(|broker| async move { one_shard(&broker).await }).await;
     let node = Node::gather(broker).await;
-    let leaderless = partitions::without_leader(broker).await;
+    let health = super::health::gather(broker).await;
     let lag_series_max = broker.options().consumer_lag_series_max;
     let print = move || {
         let mut all = Samples::default();
         node.add_to(&mut all);
-        all.merge(leaderless);
+        all.merge(health);
         lag(&mut all, &shards, lag_series_max);
         shards.into_iter().for_each(|shard| all.merge(shard.samples));
         all.text()

@@ -12,6 +12,7 @@ pub(crate) mod coordination;
 pub mod disk_failure;
 pub(crate) mod disks;
 pub mod healing;
+pub mod health;
 mod key_refreshes;
 pub(crate) mod leaders;
 pub mod lifecycle;

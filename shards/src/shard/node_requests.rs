@@ -23,6 +23,7 @@
 //! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
 //! call 16 and 0x8006  for the console (`console.rs`)
 //! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
+//! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -48,6 +49,7 @@ use super::controller::submission::{encode_placed, propose_here, PROPOSE};
 use super::coordination::leader_calls;
 use super::disks::log_starts;
 use super::healing::{source, survey};
+use super::health;
 use super::leaders::pulse::HANGS;
 use super::leaders::{hearsay, leader_moves, leaderships, reach};
 use super::nodes::RemoteLeader;
@@ -156,6 +158,7 @@ impl Handlers for NodeRequests {
                 console::CALL | console::BULK_CALL if broker.shard().id() == META_SHARD => {
                     broker.console()?.call(broker, body).await
                 }
+                health::PROBLEMS => Some(health::respond(&broker).await),
                 hearsay::HEARSAY => hearsay::answer(&broker, &body),
                 survey::SURVEY => survey::answer(&broker, &body).await,
                 source::VERIFY => source::answer(&broker, &body),

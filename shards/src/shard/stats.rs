@@ -10,6 +10,7 @@ use net::{ApiKey, ErrorCode};
 const BATCH_MAX_BYTES: u64 = 1 << 31;
 
 use crate::config::ConnectionRefusal;
+use crate::shard::health::{Cache, Failures};
 
 /// Totals since the start.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub struct Stats {
     batch_bytes: RefCell<Histogram<u64>>,
     /// Errors returned to clients, by API key and code.
     errors: RefCell<BTreeMap<(i16, i16), u64>>,
+    pub(crate) failures: Failures,
+    pub(super) health: Cache,
 }
 
 impl Default for Stats {
@@ -43,6 +46,8 @@ impl Default for Stats {
             blocked_compactions: Cell::default(),
             batch_bytes: RefCell::new(batch_bytes.expect("constant, legal bounds")),
             errors: RefCell::default(),
+            failures: Failures::default(),
+            health: Cache::default(),
         }
     }
 }

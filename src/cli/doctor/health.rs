@@ -124,7 +124,7 @@ fn ask_broker(config: &Config, in_use: &str) -> Check {
         None => Err("its port is not configured".to_owned()),
     };
     match answer {
-        Ok(problems) => judge(problems, "the running broker serves all of them"),
+        Ok(problems) => judge(problems, "the running broker reports no damage"),
         Err(why) => {
             let found = format!("not checked: {in_use}, and {why}");
             Check::bad(WHAT, Verdict::Warn, found, "ask the broker: GET /health on its port")
@@ -136,6 +136,8 @@ fn ask_broker(config: &Config, in_use: &str) -> Check {
 fn health(address: SocketAddr) -> Result<Vec<String>, String> {
     let body = ready::ask(address).map_err(|failure| failure.message)?.body;
     let problems = ready::problems(&body);
-    // The others are those of other checks.
-    Ok(problems.filter(|problem| problem.contains("partition")).map(str::to_owned).collect())
+    // `repair` is no remedy for any other problem.
+    let marks = [" is offline: ", " has records that cannot be read: ", " partitions are damaged"];
+    let is_damage = |problem: &&str| marks.iter().any(|mark| problem.contains(mark));
+    Ok(problems.filter(is_damage).map(str::to_owned).collect())
 }

@@ -7,6 +7,7 @@
 mod disk;
 mod groups;
 pub mod growing;
+mod health;
 mod links;
 mod nodes;
 mod operator;

@@ -20,6 +20,7 @@ mod gossip;
 mod ground;
 mod growing;
 mod healing;
+mod health;
 mod history;
 mod idle;
 mod join;

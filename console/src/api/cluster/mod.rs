@@ -37,7 +37,7 @@ async fn overview(console: &Console, survey: &Survey) -> Reply {
     let moves = progress::moves(broker, survey).await;
     let backup = progress::backup(broker).await;
     let alone = broker.nodes().network().is_none().then(|| broker.node_id());
-    let problems = problems::find(broker, survey, &moves, &backup);
+    let problems = problems::find(broker, survey, &moves, &backup).await;
     Reply::json(&json!({
         "cluster_id": image.cluster_id(),
         "controller_id": nodes::leader(broker, META_GROUP).or(alone).map(|node| node.0),

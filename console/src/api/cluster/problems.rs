@@ -1,7 +1,8 @@
 //! What is wrong with the cluster now, each problem with its remedy.
 //!
-//! Severities and limits are those of the alert rules, without their delays. A remedy holds no text
-//! of clients except names of topics, which are safe in a shell.
+//! Whether clients can write and read comes from the broker's [`Health`]. This file adds the warnings
+//! that need the console's own statistics. Their limits are those of the alert rules, without the
+//! delays. A remedy holds no text of clients except names of topics, which are safe in a shell.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +10,12 @@ use net::text::counted;
 use serde::Serialize;
 use serde_json::Value;
 use shards::metadata::{GroupId, NodeId};
+use shards::shard::health::{self, Health};
 use shards::Broker;
 
 use crate::api::transactions::is_overdue;
 use crate::observe::report::Report;
-use crate::observe::survey::{Survey, Tally};
+use crate::observe::survey::Survey;
 
 const FREE_SHARE_MIN: f64 = 0.05;
 const LOAD_MAX: f64 = 0.9;
@@ -28,53 +30,52 @@ pub struct Problem {
     node_id: Option<i32>,
 }
 
-#[derive(Default)]
 struct Problems(Vec<Problem>);
 
 /// The critical ones come first, and causes before their effects.
-pub fn find(broker: &Broker, survey: &Survey, moves: &Value, backup: &Value) -> Vec<Problem> {
-    let mut all = Problems::default();
-    all.of_members(broker, survey);
+pub async fn find(broker: &Broker, survey: &Survey, moves: &Value, backup: &Value) -> Vec<Problem> {
+    let found = Health::of(broker).await.with_peers(broker).await;
+    let mut all = Problems(found.iter().map(|it| Problem::of(it, survey)).collect());
+    all.of_members(survey);
     for (node, report) in &survey.reports.by_node {
         all.of_disk(survey, *node, report);
         all.of_load(*node, report);
     }
     all.of_partitions(survey, moves);
-    all.of_backup(backup);
+    if found.iter().all(|it| !["backup", "awaiting_restore"].contains(&it.kind.as_str())) {
+        all.of_backup(backup);
+    }
     all.of_settings(broker, survey);
-    all.0.sort_by_key(|problem| problem.severity != "critical");
     all.0
 }
 
-impl Problems {
-    fn critical(&mut self, node: Option<NodeId>, text: String, remedy: &str) {
-        let (remedy, node_id) = (remedy.to_owned(), node.map(|node| node.0));
-        self.0.push(Problem { severity: "critical", text, remedy, node_id });
+impl Problem {
+    fn of(problem: &health::Problem, survey: &Survey) -> Problem {
+        let mut letters = problem.text.chars();
+        let first = letters.next().map(|first| first.to_ascii_uppercase());
+        let text = first.into_iter().chain(letters).chain(['.']).collect();
+        let full = problem.node.filter(|_| problem.kind == "disk_full");
+        let largest = full.map(|node| largest_topic(survey, node)).unwrap_or_default();
+        let (remedy, node_id) = (largest + &problem.remedy, problem.node.map(|node| node.0));
+        Problem { severity: problem.severity.name(), text, remedy, node_id }
     }
+}
 
+/// A sentence that names it, or nothing.
+fn largest_topic(survey: &Survey, node: NodeId) -> String {
+    let topics = survey.reports.by_node.get(&node).into_iter().flat_map(|report| &report.topics);
+    let largest = topics.max_by_key(|it| it.disk_bytes);
+    let largest = largest.and_then(|it| survey.image.partition_by_group(GroupId(it.key)));
+    largest.map(|it| format!("Its largest topic is `{}`. ", it.topic.name)).unwrap_or_default()
+}
+
+impl Problems {
     fn warning(&mut self, node: Option<NodeId>, text: String, remedy: &str) {
         let (remedy, node_id) = (remedy.to_owned(), node.map(|node| node.0));
         self.0.push(Problem { severity: "warning", text, remedy, node_id });
     }
 
-    fn of_members(&mut self, broker: &Broker, survey: &Survey) {
-        let ((down, has_majority), own) =
-            (broker.nodes().unreachable(&survey.image), broker.node_id());
-        if !has_majority {
-            let text = format!("Node {own} reaches no majority, so nothing can be changed here.");
-            let remedy = "Start the missing nodes, or restore the network. Delete no data folder. \
-                          If only this node is cut off, the console of another one says so. \
-                          If the others are lost for good, restore the backup, or read about \
-                          `--force-bootstrap` on the manual's page Recovery.";
-            self.critical(None, text, remedy);
-        }
-        for node in down {
-            let remedy = format!(
-                "Check its process, log and network. If its disk is lost and a majority runs, use \
-                 `chronik-server cluster remove {node} --replace` and start an empty node {node}."
-            );
-            self.warning(Some(node), format!("Node {node} cannot be reached."), &remedy);
-        }
+    fn of_members(&mut self, survey: &Survey) {
         for (node, row) in survey.nodes.iter().filter(|(_, row)| row.is_alive) {
             if !row.behind.is_empty() {
                 let text = format!(
@@ -95,40 +96,16 @@ impl Problems {
     }
 
     fn of_disk(&mut self, survey: &Survey, node: NodeId, report: &Report) {
-        let topic_of = |group| survey.image.partition_by_group(GroupId(group));
-        let remedy = || {
-            let largest = report.topics.iter().max_by_key(|it| it.disk_bytes);
-            let largest = largest.and_then(|it| topic_of(it.key));
-            let largest = largest.map(|it| format!("Its largest topic is `{}`. ", it.topic.name));
-            largest.unwrap_or_default() + "Shorten retentions, delete topics, or enlarge the disk."
-        };
         let space = report.disk_available_bytes.zip(report.disk_size_bytes);
-        if report.is_disk_full {
-            let text = format!("The disk of node {node} is full, so it refuses records.");
-            self.critical(Some(node), text, &remedy());
-        } else if space.is_some_and(|(free, all)| (free as f64) < FREE_SHARE_MIN * all as f64) {
-            self.warning(Some(node), format!("The disk of node {node} is almost full."), &remedy());
-        }
-        if let Some((at, first)) =
-            report.damaged.iter().find_map(|it| Some((topic_of(it.group)?, it)))
-        {
-            let (count, topic) = (counted(report.damaged.len(), "damaged replica"), &at.topic.name);
-            let text = format!(
-                "Node {node} has {count}, such as {topic}-{}: {}.",
-                at.number, first.reason
-            );
-            let remedy = "Check the disk. If the cluster does not fill the replica again, stop \
-                          the node and run `chronik-server repair`.";
-            self.critical(Some(node), text, remedy);
+        let is_low = space.is_some_and(|(free, all)| (free as f64) < FREE_SHARE_MIN * all as f64);
+        if is_low && !report.is_disk_full {
+            let remedy = largest_topic(survey, node)
+                + "Enlarge the disk, or reassign partitions. Otherwise shorten their retention.";
+            self.warning(Some(node), format!("The disk of node {node} is almost full."), &remedy);
         }
     }
 
     fn of_load(&mut self, node: NodeId, report: &Report) {
-        if report.lacks_oauth_keys {
-            let text =
-                format!("Node {node} has no keys of the OAuth issuer, and refuses all tokens.");
-            self.critical(Some(node), text, "Read in its log why they cannot be fetched.");
-        }
         if report.shard_loads.iter().any(|load| *load > LOAD_MAX) {
             let text = format!("A shard of node {node} uses more than 90% of its core.");
             let remedy = "If it lasts, have producers send larger batches, or add nodes.";
@@ -150,26 +127,6 @@ impl Problems {
     }
 
     fn of_partitions(&mut self, survey: &Survey, moves: &Value) {
-        let affected = |count: fn(&Tally) -> usize| {
-            let topics = survey.topics.iter().filter(|it| count(&it.partitions) > 0);
-            let topic = &topics.min_by_key(|it| it.topic.is_internal())?.topic.name;
-            Some((counted(count(&survey.partitions), "partition"), topic))
-        };
-        if let Some((count, topic)) = affected(|it| it.without_leader) {
-            let text = format!("No node leads {count}, for example in topic {topic}.");
-            let remedy = format!(
-                "An election takes seconds. If this lasts, start the nodes that have their replicas. \
-                 If these are lost for good and a majority of the cluster runs, use \
-                 `chronik-server partition recover {topic}`."
-            );
-            self.critical(None, text, &remedy);
-        }
-        if let Some((count, topic)) = affected(|it| it.refusing) {
-            let text = format!("Writes to {count} are refused, for example in topic {topic}.");
-            let remedy = "Start the missing nodes. A majority of the replicas must run, and \
-                          `min.insync.replicas` of them must be in sync.";
-            self.critical(None, text, remedy);
-        }
         if let Some(obstacle) = moves["items"][0]["waits_for"].as_str() {
             self.warning(
                 None,
@@ -190,12 +147,7 @@ impl Problems {
                       it, and the credentials.";
         let age_max_ms = BACKUP_AGE_MAX_MS.max(3 * backup["interval_ms"].as_u64().unwrap_or(0));
         let age_ms = backup["age_ms"].as_u64().filter(|_| backup["restore"].is_null());
-        if backup["serves_clients"] == false {
-            let text =
-                "The cluster serves no clients, because it waits for its bucket or a restore.";
-            let remedy = "`chronik-server backup status` says which, and `chronik-server backup restore` begins a restore.";
-            self.critical(None, text.into(), remedy);
-        } else if let Some(problem) = backup["problem"].as_str() {
+        if let Some(problem) = backup["problem"].as_str() {
             self.warning(None, format!("The backup needs attention: {problem}."), remedy);
         } else if let Some(age_ms) = age_ms.filter(|age_ms| *age_ms > age_max_ms) {
             let text = format!(

@@ -27,6 +27,7 @@ use crate::api::records::current_leaders::CurrentLeaders;
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
 use crate::fetch::waves::Waves;
 use crate::fetch::{self, FetchedPartition, Item};
+use crate::shard::health::Operation;
 use crate::shard::Broker;
 
 /// From this version on topics are named by id.
@@ -146,6 +147,10 @@ fn answer(
         bytes += found.bytes();
         broker.stats().told(ApiKey::Fetch, found.error.code());
         let group = || Some(topic_of(&image, topic)?.partition(*partition)?.group);
+        if let Some(group) = (found.error == ErrorCode::KafkaStorageError).then(group).flatten() {
+            let now = broker.shard().now();
+            broker.stats().failures.failed(Operation::Fetch(group), now, now, found.error.name());
+        }
         let current_leader = match found.error {
             ErrorCode::None => None,
             error => leaders.after(error, group()),

@@ -41,6 +41,7 @@ use crate::partition::failed_batches::Boundary;
 use crate::partition::validation::{Effort, Refused, Stored};
 use crate::partition::{AppendError, Appended, Full, Outcome, PartitionRef, Wait};
 use crate::shard::coordination::admission::{self, AdmissionError, Admitted, Claim};
+use crate::shard::health::Operation;
 use crate::shard::Broker;
 
 /// From this version on topics are named by id.
@@ -332,17 +333,44 @@ fn append(
     asks: Vec<Ask<PartitionRequest>>,
 ) -> impl std::future::Future<Output = Vec<(usize, PartitionAnswer)>> {
     let at = broker.shard().now();
-    let started: Vec<_> = asks.iter().map(|ask| (ask.slot, start(&broker, ask))).collect();
+    let started: Vec<_> =
+        asks.iter().map(|ask| (ask.slot, ask.group, start(&broker, ask))).collect();
     async move {
         let mut all = Vec::with_capacity(started.len());
-        for (slot, started) in started {
+        for (slot, group, started) in started {
             let told = match started {
                 Ok(started) => finish(&broker, started, at).await,
                 Err(told) => told,
             };
+            note_health(&broker, group, &told, at);
             all.push((slot, told));
         }
         all
+    }
+}
+
+/// Reports the failures of a leader that are not the client's fault. The health checks find a small
+/// ISR, full disks and restores in the partition's state.
+fn note_health(broker: &Broker, group: GroupId, answer: &PartitionAnswer, arrived: rt::Instant) {
+    let (failures, operation) = (&broker.stats().failures, Operation::Produce(group));
+    if answer.error.is_none() {
+        return failures.succeeded(operation);
+    }
+    let now = broker.shard().now();
+    let is_brokers_fault = match answer.error {
+        ErrorCode::RequestTimedOut => now.saturating_since(arrived) >= Duration::from_secs(1),
+        ErrorCode::NotLeaderOrFollower
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend => true,
+        _ => false,
+    };
+    let seems_writable = |partition: PartitionRef| {
+        let partition = partition.borrow();
+        partition.is_leader() && partition.has_min_in_sync() && !partition.config().is_restoring
+    };
+    if is_brokers_fault && broker.partition(group).is_some_and(seems_writable) {
+        let message = answer.explanation.as_ref().and_then(|it| it.message.as_deref());
+        failures.failed(operation, arrived, now, message.unwrap_or(answer.error.name()));
     }
 }
 

@@ -20,9 +20,12 @@ pub fn of(status: &Status) -> Value {
         "nodes": status.nodes.iter().map(node).collect::<Value>(),
         "racks": status.http["racks"],
         "warnings": status.http["warnings"],
+        "problems": status.http["problems"],
+        "problem_details": status.http["problem_details"],
         "partitions": {
             "count": partitions().count(),
             "without_leader": partitions().filter(|it| it.leader.is_none()).count(),
+            "rejecting_writes": status.http["partitions"]["rejecting_writes"],
             "under_replicated": partitions().filter(|it| it.is_under_replicated()).count(),
         },
         "lacking": lacking.map(partition).collect::<Value>(),

@@ -23,17 +23,17 @@ use crate::failure::{Exit, Failure};
 
 /// `endpoint_type` of brokers.
 const BROKERS: i8 = 1;
-const NO_RELEASES: &str = "note: to see versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
+const NO_RELEASES: &str = "note: to see health problems, versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
                            name its admin port too: -b HOST:PORT,HOST:ADMIN_PORT";
 
 pub fn command() -> Command {
     Command::new("status")
         .about("Show nodes, leadership and under-replicated partitions")
         .long_about(
-            "Show nodes, leadership and under-replicated partitions. With multiple racks, also \
-             show whether the cluster would survive the loss of each rack. Exits with code 1 if \
-             the cluster has no quorum or a partition has no leader, in which case some writes \
-             are rejected.",
+            "Show nodes, leadership, under-replicated partitions, and the health problems of all \
+             nodes with their remedies. With multiple racks, also show whether the cluster would \
+             survive the loss of each rack. Exits with code 1 if the cluster has no quorum, or if \
+             a partition has no leader or rejects writes or reads.",
         )
 }
 
@@ -118,9 +118,17 @@ impl Status {
         Status { cluster_id, controller_id, nodes, partitions, http, moves }
     }
 
-    /// Whether all partitions take records.
+    /// Whether clients can use all partitions, as far as is known.
     fn is_serving(&self) -> bool {
-        self.has_quorum() && self.partitions.iter().all(|it| it.leader.is_some())
+        let has_leaders = self.partitions.iter().all(|it| it.leader.is_some());
+        self.has_quorum() && has_leaders && self.rejects_requests() != Some(true)
+    }
+
+    /// Whether partitions that have a leader reject requests. None if no node has said so over HTTP.
+    fn rejects_requests(&self) -> Option<bool> {
+        let rejecting = self.http["partitions"]["rejecting_writes"].as_u64()?;
+        let fails = |it: &Value| it["kind"] == "writes_fail" || it["kind"] == "reads_fail";
+        Some(rejecting > 0 || items(&self.http["problem_details"]).iter().any(fails))
     }
 
     fn has_quorum(&self) -> bool {

@@ -23,7 +23,8 @@ pub fn of(status: &Status) -> String {
     }
     out + &racks::of(&status.http)
         + &moves(status)
-        + &lacking(&status.partitions)
+        + &lacking(status)
+        + &problems(status)
         + &warnings(status)
 }
 
@@ -90,6 +91,15 @@ fn level(status: &Status) -> String {
     }
 }
 
+/// A paragraph for each health problem, with its remedy.
+fn problems(Status { http, .. }: &Status) -> String {
+    let paragraph = |problem: &serde_json::Value| {
+        let [severity, text, remedy] = ["severity", "text", "remedy"].map(|it| plain(&problem[it]));
+        format!("\n{severity}: {text}\n  {remedy}\n")
+    };
+    items(&http["problem_details"]).iter().map(paragraph).collect()
+}
+
 /// A paragraph for each setting that does not fit the cluster.
 fn warnings(Status { http, .. }: &Status) -> String {
     let line = |warning| format!("\nwarning of node {}: {}\n", http["node_id"], plain(warning));
@@ -105,7 +115,8 @@ fn moves(Status { moves, .. }: &Status) -> String {
 }
 
 /// The partitions without a leader, and those with fewer replicas in sync than they have.
-fn lacking(partitions: &[Partition]) -> String {
+fn lacking(status: &Status) -> String {
+    let partitions = &status.partitions;
     let (mut behind, offline): (Vec<&Partition>, Vec<&Partition>) =
         partitions.iter().partition(|it| it.leader.is_some());
     behind.retain(|it| it.is_under_replicated());
@@ -119,7 +130,11 @@ fn lacking(partitions: &[Partition]) -> String {
     };
     let without_leader =
         "have no leader: clients wait until their nodes are started, or for `partition recover`";
-    paragraph(&offline, without_leader) + &paragraph(&behind, "work, but lack replicas in sync")
+    let under_replicated = match status.rejects_requests() {
+        Some(false) => "work, but lack replicas in sync",
+        _ => "lack replicas in sync",
+    };
+    paragraph(&offline, without_leader) + &paragraph(&behind, under_replicated)
 }
 
 fn named(found: &[&Partition]) -> String {
@@ -191,7 +206,7 @@ mod tests {
         };
         let topics = of(vec![partition(0, 1, &[1, 2]), partition(1, 2, &[1, 2, 3])]);
         let leaving = json!({ "partitions": 1 });
-        let http = json!({ "format_level": 0, "nodes": [
+        let http = json!({ "format_level": 0, "partitions": { "rejecting_writes": 0 }, "nodes": [
             { "id": 1, "version": "0.2.0", "format_level_max": 1 },
             { "id": 2, "version": "0.1.0", "format_level_max": 0, "leaving": leaving },
             { "id": 3, "version": null, "format_level_max": null },

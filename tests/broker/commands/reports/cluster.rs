@@ -71,7 +71,7 @@ fn status(site: &Site) {
     });
     let of_route =
         "cluster_id node_id controller_id format_level size reachable has_quorum nodes racks \
-         warnings partitions";
+         warnings partitions problems problem_details";
     assert_fields(&status, &format!("{of_route} lacking moves"));
     let of_node =
         "id address raft_address joined reachable leads rack stands_by votes leaving version \

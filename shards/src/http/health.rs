@@ -1,0 +1,89 @@
+//! The health checks over HTTP. [`Health`] finds the problems. Any shard.
+//!
+//! `/health/ready` says whether clients may use this node. Orchestrators send nobody to a node that
+//! is not ready, so a damaged partition or a full disk does not fail it: the other partitions,
+//! consumers and deletions would go offline too. `/health` is for people and monitors: it adds the
+//! critical problems of other nodes, and fails on some of this node's own. `/health/synced` says
+//! whether the node has caught up since its start.
+
+use net::HttpAnswer;
+use serde_json::{json, Value};
+
+use crate::shard::health::{Health, Kind, Problem, Severity};
+use crate::shard::replicas::partition_table::PartitionFault;
+use crate::shard::replicas::synced::lagging;
+use crate::shard::Broker;
+
+/// So many partitions are described; `/metrics` has all of them.
+const PARTITIONS_SHOWN_MAX: usize = 100;
+/// `/health` returns 503 if this node has one of these problems.
+const FAILING_KINDS: &[Kind] = &[Kind::DiskFull, Kind::NoOauthKeys];
+
+pub(super) async fn ready(broker: &Broker) -> HttpAnswer {
+    let health = Health::of(broker).await;
+    let (code, first) = match () {
+        _ if broker.is_stopping() => (503, "the broker is stopping"),
+        _ if awaits_restore(broker) => (
+            503,
+            "the cluster serves no clients before it is restored, or knows that it need not be",
+        ),
+        _ => (200, "ready"),
+    };
+    let lines = health.problems.iter().map(|problem| format!("degraded: {}\n", problem.text));
+    HttpAnswer::text(code, format!("{first}\n{}", lines.collect::<String>()))
+}
+
+pub(super) fn synced(broker: &Broker) -> HttpAnswer {
+    if broker.is_stopping() {
+        return HttpAnswer::text(503, "the broker is stopping\n");
+    }
+    if broker.nodes().has_synced() {
+        return HttpAnswer::text(200, "synced\n");
+    }
+    let lagging = lagging(broker);
+    let line = |(topic, number): &(String, i32)| {
+        format!("partition {number} of topic {topic} is not in sync\n")
+    };
+    let lines: String = lagging.iter().take(PARTITIONS_SHOWN_MAX).map(line).collect();
+    HttpAnswer::text(503, format!("this node has not caught up since its start\n{lines}"))
+}
+
+pub(super) async fn health(broker: &Broker) -> HttpAnswer {
+    let health = Health::of(broker).await;
+    let mut problems = health.with_peers(broker).await;
+    problems.retain(|it| it.severity == Severity::Critical || health.problems.contains(it));
+    let (code, status) = match () {
+        _ if broker.is_stopping() => (503, "stopping"),
+        _ if awaits_restore(broker) => (503, "waiting"),
+        _ if FAILING_KINDS.iter().any(|kind| health.has_own(broker, *kind)) => (503, "degraded"),
+        _ if problems.is_empty() => (200, "ready"),
+        _ => (200, "degraded"),
+    };
+    let fault = |fault: &PartitionFault| {
+        json!({
+            "topic": &*fault.topic,
+            "partition": fault.partition,
+            "offline": fault.offline,
+            "reason": fault.reason,
+        })
+    };
+    let mut body = json!({
+        "status": status,
+        "node_id": broker.node_id().0,
+        "cluster_id": broker.image().cluster_id(),
+        "shards": broker.shard().count(),
+        "damaged_partitions": health.faults.iter().take(PARTITIONS_SHOWN_MAX).map(fault).collect::<Value>(),
+    });
+    add_problems(&mut body, &problems);
+    super::json(code, &body)
+}
+
+/// Adds the fields that `/health` and `/cluster/status` share.
+pub(super) fn add_problems(body: &mut Value, problems: &[Problem]) {
+    body["problems"] = problems.iter().map(|problem| problem.text.as_str()).collect();
+    body["problem_details"] = problems.iter().map(Problem::to_json).collect();
+}
+
+fn awaits_restore(broker: &Broker) -> bool {
+    broker.bucket().is_some_and(|bucket| bucket.keeps_clients_out(broker))
+}

@@ -1,0 +1,170 @@
+//! The problems that every node detects from its own view: unreachable nodes, and partitions that
+//! clients cannot use. Any shard.
+//!
+//! The view consists of the metadata, the connections to other nodes, and what the leaders have
+//! announced. A node that is cut off therefore reports more partitions without a leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{GroupId, Image, NodeId, Partition, Topic};
+use net::text::counted;
+
+use super::{named, node, Kind, Problem, PARTITIONS_AT_ONCE};
+use crate::shard::Broker;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PartitionCounts {
+    pub all: usize,
+    pub without_leader: usize,
+    /// They have a leader, but reject writes with acks=all.
+    pub rejecting: usize,
+    /// Those of them that this node leads, and those whose writes keep failing here.
+    pub rejecting_here: usize,
+}
+
+/// The partitions that are unavailable for one reason.
+#[derive(Default)]
+struct Affected {
+    count: usize,
+    /// One of them, of a client's topic if there is any.
+    example: String,
+    is_example_internal: bool,
+    /// The nodes whose replicas are missing.
+    causes: BTreeSet<NodeId>,
+}
+
+/// `failing` are the partitions whose writes keep failing on this node.
+pub(super) async fn check(
+    broker: &Broker,
+    failing: &BTreeMap<GroupId, String>,
+) -> (Vec<Problem>, PartitionCounts) {
+    let (image, mut counts) = (broker.image(), PartitionCounts::default());
+    let mut affected =
+        [Kind::NoLeader, Kind::TooFewInSync, Kind::ReplicaDisksFull, Kind::TopicRestoring]
+            .map(|kind| (kind, Affected::default()));
+    for topic in image.topics() {
+        let minimum = broker.topic_config(topic.id).map_or(1, |it| it.min_insync_replicas as usize);
+        for (number, partition) in topic.partitions.iter().enumerate() {
+            let found = obstacle(broker, &image, partition, minimum);
+            let is_leaderless = matches!(found, Some((Kind::NoLeader, _)));
+            let rejects = found.is_some() && !is_leaderless;
+            counts.all += 1;
+            counts.without_leader += usize::from(is_leaderless);
+            counts.rejecting += usize::from(rejects);
+            let is_own = rejects && broker.led_in(partition.group).is_some();
+            counts.rejecting_here += usize::from(is_own || failing.contains_key(&partition.group));
+            let restoring = || image.is_restoring(topic).then_some((Kind::TopicRestoring, vec![]));
+            if let Some((kind, causes)) = found.or_else(restoring) {
+                let same = affected.iter_mut().filter(|(known, _)| *known == kind);
+                same.for_each(|(_, all)| all.add(topic, number, &causes));
+            }
+            if counts.all % PARTITIONS_AT_ONCE == 0 {
+                broker.shard().yield_now().await;
+            }
+        }
+    }
+    let mut problems = of_nodes(broker, &image);
+    problems.extend(affected.iter().filter_map(|(kind, all)| all.problem(*kind)));
+    (problems, counts)
+}
+
+fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
+    let (nodes, own) = (broker.nodes(), broker.node_id());
+    let ((down, has_majority), voters) = (nodes.unreachable(image), nodes.voters(image));
+    let unreachable = |node: &NodeId| {
+        Problem::new(Kind::NodeUnreachable, Some(*node), format!("node {node} cannot be reached"))
+    };
+    let mut problems: Vec<Problem> = down.iter().map(unreachable).collect();
+    if !has_majority {
+        let effect = match image
+            .brokers()
+            .any(|it| !voters.contains(&it.id) && !image.stands_by(it.id))
+        {
+            true => "the voters have no majority, so topics cannot be changed",
+            false => {
+                "the cluster has no majority, so records are rejected and topics cannot be changed"
+            }
+        };
+        let text = format!("node {own} does not reach {}: {effect}", named(down));
+        problems.push(Problem::new(Kind::NoMajority, None, text));
+    }
+    // Older releases report nothing else about themselves.
+    let is_full = |node: &NodeId| *node != own && nodes.is_alive(*node) && nodes.is_full(*node);
+    problems.extend(image.brokers().map(|it| it.id).filter(is_full).map(node::disk_full));
+    problems
+}
+
+/// Why a partition rejects writes with acks=all, and the nodes that cause it.
+fn obstacle(
+    broker: &Broker,
+    image: &Image,
+    partition: &Partition,
+    min_in_sync: usize,
+) -> Option<(Kind, Vec<NodeId>)> {
+    let (nodes, group) = (broker.nodes(), partition.group);
+    let replicas = || partition.replicas.iter().map(|replica| replica.node);
+    let is_usable = |node: &NodeId| nodes.is_heard_of(*node) && !nodes.is_offline(*node, group);
+    let Some((leader, mut in_sync)) = leader_of(broker, image, group) else {
+        let can_elect = replicas().filter(is_usable).count() >= partition.needed_in_sync(1);
+        let missing = replicas().filter(|node| !can_elect && !is_usable(node));
+        return Some((Kind::NoLeader, missing.collect()));
+    };
+    in_sync.retain(is_usable);
+    // After an unclean election, the surviving replica is the only voter.
+    let is_recovering = image.ruler(group).is_some();
+    if !is_recovering && in_sync.len() < partition.needed_in_sync(min_in_sync) {
+        let missing = replicas().filter(|node| !in_sync.contains(node));
+        return Some((Kind::TooFewInSync, missing.collect()));
+    }
+    let is_full = |node: &NodeId| nodes.is_full(*node);
+    let with_space = in_sync.iter().filter(|node| !is_full(node)).count();
+    let lacks_space =
+        is_full(&leader) || !is_recovering && with_space < partition.needed_in_sync(1);
+    lacks_space.then(|| (Kind::ReplicaDisksFull, replicas().filter(is_full).collect()))
+}
+
+/// The leader to which this node sends clients, and its in-sync replicas.
+fn leader_of(broker: &Broker, image: &Image, group: GroupId) -> Option<(NodeId, Vec<NodeId>)> {
+    let nodes = broker.nodes();
+    if broker.led_in(group).is_some() {
+        return Some((broker.node_id(), nodes.in_sync(image, group)));
+    }
+    let leader = nodes.leader_of(group)?;
+    let is_shown = leader.term <= image.epochs_max() && nodes.is_heard_of(leader.node);
+    (is_shown && !nodes.is_offline(leader.node, group)).then_some((leader.node, leader.in_sync))
+}
+
+impl Affected {
+    fn add(&mut self, topic: &Topic, number: usize, causes: &[NodeId]) {
+        if self.count == 0 || self.is_example_internal && !topic.is_internal() {
+            self.example = format!("partition {number} of topic {}", topic.name);
+            self.is_example_internal = topic.is_internal();
+        }
+        self.count += 1;
+        self.causes.extend(causes);
+    }
+
+    fn problem(&self, kind: Kind) -> Option<Problem> {
+        let nodes = named(self.causes.iter().copied());
+        let (effect, cause) = match kind {
+            _ if self.count == 0 => return None,
+            Kind::NoLeader if nodes.is_empty() => ("reads and writes", "no leader".to_owned()),
+            Kind::NoLeader => (
+                "reads and writes",
+                format!("no leader, and fewer replicas than they need without {nodes}"),
+            ),
+            Kind::TooFewInSync => {
+                ("writes", format!("fewer replicas than they need are in sync without {nodes}"))
+            }
+            Kind::ReplicaDisksFull => ("writes", format!("no disk space on {nodes}")),
+            _ => ("reads and writes", "a restore from the object store is running".to_owned()),
+        };
+        let (count, example) = (counted(self.count, "partition"), &self.example);
+        let text = format!("{effect} are rejected for {count}, for example {example}: {cause}");
+        Some(Problem::new(
+            kind,
+            self.causes.first().copied().filter(|_| self.causes.len() == 1),
+            text,
+        ))
+    }
+}

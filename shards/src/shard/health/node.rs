@@ -1,0 +1,209 @@
+//! The problems that only this node can detect: those of its disks, replicas, limits and requests.
+//!
+//! The checks read state that is in memory, and never wait for a disk. Any shard starts them, and
+//! [`check_shard`] runs on every shard.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{GroupId, NodeId};
+use net::allowances::Allowances;
+use net::text::counted;
+use rt::ShardId;
+
+use super::{Kind, Operation, Problem, PARTITIONS_AT_ONCE, SHARD_TIMEOUT};
+use crate::shard::replicas::partition_table::PartitionFault;
+use crate::shard::Broker;
+
+/// How many damaged replicas get a problem of their own. One more problem counts the others.
+const FAULTS_NAMED_MAX: usize = 10;
+
+/// The findings of one shard, or of all.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub problems: Vec<Problem>,
+    pub faults: Vec<PartitionFault>,
+    /// The partitions led here whose writes keep failing, with the reason.
+    pub failing: BTreeMap<GroupId, String>,
+    unreadable: BTreeSet<GroupId>,
+    /// The partitions led here that reject new producers.
+    blocked: BTreeSet<GroupId>,
+    lacks_bucket: bool,
+}
+
+pub(super) async fn check(broker: &Broker) -> Findings {
+    let (own, mut all) = (broker.node_id(), Findings::default());
+    let ask = |shard| {
+        let call = broker.call(ShardId(shard), check_shard);
+        broker.shard().timeout(SHARD_TIMEOUT, call)
+    };
+    let shards = rt::join_all((0..broker.shard().count()).map(ask).collect::<Vec<_>>()).await;
+    for (shard, found) in shards.into_iter().enumerate() {
+        match found {
+            Ok(found) => all.merge(found),
+            Err(_) => {
+                let text = format!("shard {shard} of node {own} does not respond");
+                all.report(broker, Kind::ShardUnresponsive, text);
+            }
+        }
+    }
+    all.report_faults(broker);
+    all.report_requests(broker);
+    all.report_security(broker);
+    all.report_limits(broker);
+    all.report_backup(broker);
+    all
+}
+
+async fn check_shard(broker: Broker) -> Findings {
+    let (own, table, mut found) = (broker.node_id(), broker.partition_table(), Findings::default());
+    if broker.is_disk_full() || table.storage().context().stats().disk_full {
+        found.problems.push(disk_full(own));
+    }
+    for (operation, reason) in broker.stats().failures.lasting(broker.shard().now()) {
+        match operation {
+            Operation::Produce(group) if broker.led_in(group).is_some() => {
+                found.failing.insert(group, reason);
+            }
+            Operation::Produce(_) => {}
+            Operation::Fetch(group) => drop(found.unreadable.insert(group)),
+            Operation::Connect => {
+                let text = format!("node {own} rejects connections: {reason}");
+                found.report(&broker, Kind::LimitReached, text);
+            }
+        }
+    }
+    found.faults = table.faults(&broker.image());
+    for some in table.partitions().chunks(PARTITIONS_AT_ONCE) {
+        for partition in some {
+            let partition = partition.borrow();
+            found.lacks_bucket |= broker.bucket().is_none() && partition.remote().is_some();
+            if partition.is_leader() && partition.producers().is_full() {
+                found.blocked.insert(partition.identity().owner.group);
+            }
+        }
+        broker.shard().yield_now().await;
+    }
+    found
+}
+
+pub(super) fn disk_full(node: NodeId) -> Problem {
+    let text = format!(
+        "node {node} rejects records: the disk is full, or has less space than disk_reserve_bytes"
+    );
+    Problem::new(Kind::DiskFull, Some(node), text)
+}
+
+impl Findings {
+    /// Adds a problem of this node.
+    fn report(&mut self, broker: &Broker, kind: Kind, text: String) {
+        self.problems.push(Problem::new(kind, Some(broker.node_id()), text));
+    }
+
+    /// A problem that several shards report counts once.
+    fn merge(&mut self, mut other: Findings) {
+        other.problems.retain(|problem| !self.problems.contains(problem));
+        self.problems.extend(other.problems);
+        self.faults.extend(other.faults);
+        self.failing.extend(other.failing);
+        self.unreadable.extend(other.unreadable);
+        self.blocked.extend(other.blocked);
+        self.lacks_bucket |= other.lacks_bucket;
+    }
+
+    fn report_faults(&mut self, broker: &Broker) {
+        let own = broker.node_id();
+        self.faults.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        let describe = |fault: &PartitionFault| {
+            let PartitionFault { topic, partition, offline, reason } = fault;
+            let what = if *offline { "is offline" } else { "has records that cannot be read" };
+            format!("on node {own}, partition {partition} of topic {topic} {what}: {reason:.1000}")
+        };
+        let mut texts = Vec::from_iter(self.faults.iter().take(FAULTS_NAMED_MAX).map(describe));
+        if let more @ 1.. = self.faults.len().saturating_sub(FAULTS_NAMED_MAX) {
+            texts.push(format!("on node {own}, {more} more partitions are damaged"));
+        }
+        texts.into_iter().for_each(|text| self.report(broker, Kind::ReplicaDamaged, text));
+    }
+
+    fn report_requests(&mut self, broker: &Broker) {
+        let own = broker.node_id();
+        if let Some(which) = example(broker, self.failing.keys()) {
+            let reason = self.failing.values().next().cloned().unwrap_or_default();
+            let text = format!("writes to node {own} keep failing for {which}: {reason}");
+            self.report(broker, Kind::WritesFail, text);
+        }
+        if let Some(which) = example(broker, self.unreadable.iter()) {
+            let text = format!("reads from node {own} keep failing for {which}");
+            self.report(broker, Kind::ReadsFail, text);
+        }
+        if let Some(which) = example(broker, self.blocked.iter()) {
+            let text = format!(
+                "node {own} rejects new producers because of an old open transaction in {which}"
+            );
+            self.report(broker, Kind::TransactionBlocksProducers, text);
+        }
+    }
+
+    fn report_security(&mut self, broker: &Broker) {
+        let (own, security) = (broker.node_id(), &broker.options().security);
+        if security.issuer_keys() == Some(0) {
+            let text = format!(
+                "node {own} rejects all OAuth tokens: sasl_oauthbearer_jwks_endpoint_url has given \
+                 no keys yet"
+            );
+            self.report(broker, Kind::NoOauthKeys, text);
+        }
+        let now_s = u64::try_from(broker.shard().wall_ms() / 1000).unwrap_or(0);
+        if security.certificate_expires_s().is_some_and(|expires_s| expires_s < now_s) {
+            let text = format!("a TLS certificate of node {own} has expired");
+            self.report(broker, Kind::CertificateExpired, text);
+        }
+    }
+
+    fn report_limits(&mut self, broker: &Broker) {
+        let Allowances { groups, transactions, producers, aborted, .. } = broker.allowances();
+        for limit in [groups, transactions, producers, aborted] {
+            // A limit in bytes rejects clients before it is reached exactly.
+            if limit.refusals() > 0 && limit.used() >= limit.max() - limit.max() / 50 {
+                let (own, setting) = (broker.node_id(), limit.setting());
+                let text = format!("node {own} rejects new clients: it has reached {setting}");
+                self.report(broker, Kind::LimitReached, text);
+            }
+        }
+    }
+
+    fn report_backup(&mut self, broker: &Broker) {
+        let own = broker.node_id();
+        match broker.bucket() {
+            Some(bucket) if bucket.keeps_clients_out(broker) => {
+                let waits =
+                    "the cluster serves no clients, because it waits for its bucket or a restore";
+                let text = bucket.problem(broker).unwrap_or_else(|| waits.to_owned());
+                self.problems.push(Problem::new(Kind::AwaitingRestore, None, text));
+            }
+            Some(bucket) => {
+                if let Some(problem) = bucket.problem(broker) {
+                    self.report(broker, Kind::Backup, format!("backup on node {own}: {problem}"));
+                }
+            }
+            None if self.lacks_bucket => {
+                let text = format!(
+                    "partitions have records that only a bucket has, but node {own} has no object \
+                     store: set it again"
+                );
+                self.report(broker, Kind::Backup, text);
+            }
+            None => {}
+        }
+    }
+}
+
+/// Counts the partitions and names the first. None if there is none, or if it has been deleted.
+fn example<'a>(
+    broker: &Broker,
+    mut groups: impl ExactSizeIterator<Item = &'a GroupId>,
+) -> Option<String> {
+    let (count, image) = (counted(groups.len(), "partition"), broker.image());
+    let first = image.partition_by_group(*groups.next()?)?;
+    Some(format!("{count}, for example partition {} of topic {}", first.number, first.topic.name))
+}

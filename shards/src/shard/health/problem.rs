@@ -1,0 +1,173 @@
+//! The kinds of health problems, each with its severity and remedy. Pure; any shard.
+//!
+//! To add a kind, add a row to the table below and to `docs/monitoring.md`, and report it in
+//! `node.rs`. `/health`, the metrics, `cluster status` and the console of every node then show it,
+//! and a critical one fires the alert `ChronikCriticalProblem`.
+
+use metadata::NodeId;
+use serde_json::{json, Value};
+
+macro_rules! kinds {
+    ($($kind:ident = $name:literal, $severity:ident, $scope:ident, $remedy:literal;)*) => {
+        /// A kind of problem. Causes are listed before their effects.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Kind {
+            $($kind,)*
+        }
+
+        impl Kind {
+            pub const ALL: &[Kind] = &[$(Kind::$kind,)*];
+
+            fn row(self) -> (&'static str, Severity, Scope, &'static str) {
+                match self {
+                    $(Kind::$kind => ($name, Severity::$severity, Scope::$scope, $remedy),)*
+                }
+            }
+        }
+    };
+}
+
+// The names are an interface. `{node}` in a remedy stands for the id of the problem's node.
+kinds! {
+    NoMajority = "no_majority", Critical, Cluster,
+        "Start the missing nodes, or restore the network. Do not delete any data directory. If only \
+         this node is cut off, the status of another node says so. If the others are permanently \
+         lost, see the manual's page Recovery.";
+    NodeUnreachable = "node_unreachable", Warning, Cluster,
+        "Check its process, log and network, and start it again. Only if its disk is lost, start an \
+         empty node {node} in its place.";
+    NodeUnresponsive = "node_unresponsive", Warning, Cluster,
+        "Check the CPU and memory of its host, and read its own `/health`.";
+    ShardUnresponsive = "shard_unresponsive", Critical, Node,
+        "Check the host for swapping, CPU starvation and I/O errors. If it lasts, restart node {node}.";
+    DiskFull = "disk_full", Critical, Node,
+        "Enlarge the disk, remove other programs' files from it, or reassign partitions to other \
+         nodes. If none of that is possible, shorten the retention of large topics.";
+    ReplicaDamaged = "replica_damaged", Critical, Node,
+        "Check the disk. The cluster re-replicates a damaged replica from intact ones. Only if there \
+         are none, stop node {node} and run `chronik-server repair`.";
+    NoOauthKeys = "no_oauth_keys", Critical, Node,
+        "The log of node {node} says why the keys cannot be fetched.";
+    CertificateExpired = "certificate_expired", Critical, Node,
+        "Renew the certificate, and check the clock of node {node}.";
+    LimitReached = "limit_reached", Critical, Node,
+        "Raise the setting, or look for a client that keeps creating connections, names or ids.";
+    AwaitingRestore = "awaiting_restore", Critical, Cluster,
+        "`chronik-server backup status` shows the cause, and `chronik-server backup restore` starts \
+         a restore.";
+    NoLeader = "no_leader", Critical, Cluster,
+        "An election takes seconds. If this lasts, start the nodes that host the replicas. Only if \
+         they are permanently lost, run `chronik-server partition recover`.";
+    TooFewInSync = "too_few_in_sync", Critical, Cluster,
+        "Start the missing nodes, or let them catch up. A majority of the replicas, and at least \
+         `min.insync.replicas` of them, must be in sync.";
+    ReplicaDisksFull = "replica_disks_full", Critical, Cluster,
+        "Free disk space on these nodes, or reassign the partitions to other nodes.";
+    TransactionBlocksProducers = "transaction_blocks_producers", Critical, Node,
+        "Find the transaction with `chronik-server transaction list`, and have its producer end it, \
+         or abort it.";
+    WritesFail = "writes_fail", Critical, Node,
+        "Check the disks and the network of the partition's replicas, and the log of node {node}.";
+    ReadsFail = "reads_fail", Critical, Node,
+        "The log of node {node} names the partition and the cause. Check its disks and the object \
+         store.";
+    TopicRestoring = "topic_restoring", Warning, Cluster,
+        "Wait for the restore. `chronik-server backup status` shows its progress.";
+    Backup = "backup", Warning, Node,
+        "Run `chronik-server backup status`. Check the object store, the network to it, and the \
+         credentials.";
+}
+
+/// Something that an operator must look after.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// The name of its kind. A node with a newer release may report a kind that this one lacks.
+    pub kind: String,
+    pub severity: Severity,
+    /// The node that causes it, if that is exactly one.
+    pub node: Option<NodeId>,
+    /// One sentence without a capital or a full stop. Other nodes show it, so it names the node.
+    pub text: String,
+    /// Full sentences, with commands and settings between backticks.
+    pub remedy: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Client requests fail, or data is at risk now.
+    Critical,
+    Warning,
+}
+
+/// Who can detect a problem.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    /// Each node detects it from its own view of the cluster.
+    Cluster,
+    /// Only one node detects it, and the others ask that node.
+    Node,
+}
+
+impl Kind {
+    pub fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    pub fn severity(self) -> Severity {
+        self.row().1
+    }
+}
+
+impl Problem {
+    pub(crate) fn new(kind: Kind, node: Option<NodeId>, text: String) -> Problem {
+        let (name, severity, _, remedy) = kind.row();
+        let remedy = remedy.replace("{node}", &node.map_or(String::new(), |it| it.to_string()));
+        Problem { kind: name.to_owned(), severity, node, text, remedy }
+    }
+
+    pub(crate) fn is(&self, kind: Kind) -> bool {
+        self.kind == kind.name()
+    }
+
+    /// Whether other nodes learn of it only by asking this one.
+    pub(super) fn is_local(&self) -> bool {
+        Kind::ALL.iter().any(|kind| self.is(*kind) && kind.row().2 == Scope::Node)
+    }
+
+    /// The sort key: critical problems first, and causes before their effects.
+    pub(super) fn rank(&self) -> (Severity, Option<usize>) {
+        (self.severity, Kind::ALL.iter().position(|kind| self.is(*kind)))
+    }
+
+    /// The form in HTTP responses, and between nodes.
+    pub(crate) fn to_json(&self) -> Value {
+        json!({
+            "kind": self.kind,
+            "severity": self.severity.name(),
+            "node_id": self.node.map(|node| node.0),
+            "text": self.text,
+            "remedy": self.remedy,
+        })
+    }
+
+    pub(super) fn from_json(value: &Value) -> Option<Problem> {
+        let text = |name: &str| value[name].as_str().map(str::to_owned);
+        let is_warning = value["severity"] == Severity::Warning.name();
+        Some(Problem {
+            kind: text("kind")?,
+            severity: if is_warning { Severity::Warning } else { Severity::Critical },
+            node: value["node_id"].as_i64().and_then(|id| id.try_into().ok()).map(NodeId),
+            text: text("text")?,
+            remedy: text("remedy")?,
+        })
+    }
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Severity::Critical => "critical",
+            Severity::Warning => "warning",
+        }
+    }
+}
