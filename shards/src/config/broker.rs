@@ -204,7 +204,7 @@ pub(super) fn key(name: &str) -> Option<&'static BrokerKey> {
         .map(|at| &BROKER_KEYS[at])
 }
 
-/// Describes every key of this broker; one that Kafka lacks only if it is set.
+/// Describes every key of this broker; a throttle, or `leader.racks`, only if it is set.
 pub fn describe(view: &BrokerView<'_>) -> Vec<Described> {
     BROKER_KEYS
         .iter()

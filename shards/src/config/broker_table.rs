@@ -42,8 +42,6 @@ const DURABLE: Effect = Effect::None(
 );
 const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
-const THROTTLE: Effect =
-    Effect::None("the setting replication.catch_up_bytes_per_s throttles replication");
 const TIERED: Effect =
     Effect::None("the options of the section object_store govern tiered storage");
 const GROUPS: Effect = Effect::None("share groups and streams groups are not supported");
@@ -71,7 +69,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("errors.deadletterqueue.topic.name.prefix", String, Some("dlq."), Any, ClusterWide, "The name prefix of dead-letter queue topics.").without(GROUPS),
     row("fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), ReadOnly, "The maximum size of a fetch response, even if the client requests more."),
     row("follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide, "Whether a new replica skips the records in tiered storage.").without(TIERED),
-    row("follower.replication.throttled.rate", Long, MAX, AtLeast(0), PerBroker, "The maximum fetch rate of throttled followers, in bytes per second.").without(THROTTLE),
+    row("follower.replication.throttled.rate", Long, MAX, AtLeast(0), ClusterWide, "The maximum fetch rate of throttled followers, in bytes per second."),
     row("group.consumer.assignment.interval.ms", Int, Some("0"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a group that uses the consumer protocol (KIP-848). Apache Kafka's default is 1000."),
     row("group.consumer.assignors", List, Some("uniform,range"), OneOf(&["uniform", "range"]), ReadOnly, "The server-side assignors available to groups that use the consumer protocol (KIP-848). The first is the default."),
     row("group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly, "The heartbeat interval of group members that use the consumer protocol (KIP-848)."),
@@ -90,7 +88,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("group.share.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a share group.").without(GROUPS),
     row("group.streams.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a streams group.").without(GROUPS),
     row("leader.racks", List, Some(""), Rule::Racks, ClusterWide, "The preferred racks for leaders: the default for the topic configuration leader.racks, which also applies to internal topics and the controller. It can only be set cluster-wide. Specific to Chronik."),
-    row("leader.replication.throttled.rate", Long, MAX, AtLeast(0), PerBroker, "The maximum rate at which leaders send to throttled followers, in bytes per second.").without(THROTTLE),
+    row("leader.replication.throttled.rate", Long, MAX, AtLeast(0), ClusterWide, "The maximum rate at which leaders send to throttled followers, in bytes per second."),
     row("listeners", List, Some("PLAINTEXT://:9092"), Any, Fixed, "The addresses on which this broker listens."),
     row("log.cleaner.backoff.ms", Long, Some("15000"), AtLeast(0), ClusterWide, "How long the log cleaner sleeps when there are no logs to compact."),
     row("log.cleaner.dedupe.buffer.size", Long, Some("134217728"), Any, ClusterWide, "The total memory for the log cleaner's deduplication map, divided among the shards. Each key uses 27 bytes. A log whose keys do not fit is compacted in several passes."),
@@ -159,6 +157,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("remote.log.manager.fetch.max.bytes.per.second", Long, Some("9223372036854775807"), AtLeast(1), ClusterWide, "The maximum fetch rate from tiered storage, in bytes per second.").without(TIERED),
     row("remote.log.manager.follower.thread.pool.size", Int, Some("2"), AtLeast(1), ClusterWide, "The number of threads that followers use to track uploads to tiered storage.").without(TIERED),
     row("remote.log.reader.threads", Int, Some("10"), AtLeast(1), ClusterWide, "The number of threads that read from tiered storage.").without(TIERED),
+    row("replica.alter.log.dirs.io.max.bytes.per.second", Long, MAX, AtLeast(0), ClusterWide, "The maximum rate at which replicas are copied between data directories, in bytes per second.").without(Effect::None("AlterReplicaLogDirs does not move replicas")),
     row("replica.lag.time.max.ms", Long, Some("30000"), Any, ReadOnly, "In Kafka, how long a follower can lag before it is removed from the ISR. Chronik only reports this value; use the setting isr.max_lag_ms instead."),
     row("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "In Kafka, how long a broker waits for a response from another broker. Chronik only reports this value."),
     row("sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, PerBroker, "The interval between attempts to renew a Kerberos ticket.").without(KERBEROS),

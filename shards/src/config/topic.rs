@@ -166,7 +166,14 @@ pub(super) fn value(name: &str, configs: &Configs, brokers: &BrokerView<'_>) -> 
 impl Described {
     pub(super) fn is_shown(&self) -> bool {
         let is_ours = ["backup.enable", leader_racks::KEY].contains(&self.definition.name);
-        !is_ours || self.source != Source::Default
+        // Kafka omits a throttle that is not set, and Cruise Control waits for that after a deletion.
+        let is_throttle = [
+            "follower.replication.throttled.rate",
+            "leader.replication.throttled.rate",
+            "replica.alter.log.dirs.io.max.bytes.per.second",
+        ]
+        .contains(&self.definition.name);
+        !(is_ours || is_throttle) || self.source != Source::Default
     }
 }
 

@@ -31,8 +31,6 @@ const fn hours(name: &'static str) -> Synonymous {
 const DURABLE: Effect =
     Effect::None("records are fsynced before they are acknowledged, unless `flush` is `relaxed`");
 const TIERED: Effect = Effect::None("the backup uploads records to the object store continuously");
-const THROTTLE: Effect =
-    Effect::None("replication.catch_up_bytes_per_s throttles replication instead");
 const FILES: Effect = Effect::None("the broker manages segment and index files itself");
 
 const MAX: Option<&str> = Some("9223372036854775807");
@@ -62,13 +60,13 @@ pub static TOPIC_KEYS: [TopicKey; 39] = [
     row("flush.ms", Type::Long, MAX, Rule::AtLeast(0), &[same("log.flush.interval.ms")],
         "The maximum time between fsyncs of the log.").without(DURABLE),
     row("follower.replication.throttled.replicas", Type::List, Some(""), Rule::ThrottledReplicas, &[],
-        "The replicas to throttle on the follower side: a list of 'partition:broker' pairs, or '*' for all.").without(THROTTLE),
+        "The replicas to throttle on the follower side: a list of 'partition:broker' pairs, or '*' for all."),
     row("index.interval.bytes", Type::Int, Some("4096"), Rule::AtLeast(0), &[same("log.index.interval.bytes")],
         "The number of log bytes between offset index entries."),
     row("leader.racks", Type::List, Some(""), Rule::Racks, &[same("leader.racks")],
         "The preferred racks for partition leaders, in order of priority. If none has an in-sync replica, a replica in another rack leads. Specific to Chronik."),
     row("leader.replication.throttled.replicas", Type::List, Some(""), Rule::ThrottledReplicas, &[],
-        "The replicas to throttle on the leader side: a list of 'partition:broker' pairs, or '*' for all.").without(THROTTLE),
+        "The replicas to throttle on the leader side: a list of 'partition:broker' pairs, or '*' for all."),
     row("local.retention.bytes", Type::Long, Some("-2"), Rule::AtLeast(-2), &[same("log.local.retention.bytes")],
         "With tiered storage, the bytes per partition to retain on local disk; -2 uses retention.bytes."),
     row("local.retention.ms", Type::Long, Some("-2"), Rule::AtLeast(-2), &[same("log.local.retention.ms")],

@@ -193,6 +193,24 @@ fn what_is_altered_is_described_at_once() {
 }
 
 #[test]
+fn a_throttle_is_described_only_while_it_is_set() {
+    let cluster = cluster_with_topic();
+    for key in [
+        "leader.replication.throttled.rate",
+        "follower.replication.throttled.rate",
+        "replica.alter.log.dirs.io.max.bytes.per.second",
+    ] {
+        for (broker, source) in [("1", 2), ("", 3)] {
+            assert_eq!(set(&cluster, 4, broker, key, 0, Some("1000")).0, 0);
+            let described = describe(&cluster, 4, "1", None);
+            assert_eq!(shown(&described, key), (Some("1000".into()), source, false));
+            assert_eq!(set(&cluster, 4, broker, key, 1, None).0, 0);
+            assert_eq!(describe(&cluster, 4, "1", Some(&[key])).configs, []);
+        }
+    }
+}
+
+#[test]
 fn alterations_are_refused_in_kafkas_words() {
     let cluster = cluster_with_topic();
     let version = cluster.image().version();
