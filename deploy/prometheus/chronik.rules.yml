@@ -193,7 +193,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} refuses records because its disk is full."
-          action: Free space on that disk, delete topics, or shorten their retention.
+          action: Enlarge the disk, move other files off it, or reassign partitions. Failing that, shorten the retention of large topics.
 
       - alert: ChronikDiskFillsUp
         expr: |
@@ -205,7 +205,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left and will soon be full."
-          action: Shorten the retention of large topics, move replicas to other nodes, or enlarge the disk.
+          action: Enlarge the disk, or move replicas to other nodes. Failing that, shorten the retention of large topics.
 
       - alert: ChronikDiskHangs
         expr: max without (shard) (chronik_wal_in_flight_seconds) > 5

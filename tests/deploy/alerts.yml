@@ -415,7 +415,7 @@ tests:
           - exp_labels: {job: chronik, instance: node1:9092, severity: critical}
             exp_annotations:
               summary: 'node1:9092 refuses records because its disk is full.'
-              action: 'Free space on that disk, delete topics, or shorten their retention.'
+              action: 'Enlarge the disk, move other files off it, or reassign partitions. Failing that, shorten the retention of large topics.'
 
   - name: the log has no room
     interval: 1m
@@ -430,7 +430,7 @@ tests:
           - exp_labels: {job: chronik, instance: node1:9092, severity: critical}
             exp_annotations:
               summary: 'node1:9092 refuses records because its disk is full.'
-              action: 'Free space on that disk, delete topics, or shorten their retention.'
+              action: 'Enlarge the disk, move other files off it, or reassign partitions. Failing that, shorten the retention of large topics.'
 
   - name: a disk will be full within hours
     interval: 1m
@@ -445,7 +445,7 @@ tests:
           - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
             exp_annotations:
               summary: 'The disk of node1:9092 has 160kiB left and will soon be full.'
-              action: 'Shorten the retention of large topics, move replicas to other nodes, or enlarge the disk.'
+              action: 'Enlarge the disk, or move replicas to other nodes. Failing that, shorten the retention of large topics.'
 
   - name: little space is left, and stays
     interval: 1m
@@ -460,7 +460,7 @@ tests:
           - exp_labels: {job: chronik, instance: node1:9092, severity: warning}
             exp_annotations:
               summary: 'The disk of node1:9092 has 50kiB left and will soon be full.'
-              action: 'Shorten the retention of large topics, move replicas to other nodes, or enlarge the disk.'
+              action: 'Enlarge the disk, or move replicas to other nodes. Failing that, shorten the retention of large topics.'
 
   - name: a disk does not answer
     interval: 1m

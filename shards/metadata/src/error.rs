@@ -31,14 +31,14 @@ pub enum MetaError {
     #[error("the topic now has {found} partition(s) instead of {expected}")]
     PartitionCountChanged { expected: u32, found: u32 },
     /// The node was removed from the cluster, or never belonged to it.
-    #[error("node {0} is not a member of the cluster: start it with an empty data folder to let it join again")]
+    #[error("node {0} is not a member of the cluster: to let it join again, move its data directory aside and start it with an empty one")]
     NoMember(NodeId),
     /// The broker id belongs to a node with another UUID: two nodes have the same id, or the data
     /// folder was deleted.
     #[error("broker id {node} is registered by another node")]
     BrokerIdTaken { node: NodeId },
     /// Without the replicas of this broker, a partition would have no majority.
-    #[error("topic {topic} needs its replicas on broker {node}: move them to other brokers first, or delete the topic")]
+    #[error("topic {topic} needs its replicas on broker {node}: move them to other brokers first")]
     BrokerInUse { node: NodeId, topic: String },
     /// The node is about to leave the cluster, so it gets no more replicas.
     #[error("broker {0} is leaving the cluster: choose another one, or cancel its removal")]
@@ -52,7 +52,8 @@ pub enum MetaError {
     /// Without this broker there would be none for some replica.
     #[error(
         "topic {topic} has {replicas} replicas, and without broker {node} there are {left} brokers: add a \
-         broker first, or delete the topic"
+         broker first, or {}reduce its replicas with `chronik-server partition move {topic} --all --to NODES`",
+        lower_setting(topic)
     )]
     TooFewBrokers { node: NodeId, topic: String, replicas: usize, left: usize },
     /// Another decision about a partition was faster.
@@ -90,7 +91,7 @@ pub enum MetaError {
     #[error("another restore is under way: wait until it has ended")]
     RestoreIsRunning,
     /// Only an empty cluster can be restored as a whole.
-    #[error("this cluster has topics: restore one of them with --topic, or everything onto nodes with empty data folders")]
+    #[error("this cluster has topics: restore one of them with --topic, or everything into a new cluster")]
     HasTopics,
     /// All producer ids (2^63) are used up.
     #[error("producer ids are exhausted")]
@@ -114,10 +115,23 @@ pub enum SubmitError {
     TooLarge,
     /// A client wants more than the node that it has asked allows.
     #[error(
-        "this would exceed {setting} = {max}; remove what is not needed, or raise that setting"
+        "this would exceed {setting} = {max}; raise that setting, or remove what is not needed"
     )]
     OverLimit { setting: &'static str, max: u64 },
     /// This node cannot process metadata changes at the moment; clients try again.
     #[error("the metadata log is not available: {0}")]
     Unavailable(String),
+}
+
+/// The controller adds replicas to an internal topic until it has as many as its setting says.
+fn lower_setting(topic: &str) -> &'static str {
+    match topic {
+        "__consumer_offsets" => {
+            "restart all nodes with a lower offsets_topic_replication_factor, and then "
+        }
+        "__transaction_state" => {
+            "restart all nodes with a lower transaction_state_log_replication_factor, and then "
+        }
+        _ => "",
+    }
 }

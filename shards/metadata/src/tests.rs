@@ -323,6 +323,10 @@ fn a_node_that_leaves_gets_no_replicas_and_goes_without_any() {
     let before = state.clone();
     let too_few =
         MetaError::TooFewBrokers { node: NodeId(1), topic: "a".into(), replicas: 2, left: 1 };
+    let topic = "__consumer_offsets".into();
+    let advice =
+        MetaError::TooFewBrokers { node: NodeId(1), topic, replicas: 2, left: 1 }.to_string();
+    assert!(advice.contains("offsets_topic_replication_factor") && !advice.contains("delete"));
     assert_eq!(one(&mut state, drain(1, DrainStep::Begin)), Err(too_few));
     assert_eq!(
         one(&mut state, drain(3, DrainStep::Begin)),

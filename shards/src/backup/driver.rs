@@ -228,7 +228,7 @@ impl Driver<'_> {
         };
         if let Some(why) = why_not {
             return Err(Error::Refused(format!(
-                "this restore cannot go on, because {why}: begin again with empty data folders"
+                "this restore cannot go on, because {why}: restore into new data directories, and keep these until that has succeeded"
             )));
         }
         let mut changes = history::load(self.bucket.store(), restore.point).await?.as_changes();

@@ -174,7 +174,7 @@ async fn steer(
     }
     let step = match &running.topic {
         _ if !is_same => return never(MetaError::RestoreIsRunning.to_string()),
-        None if wish.cancels => return never("a restore of the whole cluster cannot be cancelled: begin again with empty data folders"),
+        None if wish.cancels => return never("a restore of the whole cluster cannot be cancelled: let it finish, or restore into new data directories"),
         _ if wish.cancels => Some(RestoreStep::Cancel(running.id)),
         _ => wish.accepts_loss.then_some(RestoreStep::AcceptLoss(running.id)),
     };

@@ -85,7 +85,7 @@ impl<'a> Progress<'a> {
             _ => None,
         };
         let damage = (leader.condition != Condition::Whole).then(|| {
-            format!("the damaged replica on node {source}: stop that node, and run `chronik-server repair`")
+            format!("the damaged replica on node {source}: if no intact replica takes over, stop that node and run `chronik-server repair`")
         });
         Progress {
             of,

@@ -60,7 +60,7 @@ pub enum AppendError {
     NodeHasTooManyProducers,
     #[error(
         "the node remembers as many aborted transactions as aborted_transactions_max allows; raise that \
-         setting, or delete old records"
+         setting, or wait until retention removes old records"
     )]
     TooManyAborted,
     #[error("the disks of most replicas have reached disk_reserve_bytes")]

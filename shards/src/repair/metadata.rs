@@ -121,8 +121,8 @@ impl MendedMetadata {
         for data in folders.all() {
             let Some(folder) = unknown_folder(data, &image).await? else { continue };
             return Err(unreadable(&format!(
-                "{}; nobody knows whose records are in the folder {folder}: delete it if its topic was \
-                 deleted, else move it out of the data folder",
+                "{}; nobody knows whose records are in the folder {folder}: move it out of the data \
+                 folder, and keep it",
                 self.fault
             )));
         }

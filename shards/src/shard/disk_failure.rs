@@ -56,8 +56,8 @@ const FULL: &str = "the disk of the data folder is full. The log's files are all
     hold it too) or enlarge the disk, and start the broker again. Delete nothing in the data folder. \
     A higher disk_reserve_bytes makes the broker refuse records before the disk is full";
 const QUOTA: &str =
-    "the disk quota of the data folder is used up. Raise the quota, or delete other \
-    files that count towards it, and start the broker again. Delete nothing in the data folder";
+    "the disk quota of the data folder is used up. Raise the quota, or move other \
+    files that count towards it elsewhere, and start the broker again. Delete nothing in the data folder";
 const READ_ONLY: &str =
     "the file system of the data folder has become read-only, as it does after an \
     error of its device, and btrfs also when it is full. `dmesg` shows the reason. Correct that, \

@@ -390,8 +390,8 @@ fn what_to_do(code: ErrorCode) -> Option<&'static str> {
              --key-separator"
         }
         ErrorCode::KafkaStorageError => {
-            "the broker cannot read this from its disk or its bucket, and its log says why; if the disk is \
-             damaged, `chronik-server repair` on the stopped broker brings partitions back"
+            "the broker's disk is full, or it cannot read this from its disk or its bucket; `chronik-server \
+             cluster status` shows the cause and the remedy"
         }
         code if code.is_retriable() => {
             "try again in a moment; if this lasts, the broker's log says why"

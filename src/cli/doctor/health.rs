@@ -114,7 +114,10 @@ fn judge(problems: Vec<String>, otherwise: &str) -> Check {
     if problems.len() > SHOWN_MAX {
         found += &format!("; and {} more", problems.len() - SHOWN_MAX);
     }
-    Check::bad(WHAT, Verdict::Warn, found, REPAIR)
+    let remedy = format!(
+        "a running cluster re-replicates a damaged replica from intact ones; if there are none, {REPAIR}"
+    );
+    Check::bad(WHAT, Verdict::Warn, found, remedy)
 }
 
 /// The broker that uses the folder; `in_use` says that there is one.

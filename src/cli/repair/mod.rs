@@ -14,7 +14,6 @@ use bootstrap::Identity;
 use clap::{ArgMatches, Command};
 use rt::{Either, Shard};
 use shards::metadata::NodeId;
-use shards::nodes::replacement;
 use shards::repair::{DamagedPartition, Progress, RepairError, Site};
 use wal::folders::Folders;
 use wal::WalOptions;
@@ -116,9 +115,8 @@ impl Job {
             0 => Ok(()),
             _ => Err(Failure::new(Exit::Failed, format!("{} cannot be repaired", count(hopeless)))
                 .hint(format!(
-                    "if the topics have other replicas, {}. Otherwise restore the data folder from a \
-                     backup, or delete the topics",
-                    replacement(node)
+                    "start node {node}: it serves its other partitions, and re-replicates these if they have intact \
+                     replicas elsewhere. Otherwise restore them from a backup, and keep the damaged files until then"
                 ))),
         }
     }

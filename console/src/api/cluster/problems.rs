@@ -100,7 +100,7 @@ impl Problems {
         let is_low = space.is_some_and(|(free, all)| (free as f64) < FREE_SHARE_MIN * all as f64);
         if is_low && !report.is_disk_full {
             let remedy = largest_topic(survey, node)
-                + "Enlarge the disk, or reassign partitions. Otherwise shorten their retention.";
+                + "Enlarge the disk, or reassign partitions. Failing that, shorten retention.";
             self.warning(Some(node), format!("The disk of node {node} is almost full."), &remedy);
         }
     }

@@ -55,7 +55,7 @@ pub enum GroupError {
     )]
     GroupTooLarge,
     #[error(
-        "the coordinator has reached groups_max_bytes; delete unused groups, or raise that setting"
+        "the coordinator has reached groups_max_bytes; raise that setting, or wait until unused groups expire"
     )]
     NodeIsFull,
     /// The shard is not the leader of the group's partition.

@@ -421,6 +421,12 @@ impl PartitionTable {
                  and run `chronik-server repair`"
                     .to_owned()
             }
+            Some(_) if !inner.diverged.borrow().contains(&owner.group) => {
+                "if the topic has other replicas, they have the records: enable heal.refill_replicas, which needs \
+                 format level 2, or reassign the partition with `chronik-server partition move`. If it has not, \
+                 stop the broker and run `chronik-server repair`"
+                    .to_owned()
+            }
             Some(_) => format!(
                 "if the topic has other replicas, they have the records: {}. If it has not, stop the \
                  broker and run `chronik-server repair`",
