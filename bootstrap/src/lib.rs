@@ -411,6 +411,11 @@ async fn found(
     if !identity.founded && nodes.contains(&identity.node_id) {
         tracing::info!("Bootstrapped __meta partition with cluster {nodes:?}");
     }
+    // An earlier start may have crashed after it had created the cluster.
+    let is_first_start = !identity.founded && nodes.contains(&identity.node_id);
+    if newly || (is_first_start && controller.image().topics().len() == 0) {
+        submit(broker, shards::config::dead_nodes::enable_by_default()).await?;
+    }
     let is_alone = prepared.cluster.is_none();
     // A repair may have taken the metadata back.
     let level =

@@ -19,8 +19,8 @@ use super::broker_table::{BrokerKey, Mode, BROKER_KEYS};
 use super::definition::{address_limits, elements, Definition};
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
-use super::leader_racks;
 use super::topic::Described;
+use super::{dead_nodes, leader_racks};
 
 /// What the operator set for this node, under Kafka's names, in canonical form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -266,8 +266,10 @@ pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigEr
     if let Some(names) = names_of(|mode| matches!(mode, Mode::ReadOnly | Mode::Fixed)) {
         return Err(ConfigError::Static(names));
     }
-    if one_broker && changed.contains_key(leader_racks::KEY) {
-        return Err(ConfigError::AllBrokersOnly(leader_racks::KEY));
+    for name in [leader_racks::KEY, dead_nodes::KEY] {
+        if one_broker && changed.contains_key(name) {
+            return Err(ConfigError::AllBrokersOnly(name));
+        }
     }
     if !one_broker {
         if let Some(names) = names_of(|mode| mode == Mode::PerBroker) {

@@ -63,6 +63,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("compression.type", String, Some("producer"), OneOf(CODECS), ClusterWide, "The default compression codec of stored batches; a topic's compression.type overrides it. `producer` retains the producer's codec."),
     row("compression.zstd.level", Int, Some("3"), Between(-131_072, 22), ClusterWide, "The default for the topic configuration compression.zstd.level."),
     row("connections.max.idle.ms", Long, Some("600000"), AtLeast(1000), ReadOnly, "The time after which the broker closes an idle connection."),
+    row("dead.node.reassignment.delay.ms", Long, Some("-1"), AtLeast(-1), ClusterWide, "How long a node can be unreachable before its replicas are reassigned to other nodes; -1 disables this. The default is 900000 in clusters created by release 0.3.0 or later. It can only be set cluster-wide. Specific to Chronik."),
     row("default.replication.factor", Int, Some("1"), Between(1, 32_767), ReadOnly, "The default replication factor of new topics."),
     row("delete.topic.enable", Boolean, Some("true"), Any, ReadOnly, "Whether topics can be deleted."),
     row("errors.deadletterqueue.auto.create.topics.enable", Boolean, Some("false"), Any, ClusterWide, "Whether to create the dead-letter queue topics of share groups automatically.").without(GROUPS),

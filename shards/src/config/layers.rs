@@ -6,6 +6,7 @@ use std::sync::Arc;
 use metadata::{ConfigResource, Configs, Image, NodeId};
 
 use super::broker::{self, Settings};
+use super::dead_nodes::CLUSTER_DEFAULTS;
 use super::definition::Definition;
 
 /// Kafka's numbers for the origin of a value.
@@ -35,6 +36,8 @@ pub struct BrokerView<'a> {
     settings: &'a Settings,
     own: Option<&'a Arc<Configs>>,
     all: Option<&'a Arc<Configs>>,
+    /// The defaults with which the cluster was created.
+    defaults: Option<&'a Arc<Configs>>,
     format_level: u16,
 }
 
@@ -46,6 +49,7 @@ impl<'a> BrokerView<'a> {
             settings,
             own: image.configs(&ConfigResource::Broker(node)),
             all: image.configs(&ConfigResource::AllBrokers),
+            defaults: image.configs(&CLUSTER_DEFAULTS),
             format_level: image.format_level(),
         }
     }
@@ -66,7 +70,12 @@ impl<'a> BrokerView<'a> {
             .or_else(|| set(self.all))
             .or_else(|| self.settings.set().get(name))
             .map(String::as_str)
-            .or(definition.default)
+            .or_else(|| self.default(definition))
+    }
+
+    fn default(&self, definition: &'static Definition) -> Option<&'a str> {
+        let of_cluster = self.defaults.and_then(|defaults| defaults.get(definition.name));
+        of_cluster.map(String::as_str).or(definition.default)
     }
 
     /// All values of a chain of synonymous broker keys, in the order in which they apply: by
@@ -91,7 +100,7 @@ impl<'a> BrokerView<'a> {
         let falls_back = definitions().next().is_some_and(|d| d.default.is_none());
         if !(falls_back && found.is_empty()) {
             found.extend(definitions().filter_map(|d| {
-                let value = d.default?.to_owned();
+                let value = self.default(d)?.to_owned();
                 Some(Synonym { name: d.name, value, source: Source::Default })
             }));
         }

@@ -14,6 +14,7 @@ pub mod broker;
 mod broker_table;
 mod bucket;
 pub mod client_metrics;
+pub mod dead_nodes;
 mod definition;
 mod derived;
 mod error;

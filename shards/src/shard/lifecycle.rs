@@ -26,7 +26,7 @@ use crate::shard::healing::{failed_reads, refill, scan};
 use crate::shard::leaders::hand_over::hand_over;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
 use crate::shard::membership::{
-    draining, growth, members, pace, racks, reassignments, standing_by,
+    dead_nodes, draining, growth, members, pace, racks, reassignments, standing_by,
 };
 use crate::shard::node_requests::{tell_leaders, NodeRequests};
 use crate::shard::nodes::{distances, Membership, Nodes};
@@ -140,6 +140,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(members::follow(broker.clone())).detach();
     shard.spawn(growth::follow(broker.clone())).detach();
     shard.spawn(draining::follow(broker.clone())).detach();
+    shard.spawn(dead_nodes::follow(broker.clone())).detach();
     shard.spawn(reach::follow(broker.clone())).detach();
     shard.spawn(hearsay::follow(broker.clone())).detach();
     shard.spawn(distances::watch(broker.clone())).detach();

@@ -9,6 +9,7 @@ mod clocks;
 mod compaction;
 mod coordinators;
 mod creation;
+mod dead_nodes;
 mod discovery;
 mod disks;
 mod either;

@@ -36,6 +36,9 @@ kinds! {
     NodeUnreachable = "node_unreachable", Warning, Cluster,
         "Check its process, log and network, and start it again. Only if its disk is lost, start an \
          empty node {node} in its place.";
+    ReassignmentBlocked = "reassignment_blocked", Warning, Cluster,
+        "Start the missing nodes, or add a node to the rack of node {node}. To move its replicas \
+         whatever the racks, run `chronik-server cluster remove {node}`.";
     NodeUnresponsive = "node_unresponsive", Warning, Cluster,
         "Check the CPU and memory of its host, and read its own `/health`.";
     ShardUnresponsive = "shard_unresponsive", Critical, Node,

@@ -1,6 +1,7 @@
 //! Changes of membership: nodes join and leave `__meta`, and replicas move between nodes.
 
 pub(crate) mod balance;
+pub(crate) mod dead_nodes;
 pub mod draining;
 pub(crate) mod growth;
 pub(crate) mod members;
