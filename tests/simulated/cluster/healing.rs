@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use rt::sim::CrashKind;
+use kafka_protocol::messages::DeleteTopicsRequest;
+use rt::sim::{assert_revealed, CrashKind, DiskState};
+use rt::Mutation;
 use shards::config::Options;
 
-use crate::cluster::client::ClusterClient;
+use crate::cluster::client::{name, ClusterClient};
 use crate::cluster::elections::with_records;
 use crate::cluster::ground::{joining, Cluster};
 use crate::cluster::operators::UNCLEAN;
@@ -306,5 +308,145 @@ fn damaged_replicas_stay_without_a_whole_one_or_if_a_setting_says_so() {
         cluster.client(|client| async move {
             assert!(client.request(1, "GET", "/health").await.contains("cannot be read"));
         });
+    }
+}
+
+/// The number of segment files below a directory of a node.
+fn segments_in(cluster: &Cluster, node: usize, directory: &str) -> usize {
+    let files = cluster.disk(node).files();
+    let below = files.iter().filter(|file| file.starts_with(directory));
+    below.filter(|file| file.extension().is_some_and(|it| it == "log")).count()
+}
+
+const REPLACED: &str = "/data/damaged/replaced";
+const RECOVERED: &str = "/data/damaged/recovered";
+
+/// Node 3 runs and responds, but its disk takes nothing, so nodes 1 and 2 commit the last records.
+fn with_lagging_third(seed: u64, nodes: usize) -> Cluster {
+    let cluster = with_partition(seed, nodes, &[1, 2, 3], |_| {});
+    cluster.disk(3).set_state(DiskState::WritesHang);
+    cluster.client(|client| async move { write(&client, 1, 5..7).await });
+    cluster
+}
+
+#[test]
+fn a_corrupt_replica_stays_while_the_third_one_lags() {
+    corrupt_while_third_lags(12, false);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_refill_while_the_third_replica_lags() {
+    assert_revealed(Mutation::RefillWithoutCopies, 8, &["UNPROVEN"], |seed| {
+        corrupt_while_third_lags(seed, true);
+        Ok(())
+    });
+}
+
+fn corrupt_while_third_lags(seed: u64, is_mutated: bool) {
+    let cluster = with_lagging_third(seed, 3);
+    cluster.world.set_mutation(Mutation::RefillWithoutCopies, is_mutated);
+    damage(&cluster, &[2]);
+    cluster.world.run_for(25 * SECOND);
+    cluster.client(|client| async move {
+        let health = client.request(2, "GET", "/health").await;
+        assert!(health.contains("cannot be read"), "UNPROVEN: the replica is gone: {health}");
+        write(&client, 1, 7..8).await;
+    });
+    cluster.disk(3).set_state(DiskState::Working);
+    cluster.world.run_for(10 * SECOND);
+    cluster.client(|client| async move { client.whole(&[1, 2, 3], 8).await });
+}
+
+#[test]
+fn a_node_is_not_given_up_while_another_replica_lags() {
+    let cluster = with_lagging_third(13, 5);
+    cluster.crash(2, CrashKind::Kill);
+    cluster.world.run_for(SECOND);
+    cluster.client(|client| async move {
+        let refusal = client.post(4, "/cluster/remove?node=2&action=replace").await;
+        assert!(refusal.contains("waits until node 3"), "{refusal}");
+    });
+    cluster.disk(3).set_state(DiskState::Working);
+    cluster.client(|client| async move { client.unregister(4, 2).await });
+}
+
+/// The sources fail as soon as the replica is replaced, and its own node loses power.
+#[test]
+fn a_corrupt_replica_keeps_its_segments_until_its_successor_has_caught_up() {
+    let cluster = with_partition(14, 3, &[1, 2, 3], |_| {});
+    damage(&cluster, &[2]);
+    let is_set_aside = |_: &_| segments_in(&cluster, 2, REPLACED) > 0;
+    assert!(cluster.world.run_until(is_set_aside, 40 * SECOND));
+    [1, 3].into_iter().for_each(|node| cluster.crash(node, CrashKind::Kill));
+    cluster.crash(2, CrashKind::PowerCut);
+    cluster.restart(2);
+    cluster.world.run_for(10 * SECOND);
+    assert_eq!(segments_in(&cluster, 2, "/data/topics").max(segments_in(&cluster, 2, REPLACED)), 1);
+    [1, 3].into_iter().for_each(|node| cluster.restart(node));
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        client.whole(&[1, 2, 3], 5).await;
+    });
+    cluster.world.run_for(8 * SECOND);
+    assert_eq!(segments_in(&cluster, 2, "/data/damaged"), 0);
+}
+
+/// Nobody has read the corrupt segment when the reassignment begins.
+#[test]
+fn a_reassignment_does_not_remove_the_last_intact_replica() {
+    for on in [&[1, 2][..], &[1, 2, 3]] {
+        let cluster =
+            with_partition(15, 3, on, |options| options.healing.scan_bytes_per_second = 0);
+        damage(&cluster, &[2]);
+        cluster.client(|client| async move {
+            client.acquainted(3).await;
+            client.assign(1, "spread", 0, &[2]).await;
+            client.moved(1, &[2]).await;
+            client.whole(&[2], 5).await;
+        });
+    }
+}
+
+/// docs/recovery.md prescribes this before an offline repair.
+#[test]
+fn a_partition_whose_replicas_are_all_corrupt_can_shrink_and_keeps_their_segments() {
+    let cluster = with_partition(16, 3, &[1, 2], |_| {});
+    damage(&cluster, &[1, 2]);
+    cluster.world.run_for(20 * SECOND);
+    cluster.client(|client| async move {
+        client.assign(1, "spread", 0, &[1]).await;
+        client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
+    });
+    cluster.world.run_for(10 * SECOND);
+    assert_eq!(
+        [segments_in(&cluster, 2, "/data/topics"), segments_in(&cluster, 2, REPLACED)],
+        [0, 1]
+    );
+}
+
+/// With one replica, the partition begins empty.
+#[test]
+fn replicas_that_return_after_a_recovery_keep_their_segments_until_the_topic_is_deleted() {
+    for (on, lost) in [(&[1, 2, 3][..], &[1, 2][..]), (&[1], &[1])] {
+        let cluster = with_partition(17, 5, on, |_| {});
+        // A graceful stop flushes the records to a segment.
+        cluster.stop(1);
+        cluster.revive(1);
+        cluster.world.run_for(2 * SECOND);
+        lost.iter().for_each(|node| cluster.world.pause(cluster.node(*node)));
+        cluster.world.run_for(5 * SECOND);
+        cluster.client(|client| async move { assert!(client.recover(4).await.1) });
+        lost.iter().for_each(|node| cluster.world.resume(cluster.node(*node)));
+        cluster.world.run_for(10 * SECOND);
+        assert_eq!(segments_in(&cluster, 1, RECOVERED), 1, "{on:?}");
+        cluster.client(|client| async move {
+            let request = DeleteTopicsRequest::default()
+                .with_topic_names(vec![name("spread")])
+                .with_timeout_ms(2_000);
+            assert_eq!(client.call(4, &request, 5).await.responses[0].error_code, 0);
+        });
+        cluster.world.run_for(3 * SECOND);
+        assert_eq!(segments_in(&cluster, 1, "/data/damaged"), 0);
     }
 }

@@ -1,20 +1,22 @@
 //! Has the damaged replicas of this shard give way to new ones, which are filled from the others.
 //!
-//! A refill deletes the damaged replica, which may hold the last good copy of some records. So the source must first
-//! verify all its own records (`source.rs`). The source is the leader, or the other one of two replicas. A replica
-//! with another history than its leader stays for an operator to look at.
+//! The corrupt replica may hold the last good copy of some records, and its vote may be needed. So a majority must
+//! have the leader's entries without it (`replicas/proof.rs`), and the source must verify all its own records (`source.rs`).
+//! The source is the leader, or the other one of two replicas. The old segments stay until the successor has caught up
+//! (`replicas/set_aside.rs`). A replica with another history than its leader stays for an operator to look at.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::{Command, Image, SubmitError};
-use rt::Instant;
+use rt::{Instant, Mutation};
 use wal::GroupId;
 
 use super::revival::{self, Stalled};
 use super::source;
-use super::survey::{Condition, Report, Survey};
-use crate::shard::leaders::leaderships::hand_over;
+use super::survey::{Condition, Report};
+use crate::shard::leaders::leader_moves::LeaderMove;
+use crate::shard::replicas::{proof::Copies, set_aside};
 use crate::shard::Broker;
 
 /// Between two looks.
@@ -24,6 +26,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(600);
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
+    broker.shard().spawn(set_aside::follow(broker.clone())).detach();
     let mut refilled = BTreeMap::<GroupId, Instant>::new();
     loop {
         broker.shard().sleep(INTERVAL).await;
@@ -35,8 +38,8 @@ pub(crate) async fn follow(broker: Broker) {
         if damaged.is_empty() || !broker.refills() {
             continue;
         }
-        let survey = Survey::of(&broker, &image, &damaged).await;
-        let refill = async |group| (group, refill(&broker, &image, &survey, group).await);
+        let copies = Copies::of(&broker, &image, &damaged).await;
+        let refill = async |group| (group, refill(&broker, &image, &copies, group).await);
         for (group, begun) in
             rt::join_all(damaged.into_iter().map(refill).collect::<Vec<_>>()).await
         {
@@ -54,10 +57,10 @@ pub(crate) async fn follow(broker: Broker) {
 async fn refill(
     broker: &Broker,
     image: &Image,
-    survey: &Survey,
+    copies: &Copies,
     group: GroupId,
 ) -> Result<bool, SubmitError> {
-    let own = broker.node_id();
+    let (own, survey) = (broker.node_id(), &copies.latest);
     let report = survey.report(group, own).filter(|report| report.condition != Condition::Whole);
     let Some((found, report)) = image.partition_by_group(group).zip(report) else {
         return Ok(false);
@@ -67,13 +70,17 @@ async fn refill(
         Some(report) => source::is_verified(broker, group, (node, report.replica)).await,
         None => false,
     };
-    let leader = survey.leader(group).filter(|_| survey.has_majority(group, Some(own)));
-    if let Some((leader, _)) = leader {
-        if leader == own {
-            let heirs = survey.voters(group).map(|(_, it)| it).filter(|it| is_whole(it));
-            let heir = heirs.max_by_key(|it| it.last_entry);
-            heir.into_iter().for_each(|heir| hand_over(broker, group, heir.replica));
+    let leader = survey.leader(group);
+    let has_copies = has_copies(broker, copies, group, report);
+    if leader.is_some_and(|(leader, _)| leader == own) {
+        // While this replica has to stay, it must not become the leader again as the preferred one.
+        if let Some((to, _)) = copies.intact(group).max_by_key(|(_, it)| it.last_entry) {
+            let is_kept = !has_copies && found.partition.replicas.len() > 2;
+            broker.move_leaders(&[LeaderMove { group, to, is_kept }], INTERVAL).await;
         }
+        return Ok(false);
+    }
+    if let Some((leader, _)) = leader.filter(|_| has_copies) {
         if !is_source(leader).await {
             return Ok(false);
         }
@@ -81,9 +88,14 @@ async fn refill(
         broker.submit(Command::RenewReplica { group, replica: report.replica, began }).await?;
     } else {
         let left = Stalled::of(image, survey, group, Some(own));
-        let Some(left) = left.filter(|it| it.replicas.len() == 2 && !it.may_lose) else {
-            return Ok(false);
+        // During a reassignment, only the leader is known to have every acknowledged record.
+        let leads_pair = leader.is_some_and(|(_, it)| it.voters == 2 && is_whole(it));
+        let is_safe = |it: &Stalled| {
+            let has_all = |kept: &Report| kept.high_watermark >= report.high_watermark;
+            it.replicas.len() == 2 && (!it.may_lose || leads_pair) && it.kept().is_some_and(has_all)
         };
+        let Some(mut left) = left.filter(is_safe) else { return Ok(false) };
+        left.may_lose = false;
         if !is_source(left.keep.unwrap_or(own)).await {
             return Ok(false);
         }
@@ -97,4 +109,17 @@ async fn refill(
         "the damaged replica is filled again from the others; check the disk"
     );
     Ok(true)
+}
+
+/// Whether the other voters have all records, and can commit new ones without this replica.
+fn has_copies(broker: &Broker, copies: &Copies, group: GroupId, report: &Report) -> bool {
+    let own = broker.node_id();
+    if broker.shard().broken(Mutation::RefillWithoutCopies) {
+        return copies.latest.has_majority(group, Some(own));
+    }
+    // A replica that still runs keeps the partition writable while another one's disk is full.
+    let is_offline = report.condition == Condition::Offline;
+    let others = copies.holders(group).filter(|(node, _)| *node != own);
+    let others = others.filter(|(node, _)| is_offline || !broker.nodes().is_full(*node));
+    copies.is_majority(group, others.count())
 }

@@ -11,6 +11,7 @@ use thiserror::Error;
 
 use super::revival::{self, Stalled};
 use crate::shard::membership::draining::partitions_on;
+use crate::shard::replicas::proof;
 use crate::shard::Broker;
 
 /// For so long a member must have been silent before the cluster gives it up by itself.
@@ -120,6 +121,15 @@ async fn give_up(
     }
     let complete: Vec<Stalled> = stalled.into_iter().filter(|it| waits_for(it).is_none()).collect();
     revival::revive(broker, &complete).await?;
+    if !accepts_loss {
+        let losses = proof::needing(broker, &image, node).await;
+        if !losses.is_empty() {
+            return Err(ReplaceError::Needed { node, losses });
+        }
+        if broker.nodes().may_serve(&broker.image(), node) {
+            return Err(ReplaceError::Running(node));
+        }
+    }
     broker.submit(Command::ReplaceNode { node, node_uuid }).await.map_err(
         |error| match complete.len() {
             0 => error.into(),

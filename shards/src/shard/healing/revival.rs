@@ -90,7 +90,7 @@ impl Stalled {
         silent.filter(|node| Some(*node) != without && image.member(*node).is_some()).collect()
     }
 
-    fn kept(&self) -> Option<&Report> {
+    pub(super) fn kept(&self) -> Option<&Report> {
         self.replicas.iter().find(|(node, _)| Some(*node) == self.keep)?.1.as_ref()
     }
 

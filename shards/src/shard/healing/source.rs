@@ -19,19 +19,23 @@ use crate::shard::Broker;
 
 pub(crate) const VERIFY: u16 = 11;
 const PATIENCE: Duration = Duration::from_secs(2);
-/// For so long the result holds.
+/// The result holds for this time plus the duration of the read, so that the results of several
+/// replicas overlap.
 const VALID_FOR: Duration = Duration::from_secs(10);
 /// For so long after a question the leadership does not return to a preferred replica, which may be the damaged one.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// Whether a replica on another node has just read all its records. If not, it begins to.
-pub(super) async fn is_verified(
+/// Whether a replica has just read all its records. If not, it begins to. On the shard of the group.
+pub(crate) async fn is_verified(
     broker: &Broker,
     group: GroupId,
     (node, replica): (NodeId, ReplicaId),
 ) -> bool {
     let Some(network) = broker.nodes().network() else { return false };
-    let question = [group.0, replica.0].into_iter().flat_map(u64::to_le_bytes).collect();
+    let question: Bytes = [group.0, replica.0].into_iter().flat_map(u64::to_le_bytes).collect();
+    if node == broker.node_id() {
+        return answer(broker, &question).is_some_and(|answer| answer[..] == [1]);
+    }
     let answer = network.call(node, Place::Group(group), VERIFY, question, PATIENCE).await;
     answer.is_ok_and(|answer| answer[..] == [1])
 }
@@ -46,13 +50,16 @@ pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
         broker.nodes().keep(group, Some(now + KEPT_FOR));
     }
     let state = partition.borrow().verification;
-    let is_verified = matches!(state, Verification::Passed(at) if now < at + VALID_FOR);
+    let is_verified = matches!(state, Verification::Passed(until) if now < until)
+        && partition.borrow().unreadable().is_none();
     if !is_verified && state != Verification::Running {
         partition.borrow_mut().verification = Verification::Running;
         let (shard, broker) = (broker.shard(), broker.clone());
         let verifying = async move {
             let is_whole = scan(&broker, &partition, Pace::HalfOfTheTime).await;
-            let passed = is_whole.then(|| Verification::Passed(broker.shard().now()));
+            let end = broker.shard().now();
+            let until = end + end.saturating_since(now) + VALID_FOR;
+            let passed = is_whole.then_some(Verification::Passed(until));
             partition.borrow_mut().verification = passed.unwrap_or_default();
         };
         shard.spawn(verifying).detach();

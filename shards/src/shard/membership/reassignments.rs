@@ -5,11 +5,12 @@
 //! both of them for a moment, and could lose its majority for good. When all wanted replicas vote, the others
 //! are removed, the leader last of all: it hands its leadership over first. When a majority has that on disk,
 //! `__meta` is told, and only then do the removed replicas lose their files: until then, a crash could make
-//! their votes necessary again.
+//! their votes necessary again. No voter is removed while the others may be corrupt (`replicas/proof.rs`).
 //!
 //! No step is remembered anywhere: each turn compares the image with the group's membership and takes the
 //! next one. So it does not matter which nodes fail in between, or who leads.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use metadata::{Command, Image, Partition, Replica, Ruler};
@@ -19,6 +20,7 @@ use wal::{GroupId, Owner, ReplicaId};
 
 use super::pace;
 use crate::shard::leaders::leaderships::hand_over;
+use crate::shard::replicas::proof;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -50,11 +52,16 @@ enum Step {
 struct UnderWay {
     large: usize,
     small: usize,
+    /// The partitions that may remove a voter, by the version in which their move began.
+    proven: BTreeSet<(GroupId, u64)>,
+    /// Those that would do so next.
+    unproven: Vec<GroupId>,
 }
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
     let (mut moving, mut version, mut looked_at) = (Vec::new(), 0, broker.shard().now());
+    let mut proven = BTreeSet::new();
     loop {
         broker.shard().sleep(INTERVAL).await;
         let (image, now) = (broker.image(), broker.shard().now());
@@ -66,7 +73,7 @@ pub(crate) async fn follow(broker: Broker) {
         }
         let time = now.saturating_since(std::mem::replace(&mut looked_at, now));
         pace::allow(&broker, &image, &moving, time);
-        let mut under_way = UnderWay::default();
+        let mut under_way = UnderWay { proven, ..UnderWay::default() };
         let done =
             moving.iter().filter_map(|group| advance(&broker, &image, *group, &mut under_way));
         let finishing: Vec<_> =
@@ -75,6 +82,9 @@ pub(crate) async fn follow(broker: Broker) {
         for error in rt::join_all(finishing).await.into_iter().filter_map(Result::err) {
             tracing::debug!("a move is not finished yet: {error}");
         }
+        let removable = proof::removable(&broker, &image, &under_way.unproven).await;
+        let found = removable.into_iter().filter_map(|group| image.partition_by_group(group));
+        proven = found.map(|it| (it.partition.group, it.partition.move_began())).collect();
     }
 }
 
@@ -103,7 +113,17 @@ fn advance(
     *count += usize::from(followers.iter().any(|it| !it.is_voter && it.is_active));
     let own = partition.replica_on(broker.node_id()).map(|replica| replica.id);
     let is_alive = |replica: &Replica| broker.nodes().is_alive(replica.node);
-    let steps = match next_step(partition, own, &membership, &followers, &status, is_alive) {
+    let step = next_step(partition, own, &membership, &followers, &status, is_alive);
+    let has_records = |id: ReplicaId| {
+        membership.voters.contains(&id.0) && partition.replicas.iter().any(|it| it.id == id)
+    };
+    let needs_proof =
+        matches!(step, Step::HandOver(_)) || matches!(step, Step::Remove(id) if has_records(id));
+    if needs_proof && !under_way.proven.contains(&(group, partition.move_began())) {
+        under_way.unproven.push(group);
+        return None;
+    }
+    let steps = match step {
         Step::Add(_) if *count >= count_max => return None,
         Step::Add(id) => {
             *count += 1;

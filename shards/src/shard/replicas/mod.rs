@@ -4,6 +4,8 @@ pub(crate) mod compaction;
 pub mod partition_table;
 pub mod placement;
 pub(crate) mod producer_calls;
+pub(crate) mod proof;
+pub(crate) mod set_aside;
 pub mod storage;
 pub(crate) mod synced;
 pub(crate) mod throttles;

@@ -46,6 +46,8 @@ pub(crate) struct Inner {
     pub(super) diverged: RefCell<BTreeSet<GroupId>>,
     /// See [`PartitionTable::has_strangers`].
     pub(super) strangers: Cell<bool>,
+    /// Whether the data directories may have files that `set_aside.rs` must look at.
+    pub(super) has_set_aside: Cell<bool>,
     /// Notified by a partition that must be taken offline.
     pub(super) alarm: Notify,
     pub(crate) elections: Elections,
@@ -71,6 +73,7 @@ impl PartitionTable {
             offline: RefCell::new(BTreeMap::new()),
             diverged: RefCell::default(),
             strangers: Cell::new(false),
+            has_set_aside: Cell::new(true),
             alarm: Notify::new(),
             elections: Elections::new(),
             buried: RefCell::default(),

@@ -24,6 +24,7 @@ use wal::{
 };
 
 use super::partition_table::PartitionTable;
+use super::set_aside::{self, Reason};
 use crate::config::{groups_config, segment_config, BrokerConfig, BrokerView, TopicConfig};
 use crate::partition::log_staging::staged_entries;
 use crate::partition::producers::ProducerStates;
@@ -293,6 +294,8 @@ impl PartitionTable {
     /// shard leads now.
     pub fn finish(&self, broker: &Broker, change: Change) -> Vec<(GroupId, Term)> {
         for Removed { identity, partition } in change.removed {
+            let is_corrupt = partition.as_ref().is_none_or(|it| it.borrow().unreadable().is_some());
+            let reason = Reason::of(broker, &broker.image(), &identity, is_corrupt);
             let log = partition.map(|partition| {
                 let mut partition = partition.borrow_mut();
                 partition.mark_deleted();
@@ -302,19 +305,19 @@ impl PartitionTable {
             });
             // This fails only if the log has failed, and then the process ends.
             let Ok(frame) = self.bury(broker, identity.owner) else { continue };
-            let (wal, context) = (broker.wal().clone(), self.inner.storage.context().clone());
-            let (inner, version) = (Rc::clone(&self.inner), broker.image().version());
+            let (of, version) = (broker.clone(), broker.image().version());
             // The files are deleted once the tombstone is durable. Nothing waits for that.
             let files = async move {
-                if wal.wait_durable(frame).await.is_err() {
+                if of.wal().wait_durable(frame).await.is_err() {
                     return;
                 }
-                let removed = match log {
-                    Some(log) => log.remove().await,
-                    None => context.remove_unopened(&identity).await,
-                };
-                match removed {
-                    Ok(()) => inner.buried.borrow_mut().push((identity.owner, version)),
+                match remove_replica(&of, &identity, log, reason).await {
+                    Ok(()) => of
+                        .partition_table()
+                        .inner
+                        .buried
+                        .borrow_mut()
+                        .push((identity.owner, version)),
                     // The next start removes them, and then the tombstone.
                     Err(error) => tracing::warn!(
                         "cannot remove the files of a deleted partition: \
@@ -629,18 +632,17 @@ impl PartitionTable {
             if let Some(found) = image.partition_by_group(owner.group) {
                 let identity =
                     PartitionIdentity::new(*found.topic.id.0.as_bytes(), found.number, owner);
-                self.remove_files(broker, identity);
+                self.remove_files(broker, identity, Reason::of(broker, image, &identity, true));
             }
         }
     }
 
     /// Removes the files of a replica that was never opened, once its tombstone is durable.
-    fn remove_files(&self, broker: &Broker, identity: PartitionIdentity) {
-        let (wal, context) = (broker.wal().clone(), self.inner.storage.context().clone());
-        let frame = wal.newest();
+    fn remove_files(&self, broker: &Broker, identity: PartitionIdentity, reason: Option<Reason>) {
+        let (of, frame) = (broker.clone(), broker.wal().newest());
         let files = async move {
-            if wal.wait_durable(frame).await.is_ok() {
-                if let Err(error) = context.remove_unopened(&identity).await {
+            if of.wal().wait_durable(frame).await.is_ok() {
+                if let Err(error) = remove_replica(&of, &identity, None, reason).await {
                     tracing::warn!("cannot remove the files of a replica that was moved: {error}");
                 }
             }
@@ -658,6 +660,23 @@ impl PartitionTable {
             }
             !done
         });
+    }
+}
+
+/// Removes the files of a replica whose tombstone is durable. With a `reason`, they are set aside.
+async fn remove_replica(
+    broker: &Broker,
+    identity: &PartitionIdentity,
+    log: Option<PartitionLog>,
+    reason: Option<Reason>,
+) -> std::io::Result<()> {
+    if let Some(reason) = reason {
+        log.iter().for_each(PartitionLog::abandon);
+        set_aside::keep(broker, identity, reason).await?;
+    }
+    match log {
+        Some(log) => log.remove().await,
+        None => broker.partition_table().storage().context().remove_unopened(identity).await,
     }
 }
 
