@@ -117,7 +117,7 @@ fn a_replica_with_bad_sectors_is_replaced_whoever_reads_them() {
 #[test]
 fn mutation_read_error_is_no_damage() {
     let mutation = Mutation::ReadErrorIsNoDamage;
-    assert_revealed(mutation, 4, &["STUCK"], |seed| {
+    assert_revealed(mutation, 8, &["STUCK"], |seed| {
         bad_sectors(seed, [Reader::Consumer, Reader::Follower][seed as usize % 2], Some(mutation))
     });
 }
