@@ -23,6 +23,7 @@ mod growing;
 mod healing;
 mod health;
 mod history;
+mod identity;
 mod idle;
 mod join;
 mod large;

@@ -1,0 +1,136 @@
+//! A bit flips in one node's copy of the metadata.
+
+use std::path::PathBuf;
+
+use rt::sim::CrashKind;
+use rt::Mutation;
+
+use super::{assert_single_has, create_single, health, three_nodes, Discovery, SECOND};
+use crate::cluster::ground::{Cluster, LIMIT};
+
+/// The name of a topic, by which a test finds an entry of the metadata.
+const MARK: &str = "marked-topic";
+
+/// The marked topic is in a snapshot if `is_in_snapshot`, and otherwise in the write-ahead log.
+fn with_mark(seed: u64, mutation: Option<Mutation>, is_in_snapshot: bool) -> Cluster {
+    let cluster = three_nodes(seed, mutation, move |machine| {
+        let mut options = Discovery::of_seed(seed).options(machine);
+        if is_in_snapshot {
+            options.replication.snapshot_threshold = 4;
+        }
+        options
+    });
+    create_single(&cluster);
+    cluster.client(|client| async move {
+        assert_eq!(client.create(1, MARK, 1, 3).await, 0);
+        client.configure(1, "spread", 5).await;
+    });
+    cluster.world.run_for(3 * SECOND);
+    cluster
+}
+
+/// Flips a bit wherever the files of a directory contain the mark.
+fn flip(cluster: &Cluster, node: usize, directory: &str) {
+    let disk = cluster.disk(node);
+    let flip = |file: &PathBuf| {
+        let bytes = disk.read_file(file).unwrap_or_default();
+        let found = bytes.windows(MARK.len()).position(|window| window == MARK.as_bytes());
+        found.is_some_and(|position| disk.flip_bits(file, position as u64, 4))
+    };
+    let files = disk.files().into_iter().filter(|file| file.starts_with(directory));
+    assert!(files.filter(flip).count() > 0, "{directory} does not contain the mark");
+}
+
+fn restart_and_serve(cluster: &Cluster, node: usize) {
+    let starts = cluster.starts_of(node);
+    cluster.restart(node);
+    let is_over = |_: &_| cluster.starts_of(node) > starts || !cluster.is_running(node);
+    cluster.world.run_until(is_over, LIMIT);
+    assert!(cluster.starts_of(node) > starts, "STOPPED: {:?}", cluster.take_refusals());
+}
+
+/// The quorum needs the node, and the node has kept its partitions, also after another restart.
+fn assert_healed(cluster: &Cluster, node: usize) {
+    cluster.crash(node, CrashKind::PowerCut);
+    cluster.crash(2, CrashKind::Kill);
+    restart_and_serve(cluster, node);
+    cluster.client(move |client| async move {
+        assert_eq!(client.partitions(node, MARK).await.len(), 1);
+        assert_eq!(client.create(node, "later", 1, 1).await, 0);
+    });
+    assert_single_has(cluster, 3, 1);
+}
+
+pub(super) fn flipped_bit(seed: u64, mutation: Option<Mutation>) {
+    let (is_in_snapshot, node) = (seed % 8 >= 4, [3, 1, 1][seed as usize % 3]);
+    let cluster = with_mark(seed, mutation, is_in_snapshot);
+    cluster.crash(node, CrashKind::Kill);
+    flip(&cluster, node, if is_in_snapshot { "/data/meta" } else { "/data/wal" });
+    restart_and_serve(&cluster, node);
+    assert_healed(&cluster, node);
+}
+
+#[test]
+fn corrupt_metadata_is_fetched_from_the_controller() {
+    (0..8).for_each(|seed| flipped_bit(seed, None));
+}
+
+#[test]
+fn the_power_fails_while_corrupt_metadata_is_replaced() {
+    let cluster = with_mark(0, None, false);
+    cluster.crash(3, CrashKind::Kill);
+    flip(&cluster, 3, "/data/wal");
+    let starts = cluster.starts_of(3);
+    for operations in (1..).step_by(3) {
+        cluster.restart_until(3, operations, CrashKind::PowerCut);
+        assert_eq!(cluster.take_refusals(), []);
+        if cluster.starts_of(3) > starts {
+            break;
+        }
+    }
+    restart_and_serve(&cluster, 3);
+    assert_healed(&cluster, 3);
+}
+
+/// Only nodes 1 and 3 have the last topic. If node 3 voted for node 2, the topic would be lost.
+#[test]
+fn a_replica_with_corrupt_metadata_does_not_vote() {
+    let cluster = three_nodes(0, None, |machine| Discovery::List.options(machine));
+    cluster.crash(2, CrashKind::Kill);
+    cluster.client(|client| async move { assert_eq!(client.create(1, MARK, 1, 1).await, 0) });
+    cluster.world.run_for(3 * SECOND);
+    cluster.crash(1, CrashKind::Kill);
+    cluster.stop(3);
+    flip(&cluster, 3, "/data/wal");
+    (2..=3).for_each(|node| cluster.restart(node));
+    cluster.world.run_for(20 * SECOND);
+    assert_eq!((cluster.starts_of(2), cluster.take_refusals()), (1, Vec::new()));
+    let health = health(&cluster, 3);
+    assert!(health.contains("metadata is corrupt"), "{health}");
+    cluster.revive(1);
+    cluster.await_start_of(3, 2);
+    cluster.client(|client| async move { assert_eq!(client.partitions(3, MARK).await.len(), 1) });
+}
+
+/// The running node finds the corruption when it copies the entry to recycle a log file.
+#[test]
+fn a_running_node_replaces_corrupt_metadata() {
+    let cluster = with_mark(0, None, false);
+    // With one shard, the records share a log with the metadata.
+    cluster.stop(3);
+    cluster.world.set_shards(cluster.node(3), 1);
+    cluster.revive(3);
+    cluster.world.run_for(3 * SECOND);
+    flip(&cluster, 3, "/data/wal");
+    cluster.client(|client| async move {
+        let leader = client.leaders(1, "spread").await[0];
+        for _ in 0..900 {
+            assert_eq!(client.produce(leader, "spread", 0, &".".repeat(4_000)).await.0, 0);
+        }
+    });
+    cluster.world.run_for(5 * SECOND);
+    assert_eq!(cluster.take_refusals(), []);
+    let has_snapshot = cluster.disk(3).files().iter().any(|file| file.starts_with("/data/meta"));
+    assert!(has_snapshot, "node 3 has not fetched the metadata");
+    assert_healed(&cluster, 3);
+}

@@ -1,0 +1,51 @@
+//! Nodes with empty data directories that could bootstrap a second cluster.
+
+use rt::sim::CrashKind;
+use rt::Mutation;
+
+use super::{health, restart_others, three_nodes, Discovery, SECOND};
+
+/// Nodes 1 and 2 start before their disks are mounted, and node 3 boots later.
+pub(super) fn late_mounts(seed: u64, mutation: Option<Mutation>) {
+    let discovery = [Discovery::List, Discovery::Join][seed as usize % 2];
+    let cluster = three_nodes(seed, mutation, move |machine| discovery.options(machine));
+    cluster.crash(3, CrashKind::PowerCut);
+    let disks = [1, 2].map(|node| cluster.wipe(node));
+    (1..=2).for_each(|node| cluster.restart(node));
+    (1..=2).for_each(|node| cluster.await_start_of(node, 2));
+    cluster.restart(3);
+    cluster.world.run_for(5 * SECOND);
+    for node in 1..=3 {
+        let health = health(&cluster, node);
+        assert!(health.contains("belongs to another cluster"), "UNNOTICED: node {node}: {health}");
+    }
+    for (node, disk) in (1..=2).zip(&disks) {
+        cluster.crash(node, CrashKind::Kill);
+        cluster.replace_disk(node, disk);
+    }
+    (1..=2).for_each(|node| cluster.restart(node));
+    cluster.await_start_of(3, 2);
+    cluster.world.run_for(15 * SECOND);
+    assert!(!health(&cluster, 3).contains("another cluster"));
+}
+
+#[test]
+fn two_clusters_that_meet_both_report_it() {
+    (0..2).for_each(|seed| late_mounts(seed, None));
+}
+
+/// The other nodes have restarted since the removal, so only their disks know the seed's address.
+#[test]
+fn the_replacement_of_the_seed_node_joins() {
+    let cluster = three_nodes(1, None, |machine| Discovery::Join.options(machine));
+    cluster.wipe(1);
+    cluster.client(|client| async move { client.unregister(2, 1).await });
+    cluster.world.run_for(3 * SECOND);
+    (2..=3).for_each(|node| cluster.crash(node, CrashKind::Kill));
+    cluster.restart(2);
+    cluster.revive(3);
+    cluster.revive(1);
+    cluster.id();
+    restart_others(&cluster);
+    cluster.client(|client| async move { client.in_sync(2, "spread", &[1, 2, 3]).await });
+}
