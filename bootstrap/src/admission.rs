@@ -111,6 +111,7 @@ pub async fn ask(
                         }
                         "it knows this id with another data folder".to_owned()
                     }
+                    Ok(Body::Removed) => return Err(FormationError::Removed),
                     Ok(_) => "it is no member".to_owned(),
                     Err(error) => error.to_string(),
                 },

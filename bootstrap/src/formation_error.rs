@@ -49,6 +49,11 @@ pub enum FormationError {
          `join` instead of `bootstrap`"
     )]
     KnownTo(NodeId),
+    #[error(
+        "this node was removed from the cluster while it was joining: move its data folder aside, and start it with \
+         an empty data folder"
+    )]
+    Removed,
     #[error("this node belongs to no cluster after {0:?}, which is bootstrap_timeout_ms: {1}")]
     TimedOut(Duration, String),
     #[error(

@@ -203,14 +203,10 @@ async fn start_in_steps(
     };
     if let Some((inbox, question)) = driver {
         inbox.serve(broker.clone());
-        shard.spawn(removal::watch(broker.clone(), question)).detach();
+        shard.spawn(removal::watch(broker.clone(), question, prepared.identity.clone())).detach();
     }
     if shard.id() == ShardId(0) {
-        let newly_founded = Box::pin(found(&broker, &data, &prepared, &reason)).await?;
-        register(&broker, &prepared.identity).await?;
-        while let Err(error) = broker.reserve_epochs().await {
-            wait_after(&broker, error).await?;
-        }
+        let newly_founded = Box::pin(enter_cluster(&broker, &data, &prepared, &reason)).await?;
         Box::pin(users::follow_keys(&broker)).await;
         if let Some(room) = waiting_room {
             room.close().await;
@@ -383,6 +379,28 @@ fn report(shard: &Shard, recovered: &Recovered) {
              {took:.1?}; {ended}",
             shard.id()
         );
+    }
+}
+
+/// Waits for the metadata and registers this node, unless it is removed in the meantime. True if this node has
+/// written the first command of a new cluster.
+async fn enter_cluster(
+    broker: &Broker,
+    data: &Dir,
+    prepared: &Prepared,
+    reason: &Reason,
+) -> Result<bool, StartError> {
+    let entering = async {
+        let newly_founded = Box::pin(found(broker, data, prepared, reason)).await?;
+        register(broker, &prepared.identity).await?;
+        while let Err(error) = broker.reserve_epochs().await {
+            wait_after(broker, error).await?;
+        }
+        Ok(newly_founded)
+    };
+    match rt::either(entering, broker.controller().ended()).await {
+        rt::Either::Left(entered) => entered,
+        rt::Either::Right(end) => Err(lifecycle::StartError::from(end).into()),
     }
 }
 

@@ -17,7 +17,7 @@ use crate::discovery::{Finder, Own};
 use crate::formation::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
 use crate::identity::Identity;
 use crate::places::{Places, Search, JOIN};
-use crate::{aside, growth, Prepared, StartError};
+use crate::{aside, growth, removal, Prepared, StartError};
 
 /// What shard 0 has before it serves.
 pub struct Joined {
@@ -143,6 +143,10 @@ async fn find(
             if may_change_id && formation::stored(data).await?.is_none() =>
         {
             Err(FormationError::IdInUse(node).into())
+        }
+        Err(FormationError::Removed) => {
+            removal::prepare_rejoin(shard, data, options).await;
+            Err(FormationError::Removed.into())
         }
         formed => Ok((formed?, network)),
     }

@@ -6,10 +6,13 @@
 use std::time::Duration;
 
 use founding::{Body, Message};
+use rt::{Dir, Shard};
+use shards::config::Options;
 use shards::metadata::{HEALING_LEVEL, META_GROUP};
 use shards::{Broker, End};
 
 use crate::aside;
+use crate::identity::Identity;
 
 /// Between two looks, and between two rounds of questions.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -18,27 +21,32 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const ASK_LIMIT: Duration = Duration::from_secs(1);
 
 /// Returns when the node is known to be removed. `question` is [`Body::Admit`] in the name of this member.
-pub async fn watch(broker: Broker, question: Message) {
+pub async fn watch(broker: Broker, question: Message, identity: Identity) {
     let Some(membership) = broker.nodes().membership().cloned() else { return };
     let (shard, question) = (broker.shard(), question.encode());
     let mut led_at = shard.now();
     loop {
         shard.sleep(INTERVAL).await;
-        let status = broker.groups().status(META_GROUP);
+        let leader = broker.groups().status(META_GROUP).and_then(|status| status.leader);
+        // A learner never campaigns, so it may still name a leader that has disconnected it.
+        let image = broker.controller().image();
+        let leader = leader.and_then(|it| broker.nodes().node_of(&image, META_GROUP, it));
         // It has lost its vote before it is removed, and is not told of anything after that.
-        let is_leaving = broker.controller().image().is_leaving(broker.node_id());
-        if !is_leaving && status.is_some_and(|status| status.leader.is_some()) {
+        let is_leaving = image.is_leaving(broker.node_id());
+        if !is_leaving && leader.is_some_and(|leader| broker.nodes().is_alive(leader)) {
             led_at = shard.now();
         }
         if shard.now().saturating_since(led_at) < PATIENCE {
             continue;
         }
-        let peers = broker.nodes().peers(&broker.controller().image()).into_iter();
+        let peers = broker.nodes().peers(&image).into_iter();
         for peer in peers.filter(|peer| peer.node != broker.node_id()) {
             let asked = membership.network.ask(&peer.address, question.clone(), ASK_LIMIT).await;
             let answer = asked.ok().and_then(|reply| Message::decode(&reply.body).ok());
             if answer.is_some_and(|answer| answer.body == Body::Removed) {
-                note(&broker).await;
+                if !lacks_standbys(&broker, &identity) {
+                    prepare_rejoin(shard, broker.data(), broker.options()).await;
+                }
                 return broker.controller().end(End::Removed);
             }
         }
@@ -46,18 +54,22 @@ pub async fn watch(broker: Broker, question: Message) {
 }
 
 /// Prepares a pod for joining again.
-async fn note(broker: &Broker) {
-    let healing = broker.options().healing;
-    if !healing.rejoins
-        || !healing.replace_nodes
-        || broker.controller().image().format_level() < HEALING_LEVEL
-    {
+pub async fn prepare_rejoin(shard: &Shard, data: &Dir, options: &Options) {
+    if !options.healing.rejoins || !options.healing.replace_nodes {
         return;
     }
-    match aside::note_removal(broker.shard(), broker.data()).await {
+    match aside::note_removal(shard, data).await {
         Ok(()) => tracing::info!(
             "if this pod is started again, it sets its data aside and joins as a new node"
         ),
         Err(error) => tracing::warn!("the removal cannot be noted in the data folder: {error}"),
     }
+}
+
+/// Whether the cluster is known to be below the format level that has standby members. A node that was removed while
+/// it joined has never learned the level.
+fn lacks_standbys(broker: &Broker, identity: &Identity) -> bool {
+    let controller = broker.controller();
+    let level = identity.format_level.max(controller.image().format_level());
+    (identity.founded || controller.is_current()) && level < HEALING_LEVEL
 }

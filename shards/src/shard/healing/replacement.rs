@@ -6,10 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{Command, MetaError, NodeId, SubmitError, HEALING_LEVEL};
+use metadata::{Command, Image, MetaError, NodeId, SubmitError, HEALING_LEVEL};
 use thiserror::Error;
 
 use super::revival::{self, Stalled};
+use super::source;
 use crate::shard::membership::draining::partitions_on;
 use crate::shard::replicas::proof;
 use crate::shard::Broker;
@@ -18,6 +19,8 @@ use crate::shard::Broker;
 pub const SILENCE: Duration = Duration::from_secs(30);
 /// Partitions that a refusal describes; the others are counted.
 const NAMED_MAX: usize = 20;
+/// Replicas that verify their records at the same time to unblock a decommission.
+const VERIFICATIONS_MAX: usize = 32;
 
 /// Why a node is not given up.
 #[derive(Debug, Error)]
@@ -42,8 +45,16 @@ pub enum ReplaceError {
     Running(NodeId),
     #[error("{count} partition(s) were recovered without node {node}, but the node is still a member: {error}")]
     Halfway { node: NodeId, count: usize, error: SubmitError },
-    #[error("node {0} is being removed")]
+    #[error(
+        "node {0} is being removed, and a new node can join with its id once that is complete"
+    )]
     Leaving(NodeId),
+    #[error(
+        "node {0} has already been replaced, and its replacement is still starting; if that has failed too, repeat the \
+         command in {seconds} s",
+        seconds = SILENCE.as_secs()
+    )]
+    Joining(NodeId),
     #[error(transparent)]
     Submit(#[from] SubmitError),
 }
@@ -59,7 +70,18 @@ pub async fn order(
     node: NodeId,
     accepts_loss: bool,
 ) -> Result<Vec<String>, ReplaceError> {
+    if is_joining(broker, node) {
+        return Err(ReplaceError::Joining(node));
+    }
     give_up(broker, node, accepts_loss, revival::PATIENCE).await
+}
+
+/// Whether a replacement has just been admitted and has not connected yet. Its silence does not show that it is dead.
+fn is_joining(broker: &Broker, node: NodeId) -> bool {
+    let heard = broker.nodes().network().and_then(|network| network.last_heard(node));
+    let admitted = broker.nodes().departures().replaced_at(node);
+    let is_recent = |at| heard < Some(at) && broker.shard().now().saturating_since(at) < SILENCE;
+    broker.image().member(node).is_some() && admitted.is_some_and(is_recent)
 }
 
 /// For a node that asks to take the place of a member.
@@ -69,9 +91,65 @@ pub async fn allow(broker: &Broker, node: NodeId) -> Result<(), ReplaceError> {
         return Err(ReplaceError::TooSoon { node, silent });
     }
     if broker.image().is_leaving(node) {
+        unblock_decommission(broker, node).await?;
         return Err(ReplaceError::Leaving(node));
     }
     give_up(broker, node, false, Duration::ZERO).await.map(drop)
+}
+
+/// A partition that needs the lost disk for a majority cannot be reassigned. Of two voters, the other one has every
+/// committed record, so it continues alone once it has verified them. Any other partition needs an operator, as it
+/// does without a decommission.
+async fn unblock_decommission(broker: &Broker, node: NodeId) -> Result<(), ReplaceError> {
+    let image = broker.image();
+    let stalled = stalled_without(broker, &image, node, Duration::ZERO).await?;
+    let (lossless, others): (Vec<_>, Vec<_>) =
+        stalled.into_iter().partition(|it| it.replicas.len() == 2 && !it.may_lose);
+    let mut verified = Vec::new();
+    for stalled in lossless.into_iter().take(VERIFICATIONS_MAX) {
+        let Some(kept) = stalled.keep.zip(stalled.kept().map(|it| it.replica)) else { continue };
+        let group = stalled.group;
+        let verify = move |it: Broker| async move { source::is_verified(&it, group, kept).await };
+        verified.extend(broker.call(broker.shard_of(group), verify).await.then_some(stalled));
+    }
+    revival::revive(broker, &verified).await?;
+    let losses: Vec<String> = others.iter().map(|it| describe(&image, node, it)).collect();
+    match losses.is_empty() {
+        true => Ok(()),
+        false => Err(ReplaceError::Needed { node, losses }),
+    }
+}
+
+/// The partitions that have no majority without a node. Fails if the node is running.
+async fn stalled_without(
+    broker: &Broker,
+    image: &Image,
+    node: NodeId,
+    patience: Duration,
+) -> Result<Vec<Stalled>, ReplaceError> {
+    let check_silent = || match broker.nodes().may_serve(&broker.image(), node) {
+        true => Err(ReplaceError::Running(node)),
+        false => Ok(()),
+    };
+    check_silent()?;
+    let groups = partitions_on(image, node).map(|partition| partition.group).collect();
+    // Among older releases, only the metadata decide.
+    let stalled = revival::stalled(broker, groups, Some(node), patience).await.unwrap_or_default();
+    // It may have been paused.
+    check_silent()?;
+    Ok(stalled)
+}
+
+/// What happens to a partition if a node is given up. A member that is only down may have more records than those
+/// that answer.
+fn describe(image: &Image, node: NodeId, stalled: &Stalled) -> String {
+    match stalled.silent(image, Some(node)).first() {
+        Some(other) => format!(
+            "partition {} of topic {} waits until node {other} is started, or for `chronik-server partition recover`",
+            stalled.number, stalled.topic
+        ),
+        None => stalled.outcome(),
+    }
 }
 
 async fn give_up(
@@ -83,16 +161,7 @@ async fn give_up(
     let image = broker.image();
     let unknown = SubmitError::Refused(MetaError::UnknownBroker(node));
     let node_uuid = image.member(node).ok_or(unknown)?.uuid;
-    let check_silent = || match broker.nodes().may_serve(&broker.image(), node) {
-        true => Err(ReplaceError::Running(node)),
-        false => Ok(()),
-    };
-    check_silent()?;
-    let groups = partitions_on(&image, node).map(|partition| partition.group).collect();
-    // Among older releases, only the metadata decide.
-    let stalled = revival::stalled(broker, groups, Some(node), patience).await.unwrap_or_default();
-    // It may have been paused.
-    check_silent()?;
+    let stalled = stalled_without(broker, &image, node, patience).await?;
     if image.format_level() < HEALING_LEVEL {
         if let Some(first) = stalled.first().filter(|_| !accepts_loss) {
             return Err(ReplaceError::NeededForGood {
@@ -104,22 +173,12 @@ async fn give_up(
         broker.submit(Command::UnregisterBroker { node }).await?;
         return Ok(Vec::new());
     }
-    // A member that is only down may have more records than those that answer.
-    let waits_for = |it: &Stalled| it.silent(&image, Some(node)).first().copied();
-    let describe = |it: &Stalled| {
-        match waits_for(it) {
-        Some(other) => format!(
-            "partition {} of topic {} waits until node {other} is started, or for `chronik-server partition recover`",
-            it.number, it.topic
-        ),
-        None => it.outcome(),
-    }
-    };
-    let losses: Vec<String> = stalled.iter().map(describe).collect();
+    let losses: Vec<String> = stalled.iter().map(|it| describe(&image, node, it)).collect();
     if !stalled.is_empty() && !accepts_loss {
         return Err(ReplaceError::Needed { node, losses });
     }
-    let complete: Vec<Stalled> = stalled.into_iter().filter(|it| waits_for(it).is_none()).collect();
+    let is_complete = |it: &Stalled| it.silent(&image, Some(node)).is_empty();
+    let complete: Vec<Stalled> = stalled.into_iter().filter(is_complete).collect();
     revival::revive(broker, &complete).await?;
     if !accepts_loss {
         let losses = proof::needing(broker, &image, node).await;

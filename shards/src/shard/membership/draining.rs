@@ -52,7 +52,8 @@ async fn drain(broker: &Broker, node: NodeId) {
     let command = if is_empty {
         Command::Drain { node, step: DrainStep::Finish }
     } else {
-        let partitions = replacements(&image, node, &able(broker, &image));
+        let mut partitions = replacements(&image, node, &able(broker, &image));
+        partitions.retain(|(group, _)| !needs_dead_node(broker, &image, *group, node));
         if partitions.is_empty() {
             return;
         }
@@ -65,6 +66,14 @@ async fn drain(broker: &Broker, node: NodeId) {
         Ok(_) => {}
         Err(error) => tracing::debug!("node {node} does not leave yet: {error}"),
     }
+}
+
+/// Whether a partition has two voters, of which this node is down. A reassignment could not proceed, and would only
+/// hide that the other replica has every committed record (`healing/replacement.rs`).
+fn needs_dead_node(broker: &Broker, image: &Image, group: GroupId, node: NodeId) -> bool {
+    let is_pair = |it: &Partition| it.replicas.len() == 2 && it.moving.is_none();
+    !broker.nodes().is_heard_of(node)
+        && image.partition_by_group(group).is_some_and(|it| is_pair(it.partition))
 }
 
 /// The partitions with a replica on a node.

@@ -4,7 +4,7 @@
 //! leaves the list of brokers while requests to it are under way, transactions of librdkafka hang for good.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metadata::NodeId;
@@ -19,6 +19,8 @@ pub struct Departures {
     left: RefCell<BTreeMap<NodeId, Option<Instant>>>,
     /// When this shard has first seen each member, with its present data folder.
     known: RefCell<BTreeMap<NodeId, Instant>>,
+    /// Members that have the id of an earlier one.
+    replacements: RefCell<BTreeSet<NodeId>>,
 }
 
 impl Departures {
@@ -32,7 +34,14 @@ impl Departures {
     }
 
     pub fn note_new(&self, member: NodeId, now: Instant) {
-        self.known.borrow_mut().insert(member, now);
+        if self.known.borrow_mut().insert(member, now).is_some() {
+            self.replacements.borrow_mut().insert(member);
+        }
+    }
+
+    /// When a member was admitted in place of an earlier one, if this shard has seen both.
+    pub fn replaced_at(&self, member: NodeId) -> Option<Instant> {
+        self.known_since(member).filter(|_| self.replacements.borrow().contains(&member))
     }
 
     /// Since when this shard could have heard of a member.
