@@ -12,7 +12,7 @@ use bytes::Bytes;
 use founding::{Address, Body, Message, Peer, Replaces, Sender};
 use replication::{AskError, ConnectError, Network, Refusal};
 use rt::local::oneshot;
-use rt::{Instant, Shard};
+use rt::{Dir, Instant, Shard};
 use shards::config::PeerOptions;
 use shards::connections::waiting::Reason;
 use shards::metadata::{
@@ -26,6 +26,7 @@ use shards::{Broker, UNTRUSTED};
 use uuid::Uuid;
 use wal::{NodeId, ReplicaId};
 
+use crate::duplicates::{self, Applicants};
 use crate::formation::FormationError;
 use crate::places::Contacts;
 
@@ -81,7 +82,7 @@ impl Wish {
 
 /// Asks the other nodes, one after the other, until one says that the cluster has admitted this one.
 pub async fn ask(
-    shard: &Shard,
+    (shard, data): (&Shard, &Dir),
     network: &Network,
     contacts: &Contacts,
     (mut question, wish): (Message, Wish),
@@ -93,13 +94,20 @@ pub async fn ask(
     let mut taken = Taken::default();
     question.body = wish.question(false);
     loop {
-        let (mut reasons, mut waits) = (Vec::new(), None);
+        let (mut reasons, mut waits, mut is_duplicate) = (Vec::new(), None, false);
         for address in &contacts.all() {
             let reason = match network.ask(address, question.encode(), ASK_LIMIT).await {
                 Ok(reply) => match Message::decode(&reply.body).map(|message| message.body) {
                     Ok(Body::Admitted { replica, members }) => {
                         return Ok(Admitted { replica, members });
                     }
+                    // The remaining members are asked too, so that all of them remember it.
+                    Ok(Body::Waits { reason }) if reason == duplicates::REASON => {
+                        duplicates::note_rejection(data, own).await?;
+                        (question.body, is_duplicate) = (Body::Admit, true);
+                        reason
+                    }
+                    Ok(Body::OtherUuid { .. }) if is_duplicate => continue,
                     Ok(Body::Waits { reason }) => {
                         (waits, taken) = (Some(reason), Taken::default());
                         break;
@@ -121,6 +129,9 @@ pub async fn ask(
                 Err(error) => error.to_string(),
             };
             reasons.push(format!("{address}: {reason}"));
+        }
+        if is_duplicate {
+            return Err(FormationError::Taken(own));
         }
         let pause = if waits.is_some() { REPLACEMENT_PAUSE } else { PAUSE };
         let text = match waits {
@@ -155,12 +166,12 @@ pub fn is_too_old(error: &AskError) -> bool {
 
 /// Has the metadata admit a node, and answers it. `answer` is a message to it whose body is still missing.
 pub async fn answer(
-    broker: Broker,
+    (broker, applicants): (Broker, Applicants),
     (from, wish): (Sender, Wish),
     mut answer: Message,
     asker: oneshot::Sender<Option<Bytes>>,
 ) {
-    let body = admit(&broker, &from, wish).await;
+    let body = admit(&broker, &applicants, &from, wish).await;
     let encoded = body.map(|body| {
         answer.body = body;
         answer.encode()
@@ -169,7 +180,12 @@ pub async fn answer(
     let _ = asker.send(encoded);
 }
 
-async fn admit(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
+async fn admit(
+    broker: &Broker,
+    applicants: &Applicants,
+    from: &Sender,
+    wish: Wish,
+) -> Option<Body> {
     let (node, node_uuid) = (from.node, from.uuid);
     let known = broker.image().member(node).is_some_and(|member| member.uuid == node_uuid);
     // Without a leader the metadata may be old, and the sender may be the one that leads.
@@ -194,7 +210,7 @@ async fn admit(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
         return Some(Body::Waits { reason: UNTRUSTED.to_owned() });
     }
     if !known {
-        if let Some(refusal) = make_room(broker, from, wish).await {
+        if let Some(refusal) = make_room(broker, applicants, from, wish).await {
             return Some(refusal);
         }
         let command = match wish.stands_by && broker.image().format_level() >= HEALING_LEVEL {
@@ -223,14 +239,25 @@ async fn admit(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
 }
 
 /// Gives up the member that has the id of a new node, if that is allowed. Otherwise returns the answer.
-async fn make_room(broker: &Broker, from: &Sender, wish: Wish) -> Option<Body> {
+async fn make_room(
+    broker: &Broker,
+    applicants: &Applicants,
+    from: &Sender,
+    wish: Wish,
+) -> Option<Body> {
     let (node, image) = (from.node, broker.image());
     let known = image.member(node).filter(|_| broker.replaces_nodes())?.uuid;
+    let is_in_place = address_of(broker, &image, node).is_some_and(|old| {
+        (&old.host, old.raft_port) == (&from.address.host, from.address.raft_port)
+    });
+    // A node that has guessed its id just tries another one.
+    let is_guess = wish.replaces == Replaces::AtSameAddress;
+    if !is_guess && applicants.is_duplicate(broker, from, known, !is_in_place).await {
+        return Some(Body::Waits { reason: duplicates::REASON.to_owned() });
+    }
     let is_meant = match wish.replaces {
         Replaces::Nobody => false,
-        Replaces::AtSameAddress => address_of(broker, &image, node).is_some_and(|old| {
-            (&old.host, old.raft_port) == (&from.address.host, from.address.raft_port)
-        }),
+        Replaces::AtSameAddress => is_in_place,
         Replaces::Anywhere => true,
     };
     // Two nodes that run with one id are a mistake. The second one must not wait for the first one's next restart.

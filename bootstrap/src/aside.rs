@@ -10,12 +10,15 @@ use rt::{Dir, Shard};
 use wal::folders::{Folders, MARK_FILE};
 use wal::layout::WAL_FOLDER;
 
-use crate::{formation, identity};
+use crate::{copies, duplicates, formation, identity};
 
 const REMOVED: &str = "removed";
 const REJOINS: &str = "rejoins";
 /// What makes up a node. An operator may keep other files beside it.
-const DATA: [&str; 8] = [
+const DATA: [&str; 11] = [
+    copies::ADDRESS_FILE,
+    duplicates::DUPLICATES_FILE,
+    duplicates::REJECTED_FILE,
     wal::ages::AGE_FILE,
     identity::FILE,
     formation::FILE,

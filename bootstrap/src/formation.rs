@@ -29,6 +29,7 @@ use wal::NodeId;
 
 use crate::admission::{self, Admitted, Taken, Wish};
 use crate::census::{Census, Reading};
+use crate::duplicates::Applicants;
 pub use crate::formation_error::FormationError;
 use crate::places::Places;
 use crate::signs::Signs;
@@ -300,6 +301,7 @@ pub async fn form(
         broker: None,
         until_told: 0,
         taken: Taken::default(),
+        applicants: Applicants::default(),
         signs,
         reason: reason.clone(),
     };
@@ -309,7 +311,8 @@ pub async fn form(
             return Ok(formed(cluster, None));
         }
         contacts.add(addresses_of(&cluster));
-        let reminded = admission::ask(shard, network, &contacts, (question.clone(), wish), reason);
+        let reminded =
+            admission::ask((shard, data), network, &contacts, (question.clone(), wish), reason);
         // The members may need this one to decide anything.
         let reminded = shard.timeout(REMINDER_LIMIT, reminded).await.ok().transpose()?;
         return Ok(formed(cluster, reminded));
@@ -320,7 +323,8 @@ pub async fn form(
             tracing::info!("The cluster {} exists: node {own} joins it", cluster.nodes());
             contacts.add(addresses_of(&cluster));
             let question = (question.clone(), wish);
-            let admitted = admission::ask(shard, network, &contacts, question, reason).await?;
+            let admitted =
+                admission::ask((shard, data), network, &contacts, question, reason).await?;
             Ok(formed(cluster, Some(admitted)))
         }
     }
@@ -375,6 +379,7 @@ pub struct Driver {
     /// Ticks until this node repeats its new address to the others.
     until_told: u8,
     taken: Taken,
+    applicants: Applicants,
     signs: Signs,
     /// Why clients are not served yet, until the cluster is known.
     reason: Reason,
@@ -474,8 +479,9 @@ impl Driver {
         };
         let answer = machine.message(message.from.node, Body::Admit);
         if let Some(broker) = self.broker.clone() {
+            let member = (broker, self.applicants.clone());
             self.shard
-                .spawn(admission::answer(broker, (message.from, wish), answer, sender))
+                .spawn(admission::answer(member, (message.from, wish), answer, sender))
                 .detach();
         }
     }

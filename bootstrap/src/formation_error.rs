@@ -7,6 +7,7 @@ use std::time::Duration;
 use thiserror::Error;
 use wal::NodeId;
 
+use crate::copies::COPY_FILE;
 use crate::formation::FILE;
 
 /// Why the node belongs to no cluster.
@@ -54,6 +55,12 @@ pub enum FormationError {
          an empty data folder"
     )]
     Removed,
+    #[error(
+        "this data folder is an outdated copy of node {node}: {proof}. To add a node, use an unused node_id and a new \
+         data folder. To move node {node}, stop it first, and then copy its data folder again. If this is the original, \
+         stop the other process, and delete the file `{COPY_FILE}` here"
+    )]
+    Copy { node: NodeId, proof: String },
     #[error("this node belongs to no cluster after {0:?}, which is bootstrap_timeout_ms: {1}")]
     TimedOut(Duration, String),
     #[error(

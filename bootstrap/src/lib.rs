@@ -11,7 +11,9 @@ mod admission;
 mod alone;
 mod aside;
 mod census;
+mod copies;
 mod discovery;
+mod duplicates;
 mod faults;
 mod findings;
 mod formation;
@@ -51,6 +53,8 @@ use wal::ages::Ages;
 use wal::folders::Folders;
 use wal::layout::{Layout, LayoutError};
 use wal::{shard_of, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
+
+use crate::copies::CopyGuard;
 
 pub use alone::{AloneError, Remains};
 pub use discovery::check_provider;
@@ -191,22 +195,23 @@ async fn start_in_steps(
     } else {
         (port.recv().await.1, String::new())
     };
-    let (network, driver) = joined.map(|it| (it.network, (it.inbox, it.question))).unzip();
+    let network = joined.as_ref().map(|joined| joined.network.clone());
     let mut membership = membership::of_shard(shard, options, &prepared, network)?;
-    if let (Some(membership), Some((inbox, _))) = (&mut membership, &driver) {
-        membership.orders = Some(Rc::new(inbox.clone()));
+    if let (Some(membership), Some(joined)) = (&mut membership, &joined) {
+        membership.orders = Some(Rc::new(joined.inbox.clone()));
     }
     let starting = Box::pin(start_shard(shard, options, &data, &prepared, membership));
     let broker = match rt::either(starting, tell_replay(shard, &reason)).await {
         rt::Either::Left(broker) => broker?,
         rt::Either::Right(never) => match never {},
     };
-    if let Some((inbox, question)) = driver {
+    let guard = joined.map(|membership::Joined { inbox, question, guard, .. }| {
         inbox.serve(broker.clone());
         shard.spawn(removal::watch(broker.clone(), question, prepared.identity.clone())).detach();
-    }
+        guard
+    });
     if shard.id() == ShardId(0) {
-        let newly_founded = Box::pin(enter_cluster(&broker, &data, &prepared, &reason)).await?;
+        let newly_founded = Box::pin(enter_cluster(&broker, &prepared, guard, &reason)).await?;
         Box::pin(users::follow_keys(&broker)).await;
         if let Some(room) = waiting_room {
             room.close().await;
@@ -382,25 +387,35 @@ fn report(shard: &Shard, recovered: &Recovered) {
     }
 }
 
-/// Waits for the metadata and registers this node, unless it is removed in the meantime. True if this node has
+/// Waits for the metadata and registers this node, unless it is removed or turns out to be a copy. True if this node has
 /// written the first command of a new cluster.
 async fn enter_cluster(
     broker: &Broker,
-    data: &Dir,
     prepared: &Prepared,
+    guard: Option<CopyGuard>,
     reason: &Reason,
 ) -> Result<bool, StartError> {
     let entering = async {
-        let newly_founded = Box::pin(found(broker, data, prepared, reason)).await?;
+        let newly_founded = Box::pin(found(broker, broker.data(), prepared, reason)).await?;
         register(broker, &prepared.identity).await?;
         while let Err(error) = broker.reserve_epochs().await {
             wait_after(broker, error).await?;
         }
+        if let Some(guard) = &guard {
+            guard.record_address().await;
+        }
         Ok(newly_founded)
     };
-    match rt::either(entering, broker.controller().ended()).await {
+    let rejected = async {
+        match guard.as_ref().zip(broker.nodes().network()) {
+            Some((guard, network)) => guard.rejected(network).await,
+            None => std::future::pending().await,
+        }
+    };
+    match rt::either(entering, rt::either(broker.controller().ended(), rejected)).await {
         rt::Either::Left(entered) => entered,
-        rt::Either::Right(end) => Err(lifecycle::StartError::from(end).into()),
+        rt::Either::Right(rt::Either::Left(end)) => Err(lifecycle::StartError::from(end).into()),
+        rt::Either::Right(rt::Either::Right(rejection)) => Err(rejection.into()),
     }
 }
 

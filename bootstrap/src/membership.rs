@@ -13,11 +13,12 @@ use shards::nodes::{founding_replica, raft_address, Membership};
 use uuid::Uuid;
 
 use crate::admission::Wish;
+use crate::copies::CopyGuard;
 use crate::discovery::{Finder, Own};
 use crate::formation::{self, FormationError, Formed, Inbox, Inputs, Knowledge};
 use crate::identity::Identity;
 use crate::places::{Places, Search, JOIN};
-use crate::{aside, growth, removal, Prepared, StartError};
+use crate::{aside, duplicates, growth, removal, Prepared, StartError};
 
 /// What shard 0 has before it serves.
 pub struct Joined {
@@ -26,6 +27,7 @@ pub struct Joined {
     pub inbox: Inbox,
     /// See [`formation::Formed::question`].
     pub question: Message,
+    pub guard: CopyGuard,
 }
 
 /// Finds the cluster that this node is to belong to, or founds it with the others; none if it stands
@@ -52,8 +54,20 @@ pub async fn join(
         }
         growth::check_folder(shard, data, &prepared.layout).await?;
     }
-    let channel = (inbox.clone(), inputs);
-    let finding = find(shard, data, options, &mut prepared.identity, stored, reason, channel);
+    let node = NodeId(prepared.identity.node_id);
+    check_peers(node, &cluster.peers).map_err(|error| FormationError::Start(error.into()))?;
+    let own = own_peer(options).expect("it is in the list");
+    let guard = CopyGuard::new(shard, data, node, raft_address(&own.host, own.raft_port));
+    // A copy must be recognised before any method of discovery announces it.
+    let mut network = None;
+    if let Some(known) = known {
+        let opened =
+            open_network(shard, options, &prepared.identity, Some(known.id), Some(&inbox))?;
+        Box::pin(guard.check(&opened, options.replication.election_timeout)).await?;
+        network = Some(opened);
+    }
+    let (channel, member) = ((inbox.clone(), inputs), (stored, network));
+    let finding = find(shard, data, options, &mut prepared.identity, member, reason, channel);
     let finding = Box::pin(finding);
     let (formed, network) = match cluster.founding_limit {
         None => finding.await?,
@@ -74,23 +88,22 @@ pub async fn join(
     }
     aside::note_joined(data).await?;
     prepared.cluster = Some(formed.cluster);
-    Ok(Some(Joined { network, inbox, question: formed.question }))
+    Ok(Some(Joined { network, inbox, question: formed.question, guard }))
 }
 
-/// Talks to the other nodes until there is a cluster with this one.
+/// Talks to the other nodes until there is a cluster with this one. A member has opened its network already.
 async fn find(
     shard: &Shard,
     data: &Dir,
     options: &Options,
     identity: &mut Identity,
-    mut stored: Option<Stored>,
+    (mut stored, network): (Option<Stored>, Option<Network>),
     reason: &Reason,
     channel: (Inbox, Inputs),
 ) -> Result<(Formed, Network), StartError> {
     let cluster = options.cluster.as_ref().expect("the caller has seen that there is one");
     let node = NodeId(identity.node_id);
     let wrong = |error: ConfigError| FormationError::Start(error.into());
-    check_peers(node, &cluster.peers).map_err(wrong)?;
     let known = stored.as_ref().and_then(Stored::cluster);
     let own = Own {
         peer: own_peer(options).expect("it is in the list"),
@@ -106,7 +119,7 @@ async fn find(
         None => None,
     };
     let places = places(&own, cluster, finder.as_ref());
-    let wish = wish(options, known.is_none() && aside::rejoins(data).await?);
+    let wish = wish(data, options, known.is_some()).await?;
     let founders = founders_of(cluster, finder.as_ref());
     let stands_by = wish.stands_by && founders != Founders::Listed;
     let config = founding::Config {
@@ -127,7 +140,8 @@ async fn find(
     if cluster_id.is_some() {
         inbox.note_member();
     }
-    let network = open_network(shard, options, identity, cluster_id, Some(&inbox))?;
+    let open = || open_network(shard, options, identity, cluster_id, Some(&inbox));
+    let network = network.map_or_else(open, Ok)?;
     if grows {
         Box::pin(growth::begin((shard, data, &network), (cluster, &config), identity)).await?;
         stored = formation::stored(data).await?;
@@ -152,13 +166,15 @@ async fn find(
     }
 }
 
-fn wish(options: &Options, stands_by: bool) -> Wish {
+async fn wish(data: &Dir, options: &Options, is_member: bool) -> std::io::Result<Wish> {
+    let stands_by = !is_member && aside::rejoins(data).await?;
+    let was_rejected = duplicates::was_rejected(data, options.settings.node()).await?;
     let replaces = match options.healing {
-        healing if !healing.replace_nodes => Replaces::Nobody,
+        healing if !healing.replace_nodes || was_rejected => Replaces::Nobody,
         healing if healing.may_change_id => Replaces::AtSameAddress,
         _ => Replaces::Anywhere,
     };
-    Wish { replaces, stands_by }
+    Ok(Wish { replaces, stands_by })
 }
 
 fn founders_of(cluster: &ClusterOptions, finder: Option<&Finder>) -> Founders {

@@ -86,6 +86,7 @@ mod tests {
             target_shards,
             identity,
             meant,
+            incarnation: 1,
         }
     }
 

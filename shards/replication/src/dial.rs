@@ -134,7 +134,7 @@ impl Inner {
         };
         let deadline = shard.now() + limits.handshake;
         let answer = self.greet(&wire, address, deadline, destination).await?;
-        self.verify(&answer, destination)?;
+        self.verify(&answer, address, destination)?;
         Ok((wire, answer))
     }
 
@@ -155,6 +155,7 @@ impl Inner {
             target_shards: destination.target.1,
             identity: self.identity(),
             meant: destination.node.map(|(node, _)| node),
+            incarnation: self.incarnations.own,
         };
         let mut buffer = BytesMut::new();
         let exchange = async {
@@ -179,20 +180,31 @@ impl Inner {
     }
 
     /// Checks that the node that answers accepts the connection and is the one that is meant.
-    fn verify(&self, answer: &Answer, destination: Destination) -> Result<(), ConnectError> {
+    fn verify(
+        &self,
+        answer: &Answer,
+        address: SocketAddr,
+        destination: Destination,
+    ) -> Result<(), ConnectError> {
         let refusal = match (answer.verdict, destination.node) {
-            (Err(refusal), _) => refusal,
+            (Err(refusal), _) => self.unless_copy(refusal, answer.incarnation),
             (Ok(_), Some((node, _))) if node != answer.identity.node => Refusal::Address,
             (Ok(_), Some((_, Some(uuid)))) if uuid != answer.identity.uuid => Refusal::Uuid,
-            (Ok(_), _) => return Ok(()),
+            (Ok(_), _) => match self.check_other(&answer.identity, answer.incarnation) {
+                Ok(()) => return Ok(()),
+                Err(refusal) => refusal,
+            },
         };
+        self.note_refusal(refusal, answer.verdict.is_ok(), &answer.identity, address.to_string());
         let own = self.identity();
         let reason = match answer.verdict {
             Err(Refusal::Version) => {
                 too_old(answer.identity.node, answer.demanded, self.demanded.get())
             }
             Err(_) => refusal.received(&own, &answer.identity),
-            Ok(_) if refusal == Refusal::Address => refusal.received(&own, &answer.identity),
+            Ok(_) if matches!(refusal, Refusal::Address | Refusal::NotReady) => {
+                refusal.received(&own, &answer.identity)
+            }
             Ok(_) => refusal.given(&own, &answer.identity),
         };
         Err(ConnectError::Refused { refusal, peer: Box::new(answer.identity.clone()), reason })

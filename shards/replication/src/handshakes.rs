@@ -172,13 +172,15 @@ impl Inner {
     /// The answer to a hello.
     pub(crate) fn answer(&self, verdict: Result<u16, Refusal>) -> Bytes {
         let demanded = if verdict == Err(Refusal::Version) { self.demanded.get() } else { 0 };
-        Answer { verdict, demanded, shards: self.shard.count(), identity: self.identity() }.encode()
+        let (shards, incarnation) = (self.shard.count(), self.incarnations.own);
+        Answer { verdict, demanded, shards, identity: self.identity(), incarnation }.encode()
     }
 
     /// Refuses a node and sends it the reason.
     pub(crate) fn refuse(self: &Rc<Inner>, wire: Wire, hello: &Hello, refusal: Refusal) {
         self.stats.refused(refusal);
         let (node, peer) = (hello.identity.node, wire.peer_addr());
+        self.note_refusal(refusal, true, &hello.identity, peer.ip().to_canonical().to_string());
         // A node connects to itself because the list of peers contains it. Temporary refusals are
         // logged by the node that is refused.
         if refusal != Refusal::Myself && !refusal.is_passing() {

@@ -19,6 +19,7 @@ use crate::dial::{Backoff, ConnectError, Destination};
 use crate::frame::{FrameError, Kind, Notice};
 use crate::handlers::{PeerChange, PeerEvent};
 use crate::hello::Purpose;
+use crate::incarnations::Process;
 use crate::liveness::Liveness;
 use crate::network::Inner;
 use crate::outbox::{Outbox, QueuedFrame, Sender};
@@ -89,7 +90,8 @@ impl HeartbeatConnection {
                         outbox: &self.outbox,
                     };
                     let open = net.stats.open();
-                    let ended = connection.run(&PongSink { net: &net, peer: &peer }).await;
+                    let process = Process::new(&answer.identity, answer.incarnation);
+                    let ended = connection.run(&PongSink { net: &net, peer: &peer, process }).await;
                     drop(open);
                     net.round_trips.forget(node);
                     tracing::info!("the connection to node {node} was closed: {ended}");
@@ -139,7 +141,8 @@ impl HeartbeatConnection {
 
 impl Inner {
     /// Something has arrived from the peer on a heartbeat connection.
-    pub(crate) fn heard(&self, peer: &PeerView) {
+    pub(crate) fn heard(&self, peer: &PeerView, process: Process) {
+        self.incarnations.heard(process, None);
         let now = self.shard.now();
         peer.set_heard(now);
         self.update_liveness(peer, |liveness| liveness.heard(now));
@@ -217,6 +220,7 @@ impl Inner {
 struct PongSink<'a> {
     net: &'a Inner,
     peer: &'a PeerView,
+    process: Process,
 }
 
 impl Sink for PongSink<'_> {
@@ -225,10 +229,11 @@ impl Sink for PongSink<'_> {
     }
 
     fn heard(&self) {
-        self.net.heard(self.peer);
+        self.net.heard(self.peer, self.process);
     }
 
     fn pong(&self, sent: Instant) {
+        self.net.incarnations.heard(self.process, Some(sent));
         self.net.round_trips.note(self.peer.node(), self.net.shard.now().saturating_since(sent));
     }
 }

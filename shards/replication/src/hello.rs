@@ -29,7 +29,7 @@ pub const BODY_MAX_BYTES: usize = 1024;
 const HELLO_FIXED_BYTES: usize = 57;
 const ANSWER_FIXED_BYTES: usize = 45;
 // Every version must be able to read what this version writes.
-const _: () = assert!(HELLO_FIXED_BYTES + CLUSTER_NAME_MAX_BYTES <= BODY_MAX_BYTES);
+const _: () = assert!(HELLO_FIXED_BYTES + CLUSTER_NAME_MAX_BYTES + 8 <= BODY_MAX_BYTES);
 const _: () = assert!(CLUSTER_NAME_MAX_BYTES <= u8::MAX as usize);
 
 const FLAG_HAS_CLUSTER: u8 = 1;
@@ -83,6 +83,8 @@ pub struct Hello {
     pub identity: Identity,
     /// The node that is meant; `None` if the sender knows only an address.
     pub meant: Option<NodeId>,
+    /// A random number that identifies the sender's process; 0 from releases before 0.3.0.
+    pub incarnation: u64,
 }
 
 /// The answer to a hello.
@@ -94,6 +96,8 @@ pub struct Answer {
     pub demanded: u16,
     pub shards: u16,
     pub identity: Identity,
+    /// See [`Hello::incarnation`].
+    pub incarnation: u64,
 }
 
 /// Why a message of the handshake is invalid.
@@ -175,6 +179,7 @@ impl Hello {
         body.put_i32_le(self.identity.node.0);
         body.put_i32_le(self.meant.map_or(-1, |node| node.0));
         put_identity(&mut body, &self.identity);
+        body.put_u64_le(self.incarnation);
         Message::Hello.seal(&body)
     }
 
@@ -201,6 +206,7 @@ impl Hello {
             target_shards,
             identity,
             meant: (meant >= 0).then_some(NodeId(meant)),
+            incarnation: body.try_get_u64_le().unwrap_or(0),
         })
     }
 }
@@ -215,6 +221,7 @@ impl Answer {
         body.put_u16_le(self.shards);
         body.put_i32_le(self.identity.node.0);
         put_identity(&mut body, &self.identity);
+        body.put_u64_le(self.incarnation);
         Message::Answer.seal(&body)
     }
 
@@ -238,7 +245,8 @@ impl Answer {
             return Err(HelloError::Malformed);
         }
         let demanded = if verdict.is_err() { version } else { 0 };
-        Ok(Answer { verdict, demanded, shards, identity })
+        let incarnation = body.try_get_u64_le().unwrap_or(0);
+        Ok(Answer { verdict, demanded, shards, identity, incarnation })
     }
 }
 
@@ -264,8 +272,11 @@ fn take_identity(body: &mut Bytes, node: NodeId, flags: u8) -> Result<Identity, 
     let mut uuids = [[0; 16]; 2];
     uuids.iter_mut().for_each(|uuid| body.copy_to_slice(uuid));
     let name_bytes = usize::from(body.get_u8());
-    let name = body.get(..name_bytes).ok_or(HelloError::Malformed)?;
-    let name = std::str::from_utf8(name).map_err(|_| HelloError::Malformed)?;
+    if body.len() < name_bytes {
+        return Err(HelloError::Malformed);
+    }
+    let name = body.split_to(name_bytes);
+    let name = std::str::from_utf8(&name).map_err(|_| HelloError::Malformed)?;
     if node.0 < 0 || !is_name(name) {
         return Err(HelloError::Malformed);
     }

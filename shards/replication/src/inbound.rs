@@ -23,6 +23,7 @@ use crate::connection::{Connection, Sink};
 use crate::frame::{split_raft, FrameError, Kind, Notice, Request, Response, Status};
 use crate::hello::{Hello, Purpose};
 use crate::ids::Identity;
+use crate::incarnations::Process;
 use crate::liveness::Liveness;
 use crate::network::Inner;
 use crate::outbox::{Outbox, QueuedFrame, Sender};
@@ -114,6 +115,10 @@ impl Inner {
         let known = peer.as_ref().map(|peer| peer.peer()).filter(|_| !may_succeed);
         let (own, is_serving) = (self.identity(), self.member().is_some());
         let verdict = check_hello(&hello, &own, known.as_ref(), is_serving, self.demanded.get());
+        let verdict = verdict.map_err(|refusal| self.unless_copy(refusal, hello.incarnation));
+        let verdict = verdict.and_then(|version| {
+            self.check_other(&hello.identity, hello.incarnation).map(|()| version)
+        });
         let has_room = self.inbound.has_room(hello.purpose, self.config.limits.connections_max);
         let version = match verdict {
             Ok(version) if has_room => version,
@@ -181,6 +186,7 @@ impl Inner {
             let sink = InboundSink {
                 net: &self,
                 purpose,
+                process: Process::new(&hello.identity, hello.incarnation),
                 from: Rc::new(hello.identity),
                 peer: peer.as_deref(),
                 outbox: &outbox,
@@ -241,6 +247,7 @@ struct InboundSink<'a> {
     net: &'a Rc<Inner>,
     purpose: Purpose,
     from: Rc<Identity>,
+    process: Process,
     peer: Option<&'a PeerView>,
     outbox: &'a Rc<Outbox>,
     /// Requests that are being answered.
@@ -269,7 +276,7 @@ impl Sink for InboundSink<'_> {
 
     fn heard(&self) {
         if let Some(peer) = self.peer.filter(|_| self.purpose == Purpose::Heartbeat) {
-            self.net.heard(peer);
+            self.net.heard(peer, self.process);
         }
     }
 }

@@ -29,6 +29,7 @@ mod admission;
 mod ask;
 mod calls;
 mod config;
+mod conflicts;
 mod connection;
 mod dial;
 mod foreign;
@@ -40,6 +41,7 @@ mod heartbeat;
 pub mod hello;
 mod ids;
 mod inbound;
+mod incarnations;
 mod link;
 mod liveness;
 mod network;
@@ -58,6 +60,7 @@ pub use config::{
     Config, Limits, BULK_KINDS, BULK_MAX_BYTES, CALL_MAX_BYTES, FOUNDING_MAX_BYTES,
     NOTICE_MAX_BYTES,
 };
+pub use conflicts::{Conflict, ConflictKind};
 pub use dial::ConnectError;
 pub use foreign::Foreign;
 pub use handlers::{Founding, Handlers, LocalFuture, PeerChange, PeerEvent, RaftGroups};

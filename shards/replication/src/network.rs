@@ -15,12 +15,14 @@ use rt::{Instant, ListenOptions, Notify, Port, Semaphore, Shard, ShardId, Task};
 use wal::{GroupId, NodeId, ReplicaId};
 
 use crate::config::{Config, NOTICE_MAX_BYTES};
+use crate::conflicts::Conflicts;
 use crate::frame::{Kind, Notice};
 use crate::handlers::{Founding, Handlers, PeerChange, RaftGroups};
 use crate::handshakes::Handshakes;
 use crate::hello::{is_name, VERSION_MAX, VERSION_MIN};
 use crate::ids::{ClusterId, Identity};
 use crate::inbound::InboundConnections;
+use crate::incarnations::Incarnations;
 use crate::peers::{HeardTimes, Peer, PeerView, Reached};
 use crate::round_trips::{RoundTrip, RoundTrips};
 use crate::shard_messages::{ShardMessage, ShardQueues};
@@ -50,6 +52,8 @@ pub(crate) struct Inner {
     served: Notify,
     pub(crate) peers: RefCell<std::collections::BTreeMap<NodeId, Rc<PeerView>>>,
     pub(crate) heard_times: HeardTimes,
+    pub(crate) incarnations: Incarnations,
+    pub(crate) conflicts: Conflicts,
     pub(crate) round_trips: RoundTrips,
     pub(crate) inbound: InboundConnections,
     pub(crate) handshakes: Handshakes,
@@ -91,6 +95,8 @@ impl Network {
             served: Notify::new(),
             peers: RefCell::default(),
             heard_times: shard.common(HeardTimes::default),
+            incarnations: shard.common(|| Incarnations::new(shard)),
+            conflicts: shard.common(Conflicts::default),
             round_trips: shard.common(RoundTrips::default),
             inbound: InboundConnections::default(),
             handshakes: Handshakes::default(),

@@ -98,6 +98,7 @@ impl Refusal {
                  remove the old node {node} first, or give the new one another node_id",
                 other.uuid
             ),
+            Refusal::Copied if own.uuid != other.uuid => copied(node),
             Refusal::Address => format!("node {node} looks for another node at this address"),
             Refusal::NotReady => "this node is still starting".to_owned(),
             Refusal::Busy => "too many connections between nodes are open".to_owned(),
@@ -118,6 +119,7 @@ impl Refusal {
                  first, or give this node another node_id",
                 own.node, own.node
             ),
+            Refusal::Copied if own.uuid != other.uuid => copied(own.node),
             Refusal::Address => format!("the address is that of node {node}; correct it"),
             Refusal::NotReady => format!("node {node} is still starting"),
             Refusal::Busy => format!("node {node} has too many connections"),
@@ -140,9 +142,10 @@ impl Refusal {
                 format!("both nodes have the node id {node}; give one of them another node_id")
             }
             Refusal::Myself => "the address is that of this node".to_owned(),
+            Refusal::Copied if node == own.node => copied(node),
             Refusal::Copied => format!(
-                "the data folder of node {node} is a copy of this node's; start one of them with \
-                 an empty folder"
+                "the data folder of node {node} is a copy of this node's; give the copy a new data \
+                 folder"
             ),
             Refusal::Shards => format!(
                 "node {node} assumes another number of shards than this \
@@ -151,6 +154,10 @@ impl Refusal {
             _ => format!("node {node} refuses for a reason that this version does not know"),
         }
     }
+}
+
+fn copied(node: NodeId) -> String {
+    format!("another process is already running as node {node}, and one data folder is a copy of the other; stop the copy")
 }
 
 /// The log message of both sides for [`Refusal::Version`], from the lowest versions that they accept.

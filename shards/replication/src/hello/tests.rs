@@ -22,21 +22,22 @@ fn hello() -> Hello {
         target_shards: 7,
         identity: identity(),
         meant: Some(NodeId(9)),
+        incarnation: 10,
     }
 }
 
 fn answer(verdict: Result<u16, Refusal>) -> Answer {
-    Answer { verdict, demanded: 0, shards: 8, identity: identity() }
+    Answer { verdict, demanded: 0, shards: 8, identity: identity(), incarnation: 10 }
 }
 
 #[test]
 fn the_layout_is_pinned() {
     let ids: Vec<u8> = (0x20..0x30).chain(0x40..0x50).collect();
-    let name = b"\x04prod";
+    let name = b"\x04prod\x0a\0\0\0\0\0\0\0";
     let mut body = vec![1, 0, 3, 0, 3, 1, 8, 0, 5, 0, 6, 0, 7, 0, 0, 0, 2, 1, 0, 0, 9, 0, 0, 0];
     body.extend([&ids[..], name].concat());
     let bytes = hello().encode();
-    assert_eq!(bytes[..12], *b"CHRONODE\x3d\0\0\0");
+    assert_eq!(bytes[..12], *b"CHRONODE\x45\0\0\0");
     assert_eq!(bytes[16..], body);
     let crc = crc32c::crc32c(&[&bytes[..12], &body].concat());
     assert_eq!(bytes[12..16], crc.to_le_bytes());
@@ -44,7 +45,7 @@ fn the_layout_is_pinned() {
     let mut body = vec![0, 0, 3, 0, 0, 1, 8, 0, 2, 1, 0, 0];
     body.extend([&ids[..], name].concat());
     let bytes = answer(Err(Refusal::Cluster)).encode();
-    assert_eq!(bytes[..12], *b"CHRONACK\x31\0\0\0");
+    assert_eq!(bytes[..12], *b"CHRONACK\x39\0\0\0");
     assert_eq!(bytes[16..], body);
 }
 
@@ -63,6 +64,15 @@ fn what_is_written_is_read() {
     for answer in verdicts.map(answer).chain([too_old]) {
         assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
     }
+}
+
+#[test]
+fn earlier_releases_send_no_incarnation() {
+    let cut = |message: Bytes| message.slice(PREAMBLE_BYTES..message.len() - 8);
+    let old = Hello::decode(&Message::Hello.seal(&cut(hello().encode())));
+    assert_eq!(old, Ok(Hello { incarnation: 0, ..hello() }));
+    let old = Answer::decode(&Message::Answer.seal(&cut(answer(Ok(1)).encode())));
+    assert_eq!(old, Ok(Answer { incarnation: 0, ..answer(Ok(1)) }));
 }
 
 /// A later version may append to a body.

@@ -28,7 +28,13 @@ pub async fn serve(shard: Shard, node: i32, fake: Rc<Fake>) {
         let serving = async move {
             let hello = Hello::decode(&message(&stream, Message::Hello).await).expect("a hello");
             let identity = Identity { cluster: Some(CLUSTER), ..identity(node) };
-            let answer = Answer { verdict: Ok(VERSION_MAX), demanded: 0, shards: 1, identity };
+            let answer = Answer {
+                verdict: Ok(VERSION_MAX),
+                demanded: 0,
+                shards: 1,
+                identity,
+                incarnation: 0,
+            };
             send(&stream, vec![answer.encode()]).await;
             if hello.purpose == Purpose::Heartbeat {
                 read_beats(&own, &stream, &fake).await;
@@ -101,5 +107,6 @@ pub fn hello(purpose: Purpose) -> Hello {
         target_shards: 1,
         identity: Identity { cluster: Some(CLUSTER), ..identity(2) },
         meant: Some(NodeId(1)),
+        incarnation: 0,
     }
 }

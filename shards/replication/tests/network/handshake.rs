@@ -90,8 +90,9 @@ fn twins_are_noticed_by_their_peers() {
         }
         world.run_for(Duration::from_secs(5));
     });
-    let told = lines.iter().filter(|line| line.contains("one is a copy of the other's"));
-    assert_eq!(told.count(), 1, "{lines:#?}");
+    let told =
+        lines.iter().filter(|line| line.contains("another process is already running as node 2"));
+    assert_eq!(told.count(), 2, "node 1 and the copy log it: {lines:#?}");
 }
 
 /// An address that leads to the wrong node is not followed, and is looked up again.
