@@ -32,6 +32,7 @@ use crate::census::{Census, Reading};
 use crate::duplicates::Applicants;
 pub use crate::formation_error::FormationError;
 use crate::places::Places;
+use crate::replaced_founders::ReplacedFounders;
 use crate::signs::Signs;
 use crate::{findings, growth};
 
@@ -296,6 +297,7 @@ pub async fn form(
         hellos: Rc::default(),
         greeted: String::new(),
         until_look: 0,
+        replaced: ReplacedFounders::default(),
         inbox,
         decided: Some(decided),
         broker: None,
@@ -372,6 +374,7 @@ pub struct Driver {
     greeted: String,
     /// Ticks until a member looks for others that have moved.
     until_look: u8,
+    replaced: ReplacedFounders,
     inbox: Inbox,
     decided: Option<oneshot::Sender<Result<Decision, FormationError>>>,
     /// Once this node serves.
@@ -586,6 +589,8 @@ impl Driver {
     /// the addresses of the others.
     fn look_for_members(&mut self, machine: &Founding) {
         let Some(broker) = &self.broker else { return };
+        let image = broker.image();
+        self.replaced.forget_leaving(&image);
         self.until_look = self.until_look.saturating_sub(1);
         if self.until_look > 0 {
             return;
@@ -593,9 +598,13 @@ impl Driver {
         self.until_look = LOOK_TICKS;
         let hello = machine.message(self.node, Body::Hello).encode();
         let places = self.places.unreached(|node| broker.nodes().is_alive(node));
-        let image = broker.image();
+        let peers = broker.nodes().peers(&image);
+        let replaced = machine.cluster().map(|it| self.replaced.update(it, &image, &peers));
+        for (node, address) in replaced.into_iter().flatten() {
+            self.ask(address, machine.message(node, Body::Hello).encode());
+        }
         let is_lost = |node| image.member(node).is_some() && !broker.nodes().is_alive(node);
-        for peer in broker.nodes().peers(&image).into_iter().filter(|peer| is_lost(peer.node)) {
+        for peer in peers.into_iter().filter(|peer| is_lost(peer.node)) {
             if broker.replaces_nodes() {
                 self.ask(peer.address, machine.message(peer.node, Body::Hello).encode());
             }

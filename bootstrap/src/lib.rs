@@ -25,6 +25,7 @@ mod membership;
 mod orders;
 mod places;
 mod removal;
+mod replaced_founders;
 mod signs;
 
 use std::convert::Infallible;
@@ -494,6 +495,9 @@ async fn report_waiting(broker: &Broker, reason: &Reason) -> Infallible {
                 format!("a majority of the cluster; it cannot reach node {}", down.join(", node "))
             }
         };
+        let conflicts = broker.nodes().network().map(|network| network.conflicts());
+        let line = |it: replication::Conflict| format!("\n  {it}. {}", it.remedy());
+        let text = text + &conflicts.into_iter().flatten().map(line).collect::<String>();
         if broker.shard().now() >= report_at {
             report_at = broker.shard().now() + REPORT_INTERVAL;
             tracing::warn!("this node serves no clients yet: it waits for {text}");

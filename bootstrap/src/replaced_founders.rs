@@ -1,0 +1,46 @@
+//! The addresses of initial members that were removed in order to be replaced. On shard 0.
+//!
+//! The replacement is started with the old node's settings, and with `bootstrap` these name no other node. It would
+//! bootstrap a second cluster unless a member contacts it, although the metadata no longer has its address. A
+//! decommissioned node is not contacted, because its machine may be meant for another cluster. Plain state.
+
+use std::collections::BTreeMap;
+
+use founding::Cluster;
+use replication::Peer;
+use shards::metadata::Image;
+use shards::nodes::raft_address;
+use wal::NodeId;
+
+/// Where each initial member was when this process last saw it as a member that stays.
+#[derive(Default)]
+pub struct ReplacedFounders(BTreeMap<NodeId, String>);
+
+impl ReplacedFounders {
+    /// To be called often, because the decommission of an empty node is short.
+    pub fn forget_leaving(&mut self, image: &Image) {
+        self.0.retain(|node, _| !image.is_leaving(*node));
+    }
+
+    /// Returns the nodes to contact, with their addresses. `peers` are the current members.
+    pub fn update(
+        &mut self,
+        cluster: &Cluster,
+        image: &Image,
+        peers: &[Peer],
+    ) -> Vec<(NodeId, String)> {
+        let stays = |node| image.member(node).is_some() && !image.is_leaving(node);
+        for peer in peers.iter().filter(|it| cluster.uuid_of(it.node).is_some() && stays(it.node)) {
+            self.0.insert(peer.node, peer.address.clone());
+        }
+        let removed = cluster.members.iter().filter(|it| image.member(it.node).is_none());
+        let address = |founder: &founding::Member| {
+            // After a restart of this node, only the replicas that wait for the replacement show that one is expected.
+            let first = || raft_address(&founder.address.host, founder.address.raft_port);
+            let is_awaited = image.tally().replicas.get(&founder.node) > Some(&0);
+            let awaited = || is_awaited.then(first);
+            Some((founder.node, self.0.get(&founder.node).cloned().or_else(awaited)?))
+        };
+        removed.filter_map(address).collect()
+    }
+}
