@@ -2,7 +2,7 @@
 
 use wal::{GroupId, Owner, ReplicaId, Term};
 
-use super::{Driver, Group};
+use super::{Driver, Group, Member};
 
 impl Driver {
     /// From now on new leaders give their terms a mark, by which a second history is recognised. All
@@ -17,6 +17,16 @@ impl Driver {
         let Ok((key, group)) = self.running(owner.group) else { return };
         if group.owner() == owner && group.rule_alone(term) {
             self.wake(key);
+        }
+    }
+
+    /// Closes a replica, running or fenced, and leaves its records in the log, so that it can be opened again.
+    pub fn release(&mut self, owner: Owner) {
+        let Some(&key) = self.keys.get(&owner.group) else { return };
+        if self.member(key).map(Member::owner) == Some(owner) {
+            self.keys.remove(&owner.group);
+            self.end(key, None);
+            self.free.push(key);
         }
     }
 

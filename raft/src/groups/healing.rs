@@ -18,6 +18,12 @@ impl Groups {
         self.wake();
     }
 
+    /// See [`crate::driver::Driver::release`].
+    pub fn release(&self, owner: Owner) {
+        self.inner.driver.borrow_mut().release(owner);
+        self.wake();
+    }
+
     /// See [`crate::driver::Driver::is_current`].
     pub fn is_current(&self, group: GroupId, follower: ReplicaId) -> bool {
         self.inner.driver.borrow().is_current(group, follower)

@@ -10,9 +10,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{FIRST_TERM, META_GROUP};
+use metadata::META_GROUP;
 use net::LocalFuture;
-use raft::driver::{DriverOptions, OpenError, Opened};
+use raft::driver::DriverOptions;
 use raft::{Groups, GroupsOptions};
 use rt::{Dir, Mesh, Shard};
 use wal::{Damage, Owner, RecoveredReplica, Wal};
@@ -20,7 +20,7 @@ use wal::{Damage, Owner, RecoveredReplica, Wal};
 use crate::config::{Options, ReplicationOptions};
 use crate::shard::broker::Parts;
 use crate::shard::controller::decided::catch_up;
-use crate::shard::controller::{Controller, MetaArchive};
+use crate::shard::controller::{opening, rebuild, MetaArchive};
 use crate::shard::disks::log_starts;
 use crate::shard::healing::{failed_reads, refill, scan};
 use crate::shard::leaders::hand_over::hand_over;
@@ -32,7 +32,6 @@ use crate::shard::node_requests::{tell_leaders, NodeRequests};
 use crate::shard::nodes::{distances, Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
-use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::replicas::{synced, throttles};
 use crate::shard::router::{Message, Router};
 use crate::shard::{disk_failure, Broker, META_SHARD};
@@ -73,14 +72,15 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication));
     let mesh = shard.common(|| Mesh::<Message<Broker>>::new(shard.count(), RING_MESSAGES));
     let (router, port) = Router::join(&shard, &mesh);
-    let controller = match shard.id() {
+    let (controller, corruption) = match shard.id() {
         META_SHARD => {
-            let snapshot_after = options.replication.snapshot_threshold;
-            let controller = open_metadata(&groups, &data, &mut recovered, &nodes, founded).await?;
-            controller.set_snapshot_threshold(snapshot_after);
-            Some(controller)
+            let replica = recovered.remove(&nodes.metadata_replicas().0);
+            let opened =
+                opening::open(&groups, (&data, &options), replica, &nodes, founded).await?;
+            opened.0.set_snapshot_threshold(options.replication.snapshot_threshold);
+            (Some(opened.0), opened.1)
         }
-        _ => None,
+        _ => (None, None),
     };
     let storage = Storage::open(&shard, &data, &groups, &wal, &options)
         .await
@@ -110,6 +110,7 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
         if nodes.network().is_some() {
             start_node_tasks(&broker);
         }
+        corruption.into_iter().for_each(|corruption| rebuild::begin(&broker, corruption));
         shard.spawn(controller.run(data, install, checkpointed)).detach();
     }
     let backlog = broker.backlog().clone();
@@ -202,54 +203,6 @@ async fn stop_on_failure(broker: Broker) {
 fn fail_stop(reason: &dyn std::fmt::Display, wal: &Wal) -> ! {
     let message = format!("the write-ahead log has failed and the broker stops: {reason}");
     disk_failure::stop_with_log(&message, wal)
-}
-
-async fn open_metadata(
-    groups: &Groups,
-    data: &Dir,
-    recovered: &mut BTreeMap<Owner, RecoveredReplica>,
-    nodes: &Nodes,
-    founded: bool,
-) -> Result<Controller, StartError> {
-    let (owner, voters) = nodes.metadata_replicas();
-    let replica = recovered.remove(&owner);
-    let damage = replica.as_ref().and_then(|replica| replica.damaged.as_ref());
-    if let Some(damage) = damage {
-        return Err(StartError::metadata_damaged(damage, nodes));
-    }
-    let checkpoint = match replica.as_ref().and_then(|replica| replica.checkpoint.as_ref()) {
-        Some((index, term, body)) => {
-            let decoded = raft::decode_checkpoint(body);
-            let (_, app) = decoded.map_err(|error| StartError::metadata_damaged(&error, nodes))?;
-            // The first checkpoint of the group names no snapshot.
-            Some((*index, *term, app)).filter(|(_, _, app)| !app.is_empty())
-        }
-        None => None,
-    };
-    let controller = Controller::open(groups, data, owner, checkpoint).await?;
-    let log = |error: OpenError| StartError::Log(error.to_string());
-    match replica {
-        Some(replica) => {
-            let opened = groups.open(owner, &replica, controller.machine()).map_err(log)?;
-            if let Opened::Fenced(fence) = opened {
-                return Err(StartError::metadata_damaged(&fence, nodes));
-            }
-        }
-        None if founded => return Err(StartError::MetadataMissing),
-        None => {
-            let machine = controller.machine();
-            let created = groups.create(owner, &voters, FIRST_INDEX, FIRST_TERM, machine);
-            created.map_err(log)?;
-            // The founders know that there is no leader yet; a node that joins is no voter.
-            let place = voters.iter().position(|voter| *voter == owner.replica);
-            if let Some(before) = place.filter(|_| voters.len() > 1) {
-                groups.campaign_after(owner.group, leaderships::campaign_ticks(before));
-            }
-        }
-    }
-    // Whoever is told of a change finds it on the other nodes a moment later.
-    groups.tell_commits(owner.group);
-    Ok(controller)
 }
 
 /// Stops this shard. Data that is not flushed within `limit` is replayed from the log at the next

@@ -23,6 +23,7 @@
 //! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
 //! call 16 and 0x8006  for the console (`console.rs`)
 //! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
+//! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
 //! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
@@ -45,6 +46,7 @@ use super::controller;
 use super::controller::decided::DECIDED;
 use super::controller::levels::{Release, RELEASE};
 use super::controller::quorum;
+use super::controller::rebuild;
 use super::controller::submission::{encode_placed, propose_here, PROPOSE};
 use super::coordination::leader_calls;
 use super::disks::log_starts;
@@ -167,6 +169,9 @@ impl Handlers for NodeRequests {
                 compaction::PROGRESS => compaction::answer(&broker, &body),
                 controller::PIECE if broker.shard().id() == META_SHARD => {
                     broker.controller().snapshot_piece(&body)
+                }
+                rebuild::BARRIER if broker.shard().id() == META_SHARD => {
+                    rebuild::answer(&broker).await
                 }
                 quorum::QUORUM if broker.shard().id() == META_SHARD => quorum::answer(&broker),
                 DECIDED if broker.shard().id() == META_SHARD => {

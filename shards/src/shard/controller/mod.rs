@@ -14,7 +14,9 @@
 pub(crate) mod decided;
 pub(crate) mod levels;
 pub mod offline;
+pub(crate) mod opening;
 pub(crate) mod quorum;
+pub(crate) mod rebuild;
 mod snapshots;
 pub(crate) mod submission;
 
@@ -88,7 +90,7 @@ struct Inner {
     /// So many commands pass between two snapshots.
     snapshot_threshold: u64,
     current_snapshot: Current,
-    /// The one before it; empty if there was none since the start.
+    /// The one before it, or one that was made for a corrupt replica; empty if there was none since the start.
     previous_snapshot: (Index, Bytes),
     /// What has come of another node's.
     arrived: Arrived,
@@ -97,6 +99,8 @@ struct Inner {
     ready: Vec<oneshot::Sender<()>>,
     /// Why it cannot apply all of its log.
     stuck: Option<Unreadable>,
+    /// See [`Controller::corruption`].
+    corruption: Option<String>,
     end: Option<End>,
     ended: Notify,
 }
@@ -155,6 +159,7 @@ impl Controller {
             taken: Taken::new(),
             ready: Vec::new(),
             stuck: None,
+            corruption: None,
             end: None,
             ended: Notify::new(),
         };

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use metadata::{Image, State, META_GROUP};
+use metadata::{Image, NodeId, State, META_GROUP};
 use raft::{Archive, EntriesRead, Installed, Offer, Prepared, Wanted};
 use replication::{Place, BULK_KINDS};
 use rt::Dir;
@@ -65,6 +65,10 @@ impl Arrived {
             true => self,
             false => Arrived { index, bytes: BytesMut::new() },
         }
+    }
+
+    pub(super) fn into_bytes(self) -> Bytes {
+        self.bytes.freeze()
     }
 
     /// Asks for the missing pieces. After an error, a later call continues.
@@ -218,7 +222,12 @@ impl Controller {
 
     /// Makes the snapshot of another node durable beside the present one. Returns the application
     /// bytes of the checkpoint that switches to it.
-    async fn keep(&self, data: &Dir, index: Index, bytes: Bytes) -> Result<Bytes, ControllerError> {
+    pub(super) async fn keep(
+        &self,
+        data: &Dir,
+        index: Index,
+        bytes: Bytes,
+    ) -> Result<Bytes, ControllerError> {
         let state = restore(&bytes)?;
         let names = {
             let mut inner = self.inner.borrow_mut();
@@ -317,7 +326,7 @@ impl Archive for MetaArchive {
                 broker.controller().inner.borrow_mut().arrived = arrived;
                 return Err(error);
             }
-            let bytes = arrived.bytes.freeze();
+            let bytes = arrived.into_bytes();
             let kept = broker.controller().keep(broker.data(), offer.index, bytes).await;
             kept.map_err(|error| error.to_string())
         })
@@ -328,11 +337,21 @@ impl Archive for MetaArchive {
 async fn fetch(broker: &Broker, offer: &Offer, arrived: &mut Arrived) -> Result<(), String> {
     let node = broker.node_of(META_GROUP, offer.from);
     let node = node.ok_or_else(|| format!("no node has replica {}", offer.from))?;
-    let network = broker.nodes().network().ok_or("this node has no peers")?;
     let length = Fields::new(&offer.manifest).u64().map_err(|error| error.to_string())?;
+    fetch_from(broker, node, (offer.index, length), arrived).await
+}
+
+/// Fetches the missing pieces of a node's snapshot at this index, which has this length.
+pub(super) async fn fetch_from(
+    broker: &Broker,
+    node: NodeId,
+    (index, length): (Index, u64),
+    arrived: &mut Arrived,
+) -> Result<(), String> {
+    let network = broker.nodes().network().ok_or("this node has no peers")?;
     let piece_at = async |position| {
         let mut request = BytesMut::with_capacity(16);
-        request.put_u64_le(offer.index.0);
+        request.put_u64_le(index.0);
         request.put_u64_le(position);
         let place = Place::Shard(META_SHARD);
         let piece = network.call(node, place, PIECE, request.freeze(), PIECE_PATIENCE).await;

@@ -29,10 +29,9 @@ use crate::config::{groups_config, segment_config, BrokerConfig, BrokerView, Top
 use crate::partition::log_staging::staged_entries;
 use crate::partition::producers::ProducerStates;
 use crate::partition::{Identity, Partition, PartitionRef};
-use crate::shard::controller::End;
+use crate::shard::controller::rebuild;
 use crate::shard::leaders::leaderships::campaign_in_turn;
 use crate::shard::replicas::producer_calls::OtherReplicas;
-use crate::shard::start_error::StartError;
 use crate::shard::{nodes, Broker, META_SHARD};
 
 pub use crate::shard::replicas::storage::FIRST_INDEX;
@@ -475,13 +474,12 @@ impl PartitionTable {
     }
 
     /// Takes partitions offline whose records in the log are found to be damaged, as long as the
-    /// shard runs. Without the metadata the node cannot go on.
+    /// shard runs.
     pub async fn watch_log(&self, broker: &Broker) {
         loop {
             let (owner, damage) = broker.wal().next_fenced().await;
             if owner.group == META_GROUP {
-                let error = StartError::metadata_damaged(&damage, broker.nodes());
-                broker.controller().end(End::Damaged(error.to_string()));
+                rebuild::fenced(broker, &damage);
             }
             let partition = self.partition(owner.group);
             if let Some(partition) = partition.filter(|it| it.borrow().identity().owner == owner) {

@@ -1,0 +1,94 @@
+//! Opens this node's replica of `__meta` at a start, or creates it. On shard 0.
+//!
+//! A corrupt replica stays closed, and its records unchanged. A member of a cluster then replaces it
+//! (`rebuild.rs`), and any other node does not start.
+
+use bytes::Bytes;
+use metadata::FIRST_TERM;
+use raft::driver::{OpenError, Opened};
+use raft::{Groups, HeadError};
+use rt::Dir;
+use wal::{Index, RecoveredReplica, Term};
+
+use super::rebuild::{self, Corruption};
+use super::Controller;
+use crate::config::Options;
+use crate::shard::leaders::leaderships;
+use crate::shard::nodes::Nodes;
+use crate::shard::replicas::storage::FIRST_INDEX;
+use crate::shard::start_error::StartError;
+
+/// Opens the replica of `__meta`. If it is corrupt and other nodes can replace it, the controller starts without it.
+pub(crate) async fn open(
+    groups: &Groups,
+    (data, options): (&Dir, &Options),
+    replica: Option<RecoveredReplica>,
+    nodes: &Nodes,
+    founded: bool,
+) -> Result<(Controller, Option<Corruption>), StartError> {
+    let may_rebuild = rebuild::is_enabled(groups.shard(), options)
+        && replica.iter().flat_map(|it| &it.damaged).all(rebuild::is_corruption);
+    let reason = match open_intact(groups, data, replica.as_ref(), nodes, founded).await {
+        Ok(controller) => return Ok((controller, None)),
+        Err(StartError::MetadataDamaged { damage, .. }) if may_rebuild => damage,
+        Err(StartError::Metadata(error)) if may_rebuild => error.to_string(),
+        Err(StartError::MetadataMissing) if may_rebuild => "its log is missing".to_owned(),
+        Err(error) => return Err(error),
+    };
+    let (owner, replica) = (nodes.metadata_replicas().0, replica.unwrap_or_default());
+    groups.release(owner);
+    // An intact snapshot says where the other nodes are, and which replicas this node must have.
+    let checkpoint = checkpoint_of(&replica).unwrap_or_default();
+    let controller = match Controller::open(groups, data, owner, checkpoint).await {
+        Ok(controller) => controller,
+        Err(_) => Controller::open(groups, data, owner, None).await?,
+    };
+    Ok((controller, Some(Corruption { reason, hard_state: replica.hard_state })))
+}
+
+/// The index, term and snapshot names of a checkpoint. The first checkpoint of the group names no snapshot.
+fn checkpoint_of(replica: &RecoveredReplica) -> Result<Option<(Index, Term, Bytes)>, HeadError> {
+    let Some((index, term, body)) = &replica.checkpoint else { return Ok(None) };
+    let (_, names) = raft::decode_checkpoint(body)?;
+    Ok((!names.is_empty()).then_some((*index, *term, names)))
+}
+
+async fn open_intact(
+    groups: &Groups,
+    data: &Dir,
+    replica: Option<&RecoveredReplica>,
+    nodes: &Nodes,
+    founded: bool,
+) -> Result<Controller, StartError> {
+    let (owner, voters) = nodes.metadata_replicas();
+    let damage = replica.and_then(|replica| replica.damaged.as_ref());
+    if let Some(damage) = damage {
+        return Err(StartError::metadata_damaged(damage, nodes));
+    }
+    let checkpoint = replica.map_or(Ok(None), checkpoint_of);
+    let checkpoint = checkpoint.map_err(|error| StartError::metadata_damaged(&error, nodes))?;
+    let controller = Controller::open(groups, data, owner, checkpoint).await?;
+    let log = |error: OpenError| StartError::Log(error.to_string());
+    match replica {
+        Some(replica) => {
+            let opened = groups.open(owner, replica, controller.machine()).map_err(log)?;
+            if let Opened::Fenced(fence) = opened {
+                return Err(StartError::metadata_damaged(&fence, nodes));
+            }
+        }
+        None if founded => return Err(StartError::MetadataMissing),
+        None => {
+            let machine = controller.machine();
+            let created = groups.create(owner, &voters, FIRST_INDEX, FIRST_TERM, machine);
+            created.map_err(log)?;
+            // The founders know that there is no leader yet; a node that joins is no voter.
+            let place = voters.iter().position(|voter| *voter == owner.replica);
+            if let Some(before) = place.filter(|_| voters.len() > 1) {
+                groups.campaign_after(owner.group, leaderships::campaign_ticks(before));
+            }
+        }
+    }
+    // Whoever is told of a change finds it on the other nodes a moment later.
+    groups.tell_commits(owner.group);
+    Ok(controller)
+}

@@ -1,0 +1,192 @@
+//! Replaces this node's corrupt replica of `__meta` with a snapshot from the controller. On shard 0.
+//!
+//! The replica keeps its id, although it may have forgotten votes and acknowledged entries. That is safe because it
+//! does not run until the controller has committed a new entry, the *barrier*, without it, and then continues from a
+//! snapshot that includes the barrier. The snapshot has every entry that was committed with its help. A candidate
+//! that has one of its forgotten votes lacks the barrier, so the majority that has it will not elect that candidate.
+//!
+//! The corrupt records stay, fenced, until the snapshot is durable. The node's partitions are not affected.
+//!
+//! ```text
+//! call 45  barrier   answer: the length of the snapshot u64, then the head of its checkpoint (`raft::RaftHead`);
+//!                    none from a follower. The snapshot is fetched in pieces, like any other.
+//! ```
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::{Command, NodeId, META_GROUP};
+use raft::driver::Opened;
+use raft::{Installed, RaftHead, Terms};
+use replication::Place;
+use rt::Mutation;
+use wal::{Damage, Fields, HardState, RecordRef, RecoveredReplica, ReplicaId, Term};
+
+use super::snapshots::{fetch_from, Arrived};
+use super::{Controller, End, MetaArchive};
+use crate::shard::start_error::StartError;
+use crate::shard::{Broker, META_SHARD};
+
+/// The kind of the call.
+pub(crate) const BARRIER: u16 = 45;
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The shortest pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(200);
+/// Members contact a node that they miss every second. One that knows of none after this time has no source.
+const ALONE_AFTER: Duration = Duration::from_secs(10);
+
+/// A replica of `__meta` that cannot run.
+pub(crate) struct Corruption {
+    pub reason: String,
+    /// As far as it is known.
+    pub hard_state: HardState,
+}
+
+/// Whether a fenced replica is corrupt. If it was restored from a copy instead, so were the node's partitions.
+pub(crate) fn is_corruption(damage: &Damage) -> bool {
+    !matches!(damage, Damage::Forgotten { .. } | Damage::Diverged { .. })
+}
+
+/// Whether this node re-replicates its metadata instead of exiting.
+pub(crate) fn is_enabled(shard: &rt::Shard, options: &crate::config::Options) -> bool {
+    options.cluster.is_some()
+        && options.healing.refill_replicas
+        && !shard.broken(Mutation::CorruptMetadataStopsNode)
+}
+
+impl Controller {
+    /// Why this node's replica of the metadata does not run, while it is being replaced.
+    pub fn corruption(&self) -> Option<String> {
+        self.inner.borrow().corruption.clone()
+    }
+}
+
+/// The write-ahead log has fenced the running replica.
+pub(crate) fn fenced(broker: &Broker, damage: &Damage) {
+    let controller = broker.controller();
+    if !is_corruption(damage) || !is_enabled(broker.shard(), broker.options()) {
+        let error = StartError::metadata_damaged(damage, broker.nodes());
+        return controller.end(End::Damaged(error.to_string()));
+    }
+    // Without a status it is being replaced already.
+    if let Some(status) = broker.groups().status(META_GROUP) {
+        let hard_state = HardState { term: status.term, vote: ReplicaId(0), commit: status.commit };
+        begin(broker, Corruption { reason: damage.to_string(), hard_state });
+    }
+}
+
+/// Closes the replica, and replaces it in the background.
+pub(crate) fn begin(broker: &Broker, corruption: Corruption) {
+    tracing::error!(
+        "this node's copy of the metadata is corrupt: {}; it is fetched again from the controller. Check the disk",
+        corruption.reason
+    );
+    let controller = broker.controller();
+    broker.groups().release(controller.owner);
+    let mut inner = controller.inner.borrow_mut();
+    (inner.corruption, inner.leading) = (Some(corruption.reason.clone()), false);
+    inner.waiting.clear();
+    broker.shard().spawn(rebuild(broker.clone(), corruption)).detach();
+}
+
+async fn rebuild(broker: Broker, corruption: Corruption) {
+    let Some(network) = broker.nodes().network() else { return };
+    let (shard, controller) = (broker.shard(), broker.controller());
+    let give_up = |reason: &str| {
+        let error = StartError::metadata_damaged(&reason, broker.nodes());
+        controller.end(End::Damaged(error.to_string()));
+    };
+    let alone_at = shard.now() + ALONE_AFTER;
+    while shard.now() < alone_at || !network.peers().is_empty() {
+        for node in network.peers().into_iter().filter(|node| network.is_up(*node)) {
+            let Some((head, names)) = fetch(&broker, node).await else { continue };
+            return match install(&broker, head, names, corruption.hard_state).await {
+                Ok(()) => {
+                    tracing::warn!("the corrupt metadata was replaced with that of node {node}")
+                }
+                Err(_) if broker.is_stopping() => {}
+                Err(error) => {
+                    give_up(&format!("{}, and cannot be replaced: {error}", corruption.reason))
+                }
+            };
+        }
+        // The controller keeps one such snapshot, so two nodes must not ask in step.
+        shard.sleep(PAUSE * (1 + shard.random() % 4) as u32).await;
+    }
+    give_up(&corruption.reason);
+}
+
+/// Stores a snapshot of `node`, if that is the controller. Returns the two parts of the checkpoint that names it.
+async fn fetch(broker: &Broker, node: NodeId) -> Option<(RaftHead, Bytes)> {
+    let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
+    let answer = network.call(node, place, BARRIER, Bytes::new(), PATIENCE).await.ok()?;
+    let length = Fields::new(&answer).u64().ok()?;
+    let (head, _) = raft::decode_checkpoint(&answer.slice(8..)).ok()?;
+    let (index, mut arrived) = (head.hard_state.commit, Arrived::default());
+    let stored = async {
+        fetch_from(broker, node, (index, length), &mut arrived).await?;
+        let kept = broker.controller().keep(broker.data(), index, arrived.into_bytes()).await;
+        kept.map_err(|error| error.to_string())
+    };
+    let stored = stored.await.map_err(|error| tracing::warn!("cannot fetch the metadata: {error}"));
+    Some((head, stored.ok()?))
+}
+
+/// Replaces the replica's records with a checkpoint, and runs it. After a crash in between it is still fenced.
+async fn install(
+    broker: &Broker,
+    head: RaftHead,
+    names: Bytes,
+    old: HardState,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let (controller, groups, wal) = (broker.controller(), broker.groups(), broker.wal());
+    let (owner, HardState { term, commit: index, .. }) = (controller.owner, head.hard_state);
+    if index <= old.commit {
+        return Err(
+            "the controller lacks committed entries, so other nodes were restored from a copy"
+                .into(),
+        );
+    }
+    let body = Bytes::from([&head.encode()[..], &names].concat());
+    let hard_state = HardState { term: term.max(old.term), ..head.hard_state };
+    wal.fence(owner, Damage::UnderRepair)?;
+    wal.append(RecordRef::Checkpoint { owner, index, term, body: &[&body] })?;
+    wal.append(RecordRef::Truncate { owner, from: index.next(), term })?;
+    let accepted = wal.accept_damage(owner, hard_state.term)?;
+    wal.wait_durable(accepted.frame).await?;
+    controller.inner.borrow_mut().switch(Installed { index, term, application: names });
+    controller.changed.notify_one();
+    let checkpoint = Some((index, term, body));
+    let replica = RecoveredReplica { hard_state, checkpoint, ..RecoveredReplica::default() };
+    if let Opened::Fenced(fence) = groups.open(owner, &replica, controller.machine())? {
+        return Err(fence.into());
+    }
+    groups.set_archive(META_GROUP, Rc::new(MetaArchive(broker.clone())));
+    groups.tell_commits(META_GROUP);
+    controller.inner.borrow_mut().corruption = None;
+    Ok(())
+}
+
+/// Commits a barrier, and offers a snapshot that includes it.
+pub(crate) async fn answer(broker: &Broker) -> Option<Bytes> {
+    let (controller, groups) = (broker.controller(), broker.groups());
+    // Every release knows this command, and it changes nothing.
+    let barrier = Command::ReserveEpochs { term: Term(0) }.encode(broker.shard().wall_ms());
+    controller.outcome(controller.propose(&barrier).ok()?).await.ok()?;
+    // The state and the membership must be those of the same entry.
+    while controller.inner.borrow().applied.0 != groups.status(META_GROUP)?.applied {
+        broker.shard().sleep(Duration::from_millis(1)).await;
+    }
+    let mut inner = controller.inner.borrow_mut();
+    let ((index, term), snapshot) = (inner.applied, inner.state.snapshot());
+    let head = RaftHead {
+        hard_state: HardState { term, vote: ReplicaId(0), commit: index },
+        membership_index: index,
+        membership: groups.membership(META_GROUP)?,
+        terms: Terms::since(index, term),
+    };
+    let answer = [&(snapshot.len() as u64).to_le_bytes()[..], &head.encode()].concat();
+    inner.previous_snapshot = (index, snapshot);
+    Some(answer.into())
+}
