@@ -17,7 +17,7 @@ pub enum FormationError {
     File(#[from] io::Error),
     #[error(
         "the file `{FILE}` of the data folder is damaged ({0}); restore the folder from a backup of the \
-         same node, or start with an empty one"
+         same node, or move it aside and start with an empty one"
     )]
     Damaged(String),
     #[error(transparent)]
@@ -36,7 +36,8 @@ pub enum FormationError {
     Taken(NodeId),
     #[error(
         "this data folder belongs to a broker that stands alone, so it cannot join another cluster: start it \
-         with `bootstrap` or [[peers]] and let the others join it, or start with an empty folder"
+         with `bootstrap` or [[peers]] and let the others join it, or keep this folder and start with \
+         another, empty one"
     )]
     Alone,
     #[error("this broker has stood alone, and cannot become the first member of a cluster: {0}")]

@@ -85,8 +85,8 @@ pub async fn begin(
         .iter()
         .any(|why| refused.get(why.name()).is_some_and(|n| *n > 0))
     {
-        let reason = "a node of another cluster calls it. If this node was a member of that cluster, start it with an \
-                      empty data folder";
+        let reason = "a node of another cluster calls it. If this node was a member of that cluster, mount its former \
+                      disk, or move this data folder aside and start it with an empty data folder";
         return Err(FormationError::NotGrown(reason.to_owned()).into());
     }
     // Releases below this level would take the founding member's replica for another one.

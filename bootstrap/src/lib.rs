@@ -365,8 +365,8 @@ fn report(shard: &Shard, recovered: &Recovered) {
     for damage in &report.damage {
         if affected || report.lost.is_some() {
             tracing::error!(
-                "the write-ahead log of shard {} is damaged: {damage}; partitions that this affects \
-                 are offline, and `chronik-server repair` on the stopped broker brings them back",
+                "the write-ahead log of shard {} is damaged: {damage}; each replica that this affects \
+                 is offline, and the log says how it recovers",
                 shard.id()
             );
         } else {

@@ -164,7 +164,7 @@ pub enum StartError {
     OtherNode { voted: NodeId, configured: NodeId },
     #[error(
         "the file `founding` belongs to another data folder: restore the folder from a backup of \
-         one node, or start with an empty one"
+         one node, or move it aside and start with an empty one"
     )]
     OtherFolder,
     #[error(

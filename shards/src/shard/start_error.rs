@@ -1,7 +1,11 @@
 //! The reasons for which a shard does not start, each with what the operator can do.
 
-use thiserror::Error;
+use std::fmt::Display;
 
+use thiserror::Error;
+use wal::Damage;
+
+use crate::shard::controller::rebuild::is_corruption;
 use crate::shard::controller::ControllerError;
 use crate::shard::nodes::{replacement, Nodes};
 
@@ -22,10 +26,25 @@ pub enum StartError {
 }
 
 impl StartError {
-    pub(super) fn metadata_damaged(damage: &dyn std::fmt::Display, nodes: &Nodes) -> StartError {
+    /// The replica of `__meta` is corrupt.
+    pub(super) fn metadata_damaged(damage: &dyn Display, nodes: &Nodes) -> StartError {
+        StartError::with_remedy(damage, true, nodes)
+    }
+
+    /// The write-ahead log has fenced the replica, which is corrupt or comes from a copy.
+    pub(super) fn metadata_fenced(damage: &Damage, nodes: &Nodes) -> StartError {
+        StartError::with_remedy(damage, is_corruption(damage), nodes)
+    }
+
+    fn with_remedy(damage: &dyn Display, is_corrupt: bool, nodes: &Nodes) -> StartError {
         let remedy = match nodes.network() {
+            Some(_) if is_corrupt => "start the other nodes, and then this one with heal.refill_replicas = true: it \
+                                      fetches the metadata from them, and keeps its partitions. If they are lost for \
+                                      good, start a node with `--force-bootstrap`"
+                .to_owned(),
             Some(_) => format!(
-                "if the other nodes serve, {}. If none of them does, start one with `--force-bootstrap`",
+                "if the original of this data folder still exists, start that instead. Otherwise, if the other nodes \
+                 serve, {}. If none of them does, start one with `--force-bootstrap`",
                 replacement(nodes.own())
             ),
             None => {

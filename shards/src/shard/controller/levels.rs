@@ -62,6 +62,7 @@ impl Broker {
     pub fn use_format_level(&self, level: u16) {
         let Some(network) = self.nodes().network() else { return };
         network.demand_level(level);
+        self.nodes().format_level().set(level.max(self.nodes().format_level().get()));
         if level >= HEALING_LEVEL {
             self.groups().mark_terms();
             if self.options().healing.replace_nodes {
@@ -77,7 +78,8 @@ impl Broker {
 
     /// Whether the damaged replicas of this node are filled again without an operator.
     pub(crate) fn refills(&self) -> bool {
-        self.options().healing.refill_replicas && self.image().format_level() >= HEALING_LEVEL
+        // Damage is found and reported before the first image is in use.
+        self.options().healing.refill_replicas && self.nodes().format_level().get() >= HEALING_LEVEL
     }
 
     /// What these nodes run, as far as they answer within `patience`.

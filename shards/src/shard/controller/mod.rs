@@ -379,8 +379,8 @@ pub enum ControllerError {
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
     #[error(
-        "this node was removed from the cluster {0}: start it with an empty data folder, so that it joins as a \
-         new one. What this folder holds is given up then"
+        "this node was removed from the cluster {0}: to let it join as a new node, move its data folder aside, \
+         and start it with an empty data folder"
     )]
     Removed(String),
     #[error("{0}")]

@@ -63,7 +63,7 @@ async fn open_intact(
     let (owner, voters) = nodes.metadata_replicas();
     let damage = replica.and_then(|replica| replica.damaged.as_ref());
     if let Some(damage) = damage {
-        return Err(StartError::metadata_damaged(damage, nodes));
+        return Err(StartError::metadata_fenced(damage, nodes));
     }
     let checkpoint = replica.map_or(Ok(None), checkpoint_of);
     let checkpoint = checkpoint.map_err(|error| StartError::metadata_damaged(&error, nodes))?;

@@ -66,7 +66,7 @@ impl Controller {
 pub(crate) fn fenced(broker: &Broker, damage: &Damage) {
     let controller = broker.controller();
     if !is_corruption(damage) || !is_enabled(broker.shard(), broker.options()) {
-        let error = StartError::metadata_damaged(damage, broker.nodes());
+        let error = StartError::metadata_fenced(damage, broker.nodes());
         return controller.end(End::Damaged(error.to_string()));
     }
     // Without a status it is being replaced already.

@@ -84,8 +84,8 @@ pub fn raft_address(host: &str, port: u16) -> String {
 /// forgotten votes and acknowledged records, which the others count on.
 pub fn replacement(node: NodeId) -> String {
     format!(
-        "stop this node and start it with an empty data folder. If the cluster refuses it then, run `chronik-server \
-         cluster remove {} --replace` first; never restore the folder of a cluster's node from a backup",
+        "stop this node, move its data folder aside, and start it with an empty data folder. Keep the old folder until \
+         all replicas are in sync. If the cluster refuses the node, run `chronik-server cluster remove {} --replace` first; never restore the folder of a cluster's node from a backup",
         node.0
     )
 }
@@ -149,6 +149,8 @@ struct Inner {
     has_news: Cell<bool>,
     /// Its replicas have been in sync since its start.
     has_synced: Cell<bool>,
+    /// The format level that the cluster is known to have reached, even before the first image.
+    format_level: Cell<u16>,
 }
 
 impl Nodes {
@@ -176,6 +178,7 @@ impl Nodes {
             news: Notify::new(),
             has_news: Cell::new(false),
             has_synced: Cell::new(false),
+            format_level: Cell::new(0),
         };
         Nodes { inner: Rc::new(inner) }
     }
@@ -272,6 +275,10 @@ impl Nodes {
         let since = self.inner.departures.known_since(node).filter(|_| !self.is_alive(node));
         since
             .map_or(Duration::ZERO, |since| now.saturating_since(since.max(heard.unwrap_or(since))))
+    }
+
+    pub(crate) fn format_level(&self) -> &Cell<u16> {
+        &self.inner.format_level
     }
 
     pub fn note_synced(&self) {
