@@ -16,7 +16,9 @@ use founding::{
     Address, Body, Cluster, Config, Decision, Effects, Founders, Founding, Level, Message,
     Replaces, Stored, TICK,
 };
-use replication::{AskError, ConnectError, Identity, LocalFuture, Network, NodeUuid, Refusal};
+use replication::{
+    AskError, ClusterId, ConnectError, Identity, LocalFuture, Network, NodeUuid, Refusal,
+};
 use rt::local::{channel, oneshot};
 use rt::{Dir, Shard};
 use shards::config::PeerOptions;
@@ -253,6 +255,8 @@ pub struct Knowledge {
     pub wish: Wish,
     /// The node gives up if another one has its id, and tries again with another.
     pub may_change_id: bool,
+    /// The setting `cluster_id`: the node only joins.
+    pub pinned: Option<ClusterId>,
 }
 
 /// Talks to the other nodes until this one belongs to a cluster, however long that takes, and answers
@@ -265,11 +269,12 @@ pub async fn form(
     (inbox, mut inputs): (Inbox, Inputs),
     reason: &Reason,
 ) -> Result<Formed, FormationError> {
-    let Knowledge { mut config, stored, places, has_metadata, wish, may_change_id } = knowledge;
+    let Knowledge { mut config, stored, places, has_metadata, wish, may_change_id, pinned } =
+        knowledge;
     let is_new = stored.is_none();
     if founds_alone(&config)
         && is_new
-        && listen(shard, (&inbox, &mut inputs), (config.node, wish)).await?
+        && (pinned.is_some() || listen(shard, (&inbox, &mut inputs), (config.node, wish)).await?)
     {
         config.founders = Founders::Others;
     }
@@ -279,7 +284,7 @@ pub async fn form(
     let known = stored.as_ref().and_then(Stored::cluster);
     let joined = known.filter(|cluster| !cluster.names(own, uuid)).cloned();
     let census = Census::new((own, NodeUuid(uuid.into_bytes())), places.own().to_owned());
-    let signs = Signs::new(shard.now(), is_new && !founds_alone(&config));
+    let signs = Signs::new(shard.now(), is_new && !founds_alone(&config), pinned);
     let (mut machine, effects) = Founding::start(config, stored)?;
     machine.set_barred(signs.bar_founding(shard.now()));
     let question = machine.message(own, Body::Admit);
@@ -435,7 +440,11 @@ impl Driver {
 
     fn tell_reason(&self, machine: &Founding) {
         let (status, now) = (machine.status(), self.shard.now());
-        let signs = self.signs.summary(now).filter(|_| !status.joins).unwrap_or_default();
+        let signs = self
+            .signs
+            .summary(now)
+            .filter(|_| !status.joins || self.signs.is_pinned())
+            .unwrap_or_default();
         let is_listed = |node| self.listed.contains_key(&node);
         let findings = findings::of_founding(&status, &self.places, is_listed, &signs, now);
         let text = format!("{status}{}", self.places.summary());

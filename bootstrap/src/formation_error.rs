@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use replication::ClusterId;
 use thiserror::Error;
 use wal::NodeId;
 
@@ -62,6 +63,16 @@ pub enum FormationError {
          stop the other process, and delete the file `{COPY_FILE}` here"
     )]
     Copy { node: NodeId, proof: String },
+    #[error(
+        "this data folder belongs to cluster {found}, but cluster_id is {configured}: check that the right disk is \
+         mounted. If the cluster was rebuilt with --force-bootstrap, set cluster_id to {found}"
+    )]
+    OtherCluster { found: ClusterId, configured: ClusterId },
+    #[error(
+        "cluster_id is {0}, but this data folder is empty, and a single node has no cluster to join: check that its \
+         disk is mounted, or remove cluster_id to create a new cluster"
+    )]
+    NothingToJoin(ClusterId),
     #[error("this node belongs to no cluster after {0:?}, which is bootstrap_timeout_ms: {1}")]
     TimedOut(Duration, String),
     #[error(

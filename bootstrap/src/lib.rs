@@ -134,6 +134,8 @@ pub struct Ready {
     /// The result of the probe of the disk, as text.
     pub flush_cost: String,
     pub newly_founded: bool,
+    /// The value for the setting `cluster_id`, if this node is in a cluster and lacks the setting.
+    pub id_to_pin: Option<String>,
 }
 
 /// What shard 0 sends to the other shards before they open their logs.
@@ -220,6 +222,7 @@ async fn start_in_steps(
         broker.call_all(|broker| async move { shards::backup::start(&broker) }).await;
         let admin_port = open_ports(&broker).await?;
         let cluster_id = broker.image().cluster_id();
+        let unpinned = broker.nodes().membership().filter(|_| options.cluster_id.is_none());
         on_ready(Ready {
             node_id: prepared.identity.node_id,
             cluster_id,
@@ -228,6 +231,7 @@ async fn start_in_steps(
             flush: prepared.flush,
             flush_cost,
             newly_founded,
+            id_to_pin: unpinned.map(|membership| membership.cluster.to_string()),
         });
     }
     Ok(broker)

@@ -42,6 +42,7 @@ pub async fn join(
 ) -> Result<Option<Joined>, StartError> {
     let stored = formation::stored(data).await?;
     let known = stored.as_ref().and_then(Stored::cluster);
+    check_cluster_id(options, &prepared.identity, known)?;
     let Some(cluster) = &options.cluster else {
         return match known {
             Some(known) => Err(FormationError::Member(known.nodes().to_string()).into()),
@@ -89,6 +90,23 @@ pub async fn join(
     aside::note_joined(data).await?;
     prepared.cluster = Some(formed.cluster);
     Ok(Some(Joined { network, inbox, question: formed.question, guard }))
+}
+
+/// Refuses a data folder that contradicts the setting `cluster_id`.
+fn check_cluster_id(
+    options: &Options,
+    identity: &Identity,
+    known: Option<&Cluster>,
+) -> Result<(), FormationError> {
+    let Some(configured) = options.cluster_id else { return Ok(()) };
+    let found = known.map(|it| it.id).or(identity.founded.then_some(identity.cluster_id));
+    match found.map(|id| ClusterId(id.into_bytes())) {
+        Some(found) if found != configured => {
+            Err(FormationError::OtherCluster { found, configured })
+        }
+        None if options.cluster.is_none() => Err(FormationError::NothingToJoin(configured)),
+        _ => Ok(()),
+    }
 }
 
 /// Talks to the other nodes until there is a cluster with this one. A member has opened its network already.
@@ -147,7 +165,8 @@ async fn find(
         stored = formation::stored(data).await?;
     }
     let (has_metadata, may_change_id) = (identity.founded, options.healing.may_change_id);
-    let knowledge = Knowledge { config, stored, places, has_metadata, wish, may_change_id };
+    let pinned = options.cluster_id;
+    let knowledge = Knowledge { config, stored, places, has_metadata, wish, may_change_id, pinned };
     if let Some(finder) = finder {
         shard.spawn(finder.watch(shard.clone(), network.clone(), inbox)).detach();
     }
@@ -276,6 +295,7 @@ fn open_network(
     let opened = Network::start(shard, config, formation::founding_handler(inbox));
     let network = opened.map_err(|error| FormationError::RaftPort(port, error))?;
     network.demand_level(identity.format_level);
+    options.cluster_id.into_iter().for_each(|id| network.expect_cluster(id));
     Ok(network)
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use replication::ClusterId;
 use rt::Instant;
 use wal::NodeId;
 
@@ -20,15 +21,18 @@ pub struct Signs {
     latest: Option<String>,
     /// Listed nodes that have served clients without a Raft port, and have not answered at one since.
     alone: BTreeSet<NodeId>,
+    /// The setting `cluster_id`, by which the operator says that the cluster exists.
+    pinned: Option<ClusterId>,
 }
 
 impl Signs {
     /// A node that has voted before has listened before.
-    pub fn new(now: Instant, listens: bool) -> Signs {
+    pub fn new(now: Instant, listens: bool, pinned: Option<ClusterId>) -> Signs {
         Signs {
             until: if listens { now + LISTEN_TIME } else { now },
             latest: None,
             alone: BTreeSet::new(),
+            pinned,
         }
     }
 
@@ -54,11 +58,21 @@ impl Signs {
     }
 
     pub fn bar_founding(&self, now: Instant) -> bool {
-        now < self.until || !self.alone.is_empty()
+        now < self.until || !self.alone.is_empty() || self.is_pinned()
+    }
+
+    pub fn is_pinned(&self) -> bool {
+        self.pinned.is_some()
     }
 
     /// What to add to the reason for which the node waits.
     pub fn summary(&self, now: Instant) -> Option<String> {
+        if let Some(id) = self.pinned {
+            return Some(format!(
+                "\n  cluster_id is {id}, so this node only joins that cluster: check that its disk is mounted, and start \
+                 the other nodes. To bootstrap a new cluster, remove cluster_id"
+            ));
+        }
         if let Some(node) = self.alone.first() {
             return Some(format!(
                 "\n  node {node} has served clients on its own, so this node founds no other cluster: start node \

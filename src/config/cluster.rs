@@ -317,6 +317,15 @@ fn without_effect(config: &Config) -> Vec<String> {
     set.map(text).collect()
 }
 
+pub fn invalid_id(config: &Config) -> Option<String> {
+    let text =
+        config.cluster_id.as_ref().filter(|it| shards::nodes::ClusterId::parse(it).is_none())?;
+    Some(format!(
+        "cluster_id is {text:?}, which is not a cluster id\n  hint: copy the 22 characters that a node of the cluster \
+         prints at startup, or remove cluster_id to bootstrap a new cluster"
+    ))
+}
+
 /// Settings that are legal one by one and make no cluster.
 pub fn contradictions(config: &Config) -> Vec<String> {
     let Some(cluster) = config.cluster() else { return without_effect(config) };

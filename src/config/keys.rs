@@ -228,6 +228,16 @@ const BROKER: &[Key] = &[
     ),
     key(
         Section::Cluster,
+        "cluster_id",
+        Kind::Text,
+        Default::Unset("a node with an empty data directory may bootstrap a cluster"),
+        "The ID of the existing cluster that this node belongs to, as printed at startup. The node \
+         then never bootstraps a cluster, even with an empty data directory, and never joins \
+         another one. Set it on every node after the first start.",
+        |config, value| config.cluster_id = Some(value.text()),
+    ),
+    key(
+        Section::Cluster,
         "peers",
         Kind::Peers,
         Default::Unset("no static peer list"),

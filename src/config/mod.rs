@@ -80,6 +80,7 @@ pub struct Config {
     /// `None`: whether there are peers decides.
     pub enabled: Option<bool>,
     pub cluster_name: String,
+    pub cluster_id: Option<String>,
     pub peers: Vec<PeerOptions>,
     pub replication: ReplicationOptions,
     pub healing: HealingOptions,
@@ -448,6 +449,7 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
                 .into(),
         );
     }
+    found.extend(cluster::invalid_id(config));
     found.extend(cluster::contradictions(config));
     found.into_iter().map(Mistake::Contradiction).collect()
 }
@@ -505,6 +507,7 @@ impl Config {
             http_hosts: Vec::new(),
             enabled: None,
             cluster_name: String::new(),
+            cluster_id: None,
             peers: Vec::new(),
             replication: ReplicationOptions::default(),
             healing: HealingOptions::default(),

@@ -28,11 +28,22 @@ impl fmt::Display for NodeUuid {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 16]);
 
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+impl ClusterId {
+    /// Reads the form in which a cluster id is displayed.
+    pub fn parse(text: &str) -> Option<ClusterId> {
+        let value = |digit: &u8| DIGITS.iter().position(|it| it == digit).map(|it| it as u128);
+        let (last, others) = text.as_bytes().split_last()?;
+        let bits = others.iter().try_fold(0, |bits, digit| Some(bits << 6 | value(digit)?))?;
+        let id = ClusterId((bits << 2 | value(last)? >> 4).to_be_bytes());
+        (id.to_string() == text).then_some(id)
+    }
+}
+
 impl fmt::Display for ClusterId {
     /// In the form of Kafka's tools: 22 characters of unpadded base64url.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const DIGITS: &[u8; 64] =
-            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
         // 128 bits are 21 digits of six bits, and one of two bits that four zeros follow.
         let bits = u128::from_be_bytes(self.0);
         for digit in 0..22 {
@@ -69,5 +80,9 @@ mod tests {
         assert_eq!(uuid.to_string(), "00112233-4455-6677-8899-aabbccddeeff");
         assert_eq!(ClusterId(uuid.0).to_string(), "ABEiM0RVZneImaq7zN3u_w");
         assert_eq!(ClusterId([0xff; 16]).to_string(), "_____________________w");
+        assert_eq!(ClusterId::parse("ABEiM0RVZneImaq7zN3u_w"), Some(ClusterId(uuid.0)));
+        for wrong in ["", "prod", "ABEiM0RVZneImaq7zN3u_x", "ABEiM0RVZneImaq7zN3u_w=="] {
+            assert_eq!(ClusterId::parse(wrong), None, "{wrong}");
+        }
     }
 }

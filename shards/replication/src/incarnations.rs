@@ -84,8 +84,11 @@ impl Incarnations {
 }
 
 impl Inner {
-    /// Rejects a process while another incarnation of the same node is up.
+    /// Rejects a process of an unexpected cluster, and one of a node that has another incarnation up.
     pub(crate) fn check_other(&self, other: &Identity, incarnation: u64) -> Result<(), Refusal> {
+        if self.expected.get().zip(other.cluster).is_some_and(|(ours, theirs)| ours != theirs) {
+            return Err(Refusal::Cluster);
+        }
         let process = Process::new(other, incarnation);
         let change = self.peer(process.node).and_then(|peer| peer.last_change());
         match change == Some(PeerChange::Up) && !self.shard.broken(Mutation::AdmitClone) {

@@ -44,6 +44,8 @@ pub(crate) struct Inner {
     pub(crate) stats: Stats,
     pub(crate) founding: Rc<dyn Founding>,
     cluster: Cell<Option<ClusterId>>,
+    /// See [`Network::expect_cluster`].
+    pub(crate) expected: Cell<Option<ClusterId>>,
     /// The lowest protocol version that this node accepts.
     pub(crate) demanded: Cell<u16>,
     /// See [`Network::hear_successors`].
@@ -89,6 +91,7 @@ impl Network {
             stats: Stats::default(),
             founding,
             cluster: Cell::new(config.identity.cluster),
+            expected: Cell::new(None),
             demanded: Cell::new(VERSION_MIN),
             hears_successors: Cell::new(false),
             member: RefCell::default(),
@@ -139,6 +142,11 @@ impl Network {
     pub fn demand_level(&self, level: u16) {
         assert!(level < VERSION_MAX, "each format level has a protocol version");
         self.inner.demanded.set(self.inner.demanded.get().max(level + 1));
+    }
+
+    /// From now on this shard refuses the members of any other cluster, although this node belongs to none yet.
+    pub fn expect_cluster(&self, cluster: ClusterId) {
+        self.inner.expected.set(Some(cluster));
     }
 
     /// From now on a node with a peer's id and another data folder may ask questions: it may replace that peer.

@@ -203,6 +203,8 @@ impl Default for HealingOptions {
 pub struct Options {
     /// None for a node that stands alone.
     pub cluster: Option<ClusterOptions>,
+    /// The only cluster that this node may belong to. With it, the node never bootstraps one.
+    pub cluster_id: Option<replication::ClusterId>,
     pub replication: ReplicationOptions,
     pub healing: HealingOptions,
     pub security: SecurityOptions,
@@ -305,6 +307,7 @@ impl Options {
     pub fn new(node: NodeId, data_dir: PathBuf) -> Options {
         Options {
             cluster: None,
+            cluster_id: None,
             replication: ReplicationOptions::default(),
             healing: HealingOptions::default(),
             security: SecurityOptions::default(),

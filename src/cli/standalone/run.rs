@@ -427,6 +427,12 @@ fn broker_options(
     }
     Ok(Options {
         cluster: config.cluster(),
+        // A forced bootstrap creates a cluster with a new id.
+        cluster_id: config
+            .cluster_id
+            .as_deref()
+            .filter(|_| !config.force_bootstrap)
+            .and_then(shards::nodes::ClusterId::parse),
         replication: config.replication,
         healing: HealingOptions {
             rejoins: config.is_pod,

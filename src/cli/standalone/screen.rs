@@ -67,6 +67,9 @@ impl Screen {
         };
         let new = if ready.newly_founded { ", new" } else { "" };
         line("node", format!("{}, cluster {}{new}", ready.node_id, ready.cluster_id));
+        if let Some(id) = &ready.id_to_pin {
+            line("cluster id", format!("set cluster_id = \"{id}\" on every node, so that an empty disk never bootstraps a second cluster"));
+        }
         line(
             "shards",
             format!("{}, {} ({})", self.shards, self.placement(), self.sizing.shards.text),

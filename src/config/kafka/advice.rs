@@ -12,7 +12,7 @@ const ROWS: &[(&str, &str)] = &[
          control.plane.* early.start.listeners",
         "nodes talk over the Raft port, which raft.ssl_keystore_location secures",
     ),
-    ("cluster.id", "the cluster makes its own id, and cluster_name names it"),
+    ("cluster.id", "the cluster makes its own id, and cluster_id pins it afterwards"),
     ("*.threads *.threads.per.data.dir num.replica.fetchers", "each core runs one shard, and shards sets their number"),
     ("socket.send.buffer.bytes socket.receive.buffer.bytes", "the kernel sizes the buffers, by net.ipv4.tcp_wmem and tcp_rmem"),
     ("queued.max.*", "request_memory_bytes bounds the waiting requests"),

@@ -12,6 +12,7 @@ mod health;
 mod links;
 mod nodes;
 mod operator;
+mod pinned;
 mod replicas;
 mod verifiable;
 

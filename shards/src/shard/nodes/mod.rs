@@ -16,7 +16,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::{Image, Member, NodeId, Replica, META_GROUP, META_OWNER, SCALING_LEVEL};
-use replication::{ClusterId, Network, NodeUuid, Peer};
+pub use replication::ClusterId;
+use replication::{Network, NodeUuid, Peer};
 use rt::{Instant, Notify, Shard};
 use wal::{GroupId, Owner, ReplicaId, Term};
 
