@@ -57,11 +57,11 @@ impl Applicants {
             });
         if has_overlapped || is_listed {
             let address = address.replace(char::is_control, " ");
-            let conflict = Conflict { kind: ConflictKind::DuplicateId, node: from.node, address };
+            let node = from.node;
             if broker.network().refusal_lines.allows(broker.shard().now()) {
-                tracing::warn!("{conflict}. {}", conflict.remedy());
+                tracing::warn!("another machine at {address} has the id of node {node}: give it an unused node_id");
             }
-            network.note_conflict(conflict);
+            network.note_conflict(Conflict { kind: ConflictKind::DuplicateId, node, address });
         }
         has_overlapped || is_listed
     }

@@ -426,7 +426,8 @@ impl Driver {
                 rt::Either::Right(()) => {
                     tick_at = self.shard.now() + TICK;
                     self.note_members(&mut machine);
-                    if self.decided.is_some() {
+                    // A member that once joined has no decision to wait for, and reports its own reasons.
+                    if self.decided.is_some() && !self.inbox.is_member() {
                         self.tell_reason(&machine);
                     }
                     self.tell_address(&machine);

@@ -499,16 +499,9 @@ async fn report_waiting(broker: &Broker, reason: &Reason) -> Infallible {
                 format!("a majority of the cluster; it cannot reach node {}", down.join(", node "))
             }
         };
-        let text = match broker.controller().corruption() {
-            Some(reason) => format!(
-                "{text}\n  its copy of the metadata is corrupt ({reason}). It does not vote, and fetches a new copy \
-                 once the other nodes have elected a controller: start them. Do not delete any data"
-            ),
-            None => text,
-        };
-        let conflicts = broker.nodes().network().map(|network| network.conflicts());
-        let line = |it: replication::Conflict| format!("\n  {it}. {}", it.remedy());
-        let text = text + &conflicts.into_iter().flatten().map(line).collect::<String>();
+        let problems = shards::shard::health::identity_problems(broker);
+        let lines = problems.iter().map(|it| format!("\n  {}. {}", it.text, it.remedy));
+        let text = text + &lines.collect::<String>();
         if broker.shard().now() >= report_at {
             report_at = broker.shard().now() + REPORT_INTERVAL;
             tracing::warn!("this node serves no clients yet: it waits for {text}");

@@ -4,7 +4,6 @@
 //! by all shards. It decides nothing.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -41,51 +40,11 @@ pub enum ConflictKind {
 }
 
 impl ConflictKind {
-    /// Whether two processes may be serving different records for the same partition.
-    pub fn is_critical(self) -> bool {
-        matches!(self, ConflictKind::OtherCluster(_) | ConflictKind::Superseded)
-    }
-
     /// A running node reconnects every second. A rejected one exits, and its supervisor waits before a restart.
     fn lifetime(self) -> Duration {
-        Duration::from_secs(if self.is_critical() { 10 } else { 60 })
-    }
-}
-
-impl Conflict {
-    pub fn remedy(&self) -> &'static str {
-        match self.kind {
-            ConflictKind::OtherCluster(_) => {
-                "Stop the nodes of the cluster that was created by mistake, and check that their disks are mounted. \
-                 Keep their data folders, which have the records that it accepted. Set cluster_id to prevent this, or \
-                 give unrelated clusters different values of cluster_name."
-            }
-            ConflictKind::Superseded => {
-                "Stop the machine that is the copy. Keep both data folders: each may have records that the other lacks."
-            }
-            ConflictKind::Copy => "Stop the copy. To add a node, give it an unused node_id and a new data folder.",
-            ConflictKind::DuplicateId => "Give that machine an unused node_id.",
-        }
-    }
-}
-
-impl fmt::Display for Conflict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Conflict { kind, node, address } = self;
-        match kind {
-            ConflictKind::OtherCluster(id) => {
-                write!(f, "node {node} at {address} belongs to another cluster, {id}")
-            }
-            ConflictKind::Superseded => {
-                write!(f, "node {node} rejects this node, because a copy of this node is running elsewhere")
-            }
-            ConflictKind::Copy => write!(f, "a copy of node {node} at {address} was rejected"),
-            ConflictKind::DuplicateId => {
-                write!(
-                    f,
-                    "another machine at {address} has the id of node {node}, and was rejected"
-                )
-            }
+        match self {
+            ConflictKind::OtherCluster(_) | ConflictKind::Superseded => Duration::from_secs(10),
+            ConflictKind::Copy | ConflictKind::DuplicateId => Duration::from_secs(60),
         }
     }
 }
@@ -137,7 +96,7 @@ impl Inner {
 }
 
 impl Network {
-    /// The current conflicts of this node, the critical ones first.
+    /// The current conflicts of this node.
     pub fn conflicts(&self) -> Vec<Conflict> {
         let listed = self.inner.conflicts.current(self.inner.shard.now());
         let conflicts = listed.iter().map(|(&(kind, node), (address, _))| Conflict {

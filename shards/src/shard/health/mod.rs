@@ -12,6 +12,7 @@
 
 mod cluster;
 mod failures;
+mod identity;
 mod node;
 mod problem;
 
@@ -29,6 +30,7 @@ use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::{Broker, META_SHARD};
 pub(crate) use cluster::PartitionCounts;
 pub(crate) use failures::{Failures, Operation};
+pub use identity::identity_problems;
 pub(crate) use problem::Kind;
 pub use problem::{Problem, Severity};
 

@@ -12,7 +12,7 @@ use rt::ShardId;
 
 use super::{Kind, Operation, Problem, PARTITIONS_AT_ONCE, SHARD_TIMEOUT};
 use crate::shard::replicas::partition_table::PartitionFault;
-use crate::shard::Broker;
+use crate::shard::{Broker, META_SHARD};
 
 /// How many damaged replicas get a problem of their own. One more problem counts the others.
 const FAULTS_NAMED_MAX: usize = 10;
@@ -71,6 +71,9 @@ async fn check_shard(broker: Broker) -> Findings {
                 found.report(&broker, Kind::LimitReached, text);
             }
         }
+    }
+    if broker.shard().id() == META_SHARD {
+        found.problems.extend(super::identity_problems(&broker));
     }
     found.faults = table.faults(&broker.image());
     for some in table.partitions().chunks(PARTITIONS_AT_ONCE) {

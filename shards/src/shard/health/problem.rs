@@ -29,6 +29,19 @@ macro_rules! kinds {
 
 // The names are an interface. `{node}` in a remedy stands for the id of the problem's node.
 kinds! {
+    SecondCluster = "second_cluster", Critical, Node,
+        "Stop the nodes of the cluster that was created by mistake, and check that their disks are \
+         mounted. Keep their data directories, which have the records that it accepted. Set \
+         `cluster_id` to prevent this. Give unrelated clusters different values of `cluster_name`.";
+    NodeCloned = "node_cloned", Critical, Node,
+        "Stop the machine that is the copy. Keep both data directories, because each may have \
+         records that the other lacks.";
+    MetadataCorrupt = "metadata_corrupt", Critical, Node,
+        "Check the disk, and do not delete any data. Node {node} fetches the metadata again once the \
+         other nodes have elected a controller without it, so start those that are down.";
+    NodeRejected = "node_rejected", Warning, Node,
+        "Stop that machine. To add it to the cluster, give it an unused `node_id` and a new data \
+         directory.";
     NoMajority = "no_majority", Critical, Cluster,
         "Start the missing nodes, or restore the network. Do not delete any data directory. If only \
          this node is cut off, the status of another node says so. If the others are permanently \
