@@ -89,6 +89,26 @@ fn mutation_of_the_catch_up_budget() {
     assert_revealed(mutation, 16, &["BEHIND"], |seed| under_full_load(seed, Some(mutation)));
 }
 
+/// A busy host can delay the check of the ISR just as much.
+#[test]
+fn the_isr_follows_a_node_although_its_groups_rest_between_two_checks() {
+    let cluster = Cluster::tuned(1, &[Duration::ZERO; 3], |options| {
+        options.replication.lag_check_interval = Duration::from_secs(8);
+    });
+    cluster.await_starts(1);
+    cluster.ask(async |client| {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, TOPIC, 1, 3).await, 0);
+    });
+    for _ in 0..2 {
+        cluster.world.run_for(Duration::from_secs(10));
+        cluster.crash(3, CrashKind::Kill);
+        cluster.ask(async |client| client.in_sync(1, TOPIC, &[1, 2]).await);
+        cluster.world.run_for(Duration::from_secs(10));
+        assert!(time_to_catch_up(&cluster, Duration::from_secs(20)).is_some());
+    }
+}
+
 /// Node 3 lacks 2 MB, which takes ten seconds at the throttled rate.
 #[test]
 fn a_throttle_limits_the_replicas_that_it_lists() {

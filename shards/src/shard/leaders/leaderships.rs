@@ -263,11 +263,14 @@ pub(crate) fn hand_over(broker: &Broker, group: GroupId, to: ReplicaId) {
 /// to its preferred replica, for as long as the shard lives. So leaders are distributed over the nodes
 /// again after a node was away.
 pub(crate) async fn watch_replicas(broker: Broker) {
-    let (mut known, mut version) = (BTreeMap::new(), 0);
+    let (mut known, mut seen) = (BTreeMap::new(), (0, Vec::new()));
     loop {
         broker.shard().sleep(broker.options().replication.lag_check_interval).await;
         let image = broker.image();
-        let is_new = std::mem::replace(&mut version, image.version()) != image.version();
+        // When a node goes or comes, its groups may wake and rest again between two looks.
+        let alive = image.brokers().map(|it| it.id).filter(|node| broker.nodes().is_alive(*node));
+        let now = (image.version(), alive.collect::<Vec<_>>());
+        let is_new = std::mem::replace(&mut seen, now) != seen;
         let is_urgent = !broker.nodes().has_sound_disks(broker.node_id());
         let groups: BTreeSet<GroupId> = match is_new || is_urgent {
             true => broker.partition_table().partitions().iter().map(group_of).collect(),
@@ -288,12 +291,15 @@ pub(crate) async fn watch_replicas(broker: Broker) {
                 *moved += 1;
                 hand_over(&broker, group, to);
             }
+            let replicas = preferred(&image, group);
+            let awaits = |it: &Replica| !nodes.contains(&it.node) && seen.1.contains(&it.node);
+            let is_settled = replicas.first().is_some_and(|it| it.node == broker.node_id())
+                && !replicas.iter().any(awaits);
+            if is_settled && broker.groups().rests(group) {
+                known.remove(&group);
+            }
             if Some(&nodes) != broker.nodes().known_in_sync(group).as_ref() {
                 changed.push((group, nodes));
-            }
-            let first = preferred(&image, group).first().map(|first| first.node);
-            if first == Some(broker.node_id()) && broker.groups().rests(group) {
-                known.remove(&group);
             }
         }
         if !changed.is_empty() {
