@@ -73,6 +73,10 @@ fn produce_for(cluster: &Cluster, asked: usize, seconds: u64, bytes: usize) -> D
     })
 }
 
+fn health(cluster: &Cluster, node: usize) -> String {
+    cluster.ask(async move |client| client.request(node, "GET", "/health").await)
+}
+
 fn slow_disk(seed: u64, mutation: Option<Mutation>) -> Outcome {
     let cluster = cluster(seed, mutation, |options| options.more_data_dirs = vec![SECOND.into()]);
     let (sick, asked) = (1 + seed as usize % 3, 1 + (seed as usize + 1) % 3);
@@ -90,10 +94,13 @@ fn slow_disk(seed: u64, mutation: Option<Mutation>) -> Outcome {
     produce_for(&cluster, asked, 5, BATCH_BYTES);
     let slowest = produce_for(&cluster, asked, 12, 4_500);
     require(slowest < Duration::from_millis(100), format!("SLOW: a round takes {slowest:?}"))?;
+    let said = health(&cluster, sick);
+    require(said.contains(&format!("the disk of {directory} ")), format!("UNTRUE: {said}"))?;
     disk.set_state(DiskState::Working);
     disk.set_faults(DiskFaults::default());
     cluster.ask(async move |client| client.settled(asked).await);
-    Ok(())
+    let said = health(&cluster, sick);
+    require(said.contains(r#""problems":[]"#), format!("UNTRUE: {said}"))
 }
 
 #[test]

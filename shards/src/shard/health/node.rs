@@ -46,6 +46,10 @@ pub(super) async fn check(broker: &Broker) -> Findings {
             }
         }
     }
+    if let Some(directory) = broker.nodes().slow_disks().own() {
+        let text = format!("on node {own}, the disk of {directory} is slow or does not respond");
+        all.report(broker, Kind::DiskSlow, text);
+    }
     all.report_faults(broker);
     all.report_requests(broker);
     all.report_security(broker);

@@ -56,6 +56,9 @@ kinds! {
         "Check the CPU and memory of its host, and read its own `/health`.";
     ShardUnresponsive = "shard_unresponsive", Critical, Node,
         "Check the host for swapping, CPU starvation and I/O errors. If it lasts, restart node {node}.";
+    DiskSlow = "disk_slow", Critical, Node,
+        "Check the disk with `iostat -x 1` and `dmesg`, and look for other programs that use it. \
+         Replicas on healthy disks lead its partitions meanwhile.";
     DiskFull = "disk_full", Critical, Node,
         "Enlarge the disk, remove other programs' files from it, or reassign partitions to other \
          nodes. If none of that is possible, shorten the retention of large topics.";
