@@ -58,7 +58,8 @@ impl Partitions {
 
     pub fn add(&mut self, broker: &Broker, samples: &mut Samples, partition: &Partition) {
         let (identity, in_sync) = (partition.identity(), InSync::of(broker, partition));
-        if partition.is_leader() {
+        // A leader without a majority still serves reads, as long as there can be no other.
+        if partition.is_leader() || partition.is_isolated() {
             self.led += 1;
             self.under_replicated += usize::from(in_sync.replicas < in_sync.assigned);
         }
@@ -142,7 +143,7 @@ impl InSync {
     fn of(broker: &Broker, partition: &Partition) -> InSync {
         let (nodes, group) = (broker.nodes(), partition.identity().owner.group);
         let leader = || nodes.leader_of(group).filter(|leader| nodes.is_alive(leader.node));
-        let mut in_sync = match partition.is_leader() {
+        let mut in_sync = match partition.is_leader() || partition.is_isolated() {
             true => nodes.in_sync(&broker.image(), group),
             // None without a leader: nothing is accepted then.
             false => leader().map(|leader| leader.in_sync).unwrap_or_default(),

@@ -65,6 +65,7 @@ fn a_partition_with_too_few_replicas_in_sync_is_reported() {
             client.assert_reported(&[1, 2], "too_few_in_sync", 3).await;
             client.shows(2, "/cluster/status", r#""rejecting_writes":1"#).await;
             client.assert_metric(1, "chronik_partitions_refusing_writes 1").await;
+            client.assert_metric(1, "chronik_partitions_under_replicated 1").await;
             let problems =
                 r#"chronik_health_problems{kind="too_few_in_sync",severity="critical",node="3"} 1"#;
             client.assert_metric(2, problems).await;

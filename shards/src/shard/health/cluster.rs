@@ -124,9 +124,8 @@ fn obstacle(
         return Some((Kind::TooFewInSync, missing.collect()));
     }
     let is_full = |node: &NodeId| nodes.is_full(*node);
-    let with_space = in_sync.iter().filter(|node| !is_full(node)).count();
     let lacks_space =
-        is_full(&leader) || !is_recovering && with_space < partition.needed_in_sync(1);
+        is_full(&leader) || !is_recovering && nodes.lack_space(|| replicas().collect());
     lacks_space.then(|| (Kind::ReplicaDisksFull, replicas().filter(is_full).collect()))
 }
 
