@@ -22,7 +22,7 @@ use crate::config::ListenerOptions;
 use crate::connections::dispatch::Service;
 use crate::connections::limits::{Admitted, ConnectionCounts};
 use crate::connections::users;
-use crate::shard::health::Operation;
+use crate::shard::health::{Failures, Operation};
 use crate::shard::Broker;
 
 /// The pause after a failed accept, for example because too many files are open.
@@ -133,8 +133,8 @@ async fn accept(broker: Broker, listener: Listener, options: Arc<ListenerOptions
                 broker.stats().refused_connection(&refusal);
                 // The limit of one address affects only the client that exceeds it.
                 if matches!(refusal, ConnectionRefusal::Total { .. }) {
-                    let (now, reason) = (broker.shard().now(), refusal.to_string());
-                    broker.stats().failures.failed(Operation::Connect, now, now, &reason);
+                    let reason = refusal.to_string();
+                    Failures::failed_on_node(broker.shard(), Operation::Connect, &reason);
                 }
                 told.refused(peer, refusal, broker.shard().now());
                 continue;

@@ -66,15 +66,13 @@ fn round_trip_ms(measured: &[(NodeId, RoundTrip)], node: NodeId) -> Option<f64> 
     Some(found.median.as_micros() as f64 / 1e3)
 }
 
+fn alive(broker: &Broker) -> Vec<NodeId> {
+    broker.image().brokers().map(|it| it.id).filter(|it| broker.nodes().is_alive(*it)).collect()
+}
+
 /// The whole answer.
 pub async fn status(broker: &Broker) -> Value {
-    let alive = broker
-        .image()
-        .brokers()
-        .map(|it| it.id)
-        .filter(|it| broker.nodes().is_alive(*it))
-        .collect();
-    let releases = broker.releases(alive, RELEASE_PATIENCE).await;
+    let releases = broker.releases(alive(broker), RELEASE_PATIENCE).await;
     let links = Links::ask(broker).await;
     let health = Health::of(broker).await;
     let problems = health.with_peers(broker).await;

@@ -14,7 +14,7 @@ fn the_replicas_of_a_dead_node_move_after_the_delay() {
     for (id, port) in ["2", "3", "4"].into_iter().zip(&ports[1..]) {
         nodes.push(node(*port, &["--node-id", id, "--join", &seed]));
     }
-    nodes.iter_mut().for_each(Broker::wait_until_ready);
+    nodes[1..].iter_mut().for_each(Broker::wait_until_ready);
     eventually("all nodes vote", || {
         let status = json(first, "/cluster/status");
         (0..4).all(|at| status["nodes"][at]["votes"] == true)

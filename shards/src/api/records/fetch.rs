@@ -27,7 +27,7 @@ use crate::api::records::current_leaders::CurrentLeaders;
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
 use crate::fetch::waves::Waves;
 use crate::fetch::{self, FetchedPartition, Item};
-use crate::shard::health::Operation;
+use crate::shard::health::{Failures, Operation};
 use crate::shard::Broker;
 
 /// From this version on topics are named by id.
@@ -148,8 +148,7 @@ fn answer(
         broker.stats().told(ApiKey::Fetch, found.error.code());
         let group = || Some(topic_of(&image, topic)?.partition(*partition)?.group);
         if let Some(group) = (found.error == ErrorCode::KafkaStorageError).then(group).flatten() {
-            let now = broker.shard().now();
-            broker.stats().failures.failed(Operation::Fetch(group), now, now, found.error.name());
+            Failures::failed_on_node(broker.shard(), Operation::Fetch(group), found.error.name());
         }
         let current_leader = match found.error {
             ErrorCode::None => None,

@@ -1,14 +1,18 @@
-//! Requests that keep failing on one shard, whatever the cause.
+//! Requests that keep failing, whatever the cause.
 //!
 //! The other checks look for known causes. This one watches the responses, so it also covers a full
 //! write-ahead log, commits that do not advance, and an object store that cannot be read. Handlers
 //! report only failures for which the broker is responsible.
+//!
+//! Each shard tracks the writes to its partitions. Fetches and connections fail on whichever shard
+//! a client reaches, so all shards track them in one table, which is locked only after a failure.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use rt::Instant;
+use rt::{Instant, Shard};
 use wal::GroupId;
 
 /// Failures are a problem once they have gone on for this long.
@@ -38,6 +42,17 @@ struct Series {
 }
 
 impl Failures {
+    /// A fetch or a connection has failed now.
+    pub fn failed_on_node(shard: &Shard, operation: Operation, reason: &str) {
+        Failures::of_node(shard, |all| all.failed(operation, shard.now(), shard.now(), reason));
+    }
+
+    pub(super) fn of_node<T>(shard: &Shard, visit: impl FnOnce(&Failures) -> T) -> T {
+        let shared = shard.common(Arc::<Mutex<Failures>>::default);
+        let all = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        visit(&all)
+    }
+
     /// A request that arrived at `arrived` has failed now.
     pub fn failed(&self, operation: Operation, arrived: Instant, now: Instant, reason: &str) {
         let mut all = self.0.borrow_mut();

@@ -10,7 +10,7 @@ use net::allowances::Allowances;
 use net::text::counted;
 use rt::ShardId;
 
-use super::{Kind, Operation, Problem, PARTITIONS_AT_ONCE, SHARD_TIMEOUT};
+use super::{Failures, Kind, Operation, Problem, PARTITIONS_AT_ONCE, SHARD_TIMEOUT};
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::{Broker, META_SHARD};
 
@@ -63,7 +63,9 @@ async fn check_shard(broker: Broker) -> Findings {
     if broker.is_disk_full() || table.storage().context().stats().disk_full {
         found.problems.push(disk_full(own));
     }
-    for (operation, reason) in broker.stats().failures.lasting(broker.shard().now()) {
+    let (shard, now) = (broker.shard(), broker.shard().now());
+    let of_node = Failures::of_node(shard, |all| all.lasting(now));
+    for (operation, reason) in broker.stats().failures.lasting(now).into_iter().chain(of_node) {
         match operation {
             Operation::Produce(group) if broker.led_in(group).is_some() => {
                 found.failing.insert(group, reason);
