@@ -3,11 +3,15 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
 use kafka_protocol::messages::*;
+use kafka_protocol::protocol::StrBytes;
 
 use crate::budgets::{fetch_from, produce_to, start};
 use crate::support::wire::Wire;
-use crate::support::{run, Broker};
+use crate::support::{eventually, run, Broker};
 
 const PARTITIONS: i32 = 9;
 
@@ -83,6 +87,27 @@ fn logs_and_partitions_are_spread_and_found_again_under_other_paths() {
     fs::rename(partition, moved).unwrap();
     assert_eq!(node.serves_all(&["b", "c"], "3"), [3, 4, 2]);
     assert_eq!(node.serves_all(&["c", "b", "d"], "1"), [3, 2, 4, 0]);
+}
+
+#[test]
+fn replicas_move_to_another_folder_while_the_broker_runs() {
+    let mut node = Node::stopped();
+    node.broker.restart_with(&["--shards", "2", "--more-data-dirs", &node.more(&["a", "b"])]);
+    let topic = AlterReplicaLogDirTopic::default()
+        .with_name(crate::hostile::name("orders"))
+        .with_partitions((0..PARTITIONS).collect());
+    let path = StrBytes::from_string(node.more(&["b"]));
+    let dir = AlterReplicaLogDir::default().with_path(path).with_topics(vec![topic]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    let answer: AlterReplicaLogDirsResponse =
+        Wire::connect(node.broker.port()).ask(ApiKey::AlterReplicaLogDirs, 2, &request);
+    assert!(answer.results[0].partitions.iter().all(|it| it.error_code == 0), "{answer:?}");
+    for source in [node.broker.data_dir(), node.disk("a")] {
+        let topic = first_in(&source.join("topics"));
+        eventually("the source is empty", || fs::read_dir(&topic).unwrap().next().is_none());
+    }
+    node.broker.kill();
+    assert_eq!(node.serves_all(&["a", "b"], "2"), [0, 0, 9]);
 }
 
 #[test]

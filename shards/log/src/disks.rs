@@ -5,7 +5,7 @@
 //! enough free space. Belongs to one shard; the turn is shared by all shards.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
@@ -25,6 +25,8 @@ pub(super) struct Disks {
     /// The folders of topics that are known to exist, by topic and disk.
     topics: RefCell<BTreeMap<([u8; 16], usize), Folder>>,
     turn: Turn,
+    /// The partitions of which this process has begun a move, by topic and number.
+    pub moved: RefCell<BTreeSet<([u8; 16], i32)>>,
 }
 
 /// The folder of all replicas of a partition.
@@ -37,7 +39,12 @@ pub(super) struct Home {
 impl Disks {
     pub fn new(shard: &Shard, roots: Vec<Dir>) -> Disks {
         assert!(!roots.is_empty(), "a node has a data folder");
-        Disks { roots, topics: RefCell::default(), turn: shard.common(Turn::default) }
+        Disks {
+            roots,
+            topics: RefCell::default(),
+            moved: RefCell::default(),
+            turn: shard.common(Turn::default),
+        }
     }
 
     /// The free space of the fullest disk; none if it is unknown.
@@ -55,6 +62,9 @@ impl Disks {
 
     /// The partition's folder, if it has one. An error if two disks have folders of this replica.
     pub async fn find(&self, identity: &PartitionIdentity) -> io::Result<Option<Home>> {
+        if self.count() > 1 {
+            self.promote(identity, false).await?;
+        }
         let mut found = Vec::new();
         for disk in 0..self.roots.len() {
             let Some(topic) = existing(self.topic(identity, disk).await)? else { continue };
@@ -85,7 +95,11 @@ impl Disks {
         Ok(Some(found.swap_remove(own.pop().unwrap_or(0))))
     }
 
-    async fn topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
+    pub fn count(&self) -> usize {
+        self.roots.len()
+    }
+
+    pub async fn topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
         if let Some(folder) = self.topics.borrow().get(&(identity.topic, disk)) {
             return Ok(folder.dir.clone());
         }
@@ -118,7 +132,7 @@ impl Disks {
         roomy[self.turn.0.fetch_add(1, Ordering::Relaxed) % roomy.len()]
     }
 
-    async fn make_topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
+    pub async fn make_topic(&self, identity: &PartitionIdentity, disk: usize) -> io::Result<Dir> {
         let known = self.topics.borrow().get(&(identity.topic, disk)).cloned();
         if let Some(folder) = known.filter(|folder| folder.named) {
             return Ok(folder.dir);

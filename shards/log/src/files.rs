@@ -11,8 +11,9 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use rt::{Dir, DirEntry, File, FileOptions, Mapped, Semaphore};
-use wal::ReplicaId;
+use wal::{Owner, ReplicaId};
 
+use super::directory_move::DirectoryMove;
 use super::disks::{Disks, Home};
 use super::state_file::state_name;
 use super::types::{Offset, PartitionIdentity};
@@ -174,7 +175,9 @@ pub(super) struct Files {
     indexes: RefCell<Recent<Rc<Mapped>>>,
     folders: RefCell<BTreeMap<FolderKey, Folder>>,
     /// Held while folders are made or removed.
-    folders_turn: Semaphore,
+    pub folders_turn: Semaphore,
+    /// The requested moves to other data directories.
+    pub moves: RefCell<BTreeMap<Owner, DirectoryMove>>,
     opened: Cell<u64>,
 }
 
@@ -186,6 +189,7 @@ impl Files {
             indexes: RefCell::new(Recent::new(index_bytes_max)),
             folders: RefCell::default(),
             folders_turn: Semaphore::new(1),
+            moves: RefCell::default(),
             opened: Cell::new(0),
         }
     }
@@ -329,7 +333,16 @@ impl Files {
         let dir = self.dir(identity).await?;
         let name = file_name(base, FileKind::Segment);
         let file = dir.open_file(&name, FileOptions::READ_WRITE_DIRECT).await?;
-        Ok(self.keep(key, file))
+        // The replica may have moved meanwhile. Then a writer must not get this handle.
+        let folders = self.folders.borrow();
+        let is_current = folders.get(&key.folder).is_some_and(|it| it.dir.path() == dir.path());
+        Ok(if is_current { self.keep(key, file) } else { file })
+    }
+
+    /// The replica's files are now in this folder, whose name is durable.
+    pub fn relocate(&self, identity: &PartitionIdentity, dir: Dir) {
+        self.forget(&FolderKey::range(identity));
+        self.folders.borrow_mut().insert(FolderKey::new(identity), Folder { dir, named: true });
     }
 
     /// Creates a segment file. A file of that name that remains after a crash is reused, since
@@ -424,6 +437,8 @@ impl Files {
     pub async fn remove_replica(&self, identity: &PartitionIdentity) -> io::Result<()> {
         let _turn = self.folders_turn.acquire(1).await;
         self.forget(&FolderKey::range(identity));
+        self.moves.borrow_mut().remove(&identity.owner);
+        self.disks.remove_move_leftovers(identity).await?;
         let home = self.disks.find(identity).await;
         self.forget_topic(identity);
         let Some(Home { topic, partition, .. }) = home? else { return Ok(()) };

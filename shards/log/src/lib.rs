@@ -13,6 +13,7 @@ mod codec;
 mod compaction;
 mod compat;
 mod context;
+mod directory_move;
 mod disks;
 mod epochs;
 mod files;
@@ -44,6 +45,7 @@ pub use compaction::{
 };
 pub use compat::{EmptyEntry, Foreign};
 pub use context::{LogContext, LogStats};
+pub use directory_move::DirectoryMove;
 pub use epochs::{EpochList, EpochStart};
 pub use flush::segment_flush::{
     CheckpointSink, FlushError, FlushedCheckpoint, Flusher, ProducerChanges, RoundReport,

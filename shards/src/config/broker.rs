@@ -204,6 +204,13 @@ pub(super) fn key(name: &str) -> Option<&'static BrokerKey> {
         .map(|at| &BROKER_KEYS[at])
 }
 
+/// The limit for all moves between the data directories of this broker.
+pub(crate) fn directory_move_bytes_per_s(settings: &Settings, image: &Image) -> u64 {
+    let (view, key) =
+        (BrokerView::new(settings, image), "replica.alter.log.dirs.io.max.bytes.per.second");
+    definition(key).and_then(|key| view.value(key)?.parse().ok()).unwrap_or(u64::MAX)
+}
+
 /// Describes every key of this broker; a throttle, or `leader.racks`, only if it is set.
 pub fn describe(view: &BrokerView<'_>) -> Vec<Described> {
     BROKER_KEYS

@@ -158,7 +158,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("remote.log.manager.fetch.max.bytes.per.second", Long, Some("9223372036854775807"), AtLeast(1), ClusterWide, "The maximum fetch rate from tiered storage, in bytes per second.").without(TIERED),
     row("remote.log.manager.follower.thread.pool.size", Int, Some("2"), AtLeast(1), ClusterWide, "The number of threads that followers use to track uploads to tiered storage.").without(TIERED),
     row("remote.log.reader.threads", Int, Some("10"), AtLeast(1), ClusterWide, "The number of threads that read from tiered storage.").without(TIERED),
-    row("replica.alter.log.dirs.io.max.bytes.per.second", Long, MAX, AtLeast(0), ClusterWide, "The maximum rate at which replicas are copied between data directories, in bytes per second.").without(Effect::None("AlterReplicaLogDirs does not move replicas")),
+    row("replica.alter.log.dirs.io.max.bytes.per.second", Long, MAX, AtLeast(0), ClusterWide, "The maximum rate at which replicas are copied between data directories, in bytes per second."),
     row("replica.lag.time.max.ms", Long, Some("30000"), Any, ReadOnly, "In Kafka, how long a follower can lag before it is removed from the ISR. Chronik only reports this value; use the setting isr.max_lag_ms instead."),
     row("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "In Kafka, how long a broker waits for a response from another broker. Chronik only reports this value."),
     row("sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, PerBroker, "The interval between attempts to renew a Kerberos ticket.").without(KERBEROS),

@@ -97,6 +97,7 @@ impl PartitionLog {
         config: &CompactionConfig,
         stable: Offset,
     ) -> Result<bool, ReadError> {
+        let Some(_not_moving) = self.inner.compacting.try_acquire(1) else { return Ok(false) };
         self.inner.request_roll();
         let sources = self.sources(config, stable, Index(u64::MAX)).await?;
         Ok(self.inner.due(config, &sources, Offset(i64::MAX)).await?.is_some())
@@ -110,6 +111,7 @@ impl PartitionLog {
         limits: &CompactionLimits,
         transactions: &dyn Fn() -> Transactions,
     ) -> Result<bool, ReadError> {
+        let Some(_not_moving) = self.inner.compacting.try_acquire(1) else { return Ok(false) };
         let sources = self.sources(config, limits.stable, limits.replicated).await?;
         let (context, clean) = (&*self.inner.context, self.compacted().clean);
         let dirty = match self.inner.due(config, &sources, limits.clean_elsewhere).await? {

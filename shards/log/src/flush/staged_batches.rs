@@ -308,7 +308,10 @@ impl PartitionInner {
         let (bytes, kept) = (Rc::new(RefCell::new(None)), skip..whole);
         let (sender, durable) = rt::oneshot();
         let (cell, partition) = (Rc::clone(&bytes), Rc::clone(self));
+        let staging =
+            self.staging.try_acquire(1).expect("a move gives the room up before it waits");
         let write = async move {
+            let _staging = staging;
             let written = partition.write_staged(&file, (first, written_bytes), buf, fill).await;
             let outcome = written.map(|mut buf| {
                 buf.set_len(whole);

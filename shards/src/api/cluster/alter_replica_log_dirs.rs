@@ -1,9 +1,11 @@
 //! AlterReplicaLogDirs (key 34), versions 1 and 2. KIP-113.
 //!
-//! A replica can only be told to stay where it is, as the rollback files of `kafka-reassign-partitions` do. A move to
-//! another data folder gets POLICY_VIOLATION. Nothing is changed.
+//! The response says only that a move was accepted; DescribeLogDirs shows its progress. A replica's present
+//! directory cancels its move. Unlike Kafka, the broker does not remember the directory for a replica that it
+//! does not have yet; `kafka-reassign-partitions` asks again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::future::{ready, Ready};
 
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -13,8 +15,7 @@ use kafka_protocol::messages::{
 };
 use net::ErrorCode;
 
-use super::describe_log_dirs::measure;
-use crate::api::scatter::Scatter;
+use crate::api::scatter::{Ask, Scatter};
 use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
@@ -24,28 +25,49 @@ pub async fn handle(
 ) -> AlterReplicaLogDirsResponse {
     let (image, mut scatter) = (broker.image(), Scatter::default());
     let paths: Vec<String> = broker.data_folders().map(|data| absolute(data.path())).collect();
-    let topics = request.dirs.iter().flat_map(|folder| &folder.topics);
-    let named = topics.filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
-    let named =
-        named.flat_map(|(topic, numbers)| numbers.iter().filter_map(|it| topic.partition(*it)));
-    let groups: BTreeSet<_> = named.map(|partition| partition.group).collect();
-    groups.iter().for_each(|group| scatter.ask(broker, *group, ()));
-    let found: BTreeMap<_, _> =
-        groups.into_iter().zip(scatter.send(broker, measure).await).collect();
+    let mut targets = BTreeMap::new();
+    for folder in &request.dirs {
+        let disk = paths.iter().position(|path| *path == *folder.path);
+        let named =
+            folder.topics.iter().filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
+        let named =
+            named.flat_map(|(topic, numbers)| numbers.iter().filter_map(|it| topic.partition(*it)));
+        targets.extend(named.map(|partition| (partition.group, disk)));
+    }
+    let targets: Vec<_> =
+        targets.into_iter().filter_map(|(group, disk)| Some((group, disk?))).collect();
+    targets.iter().for_each(|(group, disk)| scatter.ask(broker, *group, *disk));
+    let groups = targets.into_iter().map(|(group, _)| group);
+    let codes: BTreeMap<_, _> = groups.zip(scatter.send(broker, request_moves).await).collect();
     answer(request, |path, topic, number| {
         match image.topic(topic).and_then(|topic| topic.partition(number)) {
             _ if paths.iter().all(|it| it != path) => ErrorCode::LogDirNotFound,
             Some(partition) if partition.is_on(broker.node_id()) => {
-                match paths[found[&partition.group].folder] == path {
-                    true => ErrorCode::None,
-                    false => ErrorCode::PolicyViolation,
-                }
+                // Without a code, a later entry names the partition again, and its code replaces this one.
+                codes.get(&partition.group).copied().unwrap_or(ErrorCode::LogDirNotFound)
             }
             // The tool asks again until the move has brought the replica here.
             Some(_) => ErrorCode::ReplicaNotAvailable,
             None => ErrorCode::UnknownTopicOrPartition,
         }
     })
+}
+
+/// Runs on the shard that owns the partitions. Each request has the place of the target directory.
+fn request_moves(broker: Broker, asks: Vec<Ask<usize>>) -> Ready<Vec<(usize, ErrorCode)>> {
+    let request = |ask: &Ask<usize>| match broker.partition(ask.group) {
+        Some(partition) => {
+            if broker.data_folders().nth(1).is_some() {
+                partition.borrow().log().request_move(ask.what);
+            }
+            ErrorCode::None
+        }
+        None if broker.absent(ask.group) == ErrorCode::KafkaStorageError => {
+            ErrorCode::KafkaStorageError
+        }
+        None => ErrorCode::ReplicaNotAvailable,
+    };
+    ready(asks.iter().map(|ask| (ask.slot, request(ask))).collect())
 }
 
 /// Answers each partition once. `code` gets its last folder in the request, its topic and its number.

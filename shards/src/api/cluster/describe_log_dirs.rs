@@ -1,7 +1,8 @@
 //! DescribeLogDirs (key 35), versions 1 to 5. KIP-113; KIP-827 (sizes of the disk, version 4).
 //!
 //! Each data folder is a directory. A replica without segments is shown in the first one. The size of a partition counts
-//! its records on disk and those that are still in the write-ahead log.
+//! its records on disk and those that are still in the write-ahead log. A replica that is being moved is also
+//! shown in its target, as a future replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, ResponseKind, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use log::DirectoryMove;
 use net::{Answer, ErrorCode, Request};
 
 use crate::api::scatter::{Ask, Scatter};
@@ -53,6 +55,11 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(number)
             .with_partition_size(found.bytes);
+        if let Some((moving, offset_lag)) = found.future {
+            let future = partition.clone().with_is_future_key(true).with_offset_lag(offset_lag);
+            let future = future.with_partition_size(moving.copied_bytes as i64);
+            folders[moving.disk].entry(name.clone()).or_default().push(future);
+        }
         folders[found.folder].entry(name).or_default().push(partition);
     }
     let mut results = Vec::new();
@@ -87,13 +94,15 @@ async fn describe(data: &rt::Dir, topics: Topics) -> DescribeLogDirsResult {
 
 /// A replica of this node.
 #[derive(Default)]
-pub(super) struct Found {
+struct Found {
     /// Its place among the data folders.
-    pub folder: usize,
+    folder: usize,
     bytes: i64,
+    /// Its move to another folder, and the offsets that the copy lacks.
+    future: Option<(DirectoryMove, i64)>,
 }
 
-pub(super) async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
+async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, Found)> {
     let (context, mut all) = (broker.partition_table().storage().context(), Vec::new());
     for ask in asks {
         let mut found = Found::default();
@@ -101,6 +110,8 @@ pub(super) async fn measure(broker: Broker, asks: Vec<Ask<()>>) -> Vec<(usize, F
             found.bytes = i64::try_from(log.size_bytes()).unwrap_or(i64::MAX);
             if broker.data_folders().nth(1).is_some() {
                 found.folder = context.disk_of(log.identity()).await.ok().flatten().unwrap_or(0);
+                let moving = log.pending_move().filter(|it| it.disk != found.folder);
+                found.future = moving.map(|it| (it, log.log_end().0 - it.copied_to.0));
             }
         }
         all.push((ask.slot, found));

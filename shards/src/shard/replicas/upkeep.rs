@@ -8,7 +8,7 @@ use crate::config::retention_config;
 use crate::partition::control::Control;
 use crate::partition::PartitionRef;
 use crate::shard::bucket::tiering;
-use crate::shard::disks::{slow, space};
+use crate::shard::disks::{moves, slow, space};
 use crate::shard::{Broker, META_SHARD};
 
 /// How often producers are checked for expiry: many times within their expiration time, and within
@@ -26,6 +26,9 @@ pub fn start(broker: &Broker) {
     broker.shard().spawn(retention(broker.clone())).detach();
     broker.shard().spawn(super::compaction::follow(broker.clone())).detach();
     broker.shard().spawn(producers(broker.clone())).detach();
+    if broker.data_folders().nth(1).is_some() {
+        broker.shard().spawn(moves::follow(broker.clone())).detach();
+    }
     let of = broker.clone();
     let failures = async move { of.partition_table().watch_failures(&of).await };
     broker.shard().spawn(failures).detach();
