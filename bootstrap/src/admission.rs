@@ -134,23 +134,28 @@ pub async fn ask(
             return Err(FormationError::Taken(own));
         }
         let pause = if waits.is_some() { REPLACEMENT_PAUSE } else { PAUSE };
-        let text = match waits {
-            Some(reason) if reason == UNTRUSTED => format!("the cluster does not admit this node: {reason}"),
-            Some(reason) => format!(
-                "the cluster knows node {own} with another data folder, and this node waits to take its place: {}",
-                reason.replace(|it: char| it.is_control() && it != '\n', " ")
-            ),
-            None => format!(
-                "the cluster has not admitted this node yet: a majority of its members must run ({})",
-                reasons.join("; ")
-            ),
-        };
+        let text = why_waiting(own, waits, &reasons);
         if shard.now() >= report_at {
             report_at = shard.now() + REPORT_INTERVAL;
             tracing::warn!("{text}");
         }
         waiting.set(text);
         shard.sleep(pause).await;
+    }
+}
+
+/// `waits` is the reason that a member has given, and `reasons` are those for which the others gave none.
+fn why_waiting(own: NodeId, waits: Option<String>, reasons: &[String]) -> String {
+    match waits {
+        Some(reason) if reason == UNTRUSTED => format!("the cluster does not admit this node: {reason}"),
+        Some(reason) => format!(
+            "the cluster knows node {own} with another data folder, and this node waits to take its place: {}",
+            reason.replace(|it: char| it.is_control() && it != '\n', " ")
+        ),
+        None => format!(
+            "the cluster has not admitted this node yet: a majority of its members must run ({})",
+            reasons.join("; ")
+        ),
     }
 }
 

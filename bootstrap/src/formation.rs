@@ -265,19 +265,13 @@ pub async fn form(
     shard: &Shard,
     data: &Dir,
     network: &Network,
-    knowledge: Knowledge,
+    mut knowledge: Knowledge,
     (inbox, mut inputs): (Inbox, Inputs),
     reason: &Reason,
 ) -> Result<Formed, FormationError> {
-    let Knowledge { mut config, stored, places, has_metadata, wish, may_change_id, pinned } =
-        knowledge;
+    prefer_joining(shard, (&inbox, &mut inputs), &mut knowledge).await?;
+    let Knowledge { config, stored, places, has_metadata, wish, may_change_id, pinned } = knowledge;
     let is_new = stored.is_none();
-    if founds_alone(&config)
-        && is_new
-        && (pinned.is_some() || listen(shard, (&inbox, &mut inputs), (config.node, wish)).await?)
-    {
-        config.founders = Founders::Others;
-    }
     let (own, uuid, founders) = (config.node, config.uuid, config.founders);
     let (listed, contacts) = (listed_others(&config), places.contacts());
     contacts.add(listed.values().map(|peer| raft_address(&peer.host, peer.raft_port)));
@@ -335,6 +329,20 @@ pub async fn form(
             Ok(formed(cluster, Some(admitted)))
         }
     }
+}
+
+/// A new node that would found a cluster alone only joins if its cluster id is pinned, or a member greets it.
+async fn prefer_joining(
+    shard: &Shard,
+    channel: (&Inbox, &mut Inputs),
+    knowledge: &mut Knowledge,
+) -> Result<(), FormationError> {
+    let Knowledge { config, stored, wish, pinned, .. } = knowledge;
+    let would_found = founds_alone(config) && stored.is_none();
+    if would_found && (pinned.is_some() || listen(shard, channel, (config.node, *wish)).await?) {
+        config.founders = Founders::Others;
+    }
+    Ok(())
 }
 
 /// The other nodes in the list.

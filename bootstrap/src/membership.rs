@@ -123,14 +123,7 @@ async fn find(
     let node = NodeId(identity.node_id);
     let wrong = |error: ConfigError| FormationError::Start(error.into());
     let known = stored.as_ref().and_then(Stored::cluster);
-    let own = Own {
-        peer: own_peer(options).expect("it is in the list"),
-        uuid: identity.node_uuid,
-        cluster_name: &cluster.name,
-        is_member: known.is_some(),
-        signer: options.aws_signer.clone(),
-        timings: options.replication.timings,
-    };
+    let own = own_of(options, cluster, identity.node_uuid, known.is_some());
     let finder = match &cluster.discovery {
         // On the heap: the future of a start is large already.
         Some(options) => Some(Box::pin(Finder::open(shard, options, &own, reason)).await?),
@@ -182,6 +175,23 @@ async fn find(
             Err(FormationError::Removed.into())
         }
         formed => Ok((formed?, network)),
+    }
+}
+
+/// This node as the methods of discovery announce it.
+fn own_of<'a>(
+    options: &'a Options,
+    cluster: &'a ClusterOptions,
+    uuid: Uuid,
+    is_member: bool,
+) -> Own<'a> {
+    Own {
+        peer: own_peer(options).expect("it is in the list"),
+        uuid,
+        cluster_name: &cluster.name,
+        is_member,
+        signer: options.aws_signer.clone(),
+        timings: options.replication.timings,
     }
 }
 
