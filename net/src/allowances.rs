@@ -99,7 +99,7 @@ impl Allowance {
         if count.is_power_of_two() || count.is_multiple_of(100_000) {
             tracing::warn!(
                 "a client is refused because of {setting} = {max} ({count} times since the start): \
-                 remove what is not needed, or raise the setting"
+                 raise the setting, or remove what is not needed"
             );
         }
         false

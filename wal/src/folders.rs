@@ -31,7 +31,8 @@ pub enum FolderError {
     Missing { number: u16, count: u16 },
     #[error(
         "{0}, which more_data_dirs names, has data that does not belong to the node in data_dir: check that both \
-         disks are mounted and named correctly. To begin anew, empty all data folders of the node"
+         disks are mounted and named correctly. Only if all of the node's data is to be given up, move the contents of \
+         all its data folders away"
     )]
     Foreign(PathBuf),
     #[error(
