@@ -31,7 +31,9 @@ fn cluster(seed: u64, mutation: Option<Mutation>, tune: fn(&mut Options)) -> Clu
             options
         });
     mutation.inspect(|mutation| cluster.world.set_mutation(*mutation, true));
-    (1..=3).for_each(|node| drop(cluster.world.disk_at(cluster.node(node), SECOND)));
+    for node in 1..=3 {
+        cluster.world.disk_at(cluster.node(node), SECOND);
+    }
     cluster.await_starts(1);
     cluster.ask(async |client| {
         client.acquainted(3).await;
