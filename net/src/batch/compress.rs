@@ -140,6 +140,11 @@ impl Compression {
     }
 }
 
+/// A longer output grows in larger steps. Each buffer that it outgrows stays resident for some seconds,
+/// whereas unused capacity takes no memory.
+const DOUBLING_MAX_BYTES: usize = 512 << 10;
+const GROWTH_FACTOR: usize = 16;
+
 /// Bytes with a maximum length.
 struct Bounded {
     bytes: Vec<u8>,
@@ -150,6 +155,11 @@ impl Write for Bounded {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         if bytes.len() > self.max_bytes - self.bytes.len() {
             return Err(std::io::ErrorKind::FileTooLarge.into());
+        }
+        let length = self.bytes.len() + bytes.len();
+        if length > self.bytes.capacity().max(DOUBLING_MAX_BYTES) {
+            let capacity = length.saturating_mul(GROWTH_FACTOR).min(self.max_bytes);
+            self.bytes.reserve_exact(capacity - self.bytes.len());
         }
         self.bytes.extend_from_slice(bytes);
         Ok(bytes.len())
