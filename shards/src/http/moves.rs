@@ -87,11 +87,16 @@ impl<'a> Progress<'a> {
         let damage = (leader.condition != Condition::Whole).then(|| {
             format!("the damaged replica on node {source}: if no intact replica takes over, stop that node and run `chronik-server repair`")
         });
+        // No replica is removed while those that stay are corrupt.
+        let is_corrupt = |node: &NodeId| {
+            survey.report(group, *node).is_some_and(|it| it.condition != Condition::Whole)
+        };
+        let corrupt = wanted.iter().map(|it| it.node).filter(is_corrupt);
         Progress {
             of,
             bytes: leader.bytes * new.clone().count() as u64,
             bytes_left: new.clone().map(lacks).sum(),
-            waits_for: damage.or_else(|| new.into_iter().find_map(obstacle)),
+            waits_for: damage.or_else(|| new.chain(corrupt).find_map(obstacle)),
         }
     }
 

@@ -408,6 +408,26 @@ fn a_reassignment_does_not_remove_the_last_intact_replica() {
     }
 }
 
+/// The successor of the replica on node 3 is not wanted, so it never gets a vote.
+#[test]
+fn a_reassignment_to_a_corrupt_replica_finishes_although_a_leaving_one_is_corrupt_too() {
+    let cluster =
+        with_partition(18, 3, &[1, 2, 3], |options| options.healing.scan_bytes_per_second = 0);
+    damage(&cluster, &[2, 3]);
+    cluster.client(|client| async move {
+        client.acquainted(3).await;
+        client.in_sync(1, "spread", &[1, 2, 3]).await;
+        client.shard.sleep(SECOND).await;
+        assert_eq!(client.fetch(3, "spread", 0, 0, 11).await.records, 0);
+    });
+    assert!(cluster.world.run_until(|_| segments_in(&cluster, 3, REPLACED) > 0, 10 * SECOND));
+    cluster.client(|client| async move {
+        client.assign(1, "spread", 0, &[2]).await;
+        client.moved(1, &[2]).await;
+        client.whole(&[2], 5).await;
+    });
+}
+
 /// docs/recovery.md prescribes this before an offline repair.
 #[test]
 fn a_partition_whose_replicas_are_all_corrupt_can_shrink_and_keeps_their_segments() {

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metadata::{Command, Image, SubmitError};
+use metadata::{Command, Image, NodeId, Replica, SubmitError};
 use rt::{Instant, Mutation};
 use wal::GroupId;
 
@@ -87,15 +87,24 @@ async fn refill(
         let began = found.partition.move_began();
         broker.submit(Command::RenewReplica { group, replica: report.replica, began }).await?;
     } else {
-        let left = Stalled::of(image, survey, group, Some(own));
-        // During a reassignment, only the leader is known to have every acknowledged record.
-        let leads_pair = leader.is_some_and(|(_, it)| it.voters == 2 && is_whole(it));
-        let is_safe = |it: &Stalled| {
-            let has_all = |kept: &Report| kept.high_watermark >= report.high_watermark;
-            it.replicas.len() == 2 && (!it.may_lose || leads_pair) && it.kept().is_some_and(has_all)
+        let Some(mut left) = Stalled::of(image, survey, group, Some(own)) else { return Ok(false) };
+        // During a reassignment, only the leader of two voters is known to have every acknowledged
+        // record, and only if no third replica is about to get a vote.
+        let is_pair = |(_, it): &(NodeId, &Report)| {
+            let votes = |replica: &Replica| it.live_voters.contains(&replica.id);
+            it.voters == 2
+                && (left.replicas.len() == 2
+                    || it.live_voters.contains(&report.replica)
+                        && found.partition.wanted().iter().all(votes))
         };
-        let Some(mut left) = left.filter(is_safe) else { return Ok(false) };
-        left.may_lose = false;
+        match leader.filter(is_pair) {
+            Some((leader, _)) => (left.keep, left.may_lose) = (Some(leader), false),
+            None if left.replicas.len() == 2 && !left.may_lose => {}
+            None => return Ok(false),
+        }
+        if left.kept().is_none_or(|kept| kept.high_watermark < report.high_watermark) {
+            return Ok(false);
+        }
         if !is_source(left.keep.unwrap_or(own)).await {
             return Ok(false);
         }
