@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::DeleteTopicsRequest;
+use net::builder::BatchBuilder;
 use rt::sim::{assert_revealed, CrashKind, DiskState};
 use rt::Mutation;
 use shards::config::Options;
 
-use crate::cluster::client::{name, ClusterClient};
+use crate::cluster::client::{name, produce_request, ClusterClient};
 use crate::cluster::elections::with_records;
 use crate::cluster::ground::{joining, Cluster};
 use crate::cluster::operators::UNCLEAN;
-use crate::cluster::write;
+use crate::cluster::{write, NOT_LEADER};
 use crate::seeds::for_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -469,4 +470,30 @@ fn replicas_that_return_after_a_recovery_keep_their_segments_until_the_topic_is_
         cluster.world.run_for(3 * SECOND);
         assert_eq!(segments_in(&cluster, 1, "/data/damaged"), 0);
     }
+}
+
+/// OUT_OF_ORDER_SEQUENCE_NUMBER would make the producer raise its epoch, and repeat stored batches.
+#[test]
+fn a_replaced_leader_does_not_judge_a_producers_sequence() {
+    async fn send(client: &ClusterClient, node: usize, sequence: i32) -> i16 {
+        let batch = BatchBuilder::new().producer(7, 0, sequence).record(0, None, Some(b"x"));
+        let request = produce_request("spread", 0, batch.build().expect("a batch").bytes);
+        client.call(node, &request, 9).await.responses[0].partition_responses[0].error_code
+    }
+    let cluster = with_partition(19, 3, &[1, 2, 3], |_| {});
+    cluster.client(|client| async move { assert_eq!(send(&client, 1, 0).await, 0) });
+    cluster.world.pause(cluster.node(1));
+    cluster.isolate(1);
+    cluster.client(|client| async move {
+        client.leaders_but(2, "spread", 1).await;
+        assert_eq!(send(&client, client.leaders(2, "spread").await[0], 1).await, 0);
+    });
+    let done = cluster.begin_client(|client| async move {
+        let code = send(&client, 1, 2).await;
+        // The other one is NOT_ENOUGH_REPLICAS, if the node has noticed its isolation.
+        assert!([NOT_LEADER, 19].contains(&code), "{code}");
+    });
+    cluster.world.run_for(SECOND / 10);
+    cluster.world.resume(cluster.node(1));
+    assert!(cluster.world.run_until(|_| done.get(), 10 * SECOND));
 }

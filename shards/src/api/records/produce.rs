@@ -39,7 +39,7 @@ use crate::config::{Acknowledge, TopicConfig};
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
 use crate::partition::validation::{Effort, Refused, Stored};
-use crate::partition::{AppendError, Appended, Full, Outcome, PartitionRef, Wait};
+use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
 use crate::shard::coordination::admission::{self, AdmissionError, Admitted, Claim};
 use crate::shard::health::Operation;
 use crate::shard::Broker;
@@ -338,15 +338,26 @@ fn append(
     async move {
         let mut all = Vec::with_capacity(started.len());
         for (slot, group, started) in started {
-            let told = match started {
+            let mut told = match started {
                 Ok(started) => finish(&broker, started, at).await,
                 Err(told) => told,
             };
+            // A leader that was replaced without knowing it lacks the producer's latest batches.
+            if told.error == ErrorCode::OutOfOrderSequenceNumber
+                && !still_leads(&broker, group).await
+            {
+                told = PartitionAnswer::failed(ErrorCode::NotLeaderOrFollower, None);
+            }
             note_health(&broker, group, &told, at);
             all.push((slot, told));
         }
         all
     }
+}
+
+async fn still_leads(broker: &Broker, group: GroupId) -> bool {
+    let Some(partition) = broker.partition(group) else { return false };
+    Box::pin(confirm_leader(&partition)).await
 }
 
 /// Reports the failures of a leader that are not the client's fault. The health checks find a small
