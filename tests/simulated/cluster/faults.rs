@@ -9,7 +9,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use rt::sim::{assert_revealed, CrashKind, DiskFaults};
+use rt::sim::{assert_revealed, CrashKind, Disk, DiskFaults, DiskState};
 use rt::Mutation;
 
 use crate::cluster::client::ClusterClient;
@@ -92,7 +92,7 @@ impl Stage {
         self.below(1, self.nodes as u64) as usize
     }
 
-    fn kind(&self) -> CrashKind {
+    pub fn kind(&self) -> CrashKind {
         if self.below(0, 2) == 0 {
             CrashKind::Kill
         } else {
@@ -132,14 +132,14 @@ impl Stage {
         match self.below(0, 13) {
             0..=2 => self.crash_some()?,
             3 => self.crash_all()?,
-            4 => self.crash_at_any_moment()?,
+            4 => self.crash_at_any_moment(self.any_node())?,
             5 => self.cluster.world.pause(self.cluster.node(self.any_node())),
             6 => self.cluster.isolate(self.any_node()),
             7..=8 => self.cut_links(),
             9 => self.flap()?,
             10 => self.slow_disk(),
-            11 => self.full_disk(),
-            12 => self.cluster.world.set_network((DELAY_NS.0, 30_000_000), 300),
+            11 => self.fill(&self.cluster.disk(self.any_node())),
+            12 => self.slow_network(),
             _ => self.jump_clock(),
         }
         self.run_for(50, 4_000)?;
@@ -164,7 +164,7 @@ impl Stage {
     }
 
     /// A power cut of the building. The nodes come back one after the other; a majority must be enough.
-    fn crash_all(&self) -> Result<(), String> {
+    pub fn crash_all(&self) -> Result<(), String> {
         let kind = self.kind();
         (1..=self.nodes).for_each(|node| self.cluster.crash(node, kind));
         let first = self.any_node();
@@ -176,8 +176,7 @@ impl Stage {
     }
 
     /// A crash between any two steps of a node or of its disk, and one while it recovers.
-    fn crash_at_any_moment(&self) -> Result<(), String> {
-        let node = self.any_node();
+    pub fn crash_at_any_moment(&self, node: usize) -> Result<(), String> {
         for most in [2_000, 200] {
             let id = self.cluster.node(node);
             let at = self.cluster.disk(node).operations() + self.below(1, most / 10);
@@ -192,7 +191,7 @@ impl Stage {
     }
 
     /// Each direction of each link is cut with a chance of its own.
-    fn cut_links(&self) {
+    pub fn cut_links(&self) {
         let chances = self.below(2, 4);
         for from in 1..=self.nodes {
             for to in (1..=self.nodes).filter(|to| *to != from) {
@@ -204,7 +203,7 @@ impl Stage {
     }
 
     /// A link that is cut and healed again and again.
-    fn flap(&self) -> Result<(), String> {
+    pub fn flap(&self) -> Result<(), String> {
         let (one, other) = (self.any_node(), self.any_node());
         for _ in 0..self.below(2, 6) {
             self.cluster.block(one, other);
@@ -222,14 +221,18 @@ impl Stage {
         self.cluster.disk(self.any_node()).set_faults(faults);
     }
 
-    fn full_disk(&self) {
-        let disk = self.cluster.disk(self.any_node());
+    pub fn slow_network(&self) {
+        self.cluster.world.set_network((DELAY_NS.0, 30_000_000), 300);
+    }
+
+    /// Leaves a disk about as much free space as the reserve.
+    pub fn fill(&self, disk: &Disk<'_>) {
         let space = disk.space();
         let used = space.total_bytes - space.available_bytes;
         disk.set_capacity(used + self.below(300 << 10, 700 << 10));
     }
 
-    fn jump_clock(&self) {
+    pub fn jump_clock(&self) {
         let offset_ms = self.below(0, 2 * HOUR_MS) as i64 - HOUR_MS as i64;
         self.cluster.world.set_wall_clock(self.cluster.node(self.any_node()), offset_ms);
     }
@@ -244,8 +247,11 @@ impl Stage {
             world.resume(id);
             world.crash_after_polls(id, u64::MAX / 2, CrashKind::Kill);
             world.crash_at_disk_operation(id, u64::MAX, CrashKind::Kill);
-            self.cluster.disk(node).set_faults(DiskFaults::default());
-            self.cluster.disk(node).set_capacity(DISK_BYTES);
+            for disk in self.cluster.disks(node) {
+                disk.set_faults(DiskFaults::default());
+                disk.set_capacity(DISK_BYTES);
+                disk.set_state(DiskState::Working);
+            }
         }
     }
 

@@ -21,9 +21,10 @@ use crate::cluster::client::ClusterClient;
 pub const PORT: u16 = 9092;
 const RAFT_PORT: u16 = 9093;
 pub const SHARDS: u16 = 2;
+pub const CLONE: usize = 0;
 pub const LIMIT: Duration = Duration::from_secs(60);
 /// So that some batches are staged, and most are not.
-const STAGED_MIN_BYTES: u32 = 5_000;
+pub const STAGED_MIN_BYTES: u32 = 5_000;
 /// What a stop in order may take for its segments.
 const STOP_LIMIT: Duration = Duration::from_secs(2);
 /// The slowest disk takes five seconds for each operation, and a stop may wait for more than ten.
@@ -57,6 +58,8 @@ pub struct Cluster {
     stops: Stops,
     survivor: Survivor,
     empty_disk: DiskImage,
+    /// Brokers that never start again.
+    dead: RefCell<BTreeSet<usize>>,
 }
 
 fn host(node: usize) -> String {
@@ -191,7 +194,9 @@ impl Cluster {
         });
         let nodes: Vec<NodeId> = brokers.collect();
         let empty_disk = world.disk(nodes[0]).after(CrashKind::Kill, 0);
-        let cluster = Cluster { world, nodes, refusals, serving, ids, stops, survivor, empty_disk };
+        let dead = RefCell::default();
+        let cluster =
+            Cluster { world, nodes, refusals, serving, ids, stops, survivor, empty_disk, dead };
         cluster.link(|_, _| distance().map(Link::with_round_trip));
         cluster
     }
@@ -206,13 +211,23 @@ impl Cluster {
         }
     }
 
-    /// Kills a broker and takes its data folder away; it does not run afterwards. Gives the disk.
+    /// Kills a broker and takes its data folders away; it does not run afterwards. Gives the first disk.
     pub fn wipe(&self, node: usize) -> DiskImage {
         self.crash(node, CrashKind::Kill);
-        let disk = self.world.disk(self.nodes[node - 1]);
-        let lost = disk.after(CrashKind::Kill, 0);
-        disk.replace(&self.empty_disk);
+        let lost = self.disk(node).after(CrashKind::Kill, 0);
+        self.disks(node).iter().for_each(|disk| disk.replace(&self.empty_disk));
         lost
+    }
+
+    /// Takes a broker's machine away for good: [`Cluster::restart`] no longer starts it.
+    pub fn destroy(&self, node: usize) {
+        self.wipe(node);
+        self.crash(node, CrashKind::PowerCut);
+        self.dead.borrow_mut().insert(node);
+    }
+
+    pub fn is_dead(&self, node: usize) -> bool {
+        self.dead.borrow().contains(&node)
     }
 
     /// Flips a bit in the first batch of each segment file of a broker that does not run. Gives their number.
@@ -226,6 +241,21 @@ impl Cluster {
             .filter(is_segment)
             .filter(|file| disk.flip_bits(file, 65, 4))
             .count()
+    }
+
+    /// Starts a machine with a copy of a broker's disks, the second of which is at `mount_point`. It
+    /// counts as broker [`CLONE`].
+    pub fn start_clone(&self, node: usize, options: Options, mount_point: &str) -> NodeId {
+        let seen =
+            (self.refusals.clone(), self.serving.clone(), self.ids.clone(), self.stops.clone());
+        let main = move |shard| broker(shard, CLONE, options.clone(), seen.clone());
+        let clone = self.world.add_node("clone", SHARDS, main);
+        self.world.set_name("clone", Some(clone));
+        let copies = [self.world.disk(clone), self.world.disk_at(clone, mount_point)];
+        for (disk, copy) in self.disks(node).iter().zip(copies) {
+            copy.replace(&disk.after(CrashKind::Kill, 0));
+        }
+        clone
     }
 
     /// Gives a broker that does not run another disk.
@@ -247,6 +277,10 @@ impl Cluster {
     /// What brokers have said that have ended since this was asked last.
     pub fn take_refusals(&self) -> Vec<(i32, String)> {
         self.refusals.take()
+    }
+
+    pub fn forget_refusals_of(&self, node: usize) {
+        self.refusals.borrow_mut().retain(|(who, _)| *who != node as i32);
     }
 
     /// How often a broker has begun to serve.
@@ -331,8 +365,14 @@ impl Cluster {
         self.world.disk(self.nodes[node - 1])
     }
 
+    pub fn disks(&self, node: usize) -> Vec<Disk<'_>> {
+        self.world.disks(self.node(node))
+    }
+
     pub fn restart(&self, node: usize) {
-        self.world.restart(self.nodes[node - 1]);
+        if !self.is_dead(node) {
+            self.world.restart(self.nodes[node - 1]);
+        }
     }
 
     /// Starts a broker that goes on without the others; it does not run yet. At first it is interrupted after so many

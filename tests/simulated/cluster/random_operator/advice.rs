@@ -1,6 +1,7 @@
 //! How the operator follows the advice of the nodes, until the cluster is whole again.
 
-use super::{Operator, Partitions, NODES, OTHER};
+use super::commands::{Placed, View};
+use super::{Operator, OTHER, PROBE};
 use crate::cluster::client::{end_request, fetch_request};
 use crate::cluster::clients::TOPIC;
 
@@ -15,7 +16,7 @@ impl Operator {
             let node = node as usize;
             let is_pod =
                 self.settings.borrow().are_pods && said.contains("was removed from the cluster");
-            self.steps.push(format!("node {node} has ended: {said:.80}"));
+            self.note(format!("node {node} has ended: {said}"));
             if said.contains("with an empty data folder") {
                 self.settings.borrow_mut().joins.insert(node);
                 if !is_pod {
@@ -26,6 +27,10 @@ impl Operator {
             {
                 return Err(format!("ENDED: node {node}: {said}"));
             }
+        }
+        let recovering = self.ledger.borrow().recovering;
+        if let Some(dead) = recovering.filter(|node| self.stage.cluster.is_dead(*node)) {
+            self.remove(dead, "drain");
         }
         self.lost =
             self.lost.filter(|(node, starts, _)| self.stage.cluster.starts_of(*node) == *starts);
@@ -38,12 +43,6 @@ impl Operator {
         if advice.contains("--accept-loss") {
             self.remove(node, "replace&accept_loss=true");
         }
-        // The decommission and the replacement wait for each other (docs/limits.md).
-        if advice.contains("is being removed")
-            && self.http("GET", "/cluster/moves".to_owned()).contains("partition recover")
-        {
-            self.remove(node, "cancel");
-        }
         Ok(())
     }
 
@@ -53,7 +52,7 @@ impl Operator {
         if !moves.contains("partition recover") {
             return;
         }
-        for topic in [TOPIC, OTHER, "__consumer_offsets"] {
+        for topic in [TOPIC, OTHER, PROBE, "__consumer_offsets"] {
             let path = format!("/admin/recover-partition?topic={topic}");
             let plan = self.post(path.clone());
             let token = plan.split_once(r#""confirm":""#).map(|(_, rest)| &rest[..8]);
@@ -66,11 +65,11 @@ impl Operator {
     }
 
     /// Ends the faults, and waits until all nodes are members, nothing moves, and all replicas are in sync.
-    pub(super) fn calm(&mut self) -> Result<Partitions, String> {
+    pub(super) fn calm(&mut self) -> Result<View, String> {
         let (mut calm_looks, mut seen, mut ends) = (0, String::new(), Vec::new());
         self.stage.begin_lull();
         for look in 0..LOOKS_MAX {
-            self.stage.heal();
+            self.heal();
             self.follow_advice()?;
             self.stage.restart_stopped();
             self.stage.run_for(1_000, 1_000)?;
@@ -78,29 +77,37 @@ impl Operator {
             if status.contains(r#""stands_by":true"#) {
                 self.post("/admin/rebalance".to_owned());
             } else if status.contains("has no other node to go to") {
-                (1..=NODES).for_each(|node| drop(self.remove(node, "cancel")));
+                self.nodes().into_iter().for_each(|node| drop(self.remove(node, "cancel")));
             }
             if look % 10 == 9 {
                 self.recover();
             }
-            let Some((partitions, moves)) = self.partitions() else { continue };
+            // The other topic may have had too few replicas for an accident that the rest survive.
+            let is_hit = self.nodes().len() < self.stage.nodes
+                || status.contains("of topic other is offline");
+            if look % 20 == 19 && is_hit {
+                self.create_or_delete();
+            }
+            let Some(view) = self.view() else { continue };
+            self.note_recovery(&view);
             let is_whole =
-                partitions.iter().all(|(_, it)| it.isr_nodes.len() == it.replica_nodes.len());
-            let is_busy =
-                moves || status.contains("blocked_by") || status.contains(r#""stands_by":true"#);
-            let is_calm =
-                status.contains(r#""reachable":5"#) && is_whole && !is_busy && self.lost.is_none();
+                |it: &Placed| it.target.is_none() && it.in_sync.len() == it.replicas.len();
+            let is_calm = view.partitions.iter().all(is_whole)
+                && status.contains(&format!(r#""reachable":{}"#, self.nodes().len()))
+                && !status.contains("blocked_by")
+                && !status.contains(r#""stands_by":true"#)
+                && self.ledger.borrow().recovering.is_none();
             calm_looks = if is_calm { calm_looks + 1 } else { 0 };
             match calm_looks {
-                1 => ends = self.ends(&partitions),
+                1 => ends = self.ends(&view),
                 CALM_LOOKS => {
                     self.stage.end_lull();
-                    return self.check_in_sync(&partitions, ends).map(|()| partitions);
+                    return self.check_in_sync(&view, ends).map(|()| view);
                 }
                 _ => {}
             }
-            let line = |(topic, it): &(String, _)| format!("\n{topic}: {it:?}");
-            seen = format!("{status}{}", partitions.iter().map(line).collect::<String>());
+            let lines = view.partitions.iter().map(|it| format!("\n{it:?}"));
+            seen = format!("{status}{}", lines.collect::<String>());
         }
         let moves = self.http("GET", "/cluster/moves".to_owned());
         let health = |node| {
@@ -110,7 +117,7 @@ impl Operator {
                 .unwrap_or_default()
                 .to_owned()
         };
-        let health: Vec<String> = (1..=NODES).map(health).collect();
+        let health: Vec<String> = self.nodes().into_iter().map(health).collect();
         Err(format!(
             "STUCK: the cluster does not become whole: {seen}\n{moves}\n{}",
             health.join("\n")
@@ -118,26 +125,22 @@ impl Operator {
     }
 
     /// Where the leaders say that the partitions of the topic end.
-    fn ends(&self, partitions: &Partitions) -> Vec<i64> {
-        let of_topic = partitions.iter().filter(|(topic, _)| topic == TOPIC);
+    fn ends(&self, view: &View) -> Vec<i64> {
+        let of_topic = view.partitions.iter().filter(|it| it.topic == TOPIC);
         let end = |(number, leader): (usize, usize)| {
             self.ask(move |client, _| async move {
                 let answer = client.ask(leader, &end_request(TOPIC, number), 5).await.ok()?;
                 Some(answer.topics[0].partitions[0].offset)
             })
         };
-        of_topic
-            .map(|(_, it)| it.leader_id.0 as usize)
-            .enumerate()
-            .map(|it| end(it).unwrap_or(0))
-            .collect()
+        of_topic.map(|it| it.leader).enumerate().map(|it| end(it).unwrap_or(0)).collect()
     }
 
     /// A replica that has been shown in sync for seconds has what its leader had before.
-    fn check_in_sync(&self, partitions: &Partitions, ends: Vec<i64>) -> Result<(), String> {
-        let of_topic = partitions.iter().filter(|(topic, _)| topic == TOPIC);
-        for (number, ((_, partition), end)) in of_topic.zip(ends).enumerate() {
-            for node in partition.isr_nodes.iter().map(|node| node.0 as usize) {
+    fn check_in_sync(&self, view: &View, ends: Vec<i64>) -> Result<(), String> {
+        let of_topic = view.partitions.iter().filter(|it| it.topic == TOPIC);
+        for (number, (partition, end)) in of_topic.zip(ends).enumerate() {
+            for node in partition.in_sync.iter().copied() {
                 let has = self.ask(move |client, _| async move {
                     let answer = client
                         .ask(node, &fetch_request(TOPIC, number, (end - 1).max(0)), 11)

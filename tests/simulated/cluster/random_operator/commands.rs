@@ -3,18 +3,48 @@
 use std::cell::RefCell;
 use std::future::Future;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{ListPartitionReassignmentsRequest, MetadataRequest};
+use kafka_protocol::messages::{
+    describe_quorum_request, BrokerId, DescribeQuorumRequest, MetadataRequest,
+};
+use serde_json::Value;
 
-use super::{Operator, Partitions};
-use crate::cluster::client::ClusterClient;
+use super::Operator;
+use crate::cluster::client::{name, ClusterClient};
 use crate::cluster::ground::PORT;
 
 /// How long the operator waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(8);
+
+pub(super) struct View {
+    pub partitions: Vec<Placed>,
+    /// The metadata quorum.
+    pub voters: Vec<usize>,
+    pub members: Vec<usize>,
+}
+
+#[derive(Debug)]
+pub(super) struct Placed {
+    pub topic: String,
+    pub number: usize,
+    /// Below a data directory.
+    pub directory: PathBuf,
+    pub leader: usize,
+    pub replicas: Vec<usize>,
+    pub in_sync: Vec<usize>,
+    /// The nodes that it is to be on, while it is reassigned or re-replicated.
+    pub target: Option<Vec<usize>>,
+}
+
+impl Placed {
+    pub fn has_file(&self, file: &Path) -> bool {
+        file.ancestors().nth(2).is_some_and(|it| it.ends_with(&self.directory))
+    }
+}
 
 impl Operator {
     /// Runs a command of the operator at any node. None if it gets no answer.
@@ -22,7 +52,7 @@ impl Operator {
         &self,
         command: impl Fn(ClusterClient, usize) -> F + 'static,
     ) -> Option<T> {
-        let (answer, node) = (Rc::new(RefCell::new(None)), self.stage.any_node());
+        let (answer, node) = (Rc::new(RefCell::new(None)), self.any_node());
         let told = answer.clone();
         let done = self.stage.cluster.begin_client(move |client| {
             let (told, shard, asking) = (told.clone(), client.shard.clone(), command(client, node));
@@ -33,14 +63,14 @@ impl Operator {
     }
 
     pub(super) fn http(&self, method: &'static str, path: String) -> String {
-        self.http_at(self.stage.any_node(), method, path)
+        self.http_at(self.any_node(), method, path)
     }
 
     /// A change, which is noted with its answer.
     pub(super) fn post(&mut self, path: String) -> String {
         let answer = self.http("POST", path.clone());
         let body = answer.split_once("\r\n\r\n").unwrap_or_default().1;
-        self.steps.push(format!("{path}: {:.300}", body.trim_end()));
+        self.note(format!("{path}: {:.300}", body.trim_end()));
         answer
     }
 
@@ -74,24 +104,48 @@ impl Operator {
             let (topic, nodes) = (topic.clone(), nodes.clone());
             async move { Some(client.try_assign(node, &topic, partition, &nodes).await) }
         });
-        self.steps.push(format!("{step}: {has_begun:?}"));
+        self.note(format!("{step}: {has_begun:?}"));
     }
 
-    /// All partitions, and whether any of them moves.
-    pub(super) fn partitions(&self) -> Option<(Partitions, bool)> {
-        self.ask(|client, node| async move {
-            let moves = ListPartitionReassignmentsRequest::default().with_topics(None);
-            let moves = client.ask(node, &moves, 0).await.ok().filter(|it| it.error_code == 0)?;
-            let topics = client
-                .ask(node, &MetadataRequest::default().with_topics(None), 12)
-                .await
-                .ok()?
-                .topics;
-            let named = topics.into_iter().flat_map(|topic| {
-                let name = topic.name.unwrap_or_default().to_string();
-                topic.partitions.into_iter().map(move |partition| (name.clone(), partition))
-            });
-            Some((named.collect(), !moves.topics.is_empty()))
-        })
+    /// The cluster as a healthy node shows it. None if there is none, or if it has no controller.
+    pub(super) fn view(&self) -> Option<View> {
+        let node = self.pick(&self.healthy())?;
+        let (quorum, topics) = self.ask(move |client, _| async move {
+            let partition = describe_quorum_request::PartitionData::default();
+            let topic = describe_quorum_request::TopicData::default()
+                .with_topic_name(name("__cluster_metadata"))
+                .with_partitions(vec![partition]);
+            let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+            let quorum =
+                client.ask(node, &request, 2).await.ok()?.topics.pop()?.partitions.pop()?;
+            let all = MetadataRequest::default().with_topics(None);
+            Some((quorum, client.ask(node, &all, 12).await.ok()?.topics))
+        })?;
+        let moves = self.http_at(node, "GET", "/cluster/moves".to_owned());
+        let moves: Value = serde_json::from_str(moves.split_once("\r\n\r\n")?.1).ok()?;
+        let moves = moves["moves"].as_array().filter(|_| quorum.error_code == 0)?;
+        let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0 as usize).collect();
+        let mut partitions = Vec::new();
+        for topic in topics {
+            let name = topic.name.unwrap_or_default().to_string();
+            for it in topic.partitions {
+                let number = it.partition_index as usize;
+                let moving =
+                    moves.iter().find(|it| it["topic"] == *name && it["partition"] == number);
+                partitions.push(Placed {
+                    topic: name.clone(),
+                    number,
+                    directory: format!("topics/{}/{number}", topic.topic_id).into(),
+                    leader: it.leader_id.0 as usize,
+                    replicas: ids(&it.replica_nodes),
+                    in_sync: ids(&it.isr_nodes),
+                    target: moving.and_then(|it| serde_json::from_value(it["to"].clone()).ok()),
+                });
+            }
+        }
+        let voters: Vec<_> =
+            quorum.current_voters.iter().map(|it| it.replica_id.0 as usize).collect();
+        let observers = quorum.observers.iter().map(|it| it.replica_id.0 as usize);
+        Some(View { partitions, members: observers.chain(voters.clone()).collect(), voters })
     }
 }

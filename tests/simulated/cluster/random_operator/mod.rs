@@ -1,39 +1,51 @@
-//! An operator who does at random what the manual allows, beside all faults of [`Stage`], and follows the advice
-//! that the nodes give.
+//! An operator who does at random what the manual allows, while faults overlap each other and a
+//! steady load, and who follows the advice that the nodes give.
 //!
-//! `actions.rs` has what it does. Snapshots of the metadata, compaction and retention happen all the time. There must
-//! never be a second cluster. Whenever the faults stop, every partition must get all its replicas in sync, and each of
-//! them must have what its leader has. In the end they must all have every acknowledged record.
+//! A seed chooses 1 to 7 nodes and a subset of the kinds in `kinds.rs`. Snapshots of the metadata,
+//! compaction and retention happen all the time. `deletions.rs` checks every deletion, and
+//! `service.rs` checks writes and health while the faults last. There must never be a second
+//! cluster. When the faults have ended, every replica must be in sync and have every acknowledged
+//! record.
 
+mod accidents;
 mod actions;
 mod advice;
 mod commands;
+mod corruption;
+mod deletions;
+mod faults;
+mod kinds;
+mod service;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+use rt::sim::assert_revealed;
+use rt::Mutation;
 use shards::config::Options;
 
-use crate::cluster::clients;
+use self::deletions::Ledger;
+use self::kinds::{draw, Kind};
+use crate::cluster::clients::{self, TOPIC};
 use crate::cluster::faults::{Stage, PARTITIONS};
 use crate::cluster::ground::{discovering, joining, options, Cluster};
+use crate::disk::said::{heard, Lines};
 use crate::seeds::for_seeds;
 
-const NODES: usize = 5;
 /// A topic whose records are not checked.
 const OTHER: &str = "other";
+/// The topic to which `service.rs` writes.
+const PROBE: &str = "probe";
+const SECOND_DISK: &str = "/second";
 /// One in so many seeds has the full load all the time, and a network that splits writes. Such a
 /// seed costs several times as much as the others.
 const HEAVY_EVERY: u64 = 11;
-const STEPS_SHOWN_MAX: usize = 80;
-
-type Partitions = Vec<(String, MetadataResponsePartition)>;
+const LINES_SHOWN_MAX: usize = 150;
 
 /// How the cluster is founded.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     /// The first three nodes list each other.
     List,
@@ -43,7 +55,9 @@ enum Way {
 }
 
 /// What the nodes are started with.
+#[derive(Debug)]
 struct Settings {
+    nodes: usize,
     way: Way,
     /// Nodes that are started with `join`, whatever they had at first.
     joins: BTreeSet<usize>,
@@ -51,9 +65,23 @@ struct Settings {
     hosts: BTreeMap<usize, String>,
     /// A node that was removed is started again with its data folder.
     are_pods: bool,
+    has_second_disk: bool,
 }
 
 impl Settings {
+    fn new(seed: u64, nodes: usize, kinds: &[Kind]) -> Settings {
+        let ways = [(Way::List, 4), (Way::FirstNode, 2), (Way::Dns, nodes + 1)];
+        let (way, first_joining) = ways[draw(seed, 1, if nodes < 3 { 2 } else { 3 }) as usize];
+        Settings {
+            nodes,
+            way,
+            joins: (first_joining..=nodes).collect(),
+            hosts: BTreeMap::new(),
+            are_pods: draw(seed, 2, 2) == 1,
+            has_second_disk: kinds.contains(&Kind::SecondDisk),
+        }
+    }
+
     fn is_listed(&self, node: usize) -> bool {
         self.way == Way::List && node <= 3
     }
@@ -61,13 +89,13 @@ impl Settings {
     fn of(&self, node: usize) -> Options {
         let joins = self.joins.contains(&node);
         let mut options = match self.way {
-            Way::List if !joins => options(node, 3),
-            Way::Dns if !joins => discovering(node, NODES),
-            _ => joining(node, NODES),
+            Way::List if !joins => options(node, self.nodes.min(3)),
+            Way::Dns if !joins => discovering(node, self.nodes),
+            _ => joining(node, self.nodes),
         };
         let cluster = options.cluster.as_mut().expect("a cluster");
         if joins {
-            cluster.join = (1..=NODES)
+            cluster.join = (1..=self.nodes)
                 .filter(|other| *other != node)
                 .map(|it| format!("broker{it}:9093"))
                 .collect();
@@ -79,6 +107,11 @@ impl Settings {
         for key in ["log.cleaner.backoff.ms", "log.retention.check.interval.ms"] {
             options.settings = options.settings.with(key, "700").expect("a known setting");
         }
+        options
+            .more_data_dirs
+            .extend(self.has_second_disk.then(|| [SECOND_DISK, "data"].iter().collect()));
+        // Consumers must reach the segments.
+        options.cache_bytes = 256 << 10;
         options.replication.snapshot_threshold = 6;
         options.healing.rejoins = self.are_pods;
         options.partitions_per_shard = if self.are_pods { 1 } else { 2 };
@@ -88,54 +121,70 @@ impl Settings {
 
 struct Operator {
     stage: Stage,
+    kinds: Vec<Kind>,
     settings: Rc<RefCell<Settings>>,
+    ledger: Rc<RefCell<Ledger>>,
+    /// The nodes that a fault affects, other than by being down.
+    impaired: BTreeMap<usize, Kind>,
     /// The node whose disk is lost and not replaced yet, how often it had started, and whether the operator leaves the
     /// replacement to the cluster.
     lost: Option<(usize, u32, bool)>,
-    /// What it has done, for a run that fails.
-    steps: Vec<String>,
 }
 
 impl Operator {
-    fn new(seed: u64) -> Operator {
-        let (way, first_joining) =
-            [(Way::List, 4), (Way::FirstNode, 2), (Way::Dns, NODES + 1)][seed as usize % 3];
-        let (joins, are_pods) = ((first_joining..=NODES).collect(), seed % 2 == 1);
-        let settings =
-            Rc::new(RefCell::new(Settings { way, joins, hosts: BTreeMap::new(), are_pods }));
-        let told = settings.clone();
+    fn new(seed: u64, nodes: usize, kinds: Vec<Kind>, mutation: Option<Mutation>) -> Operator {
+        let settings = Rc::new(RefCell::new(Settings::new(seed, nodes, &kinds)));
+        tracing::warn!("{:?} {kinds:?}", settings.borrow());
+        let (told, times) = (settings.clone(), vec![Duration::ZERO; nodes]);
         let is_heavy = seed % HEAVY_EVERY == HEAVY_EVERY - 1;
         let cluster =
-            Cluster::with_network(seed, &[Duration::ZERO; NODES], is_heavy, move |node, _| {
-                told.borrow().of(node)
-            });
-        let hosts = ["broker1", "broker2", "broker3", "broker4", "broker5"];
-        cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&hosts.map(|host| (host, 9093))));
-        let stage = Stage::on(cluster, NODES, 3);
+            Cluster::with_network(seed, &times, is_heavy, move |node, _| told.borrow().of(node));
+        mutation.into_iter().for_each(|it| cluster.world.set_mutation(it, true));
+        for node in (1..=nodes).filter(|_| kinds.contains(&Kind::SecondDisk)) {
+            cluster.world.disk_at(cluster.node(node), SECOND_DISK);
+        }
+        let hosts: Vec<String> = (1..=nodes).map(|node| format!("broker{node}")).collect();
+        let services: Vec<_> = hosts.iter().map(|host| (host.as_str(), 9093)).collect();
+        cluster.world.set_services("_chronik-raft._tcp.test.", Ok(&services));
+        let stage = Stage::on(cluster, nodes, nodes.min(3));
         stage.history.borrow_mut().is_light = !is_heavy;
+        stage.cluster.client(move |client| async move {
+            client.set(1, TOPIC, "segment.ms", "1500").await;
+            assert_eq!(client.create(1, PROBE, 2, nodes.min(3) as i16).await, 0);
+        });
         stage.add_client(actions::churn);
         // The manual says so for a node that was started with `bootstrap`.
-        settings.borrow_mut().joins.extend((way == Way::FirstNode).then_some(1));
-        Operator { stage, settings, lost: None, steps: Vec::new() }
+        if settings.borrow().way == Way::FirstNode && nodes > 1 {
+            settings.borrow_mut().joins.insert(1);
+        }
+        let ledger = Ledger::watch(&stage);
+        Operator { stage, kinds, settings, ledger, impaired: BTreeMap::new(), lost: None }
     }
 
     /// Returns the number of actions and faults.
     fn run(&mut self) -> Result<u64, String> {
         let mut events = 0;
         self.create_or_delete();
+        self.stage.run_for(2_000, 4_000)?;
         for _ in 0..self.stage.below(3, 6) {
-            for _ in 0..self.stage.below(1, 3) {
-                self.act()?;
-                events += 1;
+            for _ in 0..self.stage.below(2, 5) {
+                events += self.disturb()?;
             }
-            self.stage.round()?;
-            events += 1;
+            if self.stage.below(0, 2) == 0 {
+                self.check_service()?;
+            }
+            self.stage.run_for(50, 4_000)?;
+            let is_long = self.kinds.contains(&Kind::LongFaults);
+            if self.stage.below(0, 5) < if is_long { 1 } else { 4 } {
+                self.heal();
+            }
             self.follow_advice()?;
+            self.stage.restart_stopped();
             self.stage.cluster.id();
         }
         self.calm()?;
         self.stage.settle()?;
-        if self.stage.below(0, 4) == 0 {
+        if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
             self.force_founding()?;
         }
         self.stage.cluster.id();
@@ -143,18 +192,103 @@ impl Operator {
             .audit(async |client, history| clients::audit(client, history, PARTITIONS).await)?;
         Ok(events)
     }
+
+    /// One action or one fault, on top of whatever goes on. Returns how many there were.
+    fn disturb(&mut self) -> Result<u64, String> {
+        self.stage.run_for(20, 900)?;
+        let is_action = self.stage.below(0, 2) > 0;
+        let some: &[Kind] = if is_action { &kinds::ACTIONS } else { &kinds::FAULTS };
+        let chosen: Vec<Kind> = self.kinds.iter().copied().filter(|it| some.contains(it)).collect();
+        let Some(kind) = self.pick(&chosen) else { return Ok(0) };
+        let node = self.any_node();
+        match is_action {
+            true => self.act(kind, node)?,
+            false => self.inject(kind, node)?,
+        }
+        Ok(1)
+    }
+
+    fn pick<T: Clone>(&self, all: &[T]) -> Option<T> {
+        let last = all.len().checked_sub(1)?;
+        Some(all[self.stage.below(0, last as u64) as usize].clone())
+    }
+
+    /// The nodes that are not dead for good.
+    fn nodes(&self) -> Vec<usize> {
+        (1..=self.stage.nodes).filter(|node| !self.stage.cluster.is_dead(*node)).collect()
+    }
+
+    fn any_node(&self) -> usize {
+        self.pick(&self.nodes()).expect("a majority lives")
+    }
+
+    /// Adds a step to the log of the brokers, for a run that fails.
+    fn note(&self, step: impl std::fmt::Display) {
+        let time = self.stage.cluster.world.now() - rt::Instant::ZERO;
+        tracing::warn!("== {:.1} s: {step}", time.as_secs_f64());
+    }
+}
+
+/// What [`run`] counts.
+const COUNTS: [&str; 5] =
+    ["actions and faults", "corruptions", "losses", "checked deletions", "simulated seconds"];
+
+fn run(
+    seed: u64,
+    nodes: usize,
+    kinds: Vec<Kind>,
+    mutation: Option<Mutation>,
+) -> Result<[u64; 5], String> {
+    let lines = Lines::default();
+    let outcome = heard(&lines, || {
+        let mut operator = Operator::new(seed, nodes, kinds, mutation);
+        let (events, ledger) = (operator.run()?, operator.ledger.borrow());
+        let time = operator.stage.cluster.world.now() - rt::Instant::ZERO;
+        Ok([
+            events,
+            ledger.flaws.len() as u64,
+            ledger.losses,
+            ledger.deletions.get(),
+            time.as_secs(),
+        ])
+    });
+    outcome.map_err(|what: String| {
+        let mut seen = BTreeSet::new();
+        let lines = lines.take().into_iter().filter(|line| seen.insert(line.clone()));
+        let shown: Vec<_> = lines.take(LINES_SHOWN_MAX).map(|it| format!("{it:.400}")).collect();
+        format!("{what}\nafter:\n{}", shown.join("\n"))
+    })
 }
 
 #[test]
 fn a_cluster_survives_its_operator() {
     let runs = for_seeds(HEAVY_EVERY, |seed| {
-        let mut operator = Operator::new(seed);
-        let events = operator.run().unwrap_or_else(|what| {
-            operator.steps.truncate(STEPS_SHOWN_MAX);
-            panic!("seed {seed}: {what}\nafter:\n{}", operator.steps.join("\n"));
-        });
-        (events, operator.stage.cluster.world.now() - rt::Instant::ZERO)
+        let nodes = [1, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7][draw(seed, 0, 12) as usize];
+        run(seed, nodes, kinds::of_seed(seed), None)
+            .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
-    println!("{:>12} actions and faults", runs.iter().map(|run| run.0).sum::<u64>());
-    println!("{:>12} simulated seconds", runs.iter().map(|run| run.1).sum::<Duration>().as_secs());
+    for (place, name) in COUNTS.iter().enumerate() {
+        println!("{:>12} {name}", runs.iter().map(|run| run[place]).sum::<u64>());
+    }
+}
+
+/// Three nodes with only these kinds must reveal a mutation by one of these violations.
+fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
+    assert_revealed(mutation, 60, signs, |seed| {
+        let outcome = run(seed, 3, kinds.to_vec(), Some(mutation)).map(drop);
+        // The log may contain any word.
+        outcome.map_err(|what| what.lines().next().unwrap_or_default().to_owned())
+    });
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_ignore_slow_disk() {
+    reveal(Mutation::IgnoreSlowDisk, &[Kind::SlowDisk], &["UNSERVED", "UNTRUE"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_read_error_is_no_damage() {
+    reveal(Mutation::ReadErrorIsNoDamage, &[Kind::BadSector], &["STUCK"]);
 }

@@ -1,0 +1,112 @@
+//! Checks, while the faults last, that partitions accept writes and that health tells the truth.
+//!
+//! The harness knows which nodes it has impaired. After five seconds without a new fault, a
+//! partition with a majority of healthy replicas must acknowledge a write promptly. If a partition
+//! acknowledges none, the health of each of its healthy nodes must show a problem.
+
+use std::time::Duration;
+
+use net::builder::BatchBuilder;
+
+use super::commands::Placed;
+use super::kinds::Kind;
+use super::{Operator, PROBE};
+use crate::cluster::client::produce_request;
+
+const HEALING_MS: u64 = 5_000;
+/// The longest latency that counts as normal. A write takes a few milliseconds without faults.
+const LATENCY_MAX: Duration = Duration::from_millis(250);
+/// A write that takes longer counts as refused.
+const OUTAGE: Duration = Duration::from_secs(3);
+
+impl Operator {
+    pub(super) fn check_service(&mut self) -> Result<(), String> {
+        let (healthy, Some(before)) = (self.healthy(), self.view()) else { return Ok(()) };
+        self.stage.run_for(HEALING_MS, HEALING_MS)?;
+        let Some(view) = self.view().filter(|_| self.healthy() == healthy) else { return Ok(()) };
+        let is_majority = |nodes: &[usize]| {
+            2 * nodes.iter().filter(|node| healthy.contains(node)).count() > nodes.len()
+        };
+        let is_settled = |it: &&Placed| {
+            let is_same =
+                |old: &Placed| old.directory == it.directory && old.replicas == it.replicas;
+            it.target.is_none()
+                && before.partitions.iter().any(|old| is_same(old) && old.target.is_none())
+        };
+        for partition in view.partitions.iter().filter(|it| it.topic == PROBE).filter(is_settled) {
+            // A new leader needs the metadata for its epoch.
+            if is_majority(&partition.replicas) && is_majority(&view.voters) {
+                // One write may meet a leadership transfer.
+                if !(0..2).any(|_| self.accepts(partition, LATENCY_MAX)) {
+                    return Err(format!(
+                        "UNSERVED: nodes {healthy:?} are healthy, but {partition:?} acknowledges no \
+                         write within {LATENCY_MAX:?}; faults: {:?}",
+                        self.impaired
+                    ));
+                }
+            } else if !self.accepts(partition, OUTAGE) {
+                self.check_health(partition, &healthy)?;
+            }
+        }
+        for (node, _) in self.impaired.iter().filter(|(_, kind)| **kind == Kind::HangingDisk) {
+            // An idle disk cannot be judged, and a second one may be idle.
+            let is_written = |it: &Placed| {
+                it.topic == PROBE && it.replicas.contains(node) && is_majority(&it.replicas)
+            };
+            if !self.settings.borrow().has_second_disk && view.partitions.iter().any(is_written) {
+                self.stage.run_for(HEALING_MS, HEALING_MS)?;
+                if self.is_ready(*node) {
+                    return Err(format!(
+                        "UNTRUE: node {node} reports no problem, but its disk hangs"
+                    ));
+                }
+            }
+        }
+        self.note("writes and health are as they should be");
+        Ok(())
+    }
+
+    fn check_health(&self, partition: &Placed, healthy: &[usize]) -> Result<(), String> {
+        for node in partition.replicas.iter().filter(|node| healthy.contains(node)) {
+            // Failures that only responses show count after five seconds.
+            if (0..3).all(|_| self.is_ready(*node) && !self.accepts(partition, OUTAGE)) {
+                return Err(format!(
+                    "UNTRUE: node {node} reports no problem, but {partition:?} acknowledges no \
+                     write; faults: {:?}",
+                    self.impaired
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_ready(&self, node: usize) -> bool {
+        self.http_at(node, "GET", "/health".to_owned()).contains(r#""status":"ready""#)
+    }
+
+    /// Whether any replica acknowledges a write in time.
+    fn accepts(&self, partition: &Placed, limit: Duration) -> bool {
+        let (number, replicas) = (partition.number, partition.replicas.clone());
+        let accepted = self.ask(move |client, _| {
+            let replicas = replicas.clone();
+            async move {
+                let batch =
+                    BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"probe"));
+                let request = produce_request(PROBE, number, batch.build().ok()?.bytes);
+                let write = async |node| {
+                    let response = client.shard.timeout(limit, client.ask(node, &request, 9)).await;
+                    let response = response.ok().and_then(Result::ok);
+                    response
+                        .is_some_and(|it| it.responses[0].partition_responses[0].error_code == 0)
+                };
+                let writes: Vec<_> = replicas.into_iter().map(write).collect();
+                let is_accepted = rt::join_all(writes).await.contains(&true);
+                if !is_accepted {
+                    client.shard.sleep(LATENCY_MAX).await;
+                }
+                Some(is_accepted)
+            }
+        });
+        accepted == Some(true)
+    }
+}
