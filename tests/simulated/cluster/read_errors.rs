@@ -17,6 +17,8 @@ const EMFILE: i32 = 24;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Reader {
     Consumer,
+    /// A consumer, with `heal.refill_replicas = false`.
+    ConsumerWithoutRefill,
     Follower,
     Scrub,
 }
@@ -29,6 +31,9 @@ fn cluster(seed: u64, reader: Reader) -> Cluster {
         &[Duration::ZERO; 3],
         match reader {
             Reader::Scrub => |options| options.cache_bytes = 0,
+            Reader::ConsumerWithoutRefill => {
+                |options| (options.cache_bytes, options.healing.refill_replicas) = (0, false)
+            }
             _ => |options| (options.cache_bytes, options.healing.scan_bytes_per_second) = (0, 0),
         },
     );
@@ -87,7 +92,7 @@ fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<
     });
     assert_eq!(segments.filter(|file| disk.spoil_file(file)).count(), 1);
     match reader {
-        Reader::Consumer => {
+        Reader::Consumer | Reader::ConsumerWithoutRefill => {
             assert_eq!(records_at(&cluster, 1), 0);
             cluster.world.run_for(3 * SECOND);
             let leader = cluster.ask(async |client| client.leaders(2, "spread").await[0]);
@@ -100,7 +105,8 @@ fn bad_sectors(seed: u64, reader: Reader, mutation: Option<Mutation>) -> Result<
     }
     cluster.world.run_for(20 * SECOND);
     match (refills(&cluster), [1, 2, 3].map(|node| records_at(&cluster, node))) {
-        (1, [RECORDS, RECORDS, RECORDS]) => Ok(()),
+        (0, [0, RECORDS, RECORDS]) if reader == Reader::ConsumerWithoutRefill => Ok(()),
+        (1, [RECORDS, RECORDS, RECORDS]) if reader != Reader::ConsumerWithoutRefill => Ok(()),
         (refills, records) => {
             Err(format!("STUCK: {reader:?}: {refills} refills, records {records:?}"))
         }
@@ -112,6 +118,11 @@ fn a_replica_with_bad_sectors_is_replaced_whoever_reads_them() {
     for reader in [Reader::Consumer, Reader::Follower, Reader::Scrub] {
         for_seeds(2, |seed| bad_sectors(seed, reader, None).unwrap());
     }
+}
+
+#[test]
+fn an_intact_replica_leads_even_if_the_corrupt_one_is_not_replaced() {
+    bad_sectors(1, Reader::ConsumerWithoutRefill, None).unwrap();
 }
 
 #[test]

@@ -33,16 +33,19 @@ pub(crate) async fn follow(broker: Broker) {
         let now = broker.shard().now();
         refilled.retain(|_, at| now.saturating_since(*at) < REPEAT_AFTER);
         let mut damaged = broker.partition_table().refillable();
-        damaged.retain(|group| !refilled.contains_key(group));
+        let may_replace = |group| broker.refills() && !refilled.contains_key(&group);
+        // A corrupt leader gives way to an intact replica in any case.
+        damaged.retain(|group| may_replace(*group) || broker.led_in(*group).is_some());
         let image = broker.image();
-        if damaged.is_empty() || !broker.refills() {
+        if damaged.is_empty() {
             continue;
         }
         let copies = Copies::of(&broker, &image, &damaged).await;
-        let refill = async |group| (group, refill(&broker, &image, &copies, group).await);
-        for (group, begun) in
-            rt::join_all(damaged.into_iter().map(refill).collect::<Vec<_>>()).await
-        {
+        let refill = async |group| {
+            (group, refill(&broker, &image, &copies, group, may_replace(group)).await)
+        };
+        let outcomes = rt::join_all(damaged.into_iter().map(refill).collect::<Vec<_>>()).await;
+        for (group, begun) in outcomes {
             match begun {
                 Ok(has_begun) => refilled.extend(has_begun.then_some((group, now))),
                 Err(error) => {
@@ -59,6 +62,7 @@ async fn refill(
     image: &Image,
     copies: &Copies,
     group: GroupId,
+    may_replace: bool,
 ) -> Result<bool, SubmitError> {
     let (own, survey) = (broker.node_id(), &copies.latest);
     let report = survey.report(group, own).filter(|report| report.condition != Condition::Whole);
@@ -75,9 +79,12 @@ async fn refill(
     if leader.is_some_and(|(leader, _)| leader == own) {
         // While this replica has to stay, it must not become the leader again as the preferred one.
         if let Some((to, _)) = copies.intact(group).max_by_key(|(_, it)| it.last_entry) {
-            let is_kept = !has_copies && found.partition.replicas.len() > 2;
+            let is_kept = !may_replace || !has_copies && found.partition.replicas.len() > 2;
             broker.move_leaders(&[LeaderMove { group, to, is_kept }], INTERVAL).await;
         }
+        return Ok(false);
+    }
+    if !may_replace {
         return Ok(false);
     }
     if let Some((leader, _)) = leader.filter(|_| has_copies) {
