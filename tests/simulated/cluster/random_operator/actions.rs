@@ -44,7 +44,7 @@ impl Operator {
                 let queries = [
                     "",
                     "replicas=true",
-                    "replicas=true&rate=200000",
+                    "replicas=true&rate=1000000",
                     "replication_factor=3",
                     "action=cancel",
                 ];
