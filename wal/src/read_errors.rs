@@ -2,16 +2,13 @@
 //!
 //! A shortage of memory or file descriptors says nothing about the data, and ends by itself. Every
 //! other error of the operating system means that the data cannot be had from this disk, which is
-//! handled like a wrong checksum. On any shard.
+//! handled like a wrong checksum. But the error may end too, so the log never fences a replica for it. On any shard.
 
 use std::future::Future;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use rt::{File, Mutation, Shard};
-
-use crate::format::BLOCK_BYTES;
+use rt::{Mutation, Shard};
 
 /// EINTR, EAGAIN, ENOMEM, EBUSY, ENFILE, EMFILE and ENOBUFS.
 const TRANSIENT: [i32; 7] = [4, 11, 12, 16, 23, 24, 105];
@@ -54,39 +51,4 @@ pub async fn retry_transient<T, F: Future<Output = io::Result<T>>>(
             done => return done,
         }
     }
-}
-
-/// The position of an unreadable block, and its error.
-pub(crate) type BadBlock = (u64, io::Error);
-
-/// Reads with zeros in place of unreadable blocks, which fail every checksum. Also returns the last of them.
-pub(crate) async fn read_around(
-    shard: &Shard,
-    file: &File,
-    position: u64,
-    length: u64,
-) -> io::Result<(Bytes, Option<BadBlock>)> {
-    match retry_transient(shard, || file.read_at(position, length as usize)).await {
-        Err(error) if is_corruption(shard, &error) => {}
-        read => return Ok((read?, None)),
-    }
-    let (mut bytes, mut bad, end) = (BytesMut::new(), None, position + length);
-    let mut at = position;
-    while at < end {
-        let step = (BLOCK_BYTES - at % BLOCK_BYTES).min(end - at) as usize;
-        match retry_transient(shard, || file.read_at(at, step)).await {
-            Err(error) if is_corruption(shard, &error) => {
-                bytes.resize(bytes.len() + step, 0);
-                bad = Some((at, error));
-            }
-            read => bytes.extend_from_slice(&read?),
-        }
-        at += step as u64;
-    }
-    if let Some((at, error)) = &bad {
-        tracing::error!(
-            "the write-ahead log is unreadable at byte {at} of a file; check the disk: {error}"
-        );
-    }
-    Ok((bytes.freeze(), bad))
 }

@@ -38,7 +38,7 @@ use crate::files::{self, LogFile};
 use crate::format::{RecordHeader, RecordKind, BLOCK_BYTES, RECORD_HEADER_BYTES};
 use crate::index::{log_bytes, Replica};
 use crate::options::{relocation_bytes, relocation_step_bytes, WalOptions};
-use crate::read_errors::read_around;
+use crate::read_errors::retry_transient;
 use crate::record::{Damage, Head, Parts, RecordClass};
 use crate::types::{FileSequence, Index, Location, Owner, Term};
 
@@ -294,7 +294,7 @@ pub(crate) async fn read_body(
 ) -> Result<Bytes, WalError> {
     let start = location.position - RECORD_HEADER_BYTES as u64;
     let length = RECORD_HEADER_BYTES + location.length as usize;
-    let (record, _) = read_around(shard, file, start, length as u64).await?;
+    let record = retry_transient(shard, || file.read_at(start, length)).await?;
     let header = RecordHeader::decode(&record).filter(|_| record.len() == length);
     let Some(header) = header else { return Err(WalError::Damaged(location)) };
     let body = record.slice(RECORD_HEADER_BYTES..);

@@ -2,7 +2,7 @@
 //! damaged frames are salvaged, so that as few replicas as possible are affected.
 //!
 //! It only reads; recovery ([`crate::recover`]) decides what to write. The layout change and the
-//! offline reader use it too. An unreadable block counts as damage, and never as the end of the log.
+//! offline reader use it too. A read error is returned and never counts as the end of the log.
 
 use bytes::Bytes;
 use rt::{Dir, DirEntry, File, FileOptions, Mutation, Shard};
@@ -15,7 +15,6 @@ use crate::frame_scan::{LostFrames, Scan, ScannedFrame, Step, Stretch, Verdict};
 use crate::index::LiveIndex;
 use crate::progress::ReplayProgress;
 use crate::reached::{self, Reached};
-use crate::read_errors::read_around;
 use crate::record::Damage;
 use crate::salvage::{Salvage, Salvaged};
 use crate::types::{FileSequence, FrameNumber, Identity, Location, LOG_ITSELF};
@@ -204,12 +203,10 @@ pub(crate) async fn scan(
     let mut scan = Scan::new(headers, laxness(shard));
     let progress = ReplayProgress::of(shard);
     progress.found(files.iter().map(|file| file.length).sum());
-    let mut unreadable = Vec::new();
     loop {
         match scan.step() {
             Step::Read { file, position, length } => {
-                let (bytes, bad) = read_around(shard, &files[file].file, position, length).await?;
-                unreadable.extend(bad.map(|(at, error)| ((file, at), error)));
+                let bytes = files[file].file.read_at(position, length as usize).await?;
                 progress.read(length);
                 scan.supply(file, position, bytes);
                 shard.yield_now().await;
@@ -219,11 +216,7 @@ pub(crate) async fn scan(
                 let salvaged = salvage(shard, files, &lost).await?;
                 each(Met::Lost(lost, salvaged));
             }
-            Step::Finished(verdict) => {
-                // A block after the last frame may hide acknowledged ones.
-                let hiding = unreadable.into_iter().find(|(place, _)| *place >= verdict.end);
-                return hiding.map_or(Ok(verdict), |(_, error)| Err(error.into()));
-            }
+            Step::Finished(verdict) => return Ok(verdict),
         }
     }
 }
@@ -243,7 +236,7 @@ async fn salvage(
         while at < stretch.to {
             // A record that begins in one read and ends in the next one counts as damaged.
             let length = (stretch.to - at).min(SALVAGE_BYTES);
-            let (bytes, _) = read_around(shard, &file.file, at, length).await?;
+            let bytes = file.file.read_at(at, length as usize).await?;
             let numbers = first..=last;
             let piece = (at, &bytes);
             Salvage::new(&file.header, laxness(shard), piece, numbers, &mut salvaged).run();

@@ -214,7 +214,7 @@ impl Wal {
             match self.read(location).await {
                 // Relocation may have moved it in the meantime.
                 Err(WalError::Gone(_)) if gone_from != Some(location) => gone_from = Some(location),
-                Err(damaged @ WalError::Damaged(_)) => {
+                Err(damaged @ (WalError::Damaged(_) | WalError::Disk(_))) => {
                     self.core.unreadable.borrow_mut().insert(owner, index);
                     return Err(damaged);
                 }
@@ -224,7 +224,7 @@ impl Wal {
         Ok(None)
     }
 
-    /// The replicas of which [`Wal::read_entry`] has found a damaged entry since the last call.
+    /// The replicas of which [`Wal::read_entry`] has found a damaged or unreadable entry since the last call.
     pub fn take_unreadable(&self) -> Vec<(Owner, Index)> {
         self.core.unreadable.take().into_iter().collect()
     }

@@ -208,18 +208,13 @@ fn a_read_error_is_never_a_torn_tail() {
     assert!(matches!(error, WalError::Disk(_)), "{error}");
 }
 
+/// The error may end, and a fence would not.
 #[test]
-fn a_bad_sector_fences_the_replicas_in_it_unless_it_may_hide_the_end() {
-    let spoiled = |block: u64| {
-        let spoil = |world: &World, node, logs: &[PathBuf]| {
-            assert!(world.disk(node).spoil_sectors(&logs[0], block * 4096, 1));
-        };
-        after_spoiling(27, spoil).2
-    };
-    let told = recovered(&spoiled(2));
-    assert_eq!(told.replicas.values().filter(|replica| replica.damaged.is_some()).count(), 3);
-    // Five frames of entries follow the header, and then the frame of the stop.
-    let error = spoiled(6).borrow_mut().take().unwrap().map(|_| ()).unwrap_err();
+fn an_unreadable_frame_fences_nothing() {
+    let (_, _, told) = after_spoiling(27, |world, node, logs| {
+        assert!(world.disk(node).spoil_sectors(&logs[0], 2 * 4096, 1));
+    });
+    let error = told.borrow_mut().take().unwrap().map(|_| ()).unwrap_err();
     assert!(matches!(error, WalError::Disk(_)), "{error}");
 }
 
