@@ -60,15 +60,16 @@ impl Copies {
     }
 }
 
-/// Describes the partitions that have a running majority without a node, but for which that node may
-/// have records that too few others have.
+/// Describes the partitions for which a node may have records that too few others have.
 pub(crate) async fn needing(broker: &Broker, image: &Image, node: NodeId) -> Vec<String> {
     let groups: Vec<GroupId> = partitions_on(image, node).map(|it| it.group).collect();
     let copies = Copies::of(broker, image, &groups).await;
     let describe = |group: &GroupId| {
         let is_other = |(other, _): &(NodeId, &Report)| *other != node;
         let holders: Vec<_> = copies.holders(*group).filter(is_other).map(|it| it.0).collect();
-        let obstacle = if !copies.is_majority(*group, holders.len()) {
+        let obstacle = if !copies.latest.has_majority(*group, Some(node)) {
+            "has no majority without it at the moment, for example during an election".to_owned()
+        } else if !copies.is_majority(*group, holders.len()) {
             let mut voters = copies.latest.voters(*group).filter(is_other);
             let (lagging, _) = voters.find(|(voter, _)| !holders.contains(voter))?;
             format!("waits until node {lagging} has caught up")
@@ -80,8 +81,7 @@ pub(crate) async fn needing(broker: &Broker, image: &Image, node: NodeId) -> Vec
         let found = image.partition_by_group(*group)?;
         Some(format!("partition {} of topic {} {obstacle}", found.number, found.topic.name))
     };
-    let running = groups.iter().filter(|group| copies.latest.has_majority(**group, Some(node)));
-    running.filter_map(describe).collect()
+    groups.iter().filter_map(describe).collect()
 }
 
 /// Those of these reassignments that may remove a voter, as far as corruption is concerned. Their
