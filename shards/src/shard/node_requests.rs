@@ -171,7 +171,7 @@ impl Handlers for NodeRequests {
                     broker.controller().snapshot_piece(&body)
                 }
                 rebuild::BARRIER if broker.shard().id() == META_SHARD => {
-                    rebuild::answer(&broker).await
+                    rebuild::answer(&broker, &body).await
                 }
                 quorum::QUORUM if broker.shard().id() == META_SHARD => quorum::answer(&broker),
                 DECIDED if broker.shard().id() == META_SHARD => {

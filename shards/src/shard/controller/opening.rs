@@ -3,6 +3,8 @@
 //! A corrupt replica stays closed, and its records unchanged. A member of a cluster then replaces it
 //! (`rebuild.rs`), and any other node does not start.
 
+use std::io::ErrorKind;
+
 use bytes::Bytes;
 use metadata::FIRST_TERM;
 use raft::driver::{OpenError, Opened};
@@ -11,7 +13,7 @@ use rt::Dir;
 use wal::{Index, RecoveredReplica, Term};
 
 use super::rebuild::{self, Corruption};
-use super::Controller;
+use super::{Controller, ControllerError};
 use crate::config::Options;
 use crate::shard::leaders::leaderships;
 use crate::shard::nodes::Nodes;
@@ -28,11 +30,12 @@ pub(crate) async fn open(
 ) -> Result<(Controller, Option<Corruption>), StartError> {
     let may_rebuild = rebuild::is_enabled(groups.shard(), options)
         && replica.iter().flat_map(|it| &it.damaged).all(rebuild::is_corruption);
+    // Missing files suggest a lost or copied data directory, whose partitions must not run either.
+    let is_missing = |error: &ControllerError| matches!(error, ControllerError::Io(error) if error.kind() == ErrorKind::NotFound);
     let reason = match open_intact(groups, data, replica.as_ref(), nodes, founded).await {
         Ok(controller) => return Ok((controller, None)),
         Err(StartError::MetadataDamaged { damage, .. }) if may_rebuild => damage,
-        Err(StartError::Metadata(error)) if may_rebuild => error.to_string(),
-        Err(StartError::MetadataMissing) if may_rebuild => "its log is missing".to_owned(),
+        Err(StartError::Metadata(error)) if may_rebuild && !is_missing(&error) => error.to_string(),
         Err(error) => return Err(error),
     };
     let (owner, replica) = (nodes.metadata_replicas().0, replica.unwrap_or_default());
@@ -43,7 +46,10 @@ pub(crate) async fn open(
         Ok(controller) => controller,
         Err(_) => Controller::open(groups, data, owner, None).await?,
     };
-    Ok((controller, Some(Corruption { reason, hard_state: replica.hard_state })))
+    let last = replica.entries.last().map(|entry| entry.index);
+    let last = last.or(replica.checkpoint.as_ref().map(|(index, ..)| *index));
+    let last_index = last.filter(|_| replica.damaged.is_none());
+    Ok((controller, Some(Corruption { reason, hard_state: replica.hard_state, last_index })))
 }
 
 /// The index, term and snapshot names of a checkpoint. The first checkpoint of the group names no snapshot.

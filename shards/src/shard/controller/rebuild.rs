@@ -8,8 +8,10 @@
 //! The corrupt records stay, fenced, until the snapshot is durable. The node's partitions are not affected.
 //!
 //! ```text
-//! call 45  barrier   answer: the length of the snapshot u64, then the head of its checkpoint (`raft::RaftHead`);
-//!                    none from a follower. The snapshot is fetched in pieces, like any other.
+//! call 45  barrier   request: the replica u64
+//!                    answer: the last index that it has acknowledged to this controller u64, the length of the
+//!                    snapshot u64, then the head of its checkpoint (`raft::RaftHead`); none from a follower.
+//!                    The snapshot is fetched in pieces, like any other.
 //! ```
 
 use std::rc::Rc;
@@ -21,7 +23,7 @@ use raft::driver::Opened;
 use raft::{Installed, RaftHead, Terms};
 use replication::Place;
 use rt::Mutation;
-use wal::{Damage, Fields, HardState, RecordRef, RecoveredReplica, ReplicaId, Term};
+use wal::{Damage, Fields, HardState, Index, RecordRef, RecoveredReplica, ReplicaId, Term};
 
 use super::snapshots::{fetch_from, Arrived};
 use super::{Controller, End, MetaArchive};
@@ -41,6 +43,8 @@ pub(crate) struct Corruption {
     pub reason: String,
     /// As far as it is known.
     pub hard_state: HardState,
+    /// The end of its log, if that is intact.
+    pub last_index: Option<Index>,
 }
 
 /// Whether a fenced replica is corrupt. If it was restored from a copy instead, so were the node's partitions.
@@ -72,7 +76,7 @@ pub(crate) fn fenced(broker: &Broker, damage: &Damage) {
     // Without a status it is being replaced already.
     if let Some(status) = broker.groups().status(META_GROUP) {
         let hard_state = HardState { term: status.term, vote: ReplicaId(0), commit: status.commit };
-        begin(broker, Corruption { reason: damage.to_string(), hard_state });
+        begin(broker, Corruption { reason: damage.to_string(), hard_state, last_index: None });
     }
 }
 
@@ -100,7 +104,10 @@ async fn rebuild(broker: Broker, corruption: Corruption) {
     let alone_at = shard.now() + ALONE_AFTER;
     while shard.now() < alone_at || !network.peers().is_empty() {
         for node in network.peers().into_iter().filter(|node| network.is_up(*node)) {
-            let Some((head, names)) = fetch(&broker, node).await else { continue };
+            let Some((acknowledged, head, names)) = fetch(&broker, node).await else { continue };
+            if let Some(last) = corruption.last_index.filter(|last| *last < acknowledged) {
+                return stop_restored(&broker, Damage::Forgotten { acknowledged, last }).await;
+            }
             return match install(&broker, head, names, corruption.hard_state).await {
                 Ok(()) => {
                     tracing::warn!("the corrupt metadata was replaced with that of node {node}")
@@ -117,12 +124,26 @@ async fn rebuild(broker: Broker, corruption: Corruption) {
     give_up(&corruption.reason);
 }
 
-/// Stores a snapshot of `node`, if that is the controller. Returns the two parts of the checkpoint that names it.
-async fn fetch(broker: &Broker, node: NodeId) -> Option<(RaftHead, Bytes)> {
+/// The data directory is a copy, so its partitions have forgotten records too. The fence stops every later start.
+async fn stop_restored(broker: &Broker, damage: Damage) {
+    let (controller, error) =
+        (broker.controller(), StartError::metadata_fenced(&damage, broker.nodes()));
+    if let Ok(fence) = broker.wal().fence(controller.owner, damage) {
+        // A log that fails stops the node too.
+        let _ = broker.wal().wait_durable(fence.frame).await;
+    }
+    controller.end(End::Damaged(error.to_string()));
+}
+
+/// Stores a snapshot of `node`, if that is the controller. Returns what this replica has acknowledged to it, and the two
+/// parts of the checkpoint that names the snapshot.
+async fn fetch(broker: &Broker, node: NodeId) -> Option<(Index, RaftHead, Bytes)> {
     let (network, place) = (broker.nodes().network()?, Place::Shard(META_SHARD));
-    let answer = network.call(node, place, BARRIER, Bytes::new(), PATIENCE).await.ok()?;
-    let length = Fields::new(&answer).u64().ok()?;
-    let (head, _) = raft::decode_checkpoint(&answer.slice(8..)).ok()?;
+    let request = Bytes::copy_from_slice(&broker.controller().owner.replica.0.to_le_bytes());
+    let answer = network.call(node, place, BARRIER, request, PATIENCE).await.ok()?;
+    let mut fields = Fields::new(&answer);
+    let (acknowledged, length) = (Index(fields.u64().ok()?), fields.u64().ok()?);
+    let (head, _) = raft::decode_checkpoint(&answer.slice(16..)).ok()?;
     let (index, mut arrived) = (head.hard_state.commit, Arrived::default());
     let stored = async {
         fetch_from(broker, node, (index, length), &mut arrived).await?;
@@ -130,7 +151,7 @@ async fn fetch(broker: &Broker, node: NodeId) -> Option<(RaftHead, Bytes)> {
         kept.map_err(|error| error.to_string())
     };
     let stored = stored.await.map_err(|error| tracing::warn!("cannot fetch the metadata: {error}"));
-    Some((head, stored.ok()?))
+    Some((acknowledged, head, stored.ok()?))
 }
 
 /// Replaces the replica's records with a checkpoint, and runs it. After a crash in between it is still fenced.
@@ -169,8 +190,11 @@ async fn install(
 }
 
 /// Commits a barrier, and offers a snapshot that includes it.
-pub(crate) async fn answer(broker: &Broker) -> Option<Bytes> {
+pub(crate) async fn answer(broker: &Broker, request: &[u8]) -> Option<Bytes> {
     let (controller, groups) = (broker.controller(), broker.groups());
+    let replica = ReplicaId(Fields::new(request).u64().ok()?);
+    let follower = groups.followers(META_GROUP).into_iter().find(|it| it.replica == replica);
+    let acknowledged = follower.map_or(0, |follower| follower.matched.0);
     // Every release knows this command, and it changes nothing.
     let barrier = Command::ReserveEpochs { term: Term(0) }.encode(broker.shard().wall_ms());
     controller.outcome(controller.propose(&barrier).ok()?).await.ok()?;
@@ -186,7 +210,8 @@ pub(crate) async fn answer(broker: &Broker) -> Option<Bytes> {
         membership: groups.membership(META_GROUP)?,
         terms: Terms::since(index, term),
     };
-    let answer = [&(snapshot.len() as u64).to_le_bytes()[..], &head.encode()].concat();
+    let numbers = [acknowledged, snapshot.len() as u64].map(u64::to_le_bytes);
+    let answer = [numbers.as_flattened(), &head.encode()[..]].concat();
     inner.previous_snapshot = (index, snapshot);
     Some(answer.into())
 }

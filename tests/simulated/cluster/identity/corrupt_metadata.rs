@@ -92,6 +92,40 @@ fn the_power_fails_while_corrupt_metadata_is_replaced() {
     assert_healed(&cluster, 3);
 }
 
+/// Its replicas would be created again under their old ids, and vote without their entries.
+#[test]
+fn a_node_that_has_lost_its_logs_exits() {
+    let cluster = with_mark(0, None, false);
+    cluster.crash(3, CrashKind::Kill);
+    let disk = cluster.disk(3);
+    for file in disk.files() {
+        if file.ends_with("reached") || file.extension().is_some_and(|it| it == "wal") {
+            assert!(disk.truncate_file(file, 0));
+        }
+    }
+    cluster.restart(3);
+    cluster.await_refusal_of(3);
+    assert_eq!(cluster.starts_of(3), 1);
+}
+
+/// Its partitions have forgotten records, so the node must not serve them.
+#[test]
+fn a_restored_node_exits_although_its_snapshot_is_corrupt() {
+    let cluster = with_mark(0, None, true);
+    let copy = cluster.disk(3).after(CrashKind::Kill, 0);
+    cluster.client(|client| async move { client.configure(1, "spread", 2).await });
+    cluster.world.run_for(SECOND);
+    cluster.crash(3, CrashKind::Kill);
+    cluster.replace_disk(3, &copy);
+    flip(&cluster, 3, "/data/meta");
+    for _ in 0..2 {
+        cluster.restart(3);
+        let said = cluster.await_refusal_of(3);
+        assert!(said.contains("if the original of this data folder still exists"), "{said}");
+        cluster.crash(3, CrashKind::Kill);
+    }
+}
+
 /// Only nodes 1 and 3 have the last topic. If node 3 voted for node 2, the topic would be lost.
 #[test]
 fn a_replica_with_corrupt_metadata_does_not_vote() {
