@@ -272,7 +272,7 @@ pub(super) async fn tell_leaders(broker: Broker) {
         let is_asked = matches!(asked, rt::Either::Right(()));
         let disks = [broker.is_disk_full(), nodes.slow_disks().includes(nodes.own())];
         let has_news = nodes.take_news();
-        if has_news || disks != told_disks {
+        if has_news || is_asked || disks != told_disks {
             digest_after = DIGEST_INTERVAL;
             digest_at = digest_at.min(now + digest_after);
         }
