@@ -5,6 +5,7 @@
 //! does not have yet; `kafka-reassign-partitions` asks again.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::future::{ready, Ready};
 
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
@@ -25,9 +26,10 @@ pub async fn handle(
 ) -> AlterReplicaLogDirsResponse {
     let (image, mut scatter) = (broker.image(), Scatter::default());
     let paths: Vec<String> = broker.data_folders().map(|data| absolute(data.path())).collect();
+    let disk_of = |path: &str| paths.iter().position(|it| Path::new(it) == Path::new(path));
     let mut targets = BTreeMap::new();
     for folder in &request.dirs {
-        let disk = paths.iter().position(|path| *path == *folder.path);
+        let disk = disk_of(&folder.path);
         let named =
             folder.topics.iter().filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
         let named =
@@ -41,7 +43,7 @@ pub async fn handle(
     let codes: BTreeMap<_, _> = groups.zip(scatter.send(broker, request_moves).await).collect();
     answer(request, |path, topic, number| {
         match image.topic(topic).and_then(|topic| topic.partition(number)) {
-            _ if paths.iter().all(|it| it != path) => ErrorCode::LogDirNotFound,
+            _ if disk_of(path).is_none() => ErrorCode::LogDirNotFound,
             Some(partition) if partition.is_on(broker.node_id()) => {
                 // Without a code, a later entry names the partition again, and its code replaces this one.
                 codes.get(&partition.group).copied().unwrap_or(ErrorCode::LogDirNotFound)
