@@ -59,8 +59,9 @@ pub enum FormationError {
     Removed,
     #[error(
         "this data folder is an outdated copy of node {node}: {proof}. To add a node, use an unused node_id and a new \
-         data folder. To move node {node}, stop it first, and then copy its data folder again. If this is the original, \
-         stop the other process, and delete the file `{COPY_FILE}` here"
+         data folder. To move node {node}, stop it first, and then copy its data folder again. If this is the original \
+         and the copy has not joined the cluster yet, stop the copy, and delete the file `{COPY_FILE}` here. Otherwise \
+         keep the copy running, and keep this data folder"
     )]
     Copy { node: NodeId, proof: String },
     #[error(

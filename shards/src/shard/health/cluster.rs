@@ -89,7 +89,7 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         {
             true => "the voters have no majority, so topics cannot be changed",
             false => {
-                "the cluster has no majority, so records are rejected and topics cannot be changed"
+                "the cluster has no majority, so topics cannot be changed and partitions may reject records"
             }
         };
         let text = format!("node {own} does not reach {}: {effect}", named(down));

@@ -40,7 +40,7 @@ fn majority(status: &Status) -> (String, String) {
              partitions may get no new leaders\n\n"
         ),
         false => format!(
-            "no majority: {} nodes must be up. Until then records are refused, and topics cannot be changed\n\n",
+            "no majority: {} nodes must be up. Until then topics cannot be changed, and partitions may reject records\n\n",
             needed + waiting.count()
         ),
     });
