@@ -5,8 +5,8 @@
 //! does not have yet; `kafka-reassign-partitions` asks again.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::future::{ready, Ready};
+use std::path::Path;
 
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
