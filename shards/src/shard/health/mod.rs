@@ -17,7 +17,7 @@ mod node;
 mod problem;
 
 use std::cell::RefCell;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,11 +58,11 @@ pub struct Health {
 
 /// The last result on this shard, and when it expires.
 #[derive(Debug, Default)]
-pub(crate) struct Cache(RefCell<Option<(Rc<Health>, Instant)>>);
+pub(crate) struct Cache(RefCell<Option<(Arc<Health>, Instant)>>);
 
 impl Health {
     /// Asks no other node.
-    pub async fn of(broker: &Broker) -> Rc<Health> {
+    pub async fn of(broker: &Broker) -> Arc<Health> {
         let cached = broker.stats().health.0.borrow().clone();
         if let Some((health, _)) = cached.filter(|(_, until)| broker.shard().now() < *until) {
             return health;
@@ -72,7 +72,7 @@ impl Health {
         problems.extend(local.problems);
         problems.sort_by_key(Problem::rank);
         let until = broker.shard().now() + REUSE_PER_PARTITION * partitions.all as u32;
-        let health = Rc::new(Health { problems, partitions, faults: local.faults });
+        let health = Arc::new(Health { problems, partitions, faults: local.faults });
         broker.stats().health.0.replace(Some((health.clone(), until)));
         health
     }
