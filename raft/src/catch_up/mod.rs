@@ -40,9 +40,9 @@ const LIMITED_READ_BYTES: u64 = 256 << 10;
 pub enum Ration {
     /// As much as may be in flight to followers that were away.
     Unlimited,
-    /// Until so many bytes are being read or are not acknowledged.
+    /// At most this many bytes may be in a pending read or unacknowledged.
     Window(u64),
-    /// One read of at most so many bytes.
+    /// One read of at most this many bytes.
     One(u64),
     Nothing,
 }

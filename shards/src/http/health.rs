@@ -14,7 +14,7 @@ use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::replicas::synced::lagging;
 use crate::shard::Broker;
 
-/// So many partitions are described; `/metrics` has all of them.
+/// The response lists at most this many partitions; `/metrics` has all of them.
 const PARTITIONS_SHOWN_MAX: usize = 100;
 /// `/health` returns 503 if this node has one of these problems.
 const FAILING_KINDS: &[Kind] = &[Kind::DiskFull, Kind::NoOauthKeys];

@@ -5,7 +5,7 @@
 //! | step | source | target | after a crash |
 //! |---|---|---|---|
 //! | copy | `P` | `P.future` | the copy begins again |
-//! | commit | `P.old` | `P.future` | whoever looks for `P` does the next step |
+//! | commit | `P.old` | `P.future` | the next lookup of `P` promotes the copy |
 //! | promote | `P.old` | `P` | `P.old` is removed |
 //!
 //! A move first removes what earlier ones have left. So `P.old` beside `P.future` proves that the

@@ -94,7 +94,7 @@ async fn open_intact(
             }
         }
     }
-    // Whoever is told of a change finds it on the other nodes a moment later.
+    // Announce commits at once, so that a client soon sees its change on every node.
     groups.tell_commits(owner.group);
     Ok(controller)
 }

@@ -16,13 +16,14 @@ use crate::shard::broker::absolute;
 use crate::shard::Broker;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
-/// An operation is late when so many earlier samples have seen it: while producers wait for a disk, and otherwise.
+/// An operation is late if it was pending in this many earlier samples. The urgent limit applies
+/// while producers wait for a disk.
 const LATE_SAMPLES_URGENT: u64 = 1;
 const LATE_SAMPLES: u64 = 5;
 /// A late sample adds two points, and any other removes one. So a disk is slow after two seconds of late samples,
 /// or later if more than a third of them are late.
 const SLOW_SCORE: u32 = 40;
-/// A slow disk has recovered after so many consecutive samples that are not late.
+/// A slow disk has recovered after this many consecutive samples that are not late.
 const RECOVERY_SAMPLES: u32 = 100;
 
 /// The slow disks of the cluster, as one shard knows them.

@@ -54,7 +54,7 @@ pub(crate) async fn watch(broker: Broker) {
 }
 
 /// Whether segments cannot be written, because of a quota or because there is no reserve. A node without peers
-/// goes on until its write-ahead log is full, since nobody could take over.
+/// accepts writes until its write-ahead log is full, since no other node could take over.
 async fn cannot_flush(broker: &Broker) -> bool {
     let of_shard = |broker: Broker| async move {
         broker.partition_table().storage().context().stats().disk_full

@@ -2,7 +2,7 @@
 //!
 //! The controller only starts ordinary reassignments (`reassignments.rs`), which remove a replica
 //! after its successor has caught up. The node stays a member, and `members.rs` replaces its vote
-//! on the metadata. Every node measures the absence itself, so a new controller goes on counting,
+//! on the metadata. Every node measures the absence itself, so a new controller keeps counting,
 //! and one that has restarted counts from its start. [`follow`] runs on shard 0.
 
 use std::time::Duration;

@@ -13,7 +13,7 @@ use super::{Operator, OTHER, SECOND_DISK};
 use crate::cluster::ground::CLONE;
 
 impl Operator {
-    /// A view of the cluster, if each partition on a node has and keeps at least so many voters.
+    /// A view of the cluster, if each partition on a node has and keeps at least `voters` voters.
     /// The records of the other topic do not matter.
     fn can_lose(&mut self, node: usize, voters: usize) -> Option<View> {
         let view = self.view()?;

@@ -193,7 +193,7 @@ impl Operator {
         Ok(events)
     }
 
-    /// One action or one fault, on top of whatever goes on. Returns how many there were.
+    /// One action or one fault, in addition to the active faults. Returns how many there were.
     fn disturb(&mut self) -> Result<u64, String> {
         self.stage.run_for(20, 900)?;
         let is_action = self.stage.below(0, 2) > 0;
