@@ -21,6 +21,10 @@ impl Operator {
                 self.settings.borrow_mut().joins.insert(node);
                 if !is_pod {
                     self.stage.cluster.wipe(node);
+                    // It may have had the only replica of the other topic, and then waits for the operator.
+                    if self.ledger.borrow().recovering == Some(node) && self.lost.is_none() {
+                        self.lost = Some((node, self.stage.cluster.starts_of(node), true));
+                    }
                 }
             } else if !said.contains("is a member of the cluster already")
                 && !said.contains("knows this node")
