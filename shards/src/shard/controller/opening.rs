@@ -46,10 +46,19 @@ pub(crate) async fn open(
         Ok(controller) => controller,
         Err(_) => Controller::open(groups, data, owner, None).await?,
     };
-    let last = replica.entries.last().map(|entry| entry.index);
-    let last = last.or(replica.checkpoint.as_ref().map(|(index, ..)| *index));
-    let last_index = last.filter(|_| replica.damaged.is_none());
+    let last_index = last_index(&replica);
     Ok((controller, Some(Corruption { reason, hard_state: replica.hard_state, last_index })))
+}
+
+/// Where the log ended before it was corrupted. Unless an earlier entry is missing, the corruption may have destroyed
+/// the last one. A log that has lost more at its end cannot be told from an outdated copy, and counts as one.
+fn last_index(replica: &RecoveredReplica) -> Index {
+    let checkpoint = replica.checkpoint.as_ref().map(|(index, ..)| *index);
+    let indexes = checkpoint.into_iter().chain(replica.entries.iter().map(|entry| entry.index));
+    let has_gap = indexes.clone().zip(indexes.clone().skip(1)).any(|(it, next)| it.next() != next);
+    let intact = indexes.max().unwrap_or_default();
+    let may_lack_last = replica.damaged.is_some() && !has_gap;
+    replica.hard_state.commit.max(if may_lack_last { intact.next() } else { intact })
 }
 
 /// The index, term and snapshot names of a checkpoint. The first checkpoint of the group names no snapshot.

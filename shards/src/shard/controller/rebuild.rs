@@ -43,8 +43,8 @@ pub(crate) struct Corruption {
     pub reason: String,
     /// As far as it is known.
     pub hard_state: HardState,
-    /// The end of its log, if that is intact.
-    pub last_index: Option<Index>,
+    /// The end of its log. A replica that has acknowledged later entries was restored from a copy.
+    pub last_index: Index,
 }
 
 /// Whether a fenced replica is corrupt. If it was restored from a copy instead, so were the node's partitions.
@@ -76,7 +76,8 @@ pub(crate) fn fenced(broker: &Broker, damage: &Damage) {
     // Without a status it is being replaced already.
     if let Some(status) = broker.groups().status(META_GROUP) {
         let hard_state = HardState { term: status.term, vote: ReplicaId(0), commit: status.commit };
-        begin(broker, Corruption { reason: damage.to_string(), hard_state, last_index: None });
+        let (reason, last_index) = (damage.to_string(), status.last_index);
+        begin(broker, Corruption { reason, hard_state, last_index });
     }
 }
 
@@ -105,7 +106,8 @@ async fn rebuild(broker: Broker, corruption: Corruption) {
     while shard.now() < alone_at || !network.peers().is_empty() {
         for node in network.peers().into_iter().filter(|node| network.is_up(*node)) {
             let Some((acknowledged, head, names)) = fetch(&broker, node).await else { continue };
-            if let Some(last) = corruption.last_index.filter(|last| *last < acknowledged) {
+            let last = corruption.last_index;
+            if last < acknowledged {
                 return stop_restored(&broker, Damage::Forgotten { acknowledged, last }).await;
             }
             return match install(&broker, head, names, corruption.hard_state).await {

@@ -110,20 +110,46 @@ fn a_node_that_has_lost_its_logs_exits() {
 
 /// Its partitions have forgotten records, so the node must not serve them.
 #[test]
-fn a_restored_node_exits_although_its_snapshot_is_corrupt() {
-    let cluster = with_mark(0, None, true);
-    let copy = cluster.disk(3).after(CrashKind::Kill, 0);
-    cluster.client(|client| async move { client.configure(1, "spread", 2).await });
-    cluster.world.run_for(SECOND);
-    cluster.crash(3, CrashKind::Kill);
-    cluster.replace_disk(3, &copy);
-    flip(&cluster, 3, "/data/meta");
-    for _ in 0..2 {
-        cluster.restart(3);
-        let said = cluster.await_refusal_of(3);
-        assert!(said.contains("if the original of this data folder still exists"), "{said}");
+fn a_restored_node_exits_although_its_metadata_is_corrupt() {
+    for (directory, is_last_entry) in
+        [("/data/meta", false), ("/data/wal", false), ("/data/wal", true)]
+    {
+        let cluster = match is_last_entry {
+            true => with_mark_in_last_entry(),
+            false => with_mark(0, None, directory == "/data/meta"),
+        };
+        let copy = cluster.disk(3).after(CrashKind::Kill, 0);
+        cluster.client(|client| async move { client.configure(1, "spread", 1).await });
+        cluster.world.run_for(SECOND);
         cluster.crash(3, CrashKind::Kill);
+        cluster.replace_disk(3, &copy);
+        flip(&cluster, 3, directory);
+        for _ in 0..2 {
+            cluster.restart(3);
+            let said = cluster.await_refusal_of(3);
+            assert!(said.contains("if the original of this data folder still exists"), "{said}");
+            cluster.crash(3, CrashKind::Kill);
+        }
+        assert_eq!(cluster.starts_of(3), 1);
     }
+}
+
+fn with_mark_in_last_entry() -> Cluster {
+    let cluster = three_nodes(0, None, |machine| Discovery::List.options(machine));
+    create_single(&cluster);
+    cluster.world.run_for(3 * SECOND);
+    cluster.client(|client| async move { assert_eq!(client.create(1, MARK, 1, 1).await, 0) });
+    cluster.world.run_for(3 * SECOND);
+    cluster
+}
+
+#[test]
+fn a_node_whose_last_entry_is_corrupt_is_not_taken_for_a_restored_one() {
+    let cluster = with_mark_in_last_entry();
+    cluster.crash(3, CrashKind::Kill);
+    flip(&cluster, 3, "/data/wal");
+    restart_and_serve(&cluster, 3);
+    assert_healed(&cluster, 3);
 }
 
 /// Only nodes 1 and 3 have the last topic. If node 3 voted for node 2, the topic would be lost.
