@@ -66,7 +66,7 @@ pub enum FormationError {
     Copy { node: NodeId, proof: String },
     #[error(
         "this data folder belongs to cluster {found}, but cluster_id is {configured}: check that the right disk is \
-         mounted. If the cluster was rebuilt with --force-bootstrap, set cluster_id to {found}"
+         mounted. If it is, and cluster_id is mistyped or predates a --force-bootstrap, set cluster_id to {found}"
     )]
     OtherCluster { found: ClusterId, configured: ClusterId },
     #[error(

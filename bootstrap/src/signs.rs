@@ -69,8 +69,9 @@ impl Signs {
     pub fn summary(&self, now: Instant) -> Option<String> {
         if let Some(id) = self.pinned {
             return Some(format!(
-                "\n  cluster_id is {id}, so this node only joins that cluster: check that its disk is mounted, and start \
-                 the other nodes. To bootstrap a new cluster, remove cluster_id"
+                "\n  cluster_id is {id}, so this node only joins that cluster: check that its disk is mounted, that \
+                 the other nodes run, and that they print the same id at startup. To bootstrap a new cluster, remove \
+                 cluster_id"
             ));
         }
         if let Some(node) = self.alone.first() {

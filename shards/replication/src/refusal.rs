@@ -99,6 +99,11 @@ impl Refusal {
                 other.uuid
             ),
             Refusal::Copied if own.uuid != other.uuid => copied(node),
+            Refusal::Cluster if own.cluster.is_none() => format!(
+                "node {node} belongs to {}, but this node's cluster_id names another cluster; \
+                 correct cluster_id if this node should join that one",
+                Cluster(other)
+            ),
             Refusal::Address => format!("node {node} looks for another node at this address"),
             Refusal::NotReady => "this node is still starting".to_owned(),
             Refusal::Busy => "too many connections between nodes are open".to_owned(),

@@ -100,5 +100,10 @@ fn a_pinned_node_stays_out_of_another_cluster() {
     cluster.restart(3);
     cluster.world.run_for(10 * SECOND);
     assert_eq!(cluster.starts_of(3), 1);
+    let said = health(&cluster, 3);
+    assert!(
+        said.contains(&format!("cluster {}, but this node's cluster_id", cluster.id())),
+        "{said}"
+    );
     assert!(!health(&cluster, 1).contains("another cluster"));
 }
