@@ -69,7 +69,9 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         for node in waiting {
             standing_by::take(broker, node, StandByStep::End).await?;
         }
-        if let Some(bytes_per_second) = asked.rate {
+        // The controller needs a few seconds to lift the limit of reassignments that have ended.
+        if let Some(bytes_per_second) = asked.rate.or(pace::is_unused(&broker.image()).then_some(0))
+        {
             broker.submit(Command::LimitMoves { bytes_per_second }).await?;
         }
         submit(broker, &moves).await?;

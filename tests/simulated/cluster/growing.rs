@@ -172,6 +172,20 @@ fn a_rebalance_shows_its_plan_obeys_its_rate_and_can_be_cancelled() {
 }
 
 #[test]
+fn a_rebalance_does_not_inherit_the_rate_of_one_that_has_ended() {
+    let cluster = with_a_new_node(3, |_| {});
+    cluster.client(|client| async move {
+        client.leaders(1, "spread").await;
+        client.shard.sleep(2 * SECOND).await;
+        client.rebalance("rate=1000").await;
+        client.until_nothing_moves().await;
+        client.rebalance("replication_factor=4").await;
+        let moves = client.request(1, "GET", "/cluster/moves").await;
+        assert!(moves.contains(r#""bytes_per_second_max":null"#), "{moves}");
+    });
+}
+
+#[test]
 fn replicas_move_to_a_rack_that_has_none_only_if_a_setting_says_so() {
     fn two_racks(options: &mut Options) {
         let rack = if options.settings.node().0 == 4 { "b" } else { "a" };

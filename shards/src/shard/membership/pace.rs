@@ -21,6 +21,12 @@ pub(crate) fn changes_nodes(partition: &Partition) -> bool {
     partition.moving.as_ref().is_some_and(|it| it.to.iter().any(|node| !it.from.contains(node)))
 }
 
+/// Whether a limit is set that applies to no reassignment.
+pub(crate) fn is_unused(image: &Image) -> bool {
+    image.move_bytes_per_second().is_some()
+        && !image.topics().flat_map(|topic| &topic.partitions).any(changes_nodes)
+}
+
 /// Lets those of the `moving` groups that this shard leads copy what they may in `time`.
 pub(super) fn allow(broker: &Broker, image: &Image, moving: &[GroupId], time: Duration) {
     let Some(rate) = image.move_bytes_per_second() else { return };
@@ -40,10 +46,7 @@ pub(crate) async fn lift_when_done(broker: Broker) {
     let mut idle_looks = 0;
     loop {
         broker.shard().sleep(INTERVAL).await;
-        let image = broker.image();
-        let is_idle = image.move_bytes_per_second().is_some()
-            && super::decides(&broker)
-            && !image.topics().flat_map(|topic| &topic.partitions).any(changes_nodes);
+        let is_idle = super::decides(&broker) && is_unused(&broker.image());
         idle_looks = if is_idle { idle_looks + 1 } else { 0 };
         if idle_looks == IDLE_LOOKS {
             idle_looks = 0;
