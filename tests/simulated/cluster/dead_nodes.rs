@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rt::sim::CrashKind;
+use rt::sim::{CrashKind, Link};
 use shards::config::Settings;
 use shards::metadata::NodeId;
 
@@ -128,5 +128,37 @@ fn a_new_controller_does_not_restart_the_delay() {
         assert_ne!(client.controller(asked).await, old, "{response}");
         let moved = client.shard.timeout(14 * SECOND, client.await_replicas_off(asked, dead));
         assert!(moved.await.is_ok());
+    });
+}
+
+/// One of the operator's reassignments is still being committed when the controller makes its plan.
+#[test]
+fn an_operators_reassignment_is_not_overwritten() {
+    const PARTITIONS: usize = 60;
+    let cluster = cluster(3, 5);
+    let controller = cluster.ask(async |client| client.controller(1).await);
+    let [dead, first, second] = [0, 1, 2].map(|it| ((controller + it) % 5 + 1) as i32);
+    cluster.ask(async move |client| {
+        assert_eq!(client.create(1, "moved", PARTITIONS, 3).await, 0);
+        for partition in 0..PARTITIONS as i32 {
+            client.assign(1, "moved", partition, &[first, second, dead]).await;
+        }
+        client.shows(1, "/cluster/moves", r#""partitions":0"#).await;
+    });
+    cluster.link(|_, _| Some(Link::with_round_trip(SECOND / 20)));
+    cluster.crash(dead as usize, CrashKind::Kill);
+    cluster.world.run_for(19 * SECOND + SECOND / 2);
+    for partition in 0..PARTITIONS as i32 {
+        cluster.begin_client(move |client| async move {
+            client.assign(controller, "moved", partition, &[first, second]).await;
+        });
+        cluster.world.run_for(SECOND / 30);
+    }
+    cluster.ask(async move |client| {
+        client.await_replicas_off(controller, dead as usize).await;
+        client.shows(controller, "/cluster/moves", r#""partitions":0"#).await;
+        for partition in client.partitions(controller, "moved").await {
+            assert_eq!(partition.replica_nodes.len(), 2, "{partition:?}");
+        }
     });
 }

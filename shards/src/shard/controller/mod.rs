@@ -75,6 +75,8 @@ struct Inner {
     applied: (Index, Term),
     /// Every shard has confirmed the image of this index.
     published: (Index, Term),
+    /// The last `MoveReplicas` command that this replica has proposed.
+    reassigned: Option<Placed>,
     leading: bool,
     term: Term,
     /// Everything is applied that was decided before this node started.
@@ -144,6 +146,7 @@ impl Controller {
             committed: VecDeque::new(),
             applied,
             published: applied,
+            reassigned: None,
             leading: false,
             term: Term(0),
             current: false,

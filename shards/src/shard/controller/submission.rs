@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use metadata::access::Change;
-use metadata::{Command, NodeId, Outcome, StandByStep, SubmitError, META_GROUP};
+use metadata::{
+    Assignment, Command, GroupId, NodeId, Outcome, StandByStep, SubmitError, META_GROUP,
+};
 use raft::driver::ProposeError;
 use replication::{CallError, Place};
 use rt::Instant;
 use wal::{FieldError, Fields, Index, Term};
 
-use super::{levels, Placed};
+use super::{levels, Controller, Inner, Placed};
 use crate::shard::leaders::leader_moves::LeaderMove;
 use crate::shard::{Broker, META_SHARD};
 
@@ -43,10 +45,10 @@ pub(crate) enum Unplaced {
 
 pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, SubmitError> {
     let (controller, shard, nodes) = (broker.controller(), broker.shard(), broker.nodes());
-    levels::check(broker, &command).await?;
+    let reassigns = matches!(levels::check(broker, &command).await?, Command::MoveReplicas { .. });
     let until = shard.now() + LEADER_LIMIT;
     loop {
-        let leader = match controller.propose(&command) {
+        let leader = match propose(&controller, &command, reassigns) {
             Ok(placed) => return controller.outcome(placed).await,
             Err(ProposeError::TooLarge) => return Err(SubmitError::TooLarge),
             Err(ProposeError::NotLeader { leader }) if nodes.network().is_some() => leader,
@@ -68,6 +70,37 @@ pub(crate) async fn submit(broker: &Broker, command: Bytes) -> Result<Outcome, S
         }
         shard.sleep(PAUSE).await;
     }
+}
+
+/// Submits reassignments that the controller has planned by itself, from an image that it has taken since its last
+/// `await`. Fails if that image may lack another reassignment, which these would overwrite.
+pub(crate) async fn reassign(
+    broker: &Broker,
+    partitions: Vec<(GroupId, Assignment)>,
+) -> Result<Outcome, SubmitError> {
+    let controller = broker.controller();
+    let Inner { published: (index, term), reassigned, .. } = *controller.inner.borrow();
+    // An entry of this term follows all that earlier leaders have proposed.
+    let is_current = broker.groups().status(META_GROUP).is_some_and(|it| it.term == term)
+        && reassigned.is_none_or(|it| it.term < term || it.index <= index);
+    if !is_current {
+        return Err(SubmitError::Unavailable("earlier changes are not applied yet".to_owned()));
+    }
+    let command = Command::MoveReplicas { partitions }.encode(broker.shard().wall_ms());
+    let placed = propose(&controller, &command, true);
+    controller.outcome(placed.map_err(|error| SubmitError::Unavailable(error.to_string()))?).await
+}
+
+fn propose(
+    controller: &Controller,
+    command: &Bytes,
+    reassigns: bool,
+) -> Result<Placed, ProposeError> {
+    let placed = controller.propose(command)?;
+    if reassigns {
+        controller.inner.borrow_mut().reassigned = Some(placed);
+    }
+    Ok(placed)
 }
 
 /// A node that has authorized its client needs no trust of others if it leads `__meta` itself.
@@ -109,7 +142,8 @@ pub(crate) async fn propose_here(broker: &Broker, command: Bytes) -> Result<Plac
             return Err(Unplaced::Failed(SubmitError::Unavailable(reason)));
         }
     }
-    let placed = controller.propose(&command).map_err(|error| match error {
+    let reassigns = matches!(checked, Command::MoveReplicas { .. });
+    let placed = propose(&controller, &command, reassigns).map_err(|error| match error {
         ProposeError::TooLarge => Unplaced::Failed(SubmitError::TooLarge),
         ProposeError::NotLeader { .. } => Unplaced::NotLeader,
         error => Unplaced::Failed(SubmitError::Unavailable(error.to_string())),

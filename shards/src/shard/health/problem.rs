@@ -50,8 +50,10 @@ kinds! {
         "Check its process, log and network, and start it again. Only if its disk is lost, start an \
          empty node {node} in its place.";
     ReassignmentBlocked = "reassignment_blocked", Warning, Cluster,
-        "Start the missing nodes, or add a node to the rack of node {node}. To move its replicas \
-         whatever the racks, run `chronik-server cluster remove {node}`.";
+        "Start the missing nodes. A partition with one or two replicas cannot move without node \
+         {node}; only if that is permanently lost, run `chronik-server partition recover`. For other \
+         partitions, add a node to its rack, or run `chronik-server cluster remove {node}` to move \
+         them whatever the racks.";
     NodeUnresponsive = "node_unresponsive", Warning, Cluster,
         "Check the CPU and memory of its host, and read its own `/health`.";
     ShardUnresponsive = "shard_unresponsive", Critical, Node,

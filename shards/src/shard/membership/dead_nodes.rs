@@ -7,12 +7,13 @@
 
 use std::time::Duration;
 
-use metadata::{Assignment, Command, GroupId, Image, NodeId, Partition};
+use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use net::text::counted;
 
 use super::draining::{able, partitions_on};
 use super::spread::{Racks, Spread};
 use crate::config::dead_nodes::delay;
+use crate::shard::controller::submission;
 use crate::shard::leaders::reach::reached_by;
 use crate::shard::Broker;
 
@@ -28,8 +29,10 @@ pub(crate) enum Obstacle {
     OtherNode(NodeId),
     #[error("its whole rack is unreachable")]
     WholeRack,
-    #[error("no majority of the replicas, or no free node in a suitable rack, for {}", counted(*.0, "partition"))]
-    Partitions(usize),
+    #[error("it is needed for a majority of the replicas of {}, so adding nodes does not help", counted(*.0, "partition"))]
+    NoMajority(usize),
+    #[error("there is no free node in a suitable rack for {}", counted(*.0, "partition"))]
+    NoTarget(usize),
 }
 
 /// The nodes as this one sees them.
@@ -74,12 +77,7 @@ pub(crate) fn obstacle(broker: &Broker, image: &Image, node: NodeId) -> Option<O
         return None;
     }
     let view = View::of(broker, image, broker.nodes().unreachable(image).0)?;
-    let is_stuck = |it: &&Partition| {
-        it.moving.is_none()
-            && !(view.needs_move(it, node) && view.targets(it, node).next().is_some())
-    };
-    let stuck = partitions_on(image, node).filter(is_stuck).count();
-    view.outage(node).or((stuck > 0).then_some(Obstacle::Partitions(stuck)))
+    view.outage(node).or_else(|| view.stuck(node))
 }
 
 async fn reassign(broker: &Broker, node: NodeId) {
@@ -95,7 +93,7 @@ async fn reassign(broker: &Broker, node: NodeId) {
     // The node may have returned meanwhile, or an operator may have reassigned partitions.
     let Some(partitions) = plan().filter(|_| super::decides(broker)) else { return };
     let count = counted(partitions.len(), "replica");
-    match broker.submit(Command::MoveReplicas { partitions }).await {
+    match submission::reassign(broker, partitions).await {
         Ok(_) => tracing::warn!(
             "node {node} has been unreachable for longer than dead.node.reassignment.delay.ms: \
              reassigning {count} to other nodes"
@@ -151,6 +149,19 @@ impl<'a> View<'a> {
         self.missed().find(|other| *other != node).map(Obstacle::OtherNode)
     }
 
+    /// Why some partitions stay on `node` although there is no outage.
+    fn stuck(&self, node: NodeId) -> Option<Obstacle> {
+        let staying = partitions_on(self.image, node).filter(|it| it.moving.is_none());
+        let (movable, needing): (Vec<_>, Vec<_>) =
+            staying.partition(|it| self.needs_move(it, node));
+        let without_target = movable.iter().filter(|it| self.targets(it, node).next().is_none());
+        match (needing.len(), without_target.count()) {
+            (0, 0) => None,
+            (0, count) => Some(Obstacle::NoTarget(count)),
+            (count, _) => Some(Obstacle::NoMajority(count)),
+        }
+    }
+
     /// The next reassignments that take replicas off `node`.
     fn plan(&self, node: NodeId) -> Vec<(GroupId, Assignment)> {
         let mut spread = Spread::of(self.image);
@@ -195,7 +206,7 @@ impl<'a> View<'a> {
 
 #[cfg(test)]
 mod tests {
-    use metadata::{NewTopic, State, TopicId};
+    use metadata::{Command, NewTopic, State, TopicId};
     use uuid::Uuid;
 
     use super::*;
@@ -250,6 +261,20 @@ mod tests {
         let state = state("-----", &[&[1], &[1, 2], &[1, 2, 3, 4, 5], &[2, 3, 4]]);
         assert_eq!(decide(&state, &[1]), Ok(vec![]));
         assert_eq!(decide(&state, &[2, 1]), Ok(vec![nodes(&[3, 4, 5])]));
+    }
+
+    #[test]
+    fn a_missing_majority_is_told_from_a_missing_node() {
+        let stuck = |assignment: &[i32]| {
+            let image = state("----", &[assignment]).image();
+            let (down, able) = (nodes(&[1]), nodes(&[2, 3, 4]));
+            let view = View { image: &image, racks: Racks::of(&image), down, able };
+            view.stuck(NodeId(1))
+        };
+        assert_eq!(stuck(&[1]), Some(Obstacle::NoMajority(1)));
+        assert_eq!(stuck(&[1, 2]), Some(Obstacle::NoMajority(1)));
+        assert_eq!(stuck(&[1, 2, 3]), None);
+        assert_eq!(stuck(&[1, 2, 3, 4]), Some(Obstacle::NoTarget(1)));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use metadata::{Assignment, Command, DrainStep, GroupId, Image, NodeId, Partition
 use raft::eraftpb::ConfState;
 
 use super::spread::Spread;
+use crate::shard::controller::submission;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -49,17 +50,17 @@ async fn drain(broker: &Broker, node: NodeId) {
     if is_empty && is_in_metadata(broker, &image, node) {
         return;
     }
-    let command = if is_empty {
-        Command::Drain { node, step: DrainStep::Finish }
+    let outcome = if is_empty {
+        broker.submit(Command::Drain { node, step: DrainStep::Finish }).await
     } else {
         let mut partitions = replacements(&image, node, &able(broker, &image));
         partitions.retain(|(group, _)| !needs_dead_node(broker, &image, *group, node));
         if partitions.is_empty() {
             return;
         }
-        Command::MoveReplicas { partitions }
+        submission::reassign(broker, partitions).await
     };
-    match broker.submit(command).await {
+    match outcome {
         Ok(_) if is_empty && broker.image().member(node).is_none() => {
             tracing::info!("Node {node} has no replicas any more and has left the cluster");
         }

@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use metadata::{Assignment, Command, GroupId, Image, NodeId};
+use metadata::{Assignment, GroupId, Image, NodeId};
 
 use super::spread::Spread;
+use crate::shard::controller::submission;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -37,7 +38,7 @@ async fn grow(broker: &Broker) {
         return;
     }
     let count = partitions.len();
-    match broker.submit(Command::MoveReplicas { partitions }).await {
+    match submission::reassign(broker, partitions).await {
         Ok(_) => tracing::info!(
             "the cluster has grown: {count} partitions of internal topics get more replicas"
         ),

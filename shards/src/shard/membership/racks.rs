@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metadata::{Assignment, Command, GroupId, Image, NodeId, Partition};
+use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use rt::Instant;
 
 use super::draining::able;
 use super::spread::{Racks, Spread};
+use crate::shard::controller::submission;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -47,7 +48,7 @@ pub(crate) async fn follow(broker: Broker) {
             up_since.iter().filter(|(_, since)| now.saturating_since(**since) >= SETTLED_AFTER);
         let partitions = repairs(&image, &settled.map(|(node, _)| *node).collect::<Vec<_>>());
         let count = partitions.len();
-        if count > 0 && broker.submit(Command::MoveReplicas { partitions }).await.is_ok() {
+        if count > 0 && submission::reassign(&broker, partitions).await.is_ok() {
             tracing::info!("{count} partitions get replicas in racks that have too few of them");
         }
     }
