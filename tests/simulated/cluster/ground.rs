@@ -215,8 +215,14 @@ impl Cluster {
     pub fn wipe(&self, node: usize) -> DiskImage {
         self.crash(node, CrashKind::Kill);
         let lost = self.disk(node).after(CrashKind::Kill, 0);
-        self.disks(node).iter().for_each(|disk| disk.replace(&self.empty_disk));
+        self.wipe_machine(self.node(node));
         lost
+    }
+
+    /// The same for any machine, such as a clone.
+    pub fn wipe_machine(&self, machine: NodeId) {
+        self.world.crash(machine, CrashKind::Kill);
+        self.world.disks(machine).iter().for_each(|disk| disk.replace(&self.empty_disk));
     }
 
     /// Takes a broker's machine away for good: [`Cluster::restart`] no longer starts it.
@@ -318,6 +324,10 @@ impl Cluster {
         let ids = self.ids.borrow();
         assert_eq!(ids.len(), 1, "one cluster");
         ids.iter().next().cloned().expect("there is one")
+    }
+
+    pub fn forget_clusters_other_than(&self, id: &str) {
+        self.ids.borrow_mut().retain(|it| it == id);
     }
 
     pub fn crash(&self, node: usize, kind: CrashKind) {

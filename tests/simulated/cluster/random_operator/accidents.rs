@@ -95,8 +95,12 @@ impl Operator {
             return Ok(());
         }
         self.follow_advice()?;
-        self.note(format!("node {node} starts without a disk"));
         let cluster = &self.stage.cluster;
+        // A new node cannot know that a disk is missing. It would use the mount point, and the mount would hide its files.
+        if is_second && cluster.disk(node).file_len("/data/layout").is_none() {
+            return Ok(());
+        }
+        self.note(format!("node {node} starts without a disk"));
         cluster.crash(node, CrashKind::Kill);
         let second = || cluster.world.disk_at(cluster.node(node), SECOND_DISK);
         let first = (!is_second).then(|| cluster.wipe(node));
@@ -130,14 +134,15 @@ impl Operator {
             return Ok(());
         }
         self.note(format!("node {node} is cloned"));
-        let mut options = self.settings.borrow().of(node);
-        if !self.settings.borrow().is_listed(node) {
-            options.cluster.as_mut().expect("a cluster").peers[0].host = "clone".to_owned();
-            options.advertised_addr = Some("clone".to_owned());
-        }
         let cluster = &self.stage.cluster;
-        let clone = cluster.start_clone(node, options, SECOND_DISK);
+        let clone = cluster.start_clone(node, self.options_of_clone(node), SECOND_DISK);
         self.stage.run_for(1_000, 4_000)?;
+        if self.healthy() == self.nodes() && self.stage.below(0, 1) == 0 {
+            self.note(format!("node {node} reboots while its clone keeps starting"));
+            cluster.crash(node, CrashKind::Kill);
+            self.supervise(clone, 4)?;
+            cluster.restart(node);
+        }
         cluster.world.crash(clone, CrashKind::Kill);
         cluster.forget_refusals_of(CLONE);
         match cluster.starts_of(CLONE) {

@@ -52,11 +52,13 @@ impl Operator {
             }
             Kind::ChangeAddress => self.change_address(node),
             Kind::UnmountedDisk => self.start_unmounted(node)?,
-            Kind::FlippedBit | Kind::BadSector => self.corrupt(kind),
+            Kind::FlippedBit | Kind::BadSector => self.corrupt(kind)?,
             Kind::CorruptNode => self.corrupt_node(node)?,
             Kind::LostDisk => self.lose_disk(node),
             Kind::RestoredDisk => self.restore(node)?,
             Kind::ClonedNode => self.clone_node(node)?,
+            Kind::DuplicateId => self.duplicate_id(node)?,
+            Kind::SecondCluster => self.second_cluster(node)?,
             Kind::DeadNode => self.lose_node(node),
             _ => unreachable!("{kind:?} is no action"),
         }

@@ -14,6 +14,9 @@ use super::kinds::Kind;
 use super::{Operator, SECOND_DISK};
 use crate::cluster::clients::TOPIC;
 
+/// So long after its start, a node has scrubbed its segments and acted on the result.
+const SCRUBBED_MS: u64 = 20_000;
+
 /// The length of a file without its trailing zeros, which are preallocated space.
 pub(super) fn used_length(bytes: &[u8]) -> u64 {
     let blocks = bytes.chunks(512).rposition(|block| *block != [0; 512][..block.len()]);
@@ -21,16 +24,26 @@ pub(super) fn used_length(bytes: &[u8]) -> u64 {
 }
 
 impl Operator {
-    pub(super) fn corrupt(&mut self, kind: Kind) {
-        let Some(view) = self.view() else { return };
+    pub(super) fn corrupt(&mut self, kind: Kind) -> Result<(), String> {
+        let Some(view) = self.view() else { return Ok(()) };
         self.note_recovery(&view);
         let of_topic: Vec<_> = view.partitions.iter().filter(|it| it.topic == TOPIC).collect();
-        let Some(partition) = self.pick(&of_topic) else { return };
+        let Some(partition) = self.pick(&of_topic) else { return Ok(()) };
+        let flaws = self.ledger.borrow().flaws.len();
         for _ in 0..self.stage.below(1, 2) {
             if let Some(node) = self.pick(&partition.replicas) {
                 self.corrupt_replica(kind, partition, node);
             }
         }
+        // Most faults end before the scrubber finds the corruption.
+        let has_other_fault = partition.replicas.iter().any(|it| self.impaired.contains_key(it));
+        if self.ledger.borrow().flaws.len() > flaws && has_other_fault && self.stage.below(0, 1) == 0 {
+            self.stage.run_for(2_000, 2_000)?;
+            self.stage.begin_lull();
+            self.stage.run_for(SCRUBBED_MS, SCRUBBED_MS)?;
+            self.stage.end_lull();
+        }
+        Ok(())
     }
 
     fn corrupt_replica(&self, kind: Kind, partition: &Placed, node: usize) {

@@ -149,10 +149,14 @@ pub(super) fn acknowledged_batches(segment: &[u8], history: &History) -> Vec<(us
 
 /// Whether any file with this extension on a node contains a batch intact.
 pub(super) fn holds(world: &World, node: usize, extension: &str, batch: &[u8]) -> bool {
+    has_bytes(world, node, extension, &batch[CRC_AT..])
+}
+
+pub(super) fn has_bytes(world: &World, node: usize, extension: &str, bytes: &[u8]) -> bool {
     disks(world, node).iter().any(|disk| {
         let files = disk.files().into_iter();
         let mut files = files.filter(|file| file.extension().is_some_and(|it| it == extension));
-        files.any(|file| contains(&disk.salvage_file(file).unwrap_or_default(), &batch[CRC_AT..]))
+        files.any(|file| contains(&disk.salvage_file(file).unwrap_or_default(), bytes))
     })
 }
 

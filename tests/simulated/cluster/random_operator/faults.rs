@@ -40,6 +40,9 @@ impl Operator {
             _ => vec![node],
         };
         self.impaired.extend(impaired.into_iter().map(|node| (node, kind)));
+        if kind == Kind::FullDisk {
+            self.check_reserve(node)?;
+        }
         Ok(())
     }
 

@@ -38,12 +38,14 @@ pub(super) enum Kind {
     RestoredDisk,
     DeadNode,
     ClonedNode,
+    DuplicateId,
+    SecondCluster,
 }
 
 use Kind::*;
 
 /// What the operator does, and what changes disks for good.
-pub(super) const ACTIONS: [Kind; 14] = [
+pub(super) const ACTIONS: [Kind; 16] = [
     Reassign,
     Decommission,
     Rebalance,
@@ -58,6 +60,8 @@ pub(super) const ACTIONS: [Kind; 14] = [
     RestoredDisk,
     DeadNode,
     ClonedNode,
+    DuplicateId,
+    SecondCluster,
 ];
 
 /// The faults that end.

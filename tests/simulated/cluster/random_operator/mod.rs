@@ -14,7 +14,9 @@ mod commands;
 mod corruption;
 mod deletions;
 mod faults;
+mod intruders;
 mod kinds;
+mod mutations;
 mod service;
 
 use std::cell::RefCell;
@@ -22,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use rt::sim::assert_revealed;
 use rt::Mutation;
 use shards::config::Options;
 
@@ -66,6 +67,8 @@ struct Settings {
     /// A node that was removed is started again with its data folder.
     are_pods: bool,
     has_second_disk: bool,
+    /// The node that bootstraps a cluster of its own.
+    alone: Option<usize>,
 }
 
 impl Settings {
@@ -79,6 +82,7 @@ impl Settings {
             hosts: BTreeMap::new(),
             are_pods: draw(seed, 2, 2) == 1,
             has_second_disk: kinds.contains(&Kind::SecondDisk),
+            alone: None,
         }
     }
 
@@ -87,6 +91,13 @@ impl Settings {
     }
 
     fn of(&self, node: usize) -> Options {
+        if self.alone == Some(node) {
+            let mut options = joining(node, self.nodes);
+            options.cluster.as_mut().expect("a cluster").join.clear();
+            // No client finds it.
+            options.kafka_port += 100;
+            return options;
+        }
         let joins = self.joins.contains(&node);
         let mut options = match self.way {
             Way::List if !joins => options(node, self.nodes.min(3)),
@@ -262,33 +273,14 @@ fn run(
 
 #[test]
 fn a_cluster_survives_its_operator() {
+    let named = |name| Mutation::ALL.into_iter().find(|it| format!("{it:?}") == name);
+    let mutation = std::env::var("CHRONIK_MUTATION").ok().map(|it| named(it).expect("a mutation"));
     let runs = for_seeds(HEAVY_EVERY, |seed| {
         let nodes = [1, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7][draw(seed, 0, 12) as usize];
-        run(seed, nodes, kinds::of_seed(seed), None)
+        run(seed, nodes, kinds::of_seed(seed), mutation)
             .unwrap_or_else(|what| panic!("seed {seed}: {what}"))
     });
     for (place, name) in COUNTS.iter().enumerate() {
         println!("{:>12} {name}", runs.iter().map(|run| run[place]).sum::<u64>());
     }
-}
-
-/// Three nodes with only these kinds must reveal a mutation by one of these violations.
-fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
-    assert_revealed(mutation, 60, signs, |seed| {
-        let outcome = run(seed, 3, kinds.to_vec(), Some(mutation)).map(drop);
-        // The log may contain any word.
-        outcome.map_err(|what| what.lines().next().unwrap_or_default().to_owned())
-    });
-}
-
-#[test]
-#[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_ignore_slow_disk() {
-    reveal(Mutation::IgnoreSlowDisk, &[Kind::SlowDisk], &["UNSERVED", "UNTRUE"]);
-}
-
-#[test]
-#[ignore = "tests/simulate.sh --mutations runs it"]
-fn mutation_read_error_is_no_damage() {
-    reveal(Mutation::ReadErrorIsNoDamage, &[Kind::BadSector], &["STUCK"]);
 }

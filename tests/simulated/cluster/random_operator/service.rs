@@ -9,6 +9,7 @@ use std::time::Duration;
 use net::builder::BatchBuilder;
 
 use super::commands::Placed;
+use super::deletions::has_bytes;
 use super::kinds::Kind;
 use super::{Operator, PROBE};
 use crate::cluster::client::produce_request;
@@ -18,6 +19,8 @@ const HEALING_MS: u64 = 5_000;
 const LATENCY_MAX: Duration = Duration::from_millis(250);
 /// A write that takes longer counts as refused.
 const OUTAGE: Duration = Duration::from_secs(3);
+/// A node checks its free space at least once a second.
+const NOTICE_FULL: Duration = Duration::from_millis(1_500);
 
 impl Operator {
     pub(super) fn check_service(&mut self) -> Result<(), String> {
@@ -66,6 +69,38 @@ impl Operator {
         Ok(())
     }
 
+    /// A node whose only disk is below the reserve must store no record that the others can commit without it.
+    pub(super) fn check_reserve(&self, node: usize) -> Result<(), String> {
+        let cluster = &self.stage.cluster;
+        let reserve = self.settings.borrow().of(node).disk_reserve_bytes;
+        let has_space = |_: &_| cluster.disk(node).space().available_bytes >= reserve;
+        let stays_full = |time| !cluster.world.run_until(has_space, time);
+        let is_only_fault = self.healthy().len() + 1 == self.nodes().len();
+        if self.settings.borrow().has_second_disk || !is_only_fault || !stays_full(NOTICE_FULL) {
+            return Ok(());
+        }
+        let is_spared = |it: &Placed| {
+            let mut others = it.replicas.iter().filter(|other| **other != node);
+            it.topic == PROBE
+                && it.target.is_none()
+                && it.replicas.len() >= 3
+                && it.replicas.contains(&node)
+                && others.all(|other| it.in_sync.contains(other))
+        };
+        let partition = self.view().and_then(|view| view.partitions.into_iter().find(is_spared));
+        let Some(partition) = partition else { return Ok(()) };
+        let value = format!("probe at {}", cluster.world.now().as_nanos());
+        let is_stored = self.accepts_value(&partition, LATENCY_MAX, value.clone())
+            && stays_full(LATENCY_MAX)
+            && has_bytes(&cluster.world, node, "wal", value.as_bytes());
+        match is_stored {
+            true => {
+                Err(format!("RESERVE: node {node} is full, but stores a record of {partition:?}"))
+            }
+            false => Ok(()),
+        }
+    }
+
     fn check_health(&self, partition: &Placed, healthy: &[usize]) -> Result<(), String> {
         for node in partition.replicas.iter().filter(|node| healthy.contains(node)) {
             // Failures that only responses show count after five seconds.
@@ -86,12 +121,19 @@ impl Operator {
 
     /// Whether any replica acknowledges a write in time.
     fn accepts(&self, partition: &Placed, limit: Duration) -> bool {
+        self.accepts_value(partition, limit, "probe".to_owned())
+    }
+
+    fn accepts_value(&self, partition: &Placed, limit: Duration, value: String) -> bool {
         let (number, replicas) = (partition.number, partition.replicas.clone());
         let accepted = self.ask(move |client, _| {
-            let replicas = replicas.clone();
+            let (replicas, value) = (replicas.clone(), value.clone());
             async move {
-                let batch =
-                    BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"probe"));
+                let batch = BatchBuilder::new().record(
+                    client.shard.wall_ms(),
+                    None,
+                    Some(value.as_bytes()),
+                );
                 let request = produce_request(PROBE, number, batch.build().ok()?.bytes);
                 let write = async |node| {
                     let response = client.shard.timeout(limit, client.ask(node, &request, 9)).await;

@@ -1,0 +1,75 @@
+//! Deliberate bugs that the operator must find on three nodes, with only a few kinds of events.
+
+use rt::sim::assert_revealed;
+use rt::Mutation;
+
+use super::kinds::Kind;
+use super::{run, HEAVY_EVERY};
+
+fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
+    assert_revealed(mutation, 60, signs, |seed| violation(seed, mutation, kinds));
+}
+
+/// Only the first line, because the log after it may contain any word.
+fn violation(seed: u64, mutation: Mutation, kinds: &[Kind]) -> Result<(), String> {
+    let outcome = run(seed, 3, kinds.to_vec(), Some(mutation)).map(drop);
+    outcome.map_err(|what| what.lines().next().unwrap_or_default().to_owned())
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_refill_without_copies() {
+    reveal(Mutation::RefillWithoutCopies, &[Kind::FlippedBit, Kind::HangingDisk], &["UNPROVEN"]);
+}
+
+/// Only the heavy seeds keep their load while the operator waits for recovery.
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_catch_up_starves() {
+    let mutation = Mutation::CatchUpStarves;
+    assert_revealed(mutation, 20, &["STUCK"], |seed| {
+        violation((seed + 1) * HEAVY_EVERY - 1, mutation, &[Kind::Crash, Kind::Isolate])
+    });
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_ignore_slow_disk() {
+    reveal(Mutation::IgnoreSlowDisk, &[Kind::SlowDisk], &["UNSERVED", "UNTRUE"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_follower_ignores_reserve() {
+    reveal(Mutation::FollowerIgnoresReserve, &[Kind::FullDisk], &["RESERVE"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_read_error_is_no_damage() {
+    reveal(Mutation::ReadErrorIsNoDamage, &[Kind::BadSector], &["STUCK"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_corrupt_metadata_stops_node() {
+    reveal(Mutation::CorruptMetadataStopsNode, &[Kind::CorruptNode], &["ENDED"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_admit_clone() {
+    reveal(Mutation::AdmitClone, &[Kind::ClonedNode], &["ADMITTED"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_refused_node_replaces_member() {
+    reveal(Mutation::RefusedNodeReplacesMember, &[Kind::DuplicateId], &["ADMITTED"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_second_cluster_unnoticed() {
+    reveal(Mutation::SecondClusterUnnoticed, &[Kind::SecondCluster], &["UNTRUE"]);
+}
