@@ -48,7 +48,8 @@ pub fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure> {
             let message =
                 format!("there is no folder {}, which more_data_dirs names", path.display());
             let hint =
-                "mount its disk; if it is new, create the folder and give it to the broker's user";
+                "mount its disk; if it is new, create the folder and give it to the broker's user; if the disk has \
+                 failed, name the folder in offline_data_dirs too";
             return Err(Failure::new(Exit::DataFolder, message).hint(hint));
         };
         for (other, other_real) in &seen {

@@ -12,6 +12,7 @@ mod further_folders;
 mod host;
 mod input;
 mod logging;
+mod offline_dirs;
 mod secrets;
 
 use std::io::Write;
@@ -50,7 +51,9 @@ fn abort_on_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         let text = info.payload().downcast_ref::<String>();
-        if let Some((message, hint)) = text.and_then(|text| shards::disk_failure::explained(text)) {
+        let text = text.map_or("", String::as_str);
+        if let Some((message, hint)) = shards::disk_failure::explained(text) {
+            offline_dirs::restart_if_dispensable(text, message);
             let stop =
                 "the broker stops at once, so that it acknowledges nothing that the disk lacks";
             let failure = Failure::new(Exit::DataFolder, message).detail(stop).hint(hint);

@@ -15,7 +15,7 @@ use crate::{copies, duplicates, formation, identity};
 const REMOVED: &str = "removed";
 const REJOINS: &str = "rejoins";
 /// What makes up a node. An operator may keep other files beside it.
-const DATA: [&str; 11] = [
+const DATA: [&str; 12] = [
     copies::ADDRESS_FILE,
     duplicates::DUPLICATES_FILE,
     duplicates::REJECTED_FILE,
@@ -24,6 +24,7 @@ const DATA: [&str; 11] = [
     formation::FILE,
     "layout",
     WAL_FOLDER,
+    wal::offline::OFFLINE_FOLDER,
     shards::shard::controller::FOLDER,
     shards::storage::FOLDER,
     shards::repair::ASIDE_FOLDER,

@@ -53,7 +53,7 @@ use uuid::Uuid;
 use wal::ages::Ages;
 use wal::folders::Folders;
 use wal::layout::{Layout, LayoutError};
-use wal::{shard_of, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
+use wal::{offline, shard_of, Damage, Flush, Owner, Recovered, ReplayProgress, Wal, WalError};
 
 use crate::copies::CopyGuard;
 
@@ -145,6 +145,8 @@ struct Prepared {
     layout: Layout,
     /// The data folders, by their numbers in the layout.
     folders: Vec<PathBuf>,
+    /// Why a replica that the logs lack may have existed all the same.
+    lost: Option<Damage>,
     flush: Flush,
     /// The cluster that this node is a member of, as it was founded.
     cluster: Option<Cluster>,
@@ -215,6 +217,9 @@ async fn start_in_steps(
     });
     if shard.id() == ShardId(0) {
         let newly_founded = Box::pin(enter_cluster(&broker, &prepared, guard, &reason)).await?;
+        if prepared.lost.is_some() {
+            offline::settle(&data).await?;
+        }
         Box::pin(users::follow_keys(&broker)).await;
         if let Some(room) = waiting_room {
             room.close().await;
@@ -265,7 +270,8 @@ async fn prepare(
     if options.cluster.is_some() {
         aside::set_aside(data, &more).await?;
     }
-    let folders = Folders::find(shard, data, &options.more_data_dirs).await?;
+    let offline = options.offline_data_dirs.len();
+    let folders = Folders::open(shard, data, &options.more_data_dirs, offline).await?;
     let layout = Layout::open_in(shard, &folders, shard.count()).await?;
     let node_uuid = Uuid::from_bytes(layout.node);
     let node_id = options.settings.node().0;
@@ -286,6 +292,8 @@ async fn prepare(
         }
     };
     let layout = migrate(shard, data, options, &identity, layout, flush).await?;
+    shards::shard::set_aside_superseded(&folders).await?;
+    let adds_folders = adds_folders || folders.has_successors();
     let layout = if layout.shards == shard.count() && !adds_folders {
         layout
     } else {
@@ -294,20 +302,23 @@ async fn prepare(
             tracing::info!("the number of shards changes from {was} to {is}; the logs are moved");
         }
         if adds_folders {
-            tracing::info!("the logs are distributed over {} data folders", folders.all().len());
+            let count = folders.next().online().len();
+            tracing::info!("the logs are distributed over {count} data folders");
         }
         let wal_options = options.wal_options(is, flush);
         let place = move |owner: Owner| shard_of(owner.group, is);
         layout.change_in(shard, &folders, is, wal_options, place).await?
     };
+    let folders = folders.next();
     for id in 0..shard.count() {
         // Created here, one after the other, because the shards would create their parent folder at
         // the same time.
         layout.wal_dir_in(&folders, ShardId(id)).await?;
     }
-    Ages::of(folders.all().to_vec()).raise().await;
+    Ages::of(folders.online()).raise().await;
+    let lost = offline::is_unsettled(data).await?.then_some(Damage::DirectoryOffline);
     let folders = folders.all().iter().map(|data| data.path().to_owned()).collect();
-    Ok((Prepared { identity, layout, folders, flush, cluster: None, told: Vec::new() }, cost))
+    Ok((Prepared { identity, layout, folders, lost, flush, cluster: None, told: Vec::new() }, cost))
 }
 
 /// Brings the folder of an earlier release to today's formats.
@@ -353,7 +364,7 @@ async fn start_shard(
         data: data.clone(),
         wal,
         recovered: recovered.replicas,
-        lost: recovered.report.lost,
+        lost: recovered.report.lost.or(prepared.lost),
         founded: prepared.identity.founded,
         membership,
     };

@@ -195,6 +195,15 @@ groups:
           summary: "{{ $labels.instance }} refuses records because its disk is full."
           action: Enlarge the disk, move other files off it, or reassign partitions. Failing that, shorten the retention of large topics.
 
+      - alert: ChronikDataDirectoryOffline
+        expr: max by (job, node) (chronik_health_problems{kind="directory_offline"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} of {{ $labels.job }} runs without one of its disks."
+          action: Run "chronik-server cluster status", which names the directory. Repair or replace its disk, and restart the node.
+
       - alert: ChronikDiskFillsUp
         expr: |
           chronik_disk_available_bytes < 0.3 * chronik_disk_size_bytes

@@ -31,6 +31,23 @@ impl Config {
     pub fn data_dirs(&self) -> impl Iterator<Item = &Path> {
         [&self.data_dir].into_iter().chain(&self.more_data_dirs).map(|path| path.as_path())
     }
+
+    /// Takes `offline_data_dirs` out of `more_data_dirs`. Returns a mistake if one is not there.
+    pub(super) fn separate_offline_dirs(&mut self) -> Option<String> {
+        self.offline_data_dirs.sort();
+        self.offline_data_dirs.dedup();
+        if let Some(path) =
+            self.offline_data_dirs.iter().find(|it| !self.more_data_dirs.contains(it))
+        {
+            return Some(format!(
+                "offline_data_dirs names {}, but more_data_dirs does not: write it as there. A node \
+                 cannot run without data_dir",
+                path.display()
+            ));
+        }
+        self.more_data_dirs.retain(|path| !self.offline_data_dirs.contains(path));
+        None
+    }
 }
 
 /// Sets `data_dir` to the folder that every command uses. Returns a warning if there are records in

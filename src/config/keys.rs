@@ -172,9 +172,21 @@ const BROKER: &[Key] = &[
         "Additional data directories, one per disk (JBOD). Write-ahead logs and new partitions \
          are distributed across all data directories. The directories must exist. You can add a \
          directory or change its path, but the node fails to start if a directory that it has \
-         used is missing.",
+         used is missing. A node keeps running if the disk of one of them fails.",
         |config, value| {
             config.more_data_dirs =
+                value.text().split(',').map(|path| path.trim().into()).collect();
+        },
+    ),
+    key(
+        Section::Node,
+        "offline_data_dirs",
+        Kind::Folders,
+        Default::Unset("none"),
+        "Entries of more_data_dirs that the node starts without, because their disks have \
+         failed. Their replicas are offline until they are re-replicated or the directory returns.",
+        |config, value| {
+            config.offline_data_dirs =
                 value.text().split(',').map(|path| path.trim().into()).collect();
         },
     ),

@@ -112,7 +112,9 @@ pub struct Config {
     /// Whether `node_id` means nothing until [`Config::choose_node_id`] is called.
     pub lacks_node_id: bool,
     pub data_dir: PathBuf,
+    /// Without `offline_data_dirs`.
     pub more_data_dirs: Vec<PathBuf>,
+    pub offline_data_dirs: Vec<PathBuf>,
     pub partitions_per_shard: usize,
     /// `None`: one per CPU of the affinity mask.
     pub shards: Option<u16>,
@@ -396,6 +398,7 @@ impl Resolver {
                 security::resolve(&mut config, is_set).into_iter().map(Mistake::Contradiction),
             );
             self.mistakes.extend(contradictions(&config, &values));
+            self.mistakes.extend(config.separate_offline_dirs().map(Mistake::Contradiction));
         }
         if !self.mistakes.is_empty() {
             return Err(self.mistakes);
@@ -529,6 +532,7 @@ impl Config {
             lacks_node_id: false,
             data_dir: PathBuf::new(),
             more_data_dirs: Vec::new(),
+            offline_data_dirs: Vec::new(),
             partitions_per_shard: 0,
             shards: None,
             io_backend: None,

@@ -10,6 +10,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::budgets::{fetch_from, produce_to, start};
+use crate::support::http::get;
 use crate::support::wire::Wire;
 use crate::support::{eventually, run, Broker};
 
@@ -141,6 +142,71 @@ fn nothing_runs_without_one_of_the_folders_or_with_that_of_another_node() {
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&away, &data).unwrap();
     assert_eq!(node.serves_all(&["a", "b"], "2"), [3, 3, 3]);
+}
+
+#[test]
+fn the_process_goes_on_without_a_failed_folder_until_it_returns_or_is_replaced() {
+    let mut node = Node::stopped();
+    let more = node.more(&["a", "b"]);
+    let arguments = ["--shards", "2", "--more-data-dirs", &more];
+    let served = |node: &Node| {
+        let sizes =
+            fetch_from(&mut Wire::connect(node.broker.port()), PARTITIONS, 1 << 20, 50 << 20);
+        sizes.into_iter().filter(|bytes| *bytes > 20_200).count()
+    };
+    let is_offline =
+        |node: &Node| get(node.broker.port(), "/health").body.contains("directory_offline");
+    node.broker.restart_with(&arguments);
+    fs::rename(node.disk("b"), node.disk("away")).unwrap();
+    node.broker.wait_until_ready();
+    assert!(node.broker.log().contains("the broker restarts without the data directory"));
+    assert!(is_offline(&node) && served(&node) == 6);
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let answer: DescribeLogDirsResponse =
+        Wire::connect(node.broker.port()).ask(ApiKey::DescribeLogDirs, 4, &request);
+    assert_eq!(answer.results.iter().map(|it| it.error_code).collect::<Vec<_>>(), [0, 0, 56]);
+    node.broker.kill();
+    assert!(node.run("repair --yes", &["a"]).1.contains("is offline"));
+
+    // A mount point without its disk replaces nothing.
+    fs::create_dir(node.disk("b")).unwrap();
+    node.broker.restart_with(&arguments);
+    assert!(is_offline(&node));
+    node.broker.kill();
+    fs::rename(node.disk("away"), node.disk("b")).unwrap();
+    node.broker.restart_with(&arguments);
+    assert!(!is_offline(&node) && served(&node) == 9);
+    node.broker.kill();
+
+    fs::remove_dir_all(node.disk("b")).unwrap();
+    node.broker
+        .restart_with(&[&arguments[..], &["--offline-data-dirs", &node.more(&["b"])]].concat());
+    assert!(is_offline(&node) && served(&node) == 6);
+    node.broker.kill();
+    fs::create_dir(node.disk("b")).unwrap();
+    fs::write(node.disk("b/replace"), "").unwrap();
+    node.broker.restart_with(&arguments);
+    assert!(!is_offline(&node) && served(&node) == 6);
+    node.broker.kill();
+    assert_eq!(node.run("repair --yes", &["a", "b"]).0, Some(0));
+}
+
+#[test]
+fn a_failed_write_costs_no_record_that_is_still_in_a_log() {
+    let disk = tempfile::tempdir().unwrap();
+    let arguments = ["--shards", "1", "--more-data-dirs", disk.path().to_str().unwrap()];
+    let (mut broker, mut wire) = start(&arguments, PARTITIONS);
+    produce_to(&mut wire, 1, 500_000);
+    let topics = broker.data_dir().join("topics");
+    eventually("the topic has a folder", || fs::read_dir(&topics).unwrap().next().is_some());
+    let in_the_way = disk.path().join("topics").join(first_in(&topics).file_name().unwrap());
+    fs::write(in_the_way, "").unwrap();
+    produce_to(&mut wire, PARTITIONS, 5_000);
+    broker.wait_until_ready();
+    assert!(broker.log().contains("cannot write segments"), "{}", broker.log());
+    let sizes = fetch_from(&mut Wire::connect(broker.port()), PARTITIONS, 1 << 20, 50 << 20);
+    assert!(sizes.iter().all(|bytes| *bytes > 5_000), "{sizes:?}");
+    assert!(broker.terminate().success());
 }
 
 #[test]

@@ -123,6 +123,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikCompactionBlocked, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikLeadersUnstable, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskFull, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikDataDirectoryOffline, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskFillsUp, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskHangs, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikDiskSlow, exp_alerts: []}
@@ -416,6 +417,20 @@ tests:
             exp_annotations:
               summary: 'node1:9092 refuses records because its disk is full.'
               action: 'Enlarge the disk, move other files off it, or reassign partitions. Failing that, shorten the retention of large topics.'
+
+  - name: a data directory is offline
+    interval: 1m
+    input_series:
+      - {series: 'chronik_health_problems{job="chronik",instance="node1:9092",kind="directory_offline",severity="warning",node="1"}', values: '0x5 1x20'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ChronikDataDirectoryOffline, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ChronikDataDirectoryOffline
+        exp_alerts:
+          - exp_labels: {job: chronik, node: '1', severity: warning}
+            exp_annotations:
+              summary: 'Node 1 of chronik runs without one of its disks.'
+              action: 'Run "chronik-server cluster status", which names the directory. Repair or replace its disk, and restart the node.'
 
   - name: the log has no room
     interval: 1m

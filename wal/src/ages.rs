@@ -37,7 +37,7 @@ impl Ages {
     }
 
     async fn write_steps(&self) -> Result<(), LayoutError> {
-        if self.folders.len() == 1 {
+        if self.folders.len() == 1 && !self.folders[0].exists(AGE_FILE).await? {
             return Ok(());
         }
         // The highest count is written again, because a killed process may not have made it durable.
@@ -58,7 +58,9 @@ pub(crate) async fn newest(folders: &[Dir]) -> Result<u64, LayoutError> {
         ages.push((read(folder).await?, folder.path()));
     }
     ages.sort();
-    let [(oldest, old), .., (newest, new)] = ages[..] else { return Ok(0) };
+    let [(oldest, old), .., (newest, new)] = ages[..] else {
+        return Ok(ages.first().map_or(0, |(age, _)| *age));
+    };
     match newest - oldest <= 1 {
         true => Ok(newest),
         false => Err(FolderError::Older(old.to_owned(), new.to_owned()).into()),

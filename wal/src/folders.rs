@@ -3,7 +3,8 @@
 //!
 //! A folder that is missing must never look empty: its replicas would begin again without their
 //! votes and records. So the layout counts the folders and has a checksum of their ids, and nothing
-//! is opened unless exactly these are there. Their paths are stored nowhere, and may change.
+//! is opened unless exactly these are there, or are known to be offline ([`crate::offline`]). Their
+//! paths are stored nowhere, and may change.
 //! FORMAT.md, "Further data folders".
 
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use rt::{Dir, Shard, ShardId};
 
 use crate::ages;
 use crate::layout::{from_hyphens, hyphens, Layout, LayoutError, LAYOUT_FILE, WAL_FOLDER};
+use crate::offline::{self, Substitute, Successor, REPLACE_FILE};
 
 /// The file that marks a further data folder.
 pub const MARK_FILE: &str = "folder";
@@ -26,7 +28,7 @@ const FIRST_LINE: &str = "chronik folder 1";
 pub enum FolderError {
     #[error(
         "this node has {count} data folders, and number {number} of the further ones is missing: mount its disk, and \
-         name it in more_data_dirs. If it is lost, restore all folders from one backup"
+         name it in more_data_dirs. If the disk has failed, also name it in offline_data_dirs to start without it"
     )]
     Missing { number: u16, count: u16 },
     #[error(
@@ -56,58 +58,217 @@ pub enum FolderError {
     Replaced,
     #[error("the file {0} is damaged: restore it from a backup of the same folder")]
     Damaged(PathBuf),
+    #[error(
+        "a data directory of this node is offline, so its data is incomplete: start the broker once with that \
+         directory or with its replacement"
+    )]
+    Offline,
+    #[error(
+        "{0} has the file `replace`, but several data directories are offline, and it could replace any of them: \
+         bring the others back or replace them in the same start, or remove the file"
+    )]
+    Ambiguous(PathBuf),
+    #[error("{0} was offline and cannot be used again ({1}): name it in offline_data_dirs, or replace it")]
+    CannotReturn(PathBuf, String),
 }
 
-/// The open data folders: those of the layout by their numbers, then those that are to be added.
+/// The open data folders: those of the layout by their numbers, then those that are to be added. A substitute has
+/// the place of an offline one.
 #[derive(Clone)]
-pub struct Folders(Vec<Dir>);
+pub struct Folders {
+    dirs: Vec<Dir>,
+    pub(crate) substitutes: Vec<Substitute>,
+}
 
 impl From<&Dir> for Folders {
     fn from(data: &Dir) -> Folders {
-        Folders(vec![data.clone()])
+        Folders { dirs: vec![data.clone()], substitutes: Vec::new() }
+    }
+}
+
+/// The further folders that a node is given, by their role.
+#[derive(Default)]
+struct Given {
+    used: Vec<(Mark, Dir)>,
+    new: Vec<Dir>,
+    /// New, and with the operator's permission to replace an offline one.
+    replacements: Vec<Dir>,
+}
+
+impl Given {
+    /// Gives the substitutes their originals, if those are among the folders.
+    async fn sort(
+        shard: &Shard,
+        layout: Option<Layout>,
+        more: &[PathBuf],
+        substitutes: &mut [Substitute],
+    ) -> Result<Given, LayoutError> {
+        let (count, mut given) = (layout.map_or(1, |layout| layout.folders), Given::default());
+        let mut not_empty = None;
+        for path in more {
+            let dir = shard.open_dir(path).await?;
+            let mark = Mark::read(&dir).await?;
+            if mark.is_some_and(|mark| layout.is_none_or(|layout| layout.node != mark.node)) {
+                return Err(FolderError::Foreign(path.clone()).into());
+            }
+            let substitute =
+                substitutes.iter_mut().find(|it| mark.is_some_and(|mark| mark.number == it.number));
+            let has_data = has_data(&dir, mark.is_some()).await?;
+            match (mark, substitute) {
+                (_, Some(substitute)) if substitute.is_current(&dir).await? => {
+                    if let Some(other) = substitute.original() {
+                        return Err(
+                            FolderError::Twice(other.path().to_owned(), path.clone()).into()
+                        );
+                    }
+                    substitute.successor = Some(Successor::Original(dir));
+                }
+                (_, Some(_)) if has_data => {
+                    let reason = "it is an older copy".to_owned();
+                    return Err(FolderError::CannotReturn(path.clone(), reason).into());
+                }
+                (Some(mark), None) if mark.number < count => given.used.push((mark, dir)),
+                _ if has_data => not_empty = not_empty.or(Some(path.clone())),
+                _ if dir.exists(REPLACE_FILE).await? => given.replacements.push(dir),
+                _ => given.new.push(dir),
+            }
+        }
+        given.used.sort_by_key(|(mark, _)| mark.number);
+        if let Some(pair) = given.used.windows(2).find(|pair| pair[0].0.number == pair[1].0.number)
+        {
+            let path = |at: usize| pair[at].1.path().to_owned();
+            return Err(FolderError::Twice(path(0), path(1)).into());
+        }
+        not_empty.map_or(Ok(given), |path| Err(FolderError::NotEmpty(path).into()))
+    }
+
+    fn used(&self, number: u16) -> Option<&Dir> {
+        self.used.iter().find(|(mark, _)| mark.number == number).map(|(_, dir)| dir)
     }
 }
 
 impl Folders {
     /// Checks that `data` and the folders at `more` are all of one node's. Changes nothing.
     pub async fn find(shard: &Shard, data: &Dir, more: &[PathBuf]) -> Result<Folders, LayoutError> {
+        Folders::assemble(shard, data, more, None).await
+    }
+
+    /// The same for a start, for which the `offline` further folders that `more` leaves out are unusable. Gives
+    /// those a substitute.
+    pub async fn open(
+        shard: &Shard,
+        data: &Dir,
+        more: &[PathBuf],
+        offline: usize,
+    ) -> Result<Folders, LayoutError> {
+        Folders::assemble(shard, data, more, Some(offline)).await
+    }
+
+    async fn assemble(
+        shard: &Shard,
+        data: &Dir,
+        more: &[PathBuf],
+        offline: Option<usize>,
+    ) -> Result<Folders, LayoutError> {
         if Mark::read(data).await.is_ok_and(|mark| mark.is_some()) {
             return Err(FolderError::NotFirst(data.path().to_owned()).into());
         }
         let layout = Layout::load(data).await?;
-        let count = layout.map_or(1, |layout| layout.folders);
-        let (mut used, mut new) = (Vec::new(), Vec::new());
-        for path in more {
-            let dir = shard.open_dir(path).await?;
-            let mark = Mark::read(&dir).await?;
-            match mark {
-                Some(mark) if layout.is_none_or(|layout| layout.node != mark.node) => {
-                    return Err(FolderError::Foreign(path.clone()).into());
-                }
-                Some(mark) if mark.number < count => used.push((mark, dir)),
-                _ if has_data(&dir, mark.is_some()).await? => new.push(Err(path.clone())),
-                _ => new.push(Ok(dir)),
-            }
+        let mut substitutes = match &layout {
+            Some(layout) => Substitute::load_all(data, layout).await?,
+            None => Vec::new(),
+        };
+        if offline.is_none() && !substitutes.is_empty() {
+            return Err(FolderError::Offline.into());
         }
-        used.sort_by_key(|(mark, _)| mark.number);
-        if let Some(pair) = used.windows(2).find(|pair| pair[0].0.number == pair[1].0.number) {
-            let path = |at: usize| pair[at].1.path().to_owned();
-            return Err(FolderError::Twice(path(0), path(1)).into());
+        let mut given = Given::sort(shard, layout, more, &mut substitutes).await?;
+        let mut folders = Folders { dirs: vec![data.clone()], substitutes };
+        if let Some(layout) = layout.filter(|layout| layout.folders > 1) {
+            folders.add_used(&layout, &mut given, offline).await?;
         }
-        let new: Vec<Dir> =
-            new.into_iter().collect::<Result<_, _>>().map_err(FolderError::NotEmpty)?;
-        if let Some(number) = (1..count).find(|n| used.iter().all(|(mark, _)| mark.number != *n)) {
-            return Err(FolderError::Missing { number, count }.into());
+        folders.dirs.extend(given.new.into_iter().chain(given.replacements));
+        Ok(folders)
+    }
+
+    /// Adds the further folders of the layout. Nothing is changed before all checks have passed.
+    async fn add_used(
+        &mut self,
+        layout: &Layout,
+        given: &mut Given,
+        offline: Option<usize>,
+    ) -> Result<(), LayoutError> {
+        let (data, count) = (self.first().clone(), layout.folders);
+        let returns = |number| self.substitute(number).is_some_and(|it| it.original().is_some());
+        let absent = (1..count).filter(|number| given.used(*number).is_none() && !returns(*number));
+        let absent: Vec<u16> = absent.collect();
+        if absent.len() > offline.map_or(0, |offline| offline + given.replacements.len()) {
+            let unexplained = absent.iter().find(|number| self.substitute(**number).is_none());
+            return Err(
+                FolderError::Missing { number: *unexplained.unwrap_or(&absent[0]), count }.into()
+            );
         }
-        if layout.is_some_and(|it| it.folders_crc != crc_of(used.iter().map(|(mark, _)| mark))) {
+        if let Some(dir) =
+            given.replacements.first().filter(|_| absent.len() > given.replacements.len())
+        {
+            return Err(FolderError::Ambiguous(dir.path().to_owned()).into());
+        }
+        let is_complete = given.used.len() + 1 == usize::from(count);
+        if is_complete && layout.folders_crc != crc_of(given.used.iter().map(|(mark, _)| mark)) {
             return Err(FolderError::Replaced.into());
         }
-        let used = used.into_iter().map(|(_, dir)| dir);
-        let folders = Folders([data.clone()].into_iter().chain(used).chain(new).collect());
-        if count > 1 {
-            ages::newest(&folders.0[..usize::from(count)]).await?;
+        let used = given.used.iter().map(|(_, dir)| dir.clone());
+        ages::newest(&[data.clone()].into_iter().chain(used).collect::<Vec<_>>()).await?;
+        for number in &absent {
+            if self.substitute(*number).is_none() {
+                self.substitutes.push(Substitute::create(&data, layout, *number).await?);
+            }
         }
-        Ok(folders)
+        for substitute in self.substitutes.iter_mut().filter(|it| it.successor.is_none()) {
+            substitute.successor = given.replacements.pop().map(Successor::Replacement);
+        }
+        for number in 1..count {
+            let dir = given.used(number).or(self.substitute(number).map(|it| &it.dir)).cloned();
+            self.dirs.extend(dir);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn substitute(&self, number: u16) -> Option<&Substitute> {
+        self.substitutes.iter().find(|it| it.number == number)
+    }
+
+    /// Whether an offline folder returns or is replaced, for which the generation must change.
+    pub fn has_successors(&self) -> bool {
+        self.substitutes.iter().any(|it| it.successor.is_some())
+    }
+
+    /// The folders that were offline and return.
+    pub fn returning(&self) -> impl Iterator<Item = &Dir> {
+        self.substitutes.iter().filter_map(Substitute::original)
+    }
+
+    /// The folders after the next change of the generation.
+    pub fn next(&self) -> Folders {
+        let mut next = self.clone();
+        next.substitutes.retain(|it| match &it.successor {
+            Some(Successor::Original(dir) | Successor::Replacement(dir)) => {
+                next.dirs[usize::from(it.number)] = dir.clone();
+                false
+            }
+            None => true,
+        });
+        next
+    }
+
+    /// All folders but the substitutes.
+    pub fn online(&self) -> Vec<Dir> {
+        let numbered =
+            (0..).zip(&self.dirs).filter(|(number, _)| self.substitute(*number).is_none());
+        numbered.map(|(_, dir)| dir.clone()).collect()
+    }
+
+    pub(crate) async fn remove_obsolete_substitutes(&self) -> std::io::Result<()> {
+        offline::remove_obsolete(self.first(), &self.substitutes).await
     }
 
     /// Whether `further` is marked as a folder of the node in `data`.
@@ -118,17 +279,17 @@ impl Folders {
     }
 
     pub fn first(&self) -> &Dir {
-        &self.0[0]
+        &self.dirs[0]
     }
 
     pub fn all(&self) -> &[Dir] {
-        &self.0
+        &self.dirs
     }
 
     /// The folders that a layout uses.
     pub fn of(&self, layout: &Layout) -> Result<&[Dir], FolderError> {
-        let (number, count) = (self.0.len() as u16, layout.folders);
-        self.0.get(..usize::from(count)).ok_or(FolderError::Missing { number, count })
+        let (number, count) = (self.dirs.len() as u16, layout.folders);
+        self.dirs.get(..usize::from(count)).ok_or(FolderError::Missing { number, count })
     }
 
     /// The folder that has the log of a shard.
@@ -143,10 +304,18 @@ impl Folders {
         layout: &Layout,
     ) -> Result<u32, LayoutError> {
         let mut marks = Vec::new();
-        for (number, dir) in (0..).zip(&self.0).skip(1) {
-            if number >= layout.folders {
+        for (number, dir) in (0..).zip(&self.next().dirs).skip(1) {
+            let successor = self.substitute(number).map(|it| &it.successor);
+            if let Some(None) = successor {
+                continue;
+            }
+            if number >= layout.folders
+                || matches!(successor, Some(Some(Successor::Replacement(_))))
+            {
                 let mark = Mark { node: layout.node, number, id: shard.entropy() };
                 dir.replace(MARK_FILE, mark.render().as_bytes()).await?;
+            }
+            if number >= layout.folders || successor.is_some() {
                 ages::write(dir, ages::read(self.first()).await?).await?;
             }
             marks.push(

@@ -19,6 +19,7 @@ use crate::files::LogFile;
 use crate::folders::{FolderError, Folders};
 use crate::import::Import;
 use crate::index::{log_bytes, Replica};
+use crate::offline::{self, Substitute, Successor};
 use crate::options::WalOptions;
 use crate::record::Damage;
 use crate::recover::fence_parts;
@@ -183,7 +184,13 @@ impl Layout {
                 }
             }
         }
-        remove_leftovers(folders, self.generation).await
+        remove_leftovers(folders, self.generation).await?;
+        Ok(folders.remove_obsolete_substitutes().await?)
+    }
+
+    /// Whether a data folder has this generation.
+    pub(crate) async fn is_in(&self, data: &Dir) -> std::io::Result<bool> {
+        Ok(generations(data).await?.contains(&self.generation))
     }
 
     /// Checks that every shard has a log. Only for a node whose logs were all opened once; before
@@ -194,6 +201,10 @@ impl Layout {
 
     /// The same for all data folders.
     pub async fn require_logs_in(&self, folders: &Folders) -> Result<(), LayoutError> {
+        // The logs of a substitute are created by the start that settles it.
+        if offline::is_unsettled(folders.first()).await? {
+            return Ok(());
+        }
         for shard in 0..self.shards {
             if !self.has_log(folders.of_log(self, ShardId(shard))?, shard).await? {
                 return Err(LayoutError::LogMissing { shard, generation: self.generation });
@@ -243,7 +254,7 @@ impl Layout {
         self.change_in(shard, &data.into(), shards, options, place).await
     }
 
-    /// The same for all data folders. The next generation uses the new ones too.
+    /// The same for all data folders. The next generation uses [`Folders::next`].
     pub async fn change_in(
         &self,
         shard: &Shard,
@@ -254,6 +265,11 @@ impl Layout {
     ) -> Result<Layout, LayoutError> {
         folders.of(self)?;
         remove_leftovers(folders, self.generation).await?;
+        // The new logs are written one after the other; the old ones are only read.
+        let mut old = self.read_all(shard, folders).await?;
+        for substitute in &folders.substitutes {
+            add_successor(shard, substitute, &mut old).await?;
+        }
         let next = Layout {
             generation: self.generation + 1,
             shards,
@@ -261,12 +277,11 @@ impl Layout {
             folders_crc: folders.mark_new(shard, self).await?,
             node: self.node,
         };
+        let folders = &folders.next();
         for data in folders.all().iter().skip(usize::from(shards)) {
             // It gets no log, but shows which generation is the current one.
             data.make_subdir(WAL_FOLDER).await?.make_subdir(&next.generation.to_string()).await?;
         }
-        // The new logs are written one after the other; the old ones are only read.
-        let old = self.read_all(shard, folders).await?;
         let live: u64 = old.iter().map(OldWal::live_bytes).sum();
         // The new log may have smaller files.
         let longest = old.iter().map(|old| old.longest_bytes).max().unwrap_or_default();
@@ -321,7 +336,7 @@ impl Layout {
         Ok(old)
     }
 
-    fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         let Layout { node, generation, shards, folders, folders_crc } = self;
         let mut text = format!("{FIRST_WORDS}{}\n", if *folders > 1 { VERSION } else { 1 });
         let _ = write!(text, "node {}\ngeneration {generation}\nshards {shards}\n", hyphens(node));
@@ -386,6 +401,47 @@ impl OldWal {
     }
 }
 
+/// Removes what an interrupted change has left in the successor of a substitute. If that is the original, its
+/// replicas are added to the `old` logs: they have taken part in nothing meanwhile, as if their node had been down.
+async fn add_successor(
+    shard: &Shard,
+    substitute: &Substitute,
+    old: &mut Vec<OldWal>,
+) -> Result<(), LayoutError> {
+    let left = substitute.left;
+    let Some(Successor::Original(data) | Successor::Replacement(data)) = &substitute.successor
+    else {
+        return Ok(());
+    };
+    remove_leftovers(&data.into(), left.generation).await?;
+    let is_its = |id: &ShardId| left.folder_of(*id) == usize::from(substitute.number);
+    for id in
+        (0..left.shards).map(ShardId).filter(|id| is_its(id) && substitute.original().is_some())
+    {
+        let refuse = |reason: String| FolderError::CannotReturn(data.path().to_owned(), reason);
+        if !left.has_log(data, id.0).await? {
+            return Err(refuse(format!("the log of shard {id} is missing")).into());
+        }
+        let read = read_old(shard, &left.wal_dir(data, id).await?, left.identity(id)).await;
+        let mut returned = read.map_err(|error| refuse(error.to_string()))?;
+        if let Some(damage) = returned.lost {
+            return Err(refuse(damage.to_string()).into());
+        }
+        for current in old.iter_mut() {
+            current.replicas.retain(|owner, replica| {
+                let is_placeholder = replica.tombstone.is_none()
+                    && matches!(replica.fence, Some((Damage::DirectoryOffline, _)));
+                if !is_placeholder {
+                    returned.replicas.remove(owner);
+                }
+                !returned.replicas.contains_key(owner)
+            });
+        }
+        old.push(returned);
+    }
+    Ok(())
+}
+
 async fn read_old(shard: &Shard, dir: &Dir, identity: Identity) -> Result<OldWal, WalError> {
     let found: LogFolder = replay::find(dir, FileOptions::READ_DIRECT, Some(identity)).await?;
     let replayed = replay::replay(shard, &found).await?;
@@ -433,7 +489,7 @@ async fn move_record(import: &Import, source: &OldWal, live: Live) -> Result<(),
 }
 
 /// The generations whose folders exist.
-async fn generations(data: &Dir) -> Result<BTreeSet<u32>, LayoutError> {
+async fn generations(data: &Dir) -> std::io::Result<BTreeSet<u32>> {
     if !data.exists(WAL_FOLDER).await? {
         return Ok(BTreeSet::new());
     }

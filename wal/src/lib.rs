@@ -31,6 +31,7 @@ mod index_map;
 pub mod inspect;
 mod inventory;
 pub mod layout;
+pub mod offline;
 mod options;
 pub mod probe;
 mod progress;

@@ -241,6 +241,9 @@ pub enum Damage {
          went on without the rest. Keep a copy of this data folder: it may have records that the others lack"
     )]
     Diverged { term: Term },
+    /// The replica may have been in a log whose data directory is offline.
+    #[error("a data directory of this node went offline")]
+    DirectoryOffline,
     /// Written by a later version of this program.
     #[error("damage of an unknown kind ({code})")]
     Unknown { code: u64 },
@@ -267,6 +270,7 @@ impl Damage {
             Damage::UnderRepair => (10, 0, 0),
             Damage::Forgotten { acknowledged, last } => (11, acknowledged.0, last.0),
             Damage::Diverged { term } => (12, term.0, 0),
+            Damage::DirectoryOffline => (13, 0, 0),
             Damage::Unknown { code } => (code, 0, 0),
         };
         fence_body(code, first, second)
@@ -296,6 +300,7 @@ impl Damage {
             10 => Damage::UnderRepair,
             11 => Damage::Forgotten { acknowledged: Index(first), last: Index(second) },
             12 => Damage::Diverged { term: Term(first) },
+            13 => Damage::DirectoryOffline,
             code => Damage::Unknown { code },
         }))
     }

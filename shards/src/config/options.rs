@@ -211,6 +211,8 @@ pub struct Options {
     pub data_dir: PathBuf,
     /// Further data folders, each on a disk of its own.
     pub more_data_dirs: Vec<PathBuf>,
+    /// The further data folders that are unusable. They are not among `more_data_dirs`.
+    pub offline_data_dirs: Vec<PathBuf>,
     /// The most partitions of a new topic that one shard of a node leads, while there are shards without any.
     pub partitions_per_shard: usize,
     pub bind_addr: IpAddr,
@@ -272,6 +274,10 @@ pub struct Options {
 }
 
 impl Options {
+    pub(crate) fn has_one_data_dir(&self) -> bool {
+        self.more_data_dirs.is_empty() && self.offline_data_dirs.is_empty()
+    }
+
     /// The settings of the write-ahead log of each of `shards` shards.
     pub fn wal_options(&self, shards: u16, flush: Flush) -> WalOptions {
         let shared = WalOptions { flush, ..WalOptions::for_shards(self.wal_budget_bytes, shards) };
@@ -313,6 +319,7 @@ impl Options {
             security: SecurityOptions::default(),
             data_dir,
             more_data_dirs: Vec::new(),
+            offline_data_dirs: Vec::new(),
             partitions_per_shard: 1,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             kafka_port: 9092,

@@ -6,10 +6,12 @@
 
 use std::fmt::Display;
 use std::io::{Error, ErrorKind};
+use std::path::{Path, PathBuf};
 
 use wal::{Wal, WalError};
 
 const HINT: &str = "\n  hint: ";
+const EIO: i32 = 5;
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
 
@@ -35,6 +37,27 @@ pub(crate) fn stop_with_log(message: &dyn Display, wal: &Wal) -> ! {
 /// The message and the hint, if this is the text of a panic of [`stop`].
 pub fn explained(panic: &str) -> Option<(&str, &str)> {
     panic.rsplit_once(HINT).filter(|(_, found)| HINTS.contains(found))
+}
+
+/// The one of these data directories whose disk has failed, if this is the text of such a panic of [`stop`]. A lack
+/// of space or of file descriptors is no failure.
+pub fn failed_directory<'a>(panic: &str, directories: &'a [PathBuf]) -> Option<&'a PathBuf> {
+    let (message, _) = explained(panic).filter(|(_, hint)| [READ_ONLY, BROKEN].contains(hint))?;
+    directories.iter().find(|directory| is_about(message, directory))
+}
+
+/// Errors of `rt` have the form `operation path: cause`.
+fn is_about(message: &str, directory: &Path) -> bool {
+    let (below, itself) = (directory.join(""), directory.display());
+    message.contains(&format!(" {}", below.display())) || message.contains(&format!(" {itself}: "))
+}
+
+/// Panics as [`stop`] does if this error says that one of the directories has vanished, or that its device has failed.
+pub(crate) fn stop_if_further_directory_is_gone(directories: &[PathBuf], error: &Error) {
+    let is_gone = error.kind() == ErrorKind::NotFound || rt::os_code(error) == Some(EIO);
+    if is_gone && directories.iter().any(|directory| is_about(&error.to_string(), directory)) {
+        stop(&format!("a data directory cannot be used: {error}"), error);
+    }
 }
 
 /// What to do about an error of this kind in the data folder.
@@ -83,5 +106,16 @@ mod tests {
         }
         assert_eq!(explained("index out of bounds"), None);
         assert_eq!(explained("no such option\n  hint: did you mean another one?"), None);
+    }
+
+    #[test]
+    fn only_a_failure_below_a_directory_names_it() {
+        let all = ["/a", "/ab/", "b"].map(PathBuf::from);
+        let failed = |file, hint| failed_directory(&format!("write {file}: no{HINT}{hint}"), &all);
+        assert_eq!(failed("/ab/wal/1", BROKEN), Some(&all[1]));
+        assert_eq!(failed("/a/b/1", READ_ONLY), Some(&all[0]));
+        assert_eq!(failed("b", BROKEN), Some(&all[2]));
+        assert_eq!(failed("/data/a/b/1", BROKEN), None);
+        assert_eq!(failed("/a/wal/1", FULL), None);
     }
 }

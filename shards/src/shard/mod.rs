@@ -27,6 +27,7 @@ pub mod stats;
 pub use broker::{Broker, META_SHARD};
 pub use controller::offline;
 pub use coordination::{admission, leader_calls, markers};
+pub use disks::returned::set_aside_superseded;
 pub use leaders::leader_moves;
 pub use membership::{draining, removal};
 pub use nodes::orders;

@@ -31,7 +31,7 @@ use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
 use crate::host::backend::{self, Backend};
 use crate::logging::Logging;
-use crate::secrets;
+use crate::{offline_dirs, secrets};
 
 /// A stop takes at most 10 s. This is the part of it for writing data to segments.
 const FLUSH_LIMIT: Duration = Duration::from_secs(8);
@@ -76,6 +76,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let ((mut security, reloader), bucket) = (secrets::load(&mut config)?, config.open_bucket()?);
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
+    offline_dirs::leave_out_unusable(&mut config);
     for warning in crate::further_folders::check(&config)? {
         tracing::warn!("{warning}");
     }
@@ -106,6 +107,9 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
 
     let stop = StopSwitch::default();
     deliver_signals(stop.clone(), logging, sources, reloader)?;
+    let switch = stop.clone();
+    offline_dirs::prepare_restart(&config, move || switch.is_thrown())
+        .map_err(|error| machine("the thread for restarts cannot be started", &error))?;
     let ports = [Some(port), raft_claim].into_iter().flatten().chain(others).collect();
     let ports = Arc::new(Mutex::new(ports));
     let mut attempt = Attempt { config, sizing, backend };
@@ -304,6 +308,10 @@ impl StopSwitch {
         receiver
     }
 
+    fn is_thrown(&self) -> bool {
+        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).thrown.is_some()
+    }
+
     /// Tells every shard to stop, if this is the first call.
     fn throw(&self, now: Instant) -> Thrown {
         let mut waiting = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
@@ -452,6 +460,7 @@ fn broker_options(
         settings,
         security,
         more_data_dirs: config.more_data_dirs.clone(),
+        offline_data_dirs: config.offline_data_dirs.clone(),
         partitions_per_shard: config.partitions_per_shard,
         wal_flush: config.wal_flush,
         acknowledge: config.acknowledge,

@@ -1,6 +1,7 @@
 //! A node gets further data folders, and loses its power or its process at any moment of that start.
 
 mod moves;
+mod offline;
 
 use std::cell::Cell;
 use std::rc::Rc;

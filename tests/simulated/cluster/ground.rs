@@ -269,6 +269,12 @@ impl Cluster {
         self.world.disk(self.nodes[node - 1]).replace(disk);
     }
 
+    /// Puts a new disk in the place of a failed one, with the operator's permission in this data directory.
+    pub fn replace_with_empty(&self, disk: &Disk<'_>, data_dir: &str) {
+        disk.replace(&self.empty_disk);
+        assert!(disk.write_file(PathBuf::from(data_dir).join(wal::offline::REPLACE_FILE), b""));
+    }
+
     /// Waits until a broker refuses to start, and gives its reason.
     pub fn await_refusal_of(&self, node: i32) -> String {
         let before = self.refusals.borrow().len();

@@ -2,7 +2,7 @@
 //!
 //! Each data folder is a directory. A replica without segments is shown in the first one. The size of a partition counts
 //! its records on disk and those that are still in the write-ahead log. A replica that is being moved is also
-//! shown in its target, as a future replica.
+//! shown in its target, as a future replica. An offline directory has KAFKA_STORAGE_ERROR.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,6 +66,11 @@ pub async fn handle(broker: Broker, _: Request, body: DescribeLogDirsRequest) ->
     for (data, topics) in broker.data_folders().zip(folders) {
         results.push(describe(data, topics).await);
     }
+    results.extend(broker.options().offline_data_dirs.iter().map(|path| {
+        DescribeLogDirsResult::default()
+            .with_log_dir(StrBytes::from_string(absolute(path)))
+            .with_error_code(ErrorCode::KafkaStorageError.code())
+    }));
     let response = DescribeLogDirsResponse::default().with_results(results);
     Answer::Message(ResponseKind::DescribeLogDirs(response))
 }

@@ -10,7 +10,7 @@ use raft::AcceptsRecords;
 use rt::Mutation;
 use wal::{GroupId, ReplicaId};
 
-use crate::shard::Broker;
+use crate::shard::{disk_failure, Broker};
 
 /// The next check comes before a disk that writes at this rate could reach the reserve, within these limits.
 const FAST_DISK_BYTES_PER_SECOND: f64 = 2e9;
@@ -33,6 +33,10 @@ pub(crate) async fn watch(broker: Broker) {
         let available = match broker.space().await {
             Ok(space) => space.available_bytes,
             Err(error) => {
+                disk_failure::stop_if_further_directory_is_gone(
+                    &broker.options().more_data_dirs,
+                    &error,
+                );
                 tracing::warn!("the free disk space cannot be determined: {error}");
                 broker.shard().sleep(CHECK_MAX).await;
                 continue;

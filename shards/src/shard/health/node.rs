@@ -11,6 +11,7 @@ use net::text::counted;
 use rt::ShardId;
 
 use super::{Failures, Kind, Operation, Problem, PARTITIONS_AT_ONCE, SHARD_TIMEOUT};
+use crate::shard::broker::absolute;
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::{Broker, META_SHARD};
 
@@ -49,6 +50,10 @@ pub(super) async fn check(broker: &Broker) -> Findings {
     if let Some(directory) = broker.nodes().slow_disks().own() {
         let text = format!("on node {own}, the disk of {directory} is slow or does not respond");
         all.report(broker, Kind::DiskSlow, text);
+    }
+    for directory in broker.options().offline_data_dirs.iter().map(|it| absolute(it)) {
+        let text = format!("on node {own}, the data directory {directory} is offline");
+        all.report(broker, Kind::DirectoryOffline, text);
     }
     all.report_faults(broker);
     all.report_requests(broker);

@@ -64,9 +64,13 @@ kinds! {
     DiskFull = "disk_full", Critical, Node,
         "Enlarge the disk, remove other programs' files from it, or reassign partitions to other \
          nodes. If none of that is possible, shorten the retention of large topics.";
+    DirectoryOffline = "directory_offline", Warning, Node,
+        "Repair and mount the disk, or create the empty file `replace` in the directory of a new \
+         disk. Remove the directory from `offline_data_dirs` if it is there, and restart node \
+         {node}. Replace the disk only if no partition has its only copy there, or if it is beyond repair.";
     ReplicaDamaged = "replica_damaged", Critical, Node,
-        "Check the disk. The cluster re-replicates a damaged replica from intact ones. Only if there \
-         are none, stop node {node} and run `chronik-server repair`.";
+        "Check the disk, and bring back any data directory that is offline. The cluster \
+         re-replicates a damaged replica from intact ones. Only if there are none, stop node {node} and run `chronik-server repair`.";
     NoOauthKeys = "no_oauth_keys", Critical, Node,
         "The log of node {node} says why the keys cannot be fetched.";
     CertificateExpired = "certificate_expired", Critical, Node,

@@ -117,6 +117,10 @@ impl Broker {
     /// Removes the tombstones of replicas that were deleted up to this version of the image, on
     /// every shard.
     pub async fn forget_buried_everywhere(&self, version: u64) {
+        if !self.options().offline_data_dirs.is_empty() {
+            // The start with which the directory returns needs them to find the files that it still has.
+            return;
+        }
         let forget = move |broker: Broker| async move {
             broker.partition_table().forget_buried(broker.wal(), version);
         };
@@ -418,6 +422,10 @@ impl PartitionTable {
             return;
         }
         let remedy = match broker.nodes().network() {
+            _ if !broker.options().offline_data_dirs.is_empty() => {
+                "it returns with the offline data directory if its data is there, unless it is re-replicated first"
+                    .to_owned()
+            }
             Some(_) if broker.refills() && !inner.diverged.borrow().contains(&owner.group) => {
                 "it is filled again as soon as the other replicas are healthy. If there are none, stop the broker \
                  and run `chronik-server repair`"
@@ -617,7 +625,9 @@ impl PartitionTable {
                 self.inner.strangers.set(true);
                 continue;
             }
-            if replica.tombstone && known.has_given_replica(owner.replica) && !names(known, owner) {
+            let is_gone = known.has_given_replica(owner.replica) && !names(known, owner);
+            // A further data directory may have been offline when the files were removed.
+            if replica.tombstone && is_gone && broker.options().has_one_data_dir() {
                 // The checkpoint of `__meta` does not contain it any more.
                 broker.wal().forget(owner);
                 continue;

@@ -126,6 +126,16 @@ pub(crate) async fn keep(
     Ok(())
 }
 
+/// Sets aside the directory of a replica that is not open. `home` is its partition's directory below `data`.
+pub(crate) async fn move_away(data: &Dir, home: &Dir, names: [&str; 3]) -> io::Result<()> {
+    let (all, name) = (Reason::Replaced.make_dir(data).await?, names.join("."));
+    let kept = all.make_subdir(&name).await?;
+    link_all(&home.open_subdir(names[2]).await?, &kept).await?;
+    home.remove_subdir_all(names[2]).await?;
+    Reason::Replaced.log(kept.path());
+    home.sync().await
+}
+
 async fn link_all(from: &Dir, to: &Dir) -> io::Result<()> {
     use io::ErrorKind::{AlreadyExists, NotFound};
     for file in from.list().await?.into_iter().filter(|it| !it.is_dir) {
@@ -138,7 +148,7 @@ async fn link_all(from: &Dir, to: &Dir) -> io::Result<()> {
     to.sync().await
 }
 
-async fn open(data: &Dir, path: &[&str]) -> io::Result<Option<Dir>> {
+pub(crate) async fn open(data: &Dir, path: &[&str]) -> io::Result<Option<Dir>> {
     let mut dir = data.clone();
     for name in path {
         match dir.open_subdir(name).await {

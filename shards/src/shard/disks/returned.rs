@@ -1,0 +1,55 @@
+//! Prepares the segments of a data directory that was offline. On shard 0, before any log is open.
+//!
+//! A replica whose checkpoint named no segment in that directory has continued without it, and has written its
+//! records to another one. Its old files must not compete with the new ones. They are set aside, never deleted here.
+
+use std::io;
+
+use log::PartitionIdentity;
+use rt::Dir;
+use wal::folders::{Folders, TOPICS_FOLDER};
+
+use crate::shard::replicas::set_aside;
+
+/// Can be repeated after a crash.
+pub async fn set_aside_superseded(folders: &Folders) -> io::Result<()> {
+    for data in folders.returning() {
+        let Some(topics) = set_aside::open(data, &[TOPICS_FOLDER]).await? else { continue };
+        for (topic, partitions) in subdirs(&topics).await? {
+            for (partition, replicas) in subdirs(&partitions).await? {
+                for (replica, _) in subdirs(&replicas).await? {
+                    let names = [&*topic, &partition, &replica];
+                    if is_in_any(&folders.online(), names).await? {
+                        set_aside::move_away(data, &replicas, names).await?;
+                    }
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn subdirs(dir: &Dir) -> io::Result<Vec<(String, Dir)>> {
+    let mut all = Vec::new();
+    for entry in dir.list().await?.into_iter().filter(|entry| entry.is_dir) {
+        let subdir = dir.open_subdir(&entry.name).await?;
+        all.push((entry.name, subdir));
+    }
+    Ok(all)
+}
+
+/// Whether one of the data directories has a directory of the same replica.
+async fn is_in_any(all: &[Dir], [topic, partition, replica]: [&str; 3]) -> io::Result<bool> {
+    let owner =
+        |name: &str| PartitionIdentity::of_folders(topic, partition, name).map(|it| it.owner);
+    let Some(wanted) = owner(replica) else { return Ok(false) };
+    for data in all {
+        let Some(home) = set_aside::open(data, &[TOPICS_FOLDER, topic, partition]).await? else {
+            continue;
+        };
+        if home.list().await?.iter().any(|entry| owner(&entry.name) == Some(wanted)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,129 @@
+//! Decides which of `more_data_dirs` a start leaves out, and restarts the broker without one that has failed.
+//!
+//! After a failed write, nothing that the process believes about that disk holds, so it is replaced by a new
+//! one with the same process id, which recovers as after a crash. `wal::offline` keeps the data consistent.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{mpsc, OnceLock};
+
+use wal::folders::MARK_FILE;
+use wal::offline::{OFFLINE_FOLDER, REPLACE_FILE};
+
+use crate::config::Config;
+
+/// Tells the next process which directories have failed. Commas separate them, as in the settings.
+const FAILED_VARIABLE: &str = "_CHRONIK_FAILED_DATA_DIRS";
+const PROBE_FILE: &str = ".probe";
+/// EIO, ENXIO, ENODEV and EUCLEAN.
+const DEVICE_ERRORS: [i32; 4] = [5, 6, 19, 117];
+
+/// The directories in use, and the way to the thread that restarts the broker.
+static RESTARTER: OnceLock<(Vec<PathBuf>, mpsc::Sender<PathBuf>)> = OnceLock::new();
+
+/// Moves the directories that cannot be used from `more_data_dirs` to `offline_data_dirs`.
+pub fn leave_out_unusable(config: &mut Config) {
+    let failed = std::env::var(FAILED_VARIABLE).unwrap_or_default();
+    let substitutes = fs::read_dir(config.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
+    let is_degraded = substitutes.flatten().any(|entry| entry.path().is_dir());
+    for path in &config.offline_data_dirs {
+        tracing::error!("{} is offline, because offline_data_dirs names it", path.display());
+    }
+    if !config.data_dir.join(bootstrap::IDENTITY_FILE).exists() {
+        return;
+    }
+    for path in std::mem::take(&mut config.more_data_dirs) {
+        let reason = match failed.split(',').any(|it| Path::new(it) == path) {
+            true => Some("a write to it has failed".to_owned()),
+            false => obstacle(&path, is_degraded),
+        };
+        match reason {
+            Some(reason) => {
+                tracing::error!("the data directory {} is offline: {reason}", path.display());
+                config.offline_data_dirs.push(path);
+            }
+            None => config.more_data_dirs.push(path),
+        }
+    }
+}
+
+/// Unless a directory is offline already, only a faulty device counts. A directory that is merely missing or
+/// read-only stops the start, because a mistake is the likelier cause.
+fn obstacle(path: &Path, is_degraded: bool) -> Option<String> {
+    let error = probe(path).err()?;
+    let counts = match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => false,
+        _ => is_degraded || error.raw_os_error().is_some_and(|it| DEVICE_ERRORS.contains(&it)),
+    };
+    counts.then(|| error.to_string())
+}
+
+fn probe(path: &Path) -> io::Result<()> {
+    path.metadata()?;
+    match fs::read(path.join(MARK_FILE)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        Err(_) if !path.join(REPLACE_FILE).exists() => {
+            return Err(io::Error::other(format!(
+                "it lacks this node's data. Mount its disk; if this is a new disk, create the empty file \
+                 `{REPLACE_FILE}` there"
+            )));
+        }
+        _ => {}
+    }
+    let mut file = File::create(path.join(PROBE_FILE))?;
+    let written = file.write_all(b"probe").and_then(|()| file.sync_all());
+    written.and(fs::remove_file(path.join(PROBE_FILE)))
+}
+
+/// Starts the thread that restarts the broker. A shard cannot do that, because the new process would inherit its
+/// single CPU. A broker that `is_stopping` aborts instead.
+pub fn prepare_restart(
+    config: &Config,
+    is_stopping: impl Fn() -> bool + Send + 'static,
+) -> io::Result<()> {
+    if config.more_data_dirs.is_empty() {
+        return Ok(());
+    }
+    let (sender, receiver) = mpsc::channel::<PathBuf>();
+    let offline = config.offline_data_dirs.clone();
+    std::thread::Builder::new().name("restarter".to_owned()).spawn(move || {
+        let Ok(failed) = receiver.recv() else { return };
+        if !is_stopping() {
+            let error = restart(offline.iter().chain([&failed]));
+            crate::complain(&format!("error: the broker cannot restart itself: {error}\n"));
+        }
+        std::process::abort();
+    })?;
+    let _ = RESTARTER.set((config.more_data_dirs.clone(), sender));
+    Ok(())
+}
+
+/// Returns only if it fails.
+fn restart<'a>(offline: impl Iterator<Item = &'a PathBuf>) -> io::Error {
+    let offline: Vec<String> = offline.map(|path| path.display().to_string()).collect();
+    let mut arguments = std::env::args_os();
+    let mut command = match std::env::current_exe() {
+        Ok(program) => Command::new(program),
+        Err(error) => return error,
+    };
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    command.env(FAILED_VARIABLE, offline.join(",")).exec()
+}
+
+/// Never returns if this panic reports the failure of a directory that the broker can do without.
+pub fn restart_if_dispensable(panic: &str, message: &str) {
+    let Some((in_use, restarter)) = RESTARTER.get() else { return };
+    let Some(failed) = shards::disk_failure::failed_directory(panic, in_use) else { return };
+    crate::complain(&format!(
+        "error: {message}\n  the broker restarts without the data directory {}\n",
+        failed.display()
+    ));
+    if restarter.send(failed.clone()).is_ok() {
+        loop {
+            std::thread::park();
+        }
+    }
+}
