@@ -15,7 +15,7 @@ use crate::cluster::ground::CLONE;
 impl Operator {
     /// A view of the cluster, if each partition on a node has and keeps at least `voters` voters.
     /// The records of the other topic do not matter.
-    fn can_lose(&mut self, node: usize, voters: usize) -> Option<View> {
+    pub(super) fn can_lose(&mut self, node: usize, voters: usize) -> Option<View> {
         let view = self.view()?;
         self.note_recovery(&view);
         let ledger = self.ledger.borrow();
@@ -58,7 +58,7 @@ impl Operator {
         }
     }
 
-    fn begin_recovery(&self, node: usize, accident: &str) {
+    pub(super) fn begin_recovery(&self, node: usize, accident: &str) {
         self.note(format!("node {node} {accident}"));
         let mut ledger = self.ledger.borrow_mut();
         ledger.recovering = Some(node);

@@ -54,6 +54,7 @@ impl Operator {
             Kind::UnmountedDisk => self.start_unmounted(node)?,
             Kind::FlippedBit | Kind::BadSector => self.corrupt(kind)?,
             Kind::CorruptNode => self.corrupt_node(node)?,
+            Kind::FailedDisk => self.fail_disks(node)?,
             Kind::LostDisk => self.lose_disk(node),
             Kind::RestoredDisk => self.restore(node)?,
             Kind::ClonedNode => self.clone_node(node)?,

@@ -37,7 +37,10 @@ impl Operator {
         }
         // Most faults end before the scrubber finds the corruption.
         let has_other_fault = partition.replicas.iter().any(|it| self.impaired.contains_key(it));
-        if self.ledger.borrow().flaws.len() > flaws && has_other_fault && self.stage.below(0, 1) == 0 {
+        if self.ledger.borrow().flaws.len() > flaws
+            && has_other_fault
+            && self.stage.below(0, 1) == 0
+        {
             self.stage.run_for(2_000, 2_000)?;
             self.stage.begin_lull();
             self.stage.run_for(SCRUBBED_MS, SCRUBBED_MS)?;

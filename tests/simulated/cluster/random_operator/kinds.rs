@@ -40,12 +40,14 @@ pub(super) enum Kind {
     ClonedNode,
     DuplicateId,
     SecondCluster,
+    /// Needs `SecondDisk`.
+    FailedDisk,
 }
 
 use Kind::*;
 
 /// What the operator does, and what changes disks for good.
-pub(super) const ACTIONS: [Kind; 16] = [
+pub(super) const ACTIONS: [Kind; 17] = [
     Reassign,
     Decommission,
     Rebalance,
@@ -62,6 +64,7 @@ pub(super) const ACTIONS: [Kind; 16] = [
     ClonedNode,
     DuplicateId,
     SecondCluster,
+    FailedDisk,
 ];
 
 /// The faults that end.

@@ -13,6 +13,7 @@ mod advice;
 mod commands;
 mod corruption;
 mod deletions;
+mod failed_disk;
 mod faults;
 mod intruders;
 mod kinds;
@@ -67,6 +68,9 @@ struct Settings {
     /// A node that was removed is started again with its data folder.
     are_pods: bool,
     has_second_disk: bool,
+    /// The nodes that start without their second disk, and those whose directory is at the root of a new one.
+    offline: BTreeSet<usize>,
+    replaced: BTreeSet<usize>,
     /// The node that bootstraps a cluster of its own.
     alone: Option<usize>,
 }
@@ -82,6 +86,8 @@ impl Settings {
             hosts: BTreeMap::new(),
             are_pods: draw(seed, 2, 2) == 1,
             has_second_disk: kinds.contains(&Kind::SecondDisk),
+            offline: BTreeSet::new(),
+            replaced: BTreeSet::new(),
             alone: None,
         }
     }
@@ -118,9 +124,12 @@ impl Settings {
         for key in ["log.cleaner.backoff.ms", "log.retention.check.interval.ms"] {
             options.settings = options.settings.with(key, "700").expect("a known setting");
         }
-        options
-            .more_data_dirs
-            .extend(self.has_second_disk.then(|| [SECOND_DISK, "data"].iter().collect()));
+        let below = if self.replaced.contains(&node) { "" } else { "data" };
+        let second = self.has_second_disk.then(|| [SECOND_DISK, below].iter().collect());
+        match self.offline.contains(&node) {
+            true => options.offline_data_dirs.extend(second),
+            false => options.more_data_dirs.extend(second),
+        }
         // Consumers must reach the segments.
         options.cache_bytes = 256 << 10;
         options.replication.snapshot_threshold = 6;
