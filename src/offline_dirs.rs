@@ -24,6 +24,11 @@ const DEVICE_ERRORS: [i32; 4] = [5, 6, 19, 117];
 /// The directories in use, and the way to the thread that restarts the broker.
 static RESTARTER: OnceLock<(Vec<PathBuf>, mpsc::Sender<PathBuf>)> = OnceLock::new();
 
+/// Whether this process has replaced one with a failed directory.
+pub fn is_restart() -> bool {
+    std::env::var_os(FAILED_VARIABLE).is_some()
+}
+
 /// Moves the directories that cannot be used from `more_data_dirs` to `offline_data_dirs`.
 pub fn leave_out_unusable(config: &mut Config) {
     let failed = std::env::var(FAILED_VARIABLE).unwrap_or_default();
@@ -105,10 +110,9 @@ pub fn prepare_restart(
 fn restart<'a>(offline: impl Iterator<Item = &'a PathBuf>) -> io::Error {
     let offline: Vec<String> = offline.map(|path| path.display().to_string()).collect();
     let mut arguments = std::env::args_os();
-    let mut command = match std::env::current_exe() {
-        Ok(program) => Command::new(program),
-        Err(error) => return error,
-    };
+    // The path gives the process its name, but an upgrade may have replaced the file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
     command.env(FAILED_VARIABLE, offline.join(",")).exec()
 }

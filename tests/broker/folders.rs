@@ -209,6 +209,35 @@ fn a_failed_write_costs_no_record_that_is_still_in_a_log() {
     assert!(broker.terminate().success());
 }
 
+/// A flush that is interrupted leaves a directory which no checkpoint names.
+#[test]
+fn directories_that_fail_in_turn_never_supersede_the_current_segments() {
+    let (mut broker, mut wire) = start(&["--shards", "1"], PARTITIONS);
+    produce_to(&mut wire, PARTITIONS, 100);
+    let request = MetadataRequest::default().with_topics(None);
+    let topic = wire.ask::<_, MetadataResponse>(ApiKey::Metadata, 12, &request).topics[0].topic_id;
+    broker.kill();
+    let mut node = Node { broker, disks: tempfile::tempdir().unwrap() };
+    ["a", "b"].iter().for_each(|name| fs::create_dir(node.disk(name)).unwrap());
+    let more = node.more(&["a", "b"]);
+    let arguments = ["--shards", "1", "--more-data-dirs", &more];
+    node.broker.restart_with(&arguments);
+    node.broker.kill();
+    // The replica's id is not known here.
+    for (partition, replica) in (0..PARTITIONS).flat_map(|it| (0..20).map(move |id| (it, id))) {
+        fs::create_dir_all(node.disk(&format!("b/topics/{topic}/{partition}/{replica}-0")))
+            .unwrap();
+    }
+    for offline in ["b", "a"] {
+        node.broker.restart_with(
+            &[&arguments[..], &["--offline-data-dirs", &node.more(&[offline])]].concat(),
+        );
+        produce_to(&mut Wire::connect(node.broker.port()), PARTITIONS, 10_100);
+        assert!(node.broker.terminate().success());
+    }
+    node.serves_all(&["a", "b"], "1");
+}
+
 #[test]
 fn an_older_copy_of_one_folder_is_refused() {
     let mut node = Node::stopped();

@@ -424,9 +424,7 @@ async fn add_successor(
         }
         let read = read_old(shard, &left.wal_dir(data, id).await?, left.identity(id)).await;
         let mut returned = read.map_err(|error| refuse(error.to_string()))?;
-        if let Some(damage) = returned.lost {
-            return Err(refuse(damage.to_string()).into());
-        }
+        // Replicas that it has lost altogether were fenced when it went offline, and damaged ones are when they move.
         for current in old.iter_mut() {
             current.replicas.retain(|owner, replica| {
                 let is_placeholder = replica.tombstone.is_none()

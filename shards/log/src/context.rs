@@ -159,6 +159,11 @@ impl LogContext {
         })
     }
 
+    /// If this replica needs a folder, it gets one on the first disk.
+    pub fn pin_to_first_disk(&self, owner: wal::Owner) {
+        self.files.disks.pinned.borrow_mut().insert(owner);
+    }
+
     /// The place in the list of [`Self::on_disks`] of the folder that has a partition. `None` if it has no files yet.
     pub async fn disk_of(&self, identity: &PartitionIdentity) -> io::Result<Option<usize>> {
         Ok(self.files.disks.find(identity).await?.map(|home| home.disk))

@@ -25,6 +25,8 @@ pub(super) struct Disks {
     /// The folders of topics that are known to exist, by topic and disk.
     topics: RefCell<BTreeMap<([u8; 16], usize), Folder>>,
     turn: Turn,
+    /// The replicas that get the first disk.
+    pub pinned: RefCell<BTreeSet<wal::Owner>>,
     /// The partitions of which this process has begun a move, by topic and number.
     pub moved: RefCell<BTreeSet<([u8; 16], i32)>>,
 }
@@ -43,6 +45,7 @@ impl Disks {
             roots,
             topics: RefCell::default(),
             moved: RefCell::default(),
+            pinned: RefCell::default(),
             turn: shard.common(Turn::default),
         }
     }
@@ -115,6 +118,7 @@ impl Disks {
             1 => 0,
             _ => match self.find(identity).await? {
                 Some(home) => home.disk,
+                None if self.pinned.borrow().contains(&identity.owner) => 0,
                 None => self.choose().await,
             },
         };

@@ -87,7 +87,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     if let Some(text) = config.choose_node_id(bootstrap::Identity::node_id_in(&identity)) {
         tracing::info!("{text}");
     }
-    if config.force_bootstrap {
+    if config.force_bootstrap && !offline_dirs::is_restart() {
         force::run(&config)?;
     }
     for warning in config.data_dirs().filter_map(file_system_warning) {

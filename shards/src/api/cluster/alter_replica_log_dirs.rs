@@ -24,12 +24,12 @@ pub async fn handle(
     broker: &Broker,
     request: &AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
+    if !broker.options().offline_data_dirs.is_empty() {
+        return answer(request, |_, _, _| ErrorCode::KafkaStorageError);
+    }
     let (image, mut scatter) = (broker.image(), Scatter::default());
     let paths: Vec<String> = broker.data_folders().map(|data| absolute(data.path())).collect();
     let disk_of = |path: &str| paths.iter().position(|it| Path::new(it) == Path::new(path));
-    let offline = &broker.options().offline_data_dirs;
-    let is_offline =
-        |path: &str| offline.iter().any(|it| Path::new(&absolute(it)) == Path::new(path));
     let mut targets = BTreeMap::new();
     for folder in &request.dirs {
         let disk = disk_of(&folder.path);
@@ -46,7 +46,6 @@ pub async fn handle(
     let codes: BTreeMap<_, _> = groups.zip(scatter.send(broker, request_moves).await).collect();
     answer(request, |path, topic, number| {
         match image.topic(topic).and_then(|topic| topic.partition(number)) {
-            _ if is_offline(path) => ErrorCode::KafkaStorageError,
             _ if disk_of(path).is_none() => ErrorCode::LogDirNotFound,
             Some(partition) if partition.is_on(broker.node_id()) => {
                 // Without a code, a later entry names the partition again, and its code replaces this one.

@@ -1,7 +1,8 @@
 //! Prepares the segments of a data directory that was offline. On shard 0, before any log is open.
 //!
-//! A replica whose checkpoint named no segment in that directory has continued without it, and has written its
-//! records to another one. Its old files must not compete with the new ones. They are set aside, never deleted here.
+//! A replica whose checkpoint named no segment in that directory has continued without it, always in the first data
+//! directory. That one is never offline, and no replica moves while another is. So a replica with files in both has
+//! written those in the first one later. The others are set aside, never deleted here.
 
 use std::io;
 
@@ -19,7 +20,7 @@ pub async fn set_aside_superseded(folders: &Folders) -> io::Result<()> {
             for (partition, replicas) in subdirs(&partitions).await? {
                 for (replica, _) in subdirs(&replicas).await? {
                     let names = [&*topic, &partition, &replica];
-                    if is_in_any(&folders.online(), names).await? {
+                    if has_replica(folders.first(), names).await? {
                         set_aside::move_away(data, &replicas, names).await?;
                     }
                 }
@@ -38,18 +39,11 @@ async fn subdirs(dir: &Dir) -> io::Result<Vec<(String, Dir)>> {
     Ok(all)
 }
 
-/// Whether one of the data directories has a directory of the same replica.
-async fn is_in_any(all: &[Dir], [topic, partition, replica]: [&str; 3]) -> io::Result<bool> {
+/// Whether a data directory has a directory of the same replica.
+async fn has_replica(data: &Dir, [topic, partition, replica]: [&str; 3]) -> io::Result<bool> {
     let owner =
         |name: &str| PartitionIdentity::of_folders(topic, partition, name).map(|it| it.owner);
-    let Some(wanted) = owner(replica) else { return Ok(false) };
-    for data in all {
-        let Some(home) = set_aside::open(data, &[TOPICS_FOLDER, topic, partition]).await? else {
-            continue;
-        };
-        if home.list().await?.iter().any(|entry| owner(&entry.name) == Some(wanted)) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    let home = set_aside::open(data, &[TOPICS_FOLDER, topic, partition]).await?;
+    let Some((home, wanted)) = home.zip(owner(replica)) else { return Ok(false) };
+    Ok(home.list().await?.iter().any(|entry| owner(&entry.name) == Some(wanted)))
 }

@@ -388,6 +388,10 @@ impl PartitionTable {
     async fn open(&self, broker: &Broker, placed: Placed, config: Arc<TopicConfig>, known: bool) {
         let owner = placed.owner;
         let recovered = self.inner.recovered.borrow_mut().remove(&owner);
+        if recovered.is_some() && !broker.options().offline_data_dirs.is_empty() {
+            // It may have a folder in the offline directory: see `disks/returned.rs`.
+            self.inner.storage.context().pin_to_first_disk(owner);
+        }
         let refused = match &recovered {
             None if known => Some(MISSING.to_owned()),
             None => self.fence_if_lost(broker, owner).await,

@@ -26,7 +26,8 @@ pub fn start(broker: &Broker) {
     broker.shard().spawn(retention(broker.clone())).detach();
     broker.shard().spawn(super::compaction::follow(broker.clone())).detach();
     broker.shard().spawn(producers(broker.clone())).detach();
-    if broker.data_folders().nth(1).is_some() {
+    // An offline directory may have a part of an earlier move.
+    if broker.data_folders().nth(1).is_some() && broker.options().offline_data_dirs.is_empty() {
         broker.shard().spawn(moves::follow(broker.clone())).detach();
     }
     let of = broker.clone();
