@@ -14,9 +14,12 @@ use wal::folders::MARK_FILE;
 use wal::offline::{OFFLINE_FOLDER, REPLACE_FILE};
 
 use crate::config::Config;
+use crate::failure::{Exit, Failure};
 
 /// Tells the next process which directories have failed. Commas separate them, as in the settings.
 const FAILED_VARIABLE: &str = "_CHRONIK_FAILED_DATA_DIRS";
+/// And which `data_dir` it must find.
+const DATA_DIR_VARIABLE: &str = "_CHRONIK_RESTARTED_DATA_DIR";
 const PROBE_FILE: &str = ".probe";
 /// EIO, ENXIO, ENODEV and EUCLEAN.
 const DEVICE_ERRORS: [i32; 4] = [5, 6, 19, 117];
@@ -29,11 +32,32 @@ pub fn is_restart() -> bool {
     std::env::var_os(FAILED_VARIABLE).is_some()
 }
 
+/// A restart reads the configuration again, which may have changed or may have come from a pipe. With another
+/// `data_dir`, the process would become a new node.
+pub fn check_restart(config: &Config) -> Result<(), Failure> {
+    match std::env::var_os(DATA_DIR_VARIABLE).map(PathBuf::from) {
+        Some(before) if before != config.data_dir => {
+            let message = format!(
+                "the broker cannot restart itself, because its configuration no longer names the data directory {}",
+                before.display()
+            );
+            Err(Failure::new(Exit::Failed, message)
+                .hint("start it again, with the failed directory in offline_data_dirs"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether the node has last run without one of its directories.
+pub fn is_degraded(config: &Config) -> bool {
+    let substitutes = fs::read_dir(config.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
+    substitutes.flatten().any(|entry| entry.path().is_dir())
+}
+
 /// Moves the directories that cannot be used from `more_data_dirs` to `offline_data_dirs`.
 pub fn leave_out_unusable(config: &mut Config) {
     let failed = std::env::var(FAILED_VARIABLE).unwrap_or_default();
-    let substitutes = fs::read_dir(config.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
-    let is_degraded = substitutes.flatten().any(|entry| entry.path().is_dir());
+    let is_degraded = is_degraded(config);
     for path in &config.offline_data_dirs {
         tracing::error!("{} is offline, because offline_data_dirs names it", path.display());
     }
@@ -93,11 +117,11 @@ pub fn prepare_restart(
         return Ok(());
     }
     let (sender, receiver) = mpsc::channel::<PathBuf>();
-    let offline = config.offline_data_dirs.clone();
+    let (data_dir, offline) = (config.data_dir.clone(), config.offline_data_dirs.clone());
     std::thread::Builder::new().name("restarter".to_owned()).spawn(move || {
         let Ok(failed) = receiver.recv() else { return };
         if !is_stopping() {
-            let error = restart(offline.iter().chain([&failed]));
+            let error = restart(&data_dir, offline.iter().chain([&failed]));
             crate::complain(&format!("error: the broker cannot restart itself: {error}\n"));
         }
         std::process::abort();
@@ -107,14 +131,14 @@ pub fn prepare_restart(
 }
 
 /// Returns only if it fails.
-fn restart<'a>(offline: impl Iterator<Item = &'a PathBuf>) -> io::Error {
+fn restart<'a>(data_dir: &Path, offline: impl Iterator<Item = &'a PathBuf>) -> io::Error {
     let offline: Vec<String> = offline.map(|path| path.display().to_string()).collect();
     let mut arguments = std::env::args_os();
     // The path gives the process its name, but an upgrade may have replaced the file.
     let program = std::env::current_exe().ok().filter(|path| path.exists());
     let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
-    command.env(FAILED_VARIABLE, offline.join(",")).exec()
+    command.env(DATA_DIR_VARIABLE, data_dir).env(FAILED_VARIABLE, offline.join(",")).exec()
 }
 
 /// Never returns if this panic reports the failure of a directory that the broker can do without.

@@ -182,7 +182,7 @@ pub fn of_folder(matches: &ArgMatches) -> Result<Config, Failure> {
         None => Ok(config),
         Some(path) => {
             let message = format!("there is no data folder {}", path.display());
-            let hint = "--data-dir names the folder of a broker";
+            let hint = "--data-dir and --more-data-dirs name the folders of a broker, whose disks must all work";
             Err(Failure::new(Exit::DataFolder, message).hint(hint))
         }
     }

@@ -168,6 +168,8 @@ fn the_process_goes_on_without_a_failed_folder_until_it_returns_or_is_replaced()
     node.broker.kill();
     assert!(node.run("repair --yes", &["a"]).1.contains("is offline"));
 
+    assert!(node.run("doctor", &["a", "b"]).1.contains("the broker starts without it"));
+
     // A mount point without its disk replaces nothing.
     fs::create_dir(node.disk("b")).unwrap();
     node.broker.restart_with(&arguments);
@@ -188,6 +190,7 @@ fn the_process_goes_on_without_a_failed_folder_until_it_returns_or_is_replaced()
     node.broker.restart_with(&arguments);
     assert!(!is_offline(&node) && served(&node) == 6);
     node.broker.kill();
+    assert!(!node.disk("b/replace").exists());
     assert_eq!(node.run("repair --yes", &["a", "b"]).0, Some(0));
 }
 

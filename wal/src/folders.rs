@@ -52,7 +52,7 @@ pub enum FolderError {
     #[error("{0} and {1} are copies of the same data folder: name only the current one in more_data_dirs")]
     Twice(PathBuf, PathBuf),
     #[error(
-        "more_data_dirs names a folder from an interrupted start in place of one with this node's data: name the \
+        "more_data_dirs names a folder that has been replaced, or one from an interrupted start, in place of one with this node's data: name the \
          folders of its last successful start"
     )]
     Replaced,

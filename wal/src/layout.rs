@@ -184,6 +184,13 @@ impl Layout {
                 }
             }
         }
+        for data in folders.of(self)?.iter().skip(1) {
+            // The permission holds once.
+            if data.exists(offline::REPLACE_FILE).await? {
+                data.unlink(offline::REPLACE_FILE).await?;
+                tracing::info!("{} is in use as a new data directory", data.path().display());
+            }
+        }
         remove_leftovers(folders, self.generation).await?;
         Ok(folders.remove_obsolete_substitutes().await?)
     }

@@ -157,6 +157,12 @@ fn folder(config: &Config, backend: Option<IoBackend>) -> Vec<Check> {
                 disk(&probe),
                 free_space(space.available_bytes, config.disk_reserve_bytes, needed),
             ];
+            if crate::offline_dirs::is_degraded(config) || !config.offline_data_dirs.is_empty() {
+                let detail = "a data directory is offline, so the further ones and the partitions are not checked";
+                let hint = "the broker starts without it; bring its disk back, or replace it";
+                checks.push(Check::bad("more folders", Verdict::Warn, detail, hint));
+                return checks;
+            }
             checks.extend(further_folders(config, backend));
             let has_all =
                 crate::further_folders::check_places(&data, &config.more_data_dirs).is_ok();

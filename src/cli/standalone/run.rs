@@ -54,6 +54,7 @@ const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 512..=8192;
 /// Runs a broker until it is told to stop.
 pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let Resolved { mut config, file, warnings, sizing, .. } = resolved;
+    offline_dirs::check_restart(&config)?;
     rt::signals::block().map_err(|error| machine("signals cannot be blocked", &error))?;
     let logging = Logging::start(&config.log_filter)?;
     if let Some(file) = &file {
