@@ -58,7 +58,7 @@ pub use local::{Gate, GateGuard, Notify, Permit, Semaphore};
 pub use mesh::{Mesh, Port, Sender};
 pub use mutation::Mutation;
 pub use net::{AcceptedStream, ListenOptions, Listener, Stream};
-pub use objects::{AwsSigner, ObjectError, ObjectRequest, Objects};
+pub use objects::{AwsSigner, ObjectError, ObjectProgress, ObjectRequest, Objects};
 pub use pending_io::PendingIo;
 pub use preflight::{keep_freed_memory, preflight, raise_open_files};
 pub use process::ProcessUsage;

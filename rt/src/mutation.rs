@@ -72,11 +72,19 @@ pub enum Mutation {
     RefusedNodeReplacesMember,
     /// A node ignores that its peers belong to another cluster.
     SecondClusterUnnoticed,
+    /// A cluster takes every restore point with its cluster id for its own.
+    TrustClusterId,
+    /// Local retention relies on the catalog, and does not read the remote segments.
+    TierWithoutProof,
+    /// A restore begins although it will lose records.
+    RestoreHidesLoss,
+    /// One failed request discards all uploads of a backup cycle, and is hardly retried.
+    FailureDiscardsUploads,
 }
 
 impl Mutation {
     /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 33] = [
+    pub const ALL: [Mutation; 37] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::EmptyReadyReportedEarly,
         Mutation::SkipVoteSync,
@@ -110,6 +118,10 @@ impl Mutation {
         Mutation::AdmitClone,
         Mutation::RefusedNodeReplacesMember,
         Mutation::SecondClusterUnnoticed,
+        Mutation::TrustClusterId,
+        Mutation::TierWithoutProof,
+        Mutation::RestoreHidesLoss,
+        Mutation::FailureDiscardsUploads,
     ];
 
     /// Its bit in a set of mutations.

@@ -8,6 +8,8 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -32,6 +34,20 @@ pub enum ObjectError {
     Failed(String),
 }
 
+/// Counts the steps that a request makes, such as pieces of a body. Any thread.
+#[derive(Clone, Debug, Default)]
+pub struct ObjectProgress(Arc<AtomicU64>);
+
+impl ObjectProgress {
+    pub fn advance(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub fn steps(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// The objects under one prefix of a bucket. Keys have the form `FOLDER/NAME`.
 pub trait Objects: Debug + Send + Sync {
     /// The bucket and the prefix, for messages.
@@ -45,6 +61,22 @@ pub trait Objects: Debug + Send + Sync {
 
     /// The names in a folder that come after `after`, in any order.
     fn list(&self, shard: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>>;
+
+    /// The first of those names, and whether there may be more. If so, these are the lowest ones, and at least one.
+    fn list_some(
+        &self,
+        shard: &Shard,
+        folder: &str,
+        after: &str,
+    ) -> ObjectRequest<(Vec<String>, bool)> {
+        let all = self.list(shard, folder, after);
+        Box::pin(async move { Ok((all.await?, false)) })
+    }
+
+    /// The same objects, with requests that report their progress. None if this store cannot tell it.
+    fn reporting_to(&self, _: &ObjectProgress) -> Option<Arc<dyn Objects>> {
+        None
+    }
 
     /// Deletes objects. One that does not exist is no error.
     fn delete(&self, shard: &Shard, keys: Vec<String>) -> ObjectRequest<()>;

@@ -2,7 +2,8 @@
 //!
 //! Every request takes some time, and takes effect in the middle of it. With [`BucketFaults`] a request
 //! can also be refused, lose its answer, take effect long after its caller has given up, or return
-//! bytes that are cut or flipped. Each client can be cut off by itself.
+//! bytes that are cut or flipped. It can also have the limits of real stores: a slow link, throttling, short
+//! pages, and a rate for each name. Each client can be cut off by itself.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,10 +13,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{ObjectError, ObjectRequest, Objects, Shard};
+use crate::{Instant, ObjectError, ObjectProgress, ObjectRequest, Objects, Shard};
 
 /// A late write takes effect after up to this number of other requests.
 const LATE_REQUESTS_MAX: u64 = 40;
+/// An upload over a slow link reports its progress this often.
+const UPLOAD_STEPS: u32 = 16;
+const NAME_PAUSE: Duration = Duration::from_secs(1);
 
 /// What goes wrong. The chances are in requests per thousand.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,6 +33,16 @@ pub struct BucketFaults {
     /// An existing object is overwritten.
     pub ignores_conditions: bool,
     pub has_expired_credentials: bool,
+    /// A request never gets a response.
+    pub stalls: u64,
+    /// The rate that all uploads share; 0 for no limit.
+    pub upload_bytes_per_s: u64,
+    /// After each so many bytes, uploads are refused for this long.
+    pub throttle: Option<(u64, Duration)>,
+    /// The most names in one response of a listing; 0 for no limit.
+    pub page_names: usize,
+    /// A name can be created or deleted only once a second, as in Google Cloud Storage and R2.
+    pub limits_names: bool,
 }
 
 /// The requests that have arrived.
@@ -45,6 +59,7 @@ pub struct BucketCounts {
 pub struct Bucket {
     store: Arc<Mutex<Store>>,
     is_cut_off: Arc<AtomicBool>,
+    progress: ObjectProgress,
 }
 
 #[derive(Debug, Default)]
@@ -54,12 +69,25 @@ struct Store {
     counts: BucketCounts,
     /// Writes that are still to come, each with the number of the request before which it does.
     late: Vec<(u64, String, Bytes)>,
+    prefix: String,
+    /// One for each upload that uses the slow link.
+    uploads: Arc<()>,
+    /// The bytes since the last throttling, and when that began.
+    throttled: (u64, Option<Instant>),
+    changed: BTreeMap<String, Instant>,
 }
 
 impl Bucket {
     /// Another client of the same store.
     pub fn client(&self) -> Bucket {
-        Bucket { store: self.store.clone(), is_cut_off: Arc::default() }
+        Bucket { store: self.store.clone(), ..Bucket::default() }
+    }
+
+    /// An empty store with another URL than the default one.
+    pub fn with_prefix(prefix: &str) -> Bucket {
+        let bucket = Bucket::default();
+        bucket.store().prefix = format!("/{prefix}");
+        bucket
     }
 
     /// While this holds, the requests of this client get no answer.
@@ -102,7 +130,7 @@ impl Bucket {
             let spread_us = faults.latency.as_micros() as u64 / 4 + 1000;
             let half = (faults.latency + Duration::from_micros(shard.random() % spread_us)) / 2;
             shard.sleep(half).await;
-            if bucket.is_cut_off.load(Ordering::Relaxed) {
+            if bucket.is_cut_off.load(Ordering::Relaxed) || happens(&shard, faults.stalls) {
                 return std::future::pending().await;
             }
             bucket.store().arrive();
@@ -122,7 +150,55 @@ impl Bucket {
     }
 }
 
+impl Bucket {
+    /// Takes as long as the link needs for these bytes.
+    async fn send(&self, shard: &Shard, bytes: usize) {
+        let _using = self.store().uploads.clone();
+        for _ in 0..UPLOAD_STEPS {
+            let (rate, others) = {
+                let store = self.store();
+                (store.faults.upload_bytes_per_s, Arc::strong_count(&store.uploads) - 1)
+            };
+            if rate == 0 {
+                return;
+            }
+            let seconds = (bytes * others) as f64 / rate as f64;
+            shard.sleep(Duration::from_secs_f64(seconds) / UPLOAD_STEPS).await;
+            self.progress.advance();
+        }
+    }
+}
+
 impl Store {
+    /// Refuses a change that exceeds a limit. The times of another world may be later than `now`.
+    fn admit(&mut self, key: &str, bytes: u64, now: Instant) -> Result<(), ObjectError> {
+        let is_within = |since: Instant, span| (since..since + span).contains(&now);
+        if let Some((bytes_max, pause)) = self.faults.throttle.filter(|_| bytes > 0) {
+            if self.throttled.0 > bytes_max {
+                self.throttled = (0, Some(now));
+            }
+            if self.throttled.1.is_some_and(|since| is_within(since, pause)) {
+                return Err(ObjectError::Failed("503 Slow Down".to_owned()));
+            }
+            self.throttled.0 += bytes;
+        }
+        self.changed.retain(|_, since| is_within(*since, NAME_PAUSE));
+        if self.faults.limits_names {
+            if self.changed.contains_key(key) {
+                return Err(ObjectError::Failed("429 Too Many Requests".to_owned()));
+            }
+            self.changed.insert(key.to_owned(), now);
+        }
+        Ok(())
+    }
+
+    fn names(&self, folder: &str, after: &str) -> impl Iterator<Item = String> + '_ {
+        let (folder, after) = (format!("{folder}/"), after.to_owned());
+        let keys = self.objects.range(format!("{folder}{after}")..).map(|(key, _)| key);
+        let names = keys.map_while(move |key| key.strip_prefix(&folder));
+        names.filter(move |name| **name > *after).map(str::to_owned)
+    }
+
     fn arrive(&mut self) {
         self.counts.requests += 1;
         let now = self.counts.requests;
@@ -138,12 +214,14 @@ fn happens(shard: &Shard, per_thousand: u64) -> bool {
 
 impl Objects for Bucket {
     fn url(&self) -> String {
-        "fake://bucket".to_owned()
+        format!("fake://bucket{}", self.store().prefix)
     }
 
     fn create(&self, shard: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()> {
         let (key, bytes) = (key.to_owned(), Bytes::from(pieces.concat()));
-        self.request(shard, move |store, shard| {
+        let (bucket, own, length) = (self.clone(), shard.clone(), bytes.len());
+        let request = self.request(shard, move |store, shard| {
+            store.admit(&key, bytes.len() as u64, shard.now())?;
             store.counts.creates += 1;
             store.counts.created_bytes += bytes.len() as u64;
             if happens(shard, store.faults.late_writes) {
@@ -156,6 +234,10 @@ impl Objects for Bucket {
             }
             store.objects.insert(key, bytes);
             Ok(())
+        });
+        Box::pin(async move {
+            bucket.send(&own, length).await;
+            request.await
         })
     }
 
@@ -180,17 +262,49 @@ impl Objects for Bucket {
     }
 
     fn list(&self, shard: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>> {
-        let (folder, after) = (format!("{folder}/"), after.to_owned());
-        self.request(shard, move |store, _| {
-            let keys = store.objects.range(format!("{folder}{after}")..).map(|(key, _)| key);
-            let names = keys.map_while(|key| key.strip_prefix(&folder));
-            Ok(names.filter(|name| **name > *after).map(str::to_owned).collect())
+        let (bucket, shard) = (self.clone(), shard.clone());
+        let (folder, mut after) = (folder.to_owned(), after.to_owned());
+        Box::pin(async move {
+            let mut all = Vec::new();
+            loop {
+                let (names, has_more) = bucket.list_some(&shard, &folder, &after).await?;
+                all.extend(names);
+                match all.last().filter(|_| has_more) {
+                    Some(last) => after.clone_from(last),
+                    None => return Ok(all),
+                }
+            }
         })
     }
 
-    fn delete(&self, shard: &Shard, keys: Vec<String>) -> ObjectRequest<()> {
+    fn list_some(
+        &self,
+        shard: &Shard,
+        folder: &str,
+        after: &str,
+    ) -> ObjectRequest<(Vec<String>, bool)> {
+        let (folder, after) = (folder.to_owned(), after.to_owned());
         self.request(shard, move |store, _| {
-            keys.iter().for_each(|key| drop(store.objects.remove(key)));
+            let most = Some(store.faults.page_names).filter(|it| *it > 0).unwrap_or(usize::MAX);
+            let names: Vec<String> = store.names(&folder, &after).take(most).collect();
+            let has_more = names.len() == most;
+            Ok((names, has_more))
+        })
+    }
+
+    fn reporting_to(&self, progress: &ObjectProgress) -> Option<Arc<dyn Objects>> {
+        Some(Arc::new(Bucket { progress: progress.clone(), ..self.clone() }))
+    }
+
+    fn delete(&self, shard: &Shard, keys: Vec<String>) -> ObjectRequest<()> {
+        self.request(shard, move |store, shard| {
+            // A repeated request must not fail for the names that it has deleted itself.
+            for key in &keys {
+                if store.objects.contains_key(key) {
+                    store.admit(key, 0, shard.now())?;
+                    store.objects.remove(key);
+                }
+            }
             Ok(())
         })
     }
