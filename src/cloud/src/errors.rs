@@ -6,6 +6,7 @@ use rt::ObjectError;
 /// The most characters of a server's text that are shown.
 const TEXT_MAX: usize = 300;
 const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
+const ARCHIVED: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
 const DENIED: [&str; 3] = ["401 Unauthorized", "403 Forbidden", "ExpiredToken"];
 
 pub fn explained(error: &Error) -> ObjectError {
@@ -15,6 +16,11 @@ pub fn explained(error: &Error) -> ObjectError {
     if has(&NO_BUCKET) {
         ObjectError::Refused(
             "the bucket does not exist: create it, or correct object_store.bucket".to_owned(),
+        )
+    } else if has(&ARCHIVED) {
+        ObjectError::Refused(
+            "the object is archived: restore it to an online tier, and remove the lifecycle rule that archives objects"
+                .to_owned(),
         )
     } else if has(&DENIED)
         || matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
@@ -28,6 +34,12 @@ pub fn explained(error: &Error) -> ObjectError {
     } else {
         ObjectError::Failed(said)
     }
+}
+
+/// Whether the store wants a checksum header, as S3 does for a bucket with Object Lock.
+pub fn asks_for_checksum(error: &Error) -> bool {
+    let whole = error.to_string().to_ascii_lowercase();
+    ["content-md5", "x-amz-checksum"].iter().any(|header| whole.contains(header))
 }
 
 /// The code and the message in a server's XML, or else the error with its first cause.

@@ -5,6 +5,7 @@
 //! shards are pinned. Credentials come from the usual variables of each provider, and are never stored.
 
 mod errors;
+mod progress;
 mod providers;
 mod signer;
 mod threads;
@@ -13,17 +14,21 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{stream, StreamExt, TryStreamExt};
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
-use rt::{ObjectError, ObjectRequest, Objects, Shard};
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
+use rt::{ObjectError, ObjectProgress, ObjectRequest, Objects, Shard};
 
-use errors::explained;
+use errors::{asks_for_checksum, explained};
 pub use signer::Signer;
 use threads::Threads;
+
+/// A listing pauses after this many names: one page of Azure, and five of the others.
+const LISTED_AT_ONCE: usize = 5000;
 
 /// The variables of the process.
 pub type Environment = BTreeMap<String, String>;
@@ -62,13 +67,17 @@ impl fmt::Display for SettingsError {
 }
 
 /// A client for one prefix of a bucket.
+#[derive(Clone)]
 pub struct Client {
     store: Arc<dyn ObjectStore>,
+    /// For the uploads to S3, from the moment at which it has asked for checksums.
+    with_checksums: Option<(Arc<dyn ObjectStore>, Arc<AtomicBool>)>,
+    progress: ObjectProgress,
     prefix: Path,
     url: String,
     /// Of the prefix, with the backend `local`.
     folder: Option<PathBuf>,
-    threads: Threads,
+    threads: Arc<Threads>,
 }
 
 impl Client {
@@ -83,11 +92,48 @@ impl Client {
             SettingsError(format!("the threads for the object store cannot be started: {error}"))
         })?;
         let folder = (location.backend == Backend::Local).then(|| url.clone().into());
-        Ok(Client { store, prefix, url, folder, threads })
+        let with_checksums = match location.backend {
+            Backend::S3 => {
+                Some((providers::with_checksums(location, environment)?, Arc::default()))
+            }
+            _ => None,
+        };
+        let (progress, threads) = (ObjectProgress::default(), Arc::new(threads));
+        Ok(Client { store, with_checksums, progress, prefix, url, folder, threads })
     }
 
     fn path(&self, key: &str) -> Path {
         self.prefix.parts().chain(key.split('/').map(Into::into)).collect()
+    }
+
+    /// Lists names, but at most `limit`. With a limit, an error after the first page only ends the listing early.
+    fn names(
+        &self,
+        folder: &str,
+        after: &str,
+        limit: Option<usize>,
+    ) -> ObjectRequest<(Vec<String>, bool)> {
+        let (store, after) = (self.store.clone(), self.path(&format!("{folder}/{after}")));
+        let (folder, progress) = (self.path(folder), self.progress.clone());
+        self.threads.run(async move {
+            let mut objects = match after == folder {
+                true => store.list(Some(&folder)),
+                false => store.list_with_offset(Some(&folder), &after),
+            };
+            let mut names = Vec::new();
+            while Some(names.len()) != limit {
+                match objects.next().await {
+                    Some(Ok(object)) => {
+                        names.push(object.location.filename().unwrap_or_default().to_owned())
+                    }
+                    Some(Err(_)) if limit.is_some() && !names.is_empty() => break,
+                    Some(Err(error)) => return Err(explained(&error)),
+                    None => return Ok((names, false)),
+                }
+                progress.advance();
+            }
+            Ok((names, true))
+        })
     }
 }
 
@@ -104,25 +150,46 @@ impl Objects for Client {
     }
 
     fn create(&self, _: &Shard, key: &str, pieces: Vec<Bytes>) -> ObjectRequest<()> {
-        let (store, path, folder) = (self.store.clone(), self.path(key), self.folder.clone());
+        let (path, folder) = (self.path(key), self.folder.clone());
+        let checksums = self.with_checksums.clone();
+        let asked = checksums.as_ref().filter(|(_, is_asked)| is_asked.load(Ordering::Relaxed));
+        let store = asked.map_or(&self.store, |(store, _)| store).clone();
+        let mut options = PutOptions::from(PutMode::Create);
+        options.extensions.insert(self.progress.clone());
         self.threads.run(async move {
             // The store meets the same error, and explains it.
             let _ = folder.as_deref().map(providers::make_private);
             let payload = pieces.into_iter().collect();
-            match store.put_opts(&path, payload, PutMode::Create.into()).await {
+            match store.put_opts(&path, payload, options).await {
                 Ok(_) => Ok(()),
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
                     Err(ObjectError::Exists)
                 }
-                Err(error) => Err(explained(&error)),
+                Err(error) => {
+                    if let Some((_, is_asked)) = checksums.filter(|_| asks_for_checksum(&error)) {
+                        is_asked.store(true, Ordering::Relaxed);
+                    }
+                    Err(explained(&error))
+                }
             }
         })
     }
 
     fn read(&self, _: &Shard, key: &str, range: Range<u64>) -> ObjectRequest<Bytes> {
-        let (store, path) = (self.store.clone(), self.path(key));
+        let (store, path, progress) = (self.store.clone(), self.path(key), self.progress.clone());
+        let is_local = self.folder.is_some();
         self.threads.run(async move {
-            let error = match store.get_range(&path, range.clone()).await {
+            let download = async {
+                let options =
+                    GetOptions { range: Some(range.clone().into()), ..GetOptions::default() };
+                let response = store.get_opts(&path, options).await?;
+                if is_local {
+                    return response.bytes().await;
+                }
+                let pieces = response.into_stream().inspect_ok(|_| progress.advance());
+                Ok(pieces.try_collect::<Vec<Bytes>>().await?.concat().into())
+            };
+            let error = match download.await {
                 Ok(bytes) => return Ok(bytes),
                 Err(error) => error,
             };
@@ -139,26 +206,33 @@ impl Objects for Client {
     }
 
     fn list(&self, _: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>> {
-        let (store, after) = (self.store.clone(), self.path(&format!("{folder}/{after}")));
-        let folder = self.path(folder);
-        self.threads.run(async move {
-            let objects = match after == folder {
-                true => store.list(Some(&folder)),
-                false => store.list_with_offset(Some(&folder), &after),
-            };
-            let names = objects.map_ok(|it| it.location.filename().unwrap_or_default().to_owned());
-            names.try_collect().await.map_err(|error| explained(&error))
-        })
+        let all = self.names(folder, after, None);
+        Box::pin(async move { Ok(all.await?.0) })
+    }
+
+    fn list_some(
+        &self,
+        _: &Shard,
+        folder: &str,
+        after: &str,
+    ) -> ObjectRequest<(Vec<String>, bool)> {
+        // A file system lists in no order.
+        self.names(folder, after, self.folder.is_none().then_some(LISTED_AT_ONCE))
+    }
+
+    fn reporting_to(&self, progress: &ObjectProgress) -> Option<Arc<dyn Objects>> {
+        let reporting = || Arc::new(Client { progress: progress.clone(), ..self.clone() }) as _;
+        self.folder.is_none().then(reporting)
     }
 
     fn delete(&self, _: &Shard, keys: Vec<String>) -> ObjectRequest<()> {
         let paths: Vec<_> = keys.iter().map(|key| Ok(self.path(key))).collect();
-        let store = self.store.clone();
+        let (store, progress) = (self.store.clone(), self.progress.clone());
         self.threads.run(async move {
             let mut outcomes = store.delete_stream(stream::iter(paths).boxed());
             while let Some(outcome) = outcomes.next().await {
                 match outcome {
-                    Ok(_) | Err(Error::NotFound { .. }) => {}
+                    Ok(_) | Err(Error::NotFound { .. }) => progress.advance(),
                     Err(error) => return Err(explained(&error)),
                 }
             }

@@ -12,6 +12,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 
+use crate::progress::Connector;
 use crate::{Backend, Environment, Location, SettingsError};
 
 /// The store, the path of the prefix in it, and both as a URL.
@@ -32,6 +33,16 @@ pub fn open(location: &Location, environment: &Environment) -> Result<Opened, Se
     };
     let url = format!("{scheme}://{}/{prefix}", bucket(location)?);
     Ok((store, prefix, url))
+}
+
+/// The S3 store with a checksum header on each upload. It is not the usual one, because some stores reject that header.
+pub fn with_checksums(
+    location: &Location,
+    environment: &Environment,
+) -> Result<Arc<dyn ObjectStore>, SettingsError> {
+    let mut environment = environment.clone();
+    environment.insert("AWS_CHECKSUM_ALGORITHM".to_owned(), "sha256".to_owned());
+    Ok(Arc::new(s3(location, &environment)?))
 }
 
 /// Creates the folder of a prefix so that only its owner can enter it. One that exists stays as it is.
@@ -71,7 +82,10 @@ fn folder(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
 pub fn s3(location: &Location, environment: &Environment) -> Result<AmazonS3, SettingsError> {
     use AmazonS3ConfigKey as Key;
     let set = |name: &str| environment.get(name).filter(|value| !value.is_empty());
-    let mut builder = AmazonS3Builder::new().with_client_options(client()).with_retry(once());
+    let mut builder = AmazonS3Builder::new()
+        .with_client_options(client())
+        .with_http_connector(Connector)
+        .with_retry(once());
     // AWS_REGION comes after AWS_DEFAULT_REGION, and replaces it.
     for (key, value) in variables(environment, "AWS_") {
         builder = builder.with_config(key, value);
@@ -109,8 +123,10 @@ fn gcs(
     location: &Location,
     environment: &Environment,
 ) -> Result<GoogleCloudStorageBuilder, SettingsError> {
-    let mut builder =
-        GoogleCloudStorageBuilder::new().with_client_options(client()).with_retry(once());
+    let mut builder = GoogleCloudStorageBuilder::new()
+        .with_client_options(client())
+        .with_http_connector(Connector)
+        .with_retry(once());
     for (key, value) in variables(environment, "GOOGLE_") {
         builder = builder.with_config(key, value);
     }
@@ -124,7 +140,10 @@ fn azure(
     location: &Location,
     environment: &Environment,
 ) -> Result<MicrosoftAzureBuilder, SettingsError> {
-    let mut builder = MicrosoftAzureBuilder::new().with_client_options(client()).with_retry(once());
+    let mut builder = MicrosoftAzureBuilder::new()
+        .with_client_options(client())
+        .with_http_connector(Connector)
+        .with_retry(once());
     for (key, value) in variables(environment, "AZURE_") {
         builder = builder.with_config(key, value);
     }
