@@ -18,6 +18,7 @@ pub struct ObjectStore {
     pub cache_bytes: Option<u64>,
     pub threads: usize,
     pub upload_bytes_per_s: Option<u64>,
+    pub scrub_bytes_per_s: u64,
 }
 
 impl Config {
@@ -30,6 +31,7 @@ impl Config {
             cache_bytes,
             threads,
             upload_bytes_per_s,
+            scrub_bytes_per_s,
         } = self.object_store;
         if location.backend == Backend::Local && location.path.is_none() {
             return Ok(None);
@@ -43,6 +45,7 @@ impl Config {
             history,
             cache_bytes,
             upload_bytes_per_s,
+            scrub_bytes_per_s,
             ..BucketOptions::new(Arc::new(client))
         }))
     }

@@ -121,7 +121,8 @@ def outage(world):
     node.await_point()
     node.command("backup status")
     node.destroy()
-    equal([key for key, data in before.items() if store.objects().get(key) != data], [], "changed or deleted objects")
+    changed = [key for key, data in before.items() if store.objects().get(key) != data]
+    equal([key for key in changed if "heartbeats/" not in key and "probes/" not in key], [], "changed or deleted objects")
     restored = single(world, "restored", store.variables)
     restored.restore()
     equal(clients.read(restored.address, "notes"), records, "the restored records")

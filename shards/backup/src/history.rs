@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use futures_util::{stream, Stream, StreamExt};
 
-use crate::format::{
-    Changes, FormatError, Kind, PartitionState, Quality, Summary, SUMMARY_MAX_BYTES,
-};
+use crate::format::{Changes, FormatError, Kind, Quality, Summary, SUMMARY_MAX_BYTES};
+use crate::salvage::newest_readable;
 use crate::{Catalog, Error, Store};
+
+pub use crate::salvage::{load_despite_damage, Unreadable};
+pub use crate::search::at;
 
 /// At least every so many points one is full.
 pub const FULL_EVERY: u64 = 60;
 /// The points that are read at the same time.
 const READ_AT_ONCE: usize = 8;
-/// How many damaged points are passed in the search for a readable one.
-const DAMAGED_MAX: usize = 200;
 /// For the list of the last points, and for that of all.
 const SHORT_LIST: Duration = Duration::from_secs(10);
 const LONG_LIST: Duration = Duration::from_secs(120);
@@ -55,65 +55,6 @@ pub async fn newest(store: &Store, known: Option<&Arc<Catalog>>) -> Result<Arc<C
     newest_readable(store, &numbers(store, 0).await?).await.map(Arc::new)
 }
 
-/// If the newest point cannot be read, the result is a broken catalog with its number.
-async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
-    let Some(&newest) = numbers.last() else { return Ok(Catalog::default()) };
-    let (mut below, mut loss) = (u64::MAX, Error::Gap);
-    for &number in numbers.iter().rev().take(DAMAGED_MAX) {
-        if number >= below {
-            continue;
-        }
-        let (mut catalog, outcome) = match summary(store, number).await {
-            Ok(summary) => {
-                below = summary.full;
-                extend(store, Catalog::default(), summary.full..=number).await
-            }
-            Err(error) => (Catalog::default(), Err(error)),
-        };
-        match outcome {
-            Err(error) if !error.is_loss() => return Err(error),
-            Err(error) => loss = error,
-            Ok(()) => {}
-        }
-        if catalog.number() > 0 {
-            if catalog.number() < newest {
-                tracing::error!("{loss}; the backup goes on from point {}", catalog.number());
-                salvage(store, &mut catalog, newest).await?;
-                (catalog.summary.number, catalog.crc) = (newest, 0);
-                catalog.summary.quality = Quality::Inconsistent;
-            }
-            return Ok(catalog);
-        }
-    }
-    Err(Error::Refused(format!(
-        "none of the last points can be read ({loss}): set another object_store.prefix"
-    )))
-}
-
-/// Takes the remote segments from the readable points after a damaged one, because the disks may not have their records
-/// any more. The list of packs has a gap, so what was in packs is uploaded again.
-async fn salvage(store: &Store, catalog: &mut Catalog, newest: u64) -> Result<(), Error> {
-    let mut points = std::pin::pin!(points(store, catalog.number() + 1..=newest));
-    while let Some((_, point)) = points.next().await {
-        let changes = match point {
-            Ok((summary, changes, _)) if summary.cluster == catalog.summary.cluster => changes,
-            Err(error) if !error.is_loss() => return Err(error),
-            _ => continue,
-        };
-        for topic in changes.topics {
-            let known = Arc::make_mut(catalog.topics.entry(topic.id).or_default());
-            known.name = topic.name;
-            for (number, state) in topic.partitions {
-                let count = known.partitions.len().max(number as usize + 1);
-                known.partitions.resize(count, PartitionState::empty(0));
-                known.partitions[number as usize] = state.without_packs();
-            }
-        }
-        catalog.adoptions.extend(changes.adoptions);
-    }
-    Ok(())
-}
-
 /// The catalog of exactly this point.
 pub async fn load(store: &Store, number: u64) -> Result<Catalog, Error> {
     let full = summary(store, number).await?.full;
@@ -122,7 +63,7 @@ pub async fn load(store: &Store, number: u64) -> Result<Catalog, Error> {
 }
 
 /// Applies points up to the first one that fails.
-async fn extend(
+pub(crate) async fn extend(
     store: &Store,
     mut catalog: Catalog,
     numbers: RangeInclusive<u64>,
@@ -158,6 +99,12 @@ pub(crate) fn points(
         .buffered(READ_AT_ONCE)
 }
 
+/// The checksum by which the next point refers to this one.
+pub async fn checksum(store: &Store, number: u64) -> Result<u32, Error> {
+    let check = |bytes: bytes::Bytes| Ok(Kind::Point.open(&bytes)?.1);
+    store.read(&Summary::key(number), 0..SUMMARY_MAX_BYTES, check).await
+}
+
 pub async fn summary(store: &Store, number: u64) -> Result<Summary, Error> {
     Ok(start_of(store, number).await?.0)
 }
@@ -182,22 +129,6 @@ async fn start_of(store: &Store, number: u64) -> Result<(Summary, u64), Error> {
     store.read(&Summary::key(number), 0..SUMMARY_MAX_BYTES, check).await
 }
 
-/// The last point that can be restored and is not later than a time.
-pub async fn at(store: &Store, newest: &Summary, time_ms: i64) -> Result<Option<Summary>, Error> {
-    let (mut low, mut high, mut found) = (newest.oldest.max(1), newest.number, None);
-    while low <= high {
-        let middle = low + (high - low) / 2;
-        match summary(store, middle).await {
-            Ok(summary) if summary.time_ms > time_ms => high = middle - 1,
-            Ok(summary) => (low, found) = (middle + 1, Some(summary)),
-            // Rules of a bucket remove the oldest objects first.
-            Err(error) if error.is_loss() => low = middle + 1,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(found)
-}
-
 /// Writes the point after `before`, and returns its catalog. Of `summary`, this sets the numbers of points other than
 /// `oldest`. A claim has only what `changes` lists.
 ///
@@ -205,9 +136,20 @@ pub async fn at(store: &Store, newest: &Summary, time_ms: i64) -> Result<Option<
 pub async fn append(
     store: &Store,
     before: &Catalog,
-    mut summary: Summary,
+    summary: Summary,
     changes: Changes,
     wants_full: bool,
+) -> Result<Catalog, Error> {
+    append_announced(store, before, (summary, changes), wants_full, async |_| Ok(())).await
+}
+
+/// The same, but `announce` gets the catalog before its point is written, and can prevent that.
+pub async fn append_announced(
+    store: &Store,
+    before: &Catalog,
+    (mut summary, changes): (Summary, Changes),
+    wants_full: bool,
+    announce: impl AsyncFnOnce(&Catalog) -> Result<(), Error>,
 ) -> Result<Catalog, Error> {
     let (last, number) = (&before.summary, before.number() + 1);
     let is_claim = summary.quality == Quality::Claim;
@@ -224,6 +166,7 @@ pub async fn append(
     next.change(changes.clone()).expect("new partitions are listed in order");
     let (pieces, crc) = next.summary.encode(&if is_full { next.as_changes() } else { changes });
     next.crc = crc;
+    announce(&next).await?;
     let key = Summary::key(number);
     if !store.create(&key, pieces).await? {
         return Err(Error::Taken(number));

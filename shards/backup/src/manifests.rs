@@ -2,6 +2,8 @@
 //!
 //! A busy partition gets a new manifest for each point. So its older entries move to pages, which are written once.
 
+use std::ops::Range;
+
 use crate::format::{Entry, Kind, Manifest, PartitionState};
 use crate::{Error, Object, Store};
 
@@ -13,6 +15,20 @@ impl Manifest {
         manifest.pages.retain(|page| page.end > state.start);
         manifest.segments.retain(|segment| segment.end > state.start);
         Ok(manifest)
+    }
+
+    /// The remote segments of a partition that reach into these offsets.
+    pub async fn segments_within(
+        store: &Store,
+        state: &PartitionState,
+        offsets: Range<i64>,
+    ) -> Result<Vec<Entry>, Error> {
+        let start = offsets.start;
+        let mut manifest = Manifest::load(store, &PartitionState { start, ..*state }).await?;
+        manifest.pages.retain(|page| page.base < offsets.end);
+        manifest.flatten(store, start).await?;
+        manifest.segments.retain(|segment| segment.base < offsets.end);
+        Ok(manifest.segments)
     }
 
     /// Replaces the pages by those of their segments that end above `start`.

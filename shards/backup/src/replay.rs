@@ -25,12 +25,14 @@ pub enum Found {
     Batches(Vec<Batch>),
     /// Offsets whose records are lost, and why.
     Hole(Range<i64>, Error),
+    /// With [`Depth::Heads`]: these offsets are in a block with this largest timestamp.
+    Listed(Range<i64>, i64),
 }
 
 /// How much is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
-    /// Only holes are reported, and damage within bodies is not found.
+    /// No batches are read, so damage within bodies is not found.
     Heads,
     Batches,
 }
@@ -163,14 +165,13 @@ impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
         limit: i64,
     ) -> Result<(), Error> {
         let end = block.end.min(limit);
-        let Some(cursor) =
-            self.cursors.get_mut(&key).filter(|it| (block.base..end).contains(&it.next))
+        let Some(cursor) = self.cursors.get(&key).filter(|it| (block.base..end).contains(&it.next))
         else {
             return Ok(());
         };
         let next = cursor.next;
         if self.depth == Depth::Heads {
-            cursor.next = end;
+            self.pass(key, end, Found::Listed(next..end, block.max_timestamp)).await;
             return Ok(());
         }
         let bytes = self.store.block_of(object, body, block).await;
@@ -205,9 +206,7 @@ impl<F: AsyncFnMut(PartitionKey, Found) -> bool> Replay<'_, F> {
 }
 
 async fn entries(store: &Store, Cursor { next, state }: Cursor) -> Result<Vec<Entry>, Error> {
-    let mut manifest = Manifest::load(store, &PartitionState { start: next, ..state }).await?;
-    manifest.flatten(store, next).await?;
-    Ok(manifest.segments)
+    Manifest::segments_within(store, &state, next..state.sealed).await
 }
 
 /// Heads and bodies in the order of the objects. Their memory counts until the permit is dropped.

@@ -1,6 +1,6 @@
 //! Requests to the bucket, with time limits, retries and checksums. Nothing that fails a check is returned.
 //!
-//! Belongs to one shard, which has at most [`REQUESTS_MAX`] requests under way. Cheap to clone.
+//! A request times out only while it makes no progress, if the store reports that. Belongs to one shard, which has at most [`REQUESTS_MAX`] requests under way. Cheap to clone.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -9,19 +9,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rt::{Mutation, ObjectError, ObjectRequest, Objects, Semaphore, Shard};
+use rt::{Mutation, ObjectError, ObjectProgress, ObjectRequest, Objects, Semaphore, Shard};
 
 use crate::format::{Block, FormatError, Reference};
 use crate::{Error, Object};
 
 const REQUESTS_MAX: u64 = 32;
-/// A request may take this long, and a second more for each [`SLOWEST_BYTES_PER_S`].
+/// A request may stand still this long. Socket buffers hide the progress of a very slow link, so the limit doubles when
+/// an upload that has begun exceeds it.
 const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE_MAX: Duration = Duration::from_secs(160);
+const PROGRESS_CHECK: Duration = Duration::from_secs(1);
+/// A store that reports no progress gets a second more for each so many bytes.
 const SLOWEST_BYTES_PER_S: u64 = 256 << 10;
-/// How often a request may fail, and how often it may return wrong bytes.
+/// How often a request may fail at least, and how often it may return wrong bytes.
 const ATTEMPTS: u32 = 4;
-/// The pause before the second attempt. It doubles.
+/// Attempts that fail sooner go on for this long, which outlasts a usual throttling.
+const RETRY_TIME: Duration = Duration::from_secs(8);
+const PERSISTENT_RETRY_TIME: Duration = Duration::from_secs(60);
+/// The pause before the second attempt. It doubles so many times.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const DOUBLINGS_MAX: u32 = 5;
+/// Google Cloud Storage and R2 allow one change a second to a name.
+const NAME_PAUSE: Duration = Duration::from_millis(1100);
 /// The most keys in one request that deletes.
 const DELETED_AT_ONCE: usize = 250;
 
@@ -47,19 +57,26 @@ pub struct StoreStats {
 }
 
 #[derive(Clone)]
-pub struct Store(Rc<Inner>);
+pub struct Store(Rc<Inner>, Duration);
 
 struct Inner {
     shard: Shard,
     objects: Arc<dyn Objects>,
     slots: Semaphore,
     stats: Cell<StoreStats>,
+    upload_patience: Cell<Duration>,
 }
 
 impl Store {
     pub fn new(shard: &Shard, objects: Arc<dyn Objects>) -> Store {
         let (shard, slots) = (shard.clone(), Semaphore::new(REQUESTS_MAX));
-        Store(Rc::new(Inner { shard, objects, slots, stats: Cell::default() }))
+        let (stats, upload_patience) = (Cell::default(), Cell::new(PATIENCE));
+        Store(Rc::new(Inner { shard, objects, slots, stats, upload_patience }), RETRY_TIME)
+    }
+
+    /// The same store with longer retries, for the objects without which finished uploads would be lost.
+    pub fn persistent(&self) -> Store {
+        Store(self.0.clone(), PERSISTENT_RETRY_TIME)
     }
 
     pub fn shard(&self) -> &Shard {
@@ -134,8 +151,9 @@ impl Store {
     pub async fn check_conditions(&self) -> Result<(), Error> {
         let key = format!("probes/{:032x}", u128::from_be_bytes(self.shard().entropy()));
         self.create(&key, vec![Bytes::from_static(b"first")]).await?;
-        let second =
-            || self.0.objects.create(self.shard(), &key, vec![Bytes::from_static(b"second")]);
+        let second = |objects: &dyn Objects| {
+            objects.create(self.shard(), &key, vec![Bytes::from_static(b"second")])
+        };
         let attempt = async || {
             match self.request(Operation::Create, PATIENCE, second).await {
             Ok(()) => Err(Error::Refused(
@@ -148,15 +166,26 @@ impl Store {
         }
         };
         let outcome = self.retry(attempt).await;
-        let deleted = self.delete(std::slice::from_ref(&key)).await;
-        outcome.and(deleted)
+        let (store, is_usable) = (self.clone(), outcome.is_ok());
+        let delete = async move {
+            // A store that is refused gets a new probe every second.
+            store.shard().sleep(if is_usable { NAME_PAUSE } else { Duration::ZERO }).await;
+            if let Err(error) = store.delete(&[key]).await {
+                tracing::warn!(
+                    "no object can be deleted in {}, so the backup will keep growing: {error}",
+                    store.url()
+                );
+            }
+        };
+        self.shard().spawn(delete).detach();
+        outcome
     }
 
     /// False if the key has other contents. The first piece must identify all of them.
     pub(crate) async fn create(&self, key: &str, pieces: Vec<Bytes>) -> Result<bool, Error> {
         let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
         let attempt = async || {
-            let create = || self.0.objects.create(self.shard(), key, pieces.clone());
+            let create = |objects: &dyn Objects| objects.create(self.shard(), key, pieces.clone());
             match self.request(Operation::Create, patience(bytes), create).await {
                 Ok(()) => Ok(true),
                 // That may be an earlier attempt whose answer was lost.
@@ -188,7 +217,7 @@ impl Store {
         check: impl Fn(Bytes) -> Result<T, FormatError>,
     ) -> Result<T, Error> {
         let attempt = async || {
-            let read = || self.0.objects.read(self.shard(), key, range.clone());
+            let read = |objects: &dyn Objects| objects.read(self.shard(), key, range.clone());
             let bytes =
                 self.request(Operation::Read, patience(range.end - range.start), read).await;
             let bytes = bytes.map_err(|error| Error::of_request(key, error))?;
@@ -201,29 +230,38 @@ impl Store {
         self.retry(attempt).await
     }
 
-    /// Only the last attempt has the whole `patience`, so that a lost request does not cost that long.
+    /// A failure repeats only the part that has failed. `patience` is for a store that reports no progress. Only the
+    /// last attempts have all of it, so that a lost request does not cost that long.
     pub(crate) async fn list(
         &self,
         folder: &str,
         after: &str,
         patience: Duration,
     ) -> Result<Vec<String>, Error> {
-        let left = Cell::new(ATTEMPTS);
-        let attempt = async || {
-            left.set(left.get().saturating_sub(1));
-            let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
-            let names = self.request(Operation::List, patience, || {
-                self.0.objects.list(self.shard(), folder, after)
-            });
-            names.await.map_err(|error| Error::of_request(folder, error))
-        };
-        self.retry(attempt).await
+        let (mut all, mut after) = (Vec::new(), after.to_owned());
+        loop {
+            let left = Cell::new(ATTEMPTS);
+            let attempt = async || {
+                left.set(left.get().saturating_sub(1));
+                let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
+                let list = |objects: &dyn Objects| objects.list_some(self.shard(), folder, &after);
+                let names = self.request(Operation::List, patience, list).await;
+                names.map_err(|error| Error::of_request(folder, error))
+            };
+            let (names, has_more) = self.retry(attempt).await?;
+            let last = names.iter().max().filter(|_| has_more).cloned();
+            all.extend(names);
+            match last {
+                Some(last) => after = last,
+                None => return Ok(all),
+            }
+        }
     }
 
     pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), Error> {
         for some in keys.chunks(DELETED_AT_ONCE) {
             let attempt = async || {
-                let delete = || self.0.objects.delete(self.shard(), some.to_vec());
+                let delete = |objects: &dyn Objects| objects.delete(self.shard(), some.to_vec());
                 let deleted = self.request(Operation::Delete, 6 * PATIENCE, delete).await;
                 deleted.map_err(|error| Error::of_request(&some[0], error))
             };
@@ -233,13 +271,17 @@ impl Store {
     }
 
     async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
-        let (mut failed, mut wrong) = (0, 0);
+        let (mut failed, mut wrong, shard) = (0, 0, self.shard());
+        let gives_up = shard.broken(Mutation::FailureDiscardsUploads);
+        let until = shard.now() + if gives_up { Duration::ZERO } else { self.1 };
         loop {
             let outcome = attempt().await;
             match outcome {
-                Err(Error::Unavailable(_)) if failed + 1 < ATTEMPTS => {
-                    let share = 0.5 + (self.shard().random() % 1000) as f64 / 1000.0;
-                    self.shard().sleep(FIRST_PAUSE.mul_f64(share) * (1 << failed)).await;
+                Err(Error::Unavailable(_)) if failed + 1 < ATTEMPTS || shard.now() < until => {
+                    let share = 0.5 + (shard.random() % 1000) as f64 / 1000.0;
+                    shard
+                        .sleep(FIRST_PAUSE.mul_f64(share) * (1 << failed.min(DOUBLINGS_MAX)))
+                        .await;
                     failed += 1;
                 }
                 Err(Error::Damaged { .. }) if wrong + 1 < ATTEMPTS => wrong += 1,
@@ -248,21 +290,56 @@ impl Store {
         }
     }
 
+    /// `blind_patience` limits the whole request if the store reports no progress.
     async fn request<T>(
         &self,
         operation: Operation,
-        patience: Duration,
-        start: impl FnOnce() -> ObjectRequest<T>,
+        blind_patience: Duration,
+        start: impl FnOnce(&dyn Objects) -> ObjectRequest<T>,
     ) -> Result<T, ObjectError> {
         let _slot = self.0.slots.acquire(1).await;
         self.count(|stats| stats.requests[operation as usize] += 1);
-        let silent =
-            |_| Err(ObjectError::Failed(format!("no answer within {} s", patience.as_secs())));
-        let outcome = self.shard().timeout(patience, start()).await.unwrap_or_else(silent);
+        let progress = ObjectProgress::default();
+        let outcome = match self.0.objects.reporting_to(&progress) {
+            Some(objects) => self.watch(operation, start(&*objects), &progress).await,
+            None => {
+                let request = self.shard().timeout(blind_patience, start(&*self.0.objects));
+                request.await.unwrap_or_else(|_| Err(silent(blind_patience)))
+            }
+        };
         if matches!(outcome, Err(ObjectError::Failed(_) | ObjectError::Refused(_))) {
             self.count(|stats| stats.errors[operation as usize] += 1);
         }
         outcome
+    }
+
+    /// Waits for as long as a request makes progress.
+    async fn watch<T>(
+        &self,
+        operation: Operation,
+        mut request: ObjectRequest<T>,
+        progress: &ObjectProgress,
+    ) -> Result<T, ObjectError> {
+        let (mut steps, mut still, mut longest) = (0, Duration::ZERO, Duration::ZERO);
+        loop {
+            let is_sending = operation == Operation::Create && progress.steps() > 0;
+            let patience = if is_sending { self.0.upload_patience.get() } else { PATIENCE };
+            if let Ok(outcome) = self.shard().timeout(PROGRESS_CHECK, &mut request).await {
+                if is_sending && outcome.is_ok() && longest < patience / 4 {
+                    self.0.upload_patience.set(PATIENCE.max(patience / 2));
+                }
+                return outcome;
+            }
+            let has_moved = std::mem::replace(&mut steps, progress.steps()) != steps;
+            still = if has_moved { Duration::ZERO } else { still + PROGRESS_CHECK };
+            longest = longest.max(still);
+            if still >= patience {
+                if is_sending {
+                    self.0.upload_patience.set(PATIENCE_MAX.min(2 * patience));
+                }
+                return Err(silent(patience));
+            }
+        }
     }
 
     fn count(&self, change: impl FnOnce(&mut StoreStats)) {
@@ -274,4 +351,8 @@ impl Store {
 
 fn patience(bytes: u64) -> Duration {
     PATIENCE + Duration::from_secs(bytes / SLOWEST_BYTES_PER_S)
+}
+
+fn silent(patience: Duration) -> ObjectError {
+    ObjectError::Failed(format!("no answer within {} s", patience.as_secs()))
 }

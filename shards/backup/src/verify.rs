@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use futures_util::StreamExt;
 
-use crate::format::{FormatError, MetadataHead, Summary};
+use crate::format::{FormatError, Kind, MetadataHead, PackHead, Reference, SegmentHead, Summary};
 use crate::replay::{replay, Depth, Found};
 use crate::{history, Catalog, Error, PartitionKey, Store};
 
@@ -47,6 +47,26 @@ pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error
         .collect())
 }
 
+/// Checks one object as far as it has records within these offsets, without any cache.
+pub async fn object(store: &Store, object: &Reference, offsets: Range<i64>, depth: Depth) -> Result<(), Error> {
+    let blocks = match object.kind {
+        Kind::Segment => |head: &[u8]| Ok(SegmentHead::decode(head)?.blocks),
+        Kind::Pack => {
+            |head: &[u8]| Ok(PackHead::decode(head)?.runs.iter().map(|it| it.block).collect())
+        }
+        _ => |_: &[u8]| Ok(Vec::new()),
+    };
+    if depth == Depth::Heads {
+        return store.head(object, blocks).await.map(drop);
+    }
+    let (blocks, body) = store.whole(object, blocks).await?;
+    for block in blocks.iter().filter(|it| it.base < offsets.end && offsets.start < it.end) {
+        store.block_of(object, &body, block).await?;
+        store.shard().yield_now().await;
+    }
+    Ok(())
+}
+
 /// Checks every object to which a catalog refers, and that no offset is missing. `progress` gets the size of the
 /// batches that were read.
 pub async fn contents(
@@ -68,6 +88,7 @@ pub async fn contents(
             Found::Hole(offsets, reason) => {
                 damage.push(Damage { records: Some((key, offsets)), reason })
             }
+            Found::Listed(..) => {}
             Found::Batches(batches) => {
                 progress(batches.iter().map(|batch| batch.bytes.len() as u64).sum());
                 for batch in batches.iter().filter(|batch| batch.check_crc().is_err()) {

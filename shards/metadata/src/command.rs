@@ -29,6 +29,7 @@
 //! 22 LimitMoves       bytes_per_second u64
 //! 23 OnShards         shards u16, list<list<shard u16>>, kind u8: 4 | 6, its body       from format level 3 on
 //! 24 Restore          step, see `restore.rs`                                            from format level 4 on
+//! 25 MarkBackup       mark, see `backup_mark.rs`                                        from format level 6 on
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -38,6 +39,7 @@ use uuid::Uuid;
 use wal::{FieldError, Fields};
 
 use super::access;
+use super::backup_mark::BackupMark;
 use super::codec::{read_level, DecodeError, Writer};
 use super::error::MetaError;
 use super::healing::{self, Revival, StandByStep};
@@ -111,6 +113,8 @@ pub enum Command {
     OnShards { choice: ShardChoice, command: Box<Command> },
     /// Begins a restore from the bucket, or takes it a step further.
     Restore { step: RestoreStep },
+    /// Announces a restore point. It has no effect if another mark has come between.
+    MarkBackup { mark: BackupMark },
 }
 
 /// See [`Command::Drain`].
@@ -243,6 +247,7 @@ impl Command {
             Command::LimitMoves { .. } => 22,
             Command::OnShards { .. } => 23,
             Command::Restore { .. } => 24,
+            Command::MarkBackup { .. } => 25,
         }
     }
 
@@ -306,6 +311,7 @@ impl Command {
             Command::LimitMoves { bytes_per_second } => w.u64(*bytes_per_second),
             Command::OnShards { choice, command } => write_on_shards(w, choice, command),
             Command::Restore { step } => step.write(w),
+            Command::MarkBackup { mark } => mark.write(w),
         }
     }
 
@@ -365,6 +371,7 @@ impl Command {
             22 => Command::LimitMoves { bytes_per_second: r.u64()? },
             23 => read_on_shards(r)?,
             24 => Command::Restore { step: RestoreStep::read(r)? },
+            25 => Command::MarkBackup { mark: BackupMark::read(r)? },
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }

@@ -10,7 +10,7 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 5] = [
+const ENABLED: [&str; 6] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
@@ -18,6 +18,8 @@ const ENABLED: [&str; 5] = [
      few shards, and a node can use several data folders.",
     "Topics can be restored from a bucket, and can keep their old records only there.",
     "The configuration leader.racks says in which racks leaders should be.",
+    "The cluster remembers its last restore point, so it notices a copy of itself or a missing backup in its bucket. \
+     Restore points pause transaction commits for a shorter time.",
 ];
 
 /// The level from which on the cluster heals.
@@ -31,6 +33,9 @@ pub const BUCKET_LEVEL: u16 = 4;
 
 /// The level from which on leaders follow `leader.racks`. An older node would hand a leadership back.
 pub const SITES_LEVEL: u16 = 5;
+
+/// The level from which on the metadata has a [`crate::BackupMark`].
+pub const OWNERSHIP_LEVEL: u16 = 6;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;
@@ -66,6 +71,7 @@ impl Command {
             | Command::LimitMoves { .. } => HEALING_LEVEL,
             Command::OnShards { .. } => SCALING_LEVEL,
             Command::Restore { .. } => BUCKET_LEVEL,
+            Command::MarkBackup { .. } => OWNERSHIP_LEVEL,
             Command::Found { .. }
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }
@@ -118,7 +124,11 @@ mod tests {
         state.apply(Command::SetFormatLevel { level: 0 }, 0).unwrap();
         assert_eq!(state.image().format_level(), 1);
         state.apply(Command::SetFormatLevel { level: FORMAT_LEVEL }, 0).unwrap();
-        assert_eq!(version_of(&state.snapshot()), 5, "only a restore needs version 6");
+        assert_eq!(
+            version_of(&state.snapshot()),
+            5,
+            "only a restore or a backup needs a later one"
+        );
     }
 
     #[test]

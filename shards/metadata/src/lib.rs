@@ -9,6 +9,7 @@
 //! and ids arrive in commands.
 
 pub mod access;
+mod backup_mark;
 mod changes;
 mod codec;
 mod command;
@@ -25,6 +26,7 @@ mod snapshot;
 mod state;
 mod tally;
 
+pub use backup_mark::BackupMark;
 pub use changes::TopicChange;
 pub use codec::DecodeError;
 pub use command::{
@@ -39,7 +41,8 @@ pub use image::{
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
 pub use level::{
-    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, SCALING_LEVEL, SITES_LEVEL,
+    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, OWNERSHIP_LEVEL, SCALING_LEVEL,
+    SITES_LEVEL,
 };
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;

@@ -19,6 +19,7 @@
 //!   list<node i32 that stands by>, list<ruler{group u64, replica u64, term u64}>,
 //!   bytes per second of moves u64                                           from version 5 on
 //!   restore (restore.rs)                                                    in version 6
+//!   option<restore>, mark (backup_mark.rs)                                  in version 7
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -31,6 +32,7 @@ use uuid::Uuid;
 use wal::{FieldError, Fields};
 
 use super::access::codec::{read_change, write_change};
+use super::backup_mark::BackupMark;
 use super::codec::{read_level, DecodeError, Writer};
 use super::command::{
     read_assignment, read_config, read_endpoint, read_member, read_resource, read_topic_id,
@@ -43,7 +45,7 @@ use super::restore::Restore;
 use super::state::State;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 6;
+pub const SNAPSHOT_VERSION: u32 = 7;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -55,6 +57,8 @@ const HAS_LEVEL: u32 = 4;
 const HAS_HEALING: u32 = 5;
 /// It is written only while a restore is under way.
 const HAS_RESTORE: u32 = 6;
+/// It is written once there is a backup mark, which needs format level 6.
+const HAS_MARK: u32 = 7;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -65,6 +69,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if self.backup_mark.is_some() => HAS_MARK,
             _ if self.image.restore.is_some() => HAS_RESTORE,
             0 if access.is_empty() => HAS_LEAVING,
             0 => HAS_ACCESS,
@@ -80,7 +85,11 @@ impl State {
         if version >= HAS_HEALING {
             self.image.healing.write(&mut body);
         }
+        if version >= HAS_MARK {
+            body.bool(self.image.restore.is_some());
+        }
         self.image.restore.iter().for_each(|restore| restore.write(&mut body));
+        self.backup_mark.iter().for_each(|mark| mark.write(&mut body));
         let body = body.finish();
         let mut w = Writer::default();
         w.raw(MAGIC);
@@ -225,11 +234,13 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     if version >= HAS_HEALING {
         image.healing = Arc::new(Healing::read(r)?);
     }
-    if version >= HAS_RESTORE {
+    if version == HAS_RESTORE || (version >= HAS_MARK && r.bool()?) {
         image.restore = Some(Arc::new(Restore::read(r)?));
     }
+    let backup_mark =
+        (version >= HAS_MARK).then(|| BackupMark::read(r).map(Arc::new)).transpose()?;
     let image = Arc::new(image);
-    Ok(State { image, next_group, next_replica, next_producer_id, first_term })
+    Ok(State { image, next_group, next_replica, next_producer_id, first_term, backup_mark })
 }
 
 fn read_broker(r: &mut Fields<'_>) -> Result<Broker, FieldError> {

@@ -73,6 +73,7 @@ pub struct State {
     pub(super) next_producer_id: i64,
     /// The term that new groups begin with; never falls.
     pub(super) first_term: Term,
+    pub(super) backup_mark: Option<Arc<crate::BackupMark>>,
 }
 
 impl Default for State {
@@ -90,6 +91,7 @@ impl State {
             next_replica: FIRST_REPLICA,
             next_producer_id: 0,
             first_term: FIRST_TERM,
+            backup_mark: None,
         }
     }
 
@@ -148,6 +150,7 @@ impl State {
             Command::StandBy { node, node_uuid, step } => self.stand_by(node, node_uuid, step),
             Command::LimitMoves { bytes_per_second } => Ok(self.limit_moves(bytes_per_second)),
             Command::Restore { step } => self.take_restore_step(step),
+            Command::MarkBackup { mark } => Ok(self.mark_backup(mark)),
         }
     }
 

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use backup::format::{Changes, Deleted, PartitionState, TopicChanges};
 use backup::Catalog;
 use coordinators::transactions::TRANSACTIONS_TOPIC;
-use metadata::{Image, NodeId, Partition, State, Topic};
+use metadata::{Image, NodeId, Partition, State, Topic, OWNERSHIP_LEVEL};
 use wal::GroupId;
 
 use crate::shard::bucket::calls::{self, NoUpload, Standings};
 use crate::shard::bucket::cut::Step;
-use crate::shard::bucket::upload::Behind;
+use crate::shard::bucket::upload::{self, Behind};
 use crate::shard::Broker;
 
 /// The partitions that are looked at before other tasks run.
@@ -66,6 +66,7 @@ pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
     // A topic that was deleted meanwhile is left out, so that it cannot spoil the point.
     let now = broker.controller().image();
     behind.retain(|it| now.partition_by_group(it.group).is_some());
+    upload::put_losses_first(&mut behind);
     for first in behind.iter_mut().take(1) {
         let found = now.partition_by_group(first.group).expect("the others were removed");
         first.reason = format!("{}-{}: {}", found.topic.name, found.number, first.reason);
@@ -74,7 +75,7 @@ pub(super) async fn run(broker: &Broker, catalog: &Catalog) -> Option<Cycle> {
     Some(Cycle { state, changes, behind, wants_full })
 }
 
-/// Has all nodes note the ends of their partitions while no transaction commits. Returns the metadata of that moment.
+/// Has all nodes note the ends of their partitions, with all or nothing of each commit. Returns the metadata of that moment.
 async fn cut(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
     let mut nodes = all.to_vec();
     let mut take = async |step| {
@@ -83,16 +84,22 @@ async fn cut(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
         let mut taken = taken.into_iter();
         nodes.retain(|_| taken.next() == Some(true));
     };
+    // Nodes of an older release cannot note their partitions while transactions commit.
+    let resumes_early = broker.image().format_level() >= OWNERSHIP_LEVEL;
     take(Step::Pause).await;
-    let notes = [Step::NoteOffsets, Step::NoteRecords];
+    let notes = async {
+        take(Step::NoteOffsets).await;
+        if !resumes_early {
+            take(Step::NoteRecords).await;
+        }
+        // Also those that have answered too late.
+        rt::join_all(all.iter().map(|node| calls::step(broker, *node, id, Step::Resume))).await;
+        if resumes_early {
+            take(Step::NoteRecords).await;
+        }
+    };
     // Every topic of a committed transaction is in these metadata.
-    let state = decided(broker).await;
-    for step in notes.into_iter().filter(|_| state.is_some()) {
-        take(step).await;
-    }
-    // Also those that have answered too late.
-    rt::join_all(all.iter().map(|node| calls::step(broker, *node, id, Step::Resume))).await;
-    state
+    futures_util::future::join(notes, decided(broker)).await.1
 }
 
 /// The metadata with all that was decided before this call, if this node leads `__meta`.
@@ -189,7 +196,7 @@ fn list_changes(
             });
         }
     }
-    let (point, time_ms) = (catalog.summary.consistent, catalog.summary.consistent_ms);
+    let (point, time_ms) = (catalog.number(), catalog.summary.time_ms);
     for (id, topic) in catalog.topics.iter().filter(|(id, _)| now.topic_by_id(**id).is_none()) {
         changes.removed.push(*id);
         if point > 0 && !metadata::is_internal(&topic.name) {

@@ -1,16 +1,17 @@
 //! Writes the points while this node leads `__meta`, and has the garbage collected.
 //!
-//! It writes nothing to a prefix that another cluster owns, unless an operator has ordered a restore of it.
+//! It writes nothing to a prefix that it does not own (`ownership.rs`), unless an operator has ordered a restore of it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use backup::format::{Changes, Kind, PartitionState, Quality, Reference, Summary, TopicChanges};
-use backup::{collection, history, Catalog, Error, Object};
+use backup::{collection, history, Catalog, Error, Object, Store};
 use metadata::{Image, Restore, State, META_GROUP};
 use rt::{Instant, Task};
 
 use super::cycle;
+use crate::shard::bucket::ownership::{self, Mark, Ownership};
 use crate::shard::bucket::{calls, view, Bucket};
 use crate::shard::membership::decides;
 use crate::shard::Broker;
@@ -36,6 +37,8 @@ struct Driver<'a> {
     oldest: Option<u64>,
     collect_at: Instant,
     collection: Option<Task<()>>,
+    /// As of the beginning of the turn.
+    mark: Mark,
 }
 
 /// Runs for as long as shard 0 lives.
@@ -52,6 +55,7 @@ pub(super) async fn run(broker: Broker) {
         oldest,
         collect_at,
         collection,
+        mark: None,
     };
     let (mut due, mut failures, mut known) = (shard.now(), 0, None);
     while !broker.is_stopping() {
@@ -90,23 +94,50 @@ pub(super) async fn run(broker: Broker) {
     }
 }
 
+fn term(broker: &Broker) -> u64 {
+    broker.groups().status(META_GROUP).map_or(0, |status| status.term.0)
+}
+
+/// Of a point that is not consistent.
+pub(super) fn summary(broker: &Broker, bucket: &Bucket, before: &Catalog) -> Summary {
+    Summary {
+        cluster: broker.image().cluster_id(),
+        term: term(broker),
+        time_ms: broker.shard().wall_ms(),
+        interval_ms: bucket.options.interval.as_millis() as u32,
+        oldest: before.summary.oldest,
+        ..Summary::default()
+    }
+}
+
 impl Driver<'_> {
     /// Returns whether the next turn can wait for a whole interval.
     async fn turn(&mut self) -> Result<bool, Error> {
         let (broker, store) = (self.broker, self.bucket.store());
-        let catalog = match self.bucket.view().catalog.filter(|_| !self.is_in_doubt) {
-            Some(catalog) => catalog,
+        let is_in_doubt = std::mem::replace(&mut self.is_in_doubt, true);
+        // Before the points are read, so that they include all that this mark knows to be written.
+        let Some(state) = cycle::decided(broker).await else { return Ok(false) };
+        self.mark = state.backup_mark().cloned();
+        let is_last = |it: &Arc<Catalog>| {
+            self.mark.as_ref().is_none_or(|mark| ownership::place(mark, it) == Some(0))
+        };
+        let view = self.bucket.view();
+        let (catalog, ownership) = match view.catalog.filter(|it| !is_in_doubt && is_last(it)) {
+            Some(catalog) => (catalog, view.ownership),
             None => view::refresh(broker, self.bucket, false).await?,
         };
-        self.is_in_doubt = true;
-        let Some(state) = cycle::decided(broker).await else { return Ok(false) };
         let whole = state.image().restore().filter(|it| it.topic.is_none()).cloned();
-        let is_own = view::is_own(broker, &catalog);
-        if is_own == whole.is_some() && (catalog.number() > 0 || !is_own) {
-            // The prefix belongs to another cluster, or is claimed and waits for the end of the restore.
+        let is_own = ownership == Ownership::Own;
+        let may_write = match whole {
+            // Once the prefix is claimed, the backup waits for the end of the restore.
+            Some(_) => ownership == Ownership::Foreign || (is_own && catalog.number() == 0),
+            None => is_own,
+        };
+        if !may_write {
+            self.collection = self.collection.take().filter(|_| is_own);
             return Ok(true);
         }
-        if is_own && catalog.summary.term > self.term() {
+        if is_own && self.mark.is_none() && catalog.summary.term > term(broker) {
             return Err(Error::Refused(
                 "a later state of this cluster has written there, so its data folders seem to be old copies: restore \
                  the backup onto empty ones, or set another object_store.prefix"
@@ -117,15 +148,20 @@ impl Driver<'_> {
             store.check_conditions().await?;
             self.is_checked = true;
         }
+        let faults = self.bucket.shared_faults.take();
         let next = match whole {
             Some(restore) => self.claim(&catalog, &restore).await?,
             // All nodes must see the same catalog before they upload.
             None if catalog.is_broken() => {
-                let summary =
-                    Summary { reason: "the backup begins".to_owned(), ..self.summary(&catalog) };
-                history::append(store, &catalog, summary, Changes::default(), true).await?
+                let reason = "the backup begins".to_owned();
+                let summary = Summary { reason, ..summary(broker, self.bucket, &catalog) };
+                self.append(&catalog, (summary, Changes::default()), true).await?
             }
-            None => match self.cycle(&catalog).await? {
+            None if faults.iter().flatten().any(|it| catalog.packs.contains(it)) => {
+                self.metadata = None;
+                self.give_up_packs(&catalog, &faults.unwrap_or_default()).await?
+            }
+            None => match self.cycle(&catalog, faults.is_some()).await? {
                 Some(next) => next,
                 None => return Ok(false),
             },
@@ -137,28 +173,53 @@ impl Driver<'_> {
         Ok(next.summary.quality != Quality::Inconsistent)
     }
 
-    fn term(&self) -> u64 {
-        self.broker.groups().status(META_GROUP).map_or(0, |status| status.term.0)
+    async fn append(
+        &self,
+        before: &Catalog,
+        point: (Summary, Changes),
+        wants_full: bool,
+    ) -> Result<Catalog, Error> {
+        let store = self.store_for(&point.1);
+        ownership::append(self.broker, (&store, &self.mark), before, point, wants_full).await
     }
 
-    /// Of a point that is not consistent.
-    fn summary(&self, before: &Catalog) -> Summary {
-        Summary {
-            cluster: self.broker.image().cluster_id(),
-            term: self.term(),
-            time_ms: self.broker.shard().wall_ms(),
-            interval_ms: self.bucket.options.interval.as_millis() as u32,
-            oldest: before.summary.oldest,
-            ..Summary::default()
+    /// Uploads count only with their point, so that is not given up soon.
+    fn store_for(&self, changes: &Changes) -> Store {
+        let store = self.bucket.store();
+        if changes.topics.is_empty() {
+            store.clone()
+        } else {
+            store.persistent()
         }
     }
 
-    async fn cycle(&mut self, catalog: &Catalog) -> Result<Option<Catalog>, Error> {
-        let mut summary = self.summary(catalog);
+    /// Has the leaders upload again what may be in lost packs.
+    async fn give_up_packs(&self, catalog: &Catalog, lost: &[Reference]) -> Result<Catalog, Error> {
+        let born = lost.iter().filter(|it| it.kind == Kind::Pack).map(|it| it.born).max();
+        let mut changes = Changes { topics: catalog.as_changes().topics, ..Changes::default() };
+        for (_, state) in changes.topics.iter_mut().flat_map(|it| &mut it.partitions) {
+            if state.sealed < state.end && Some(state.packed_since) <= born {
+                *state = state.without_packs();
+            }
+        }
+        let reason = "a pack is lost, and its records are uploaded again".to_owned();
+        let summary = Summary { reason, ..summary(self.broker, self.bucket, catalog) };
+        self.append(catalog, (summary, changes), true).await
+    }
+
+    /// After damage, the point relies neither on earlier points nor on the metadata that they have.
+    async fn cycle(
+        &mut self,
+        catalog: &Catalog,
+        is_after_damage: bool,
+    ) -> Result<Option<Catalog>, Error> {
+        let mut summary = summary(self.broker, self.bucket, catalog);
+        self.metadata = self.metadata.filter(|_| !is_after_damage);
         let Some(mut cycle) = cycle::run(self.broker, catalog).await else { return Ok(None) };
         let (image, now) = (cycle.state.image(), self.broker.controller().image());
         self.adopt(catalog, (&image, &now), &mut cycle.changes).await;
-        let metadata = self.upload_metadata(catalog, cycle.state).await?;
+        let metadata =
+            self.upload_metadata(&self.store_for(&cycle.changes), catalog, cycle.state).await?;
         cycle.changes.metadata = Some(metadata);
         match cycle.behind.first() {
             Some(first) => summary.reason.clone_from(&first.reason),
@@ -170,13 +231,14 @@ impl Driver<'_> {
         let oldest =
             self.oldest.take().filter(|it| now.restore().is_none() && *it <= catalog.number());
         summary.oldest = summary.oldest.max(oldest.unwrap_or(0));
-        history::append(self.bucket.store(), catalog, summary, cycle.changes, cycle.wants_full)
+        self.append(catalog, (summary, cycle.changes), cycle.wants_full || is_after_damage)
             .await
             .map(Some)
     }
 
     async fn upload_metadata(
         &mut self,
+        store: &Store,
         catalog: &Catalog,
         state: State,
     ) -> Result<Reference, Error> {
@@ -189,7 +251,7 @@ impl Driver<'_> {
         let snapshot = shard.blocking(move || state.snapshot()).await;
         let snapshot = snapshot.map_err(|error| Error::Unavailable(error.to_string()))?;
         let object = Object::new(shard, Kind::Metadata, catalog.number(), &snapshot, Vec::new());
-        Ok(self.metadata.insert((version, self.bucket.store().upload(object).await?)).1)
+        Ok(self.metadata.insert((version, store.upload(object).await?)).1)
     }
 
     /// Lets the topic of a restore share the remote segments of its source. Its other records are uploaded again.
@@ -208,7 +270,8 @@ impl Driver<'_> {
             return;
         }
         // The backup goes on without it, and those who fill the topic report the same error.
-        let Ok(source) = history::load(self.bucket.store(), restore.point).await else { return };
+        let loaded = history::load_despite_damage(self.bucket.store(), restore.point).await;
+        let Ok((source, _)) = loaded else { return };
         let states = source.topics.get(&topic.source).into_iter().flat_map(|it| &it.partitions);
         let partitions = (0..).zip(states.map(PartitionState::without_packs)).collect();
         changes.topics.push(TopicChanges { id: topic.id, name: topic.name.clone(), partitions });
@@ -231,7 +294,8 @@ impl Driver<'_> {
                 "this restore cannot go on, because {why}: restore into new data directories, and keep these until that has succeeded"
             )));
         }
-        let mut changes = history::load(self.bucket.store(), restore.point).await?.as_changes();
+        let (source, _) = history::load_despite_damage(self.bucket.store(), restore.point).await?;
+        let mut changes = source.as_changes();
         // The restored replicas have other epochs.
         changes
             .topics
@@ -242,8 +306,12 @@ impl Driver<'_> {
         changes.adoptions =
             catalog.adoptions.iter().copied().chain([catalog.number() + 1]).collect();
         let reason = format!("point {} is being restored", restore.point);
-        let summary = Summary { quality: Quality::Claim, reason, ..self.summary(catalog) };
-        history::append(self.bucket.store(), catalog, summary, changes, true).await
+        let summary = Summary {
+            quality: Quality::Claim,
+            reason,
+            ..summary(self.broker, self.bucket, catalog)
+        };
+        self.append(catalog, (summary, changes), true).await
     }
 
     /// Begins a collection if `next` names a new oldest point, or else finds one if that is due.

@@ -1,16 +1,19 @@
 //! Backup and restore as work of the whole cluster. The leader of `__meta` drives both, on shard 0.
 //!
 //! `driver` writes a point for each `cycle`. `order` turns an operator's wish into a restore, and `restore` leads it to
-//! its end. What each shard does for them is in `shard/bucket`.
+//! its end; `losses` says what it will lack. `reclaim` takes a prefix back. What each shard does for them is in `shard/bucket`.
 
 mod cycle;
 mod driver;
+mod liveness;
+mod losses;
 pub(crate) mod order;
+pub(crate) mod reclaim;
 pub(crate) mod restore;
 
 use std::time::Duration;
 
-use crate::shard::bucket::{fill, view};
+use crate::shard::bucket::{fill, scrub, tiering, view};
 use crate::shard::{Broker, META_SHARD};
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,7 +27,10 @@ pub fn start(broker: &Broker) {
     let (Some(bucket), shard) = (broker.bucket(), broker.shard()) else { return };
     bucket.is_started.set(true);
     shard.spawn(fill::follow(broker.clone())).detach();
+    shard.spawn(tiering::follow(broker.clone())).detach();
+    scrub::start(broker, bucket);
     if shard.id() == META_SHARD {
+        shard.spawn(liveness::show(broker.clone())).detach();
         shard.spawn(watch(broker.clone())).detach();
         shard.spawn(report(broker.clone())).detach();
         shard.spawn(driver::run(broker.clone())).detach();

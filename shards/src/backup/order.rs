@@ -10,18 +10,16 @@ use metadata::{
     Command, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term, Topic, BUCKET_LEVEL,
 };
 
+use super::liveness;
+use super::losses::{self, Forecast, Restored};
 use super::restore::Source;
 use crate::api::topics::create_topics::{check_new_name, new_topic_id};
 use crate::config::{BrokerView, TopicConfig};
+use crate::shard::bucket::ownership::Ownership;
 use crate::shard::bucket::{fill, view, Bucket};
 use crate::shard::controller::decided::serve_decided;
 use crate::shard::Broker;
 
-/// If an inconsistent point is newer than the last consistent one by more than this, the operator must choose.
-const CHOICE_MS: i64 = 30_000;
-/// A cluster that has written no point for two intervals and this long counts as gone.
-const QUIET: Duration = Duration::from_secs(2);
-const QUIET_MAX: Duration = Duration::from_secs(60);
 /// The old cluster may have shown more leader epochs, and given out more producer ids, than its metadata in the bucket say.
 const SKIPPED_EPOCHS: u64 = 1 << 16;
 const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
@@ -51,6 +49,7 @@ pub(crate) struct Plan {
     pub was_running: bool,
     /// The last point of a deleted topic that has had the name of the restored one before it.
     pub earlier_point: Option<u64>,
+    pub forecast: Forecast,
 }
 
 pub(crate) struct PlannedTopic {
@@ -73,6 +72,7 @@ impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         match error {
             Error::Unavailable(_) => Refusal::Later(format!("the bucket does not answer: {error}")),
+            Error::Taken(_) => Refusal::Later(error.to_string()),
             _ if error.is_loss() => {
                 Refusal::Never(format!("{error}: choose another point with --point"))
             }
@@ -94,22 +94,26 @@ fn never<T>(reason: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::Never(reason.into()))
 }
 
+pub(super) async fn await_metadata(broker: &Broker) -> Result<(), Refusal> {
+    let current = broker.shard().timeout(Duration::from_secs(10), serve_decided(broker)).await;
+    current.map_err(|_| {
+        Refusal::Later("the metadata have no leader: a majority of the nodes must run".to_owned())
+    })
+}
+
 pub(crate) async fn carry_out(
     broker: &Broker,
     bucket: &Bucket,
     wish: &Wish,
 ) -> Result<Plan, Refusal> {
-    if broker.shard().timeout(Duration::from_secs(10), serve_decided(broker)).await.is_err() {
-        return Err(Refusal::Later(
-            "the metadata have no leader: a majority of the nodes must run".to_owned(),
-        ));
-    }
+    await_metadata(broker).await?;
     if let Some(running) = broker.image().restore() {
         return steer(broker, bucket, wish, running).await;
     }
-    let newest = view::refresh(broker, bucket, false).await?;
-    check_cluster(broker, bucket, wish, &newest)?;
-    let (source, old) = choose(bucket, wish, &newest).await?;
+    let (newest, ownership) = view::refresh(broker, bucket, false).await?;
+    check_cluster(broker, bucket, wish, (&newest, ownership))?;
+    let mut forecast = Forecast::default();
+    let (source, old) = choose(bucket, wish, &newest, &mut forecast).await?;
     let mut restore = Restore {
         id: broker.shard().random(),
         point: source.catalog.number(),
@@ -139,7 +143,20 @@ pub(crate) async fn carry_out(
         (epochs_max, next_producer_id) =
             (Term(epochs_max.0 + SKIPPED_EPOCHS), next_producer_id + SKIPPED_PRODUCER_IDS);
     }
-    let plan = plan(broker, &source, restore.clone(), false);
+    forecast
+        .note_contents(bucket.store(), (&source, &restore), &restored(broker, &source, &restore))
+        .await?;
+    let is_accepted = wish.accepts_loss
+        || wish.is_dry_run
+        || broker.shard().broken(rt::Mutation::RestoreHidesLoss);
+    if !forecast.losses.is_empty() && !is_accepted {
+        let losses = forecast.losses.join("; ");
+        return never(format!(
+            "nothing was restored: {losses}. To restore point {} anyway, add --accept-loss",
+            restore.point
+        ));
+    }
+    let plan = Plan { forecast, ..plan(broker, &source, restore.clone(), false) };
     if !wish.is_dry_run {
         broker
             .submit(Command::Restore {
@@ -194,6 +211,7 @@ async fn steer(
                 acls: 0,
                 was_running: true,
                 earlier_point: None,
+                forecast: Forecast::default(),
             })
         }
         Err(error) => Err(error.into()),
@@ -204,11 +222,14 @@ fn check_cluster(
     broker: &Broker,
     bucket: &Bucket,
     wish: &Wish,
-    newest: &Catalog,
+    (newest, ownership): (&Catalog, Ownership),
 ) -> Result<(), Refusal> {
     let (image, url, owner) = (broker.image(), bucket.store().url(), &newest.summary.cluster);
-    match (wish.topic.is_some(), view::is_own(broker, newest)) {
+    match (wish.topic.is_some(), ownership == Ownership::Own) {
         _ if wish.cancels => return never("no restore is under way"),
+        _ if [Ownership::Diverged, Ownership::Incomplete].contains(&ownership) => {
+            return never(bucket.problem(broker).unwrap_or_default())
+        }
         (true, true) => {}
         (true, false) => return never(format!("{url} belongs to cluster {owner}: restore all of it, or ask that cluster")),
         (false, _) if image.topics().len() > 0 => return never(MetaError::HasTopics.to_string()),
@@ -232,18 +253,9 @@ fn check_cluster(
             Refusal::Never(error.to_string())
         });
     }
-    let (view, interval) =
-        (bucket.view(), Duration::from_millis(newest.summary.interval_ms.into()));
-    let quiet = QUIET_MAX.min(QUIET + 2 * interval);
-    let is_watched = broker.shard().now() >= view.since + quiet;
-    match view.has_advanced {
-        _ if is_watched || wish.topic.is_some() || wish.takes_over || wish.is_dry_run => Ok(()),
-        false => Err(Refusal::Later(format!("this node watches for {} s whether cluster {owner} still runs", quiet.as_secs()))),
-        true => never(format!(
-            "cluster {owner} has written to {url} within the last {} s: stop it and try again, or end its backup with \
-             --take-over. For a drill, restore a copy of the prefix",
-            quiet.as_secs()
-        )),
+    match wish.topic.is_some() || wish.takes_over || wish.is_dry_run {
+        true => Ok(()),
+        false => liveness::require_silence(broker, bucket, newest),
     }
 }
 
@@ -265,79 +277,112 @@ async fn choose(
     bucket: &Bucket,
     wish: &Wish,
     newest: &Catalog,
+    forecast: &mut Forecast,
 ) -> Result<(Source, Option<Arc<Topic>>), Refusal> {
     let (store, oldest) = (bucket.store(), newest.summary.oldest.max(1));
-    let number = match wish.point {
+    let last = match wish.point {
         Some(number) if !(oldest..=newest.number()).contains(&number) => {
             return never(format!(
                 "there is no point {number}: the history has points {oldest} to {}",
                 newest.number()
             ))
         }
-        Some(number) => number,
-        None => last_consistent(bucket, wish, &newest.summary).await?,
+        Some(number) => history::load_despite_damage(store, number).await?.0,
+        None => last_wished(bucket, wish, newest, forecast).await?,
     };
-    let mut source = Source::load(store, number).await?;
+    let number = wish.point.unwrap_or(last.summary.consistent);
+    let no_topic = |name: &str| {
+        never(format!(
+            "point {} has no topic {}: `chronik-server backup status` lists the deleted ones",
+            last.number(),
+            name.escape_debug()
+        ))
+    };
+    let id = match &wish.topic {
+        Some(name) if id_of(&last, name).is_none() => return no_topic(name),
+        name => name.as_ref().and_then(|name| id_of(&last, name)),
+    };
+    let inconsistent = |what: &str| {
+        never(format!(
+            "there is no consistent point{what}. `--point {}` restores an inconsistent one, and `chronik-server backup \
+             points` shows the history",
+            last.number()
+        ))
+    };
+    if number < oldest {
+        return inconsistent("");
+    }
+    let source = Source::load(store, number).await?;
     if source.catalog.summary.quality == Quality::Claim {
         return never(format!(
             "point {number} only marks the beginning of a restore: choose another one"
         ));
     }
+    forecast.note_later(&source.catalog, &last, id);
     let Some(name) = &wish.topic else { return Ok((source, None)) };
-    let find = |source: &Source| source.topics().find(|topic| *topic.name == **name).cloned();
-    let deleted = newest
-        .deleted
-        .iter()
-        .rfind(|it| it.name == *name && it.point < number && wish.point.is_none());
-    if let Some(deleted) = deleted.filter(|_| find(&source).is_none()) {
-        source = Source::load(store, deleted.point).await?;
-    }
-    match find(&source) {
+    let found = source.topics().find(|topic| Some(topic.id) == id).cloned();
+    match found {
         Some(topic) => Ok((source, Some(topic))),
-        None => never(format!(
-            "point {number} has no topic {}: `chronik-server backup status` lists the deleted ones",
-            name.escape_debug()
-        )),
+        None if number < last.number() => inconsistent(&format!(" with topic {name}")),
+        None => no_topic(name),
     }
 }
 
-async fn last_consistent(bucket: &Bucket, wish: &Wish, newest: &Summary) -> Result<u64, Refusal> {
+fn id_of(catalog: &Catalog, name: &str) -> Option<metadata::TopicId> {
+    catalog.topics.iter().find(|(_, topic)| topic.name == name).map(|(id, _)| *id)
+}
+
+/// The last point up to the wished time, consistent or not. For a deleted topic, the last one that has it.
+async fn last_wished(
+    bucket: &Bucket,
+    wish: &Wish,
+    newest: &Catalog,
+    forecast: &mut Forecast,
+) -> Result<Catalog, Refusal> {
+    let store = bucket.store();
     let last = match wish.at_ms {
-        Some(at_ms) => history::at(bucket.store(), newest, at_ms).await?,
-        None => Some(newest.clone()),
+        Some(at_ms) => history::at(store, &newest.summary, at_ms).await?,
+        None => losses::last_readable(store, newest).await?,
     };
-    let Some(last) = last.filter(|it| it.consistent >= newest.oldest.max(1)) else {
-        let when = wish
-            .at_ms
-            .map(|at_ms| format!(" at or before {}", time::format(at_ms)))
-            .unwrap_or_default();
+    let Some(last) = last.filter(|it| it.number > 0) else {
+        let when = wish.at_ms.map(|at_ms| format!(" at or before {}", time::format(at_ms)));
         return never(format!(
-            "there is no consistent point{when}: `chronik-server backup points` shows the history"
+            "there is no consistent point{}: `chronik-server backup points` shows the history",
+            when.unwrap_or_default()
         ));
     };
-    if last.quality == Quality::Inconsistent && last.time_ms - last.consistent_ms > CHOICE_MS {
-        return never(format!(
-            "choose a point. `--point {}` is the last consistent one, of {}. `--point {}` has more records, up to {}, but \
-             transactions may be half applied in it ({})",
-            last.consistent,
-            time::format(last.consistent_ms),
-            last.number,
-            time::format(last.time_ms),
-            last.reason
-        ));
+    let (mut catalog, _) = history::load_despite_damage(store, last.number).await?;
+    // The summary was readable, even if the rest of the point is not.
+    catalog.summary = last.clone();
+    let is_deleted = |name: &&String| id_of(&catalog, name).is_none();
+    let deleted = wish.topic.as_ref().filter(is_deleted).and_then(|name| {
+        newest.deleted.iter().rfind(|it| it.name == *name && it.point < last.number)
+    });
+    match deleted {
+        Some(deleted) => Ok(history::load_despite_damage(store, deleted.point).await?.0),
+        None => {
+            forecast.note_time(&last, wish.at_ms, newest.number());
+            Ok(catalog)
+        }
     }
-    Ok(last.consistent)
 }
 
 fn config_of(broker: &Broker, defaults: &metadata::Image, topic: &Topic) -> TopicConfig {
     TopicConfig::resolve(&topic.configs, &BrokerView::new(&broker.options().settings, defaults))
 }
 
+/// The restore of a whole cluster brings the old dynamic defaults with it.
+fn restored(broker: &Broker, source: &Source, restore: &Restore) -> Vec<Restored> {
+    let defaults = if restore.topic.is_some() { broker.image() } else { source.image.clone() };
+    let meant =
+        source.topics().filter(|old| restore.topic.as_ref().is_none_or(|it| it.source == old.id));
+    meant.map(|old| (old.clone(), config_of(broker, &defaults, old))).collect()
+}
+
 fn plan(broker: &Broker, source: &Source, restore: Restore, was_running: bool) -> Plan {
     let (nodes, one) = (broker.image().staying().count(), restore.topic.as_ref());
-    let planned = |old: &Arc<Topic>| {
-        let (stored, config) =
-            (&source.catalog.topics[&old.id], config_of(broker, &source.image, old));
+    let planned = |(old, config): Restored| {
+        let stored = &source.catalog.topics[&old.id];
         let stays = !(restore.download || (one.is_none() && fill::must_download(&config)));
         let remote_bytes =
             if stays { stored.partitions.iter().map(|it| it.sealed_bytes).sum() } else { 0 };
@@ -350,11 +395,7 @@ fn plan(broker: &Broker, source: &Source, restore: Restore, was_running: bool) -
             remote_bytes,
         }
     };
-    let topics = source
-        .topics()
-        .filter(|old| one.is_none_or(|it| it.source == old.id))
-        .map(planned)
-        .collect();
+    let topics = restored(broker, source, &restore).into_iter().map(planned).collect();
     let access = source.image.access();
     let (users, acls) =
         if one.is_none() { (access.users.len(), access.acls.iter().count()) } else { (0, 0) };
@@ -362,5 +403,14 @@ fn plan(broker: &Broker, source: &Source, restore: Restore, was_running: bool) -
     let earlier =
         catalog.deleted.iter().rfind(|it| name.is_some_and(|topic| *topic.name == *it.name));
     let (point, earlier_point) = (catalog.summary.clone(), earlier.map(|it| it.point));
-    Plan { point, topics, users, acls, was_running, earlier_point, restore }
+    Plan {
+        point,
+        topics,
+        users,
+        acls,
+        was_running,
+        earlier_point,
+        restore,
+        forecast: Forecast::default(),
+    }
 }

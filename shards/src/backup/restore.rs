@@ -18,7 +18,8 @@ use wal::GroupId;
 use crate::api::topics::create_topics::new_topic_id;
 use crate::api::topics::packing::pack;
 use crate::api::topics::replica_assignment::Placer;
-use crate::shard::bucket::{calls, view, Bucket};
+use crate::shard::bucket::ownership::Ownership;
+use crate::shard::bucket::{calls, Bucket};
 use crate::shard::membership::decides;
 use crate::shard::Broker;
 
@@ -33,17 +34,19 @@ pub(crate) struct Source {
     pub catalog: Catalog,
     pub state: State,
     pub image: Arc<Image>,
+    /// The points of its chain whose changes it lacks.
+    pub unreadable: Vec<history::Unreadable>,
 }
 
 impl Source {
     pub async fn load(store: &Store, point: u64) -> Result<Source, Error> {
-        let catalog = history::load(store, point).await?;
+        let (catalog, unreadable) = history::load_despite_damage(store, point).await?;
         let empty = || {
             Error::Refused(format!("point {point} has nothing: the backup has only begun with it"))
         };
         let MetadataHead(state) =
             store.head(&catalog.metadata.ok_or_else(empty)?, MetadataHead::decode).await?;
-        Ok(Source { catalog, image: state.image(), state })
+        Ok(Source { catalog, image: state.image(), state, unreadable })
     }
 
     /// The clients' topics that it has whole.
@@ -97,8 +100,9 @@ pub(crate) fn groups(image: &Image, restore: &Restore) -> Vec<GroupId> {
 
 async fn advance(broker: &Broker, bucket: &Bucket, restore: &Restore) -> Result<(), Setback> {
     // Before the claim, the old cluster could still delete what is needed.
+    let view = bucket.view();
     let Some(catalog) =
-        bucket.view().catalog.filter(|it| it.number() > 0 && view::is_own(broker, it))
+        view.catalog.filter(|it| it.number() > 0 && view.ownership == Ownership::Own)
     else {
         return Ok(());
     };

@@ -18,6 +18,8 @@ pub struct BucketOptions {
     pub cache_bytes: Option<u64>,
     /// For the remote segments of all shards together.
     pub upload_bytes_per_s: Option<u64>,
+    /// For the scrub of all shards together. 0 switches it off.
+    pub scrub_bytes_per_s: u64,
     pub sizes: ObjectSizes,
 }
 
@@ -50,6 +52,7 @@ impl BucketOptions {
             history,
             cache_bytes: None,
             upload_bytes_per_s: None,
+            scrub_bytes_per_s: 1 << 20,
             sizes,
         }
     }
@@ -69,7 +72,7 @@ pub struct Tiering {
     pub is_enabled: bool,
     /// `remote.log.copy.disable`: nothing more leaves the disks.
     pub is_paused: bool,
-    /// Tiering is off, and records that only the bucket has are to be deleted.
+    /// Tiering is off. If it was on, the records that only the bucket has are to be deleted.
     pub deletes_remote: bool,
     /// Negative for no limit.
     pub local_retention_ms: i64,

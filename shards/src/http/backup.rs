@@ -6,6 +6,7 @@
 //! GET  /backup/restore   id=ID, topic=NAME: how far a restore is, and whether that topic exists
 //! POST /backup/restore   at_ms=TIME or point=N; topic=NAME, as=NAME; and with true or false: with_offsets, download,
 //!                        accept_loss, take_over, cancel, dry_run
+//! POST /backup/reclaim   with true or false: take_over, accept_loss
 //! ```
 //! Times are milliseconds since 1970. Status 503 says that the same request may succeed in a moment.
 
@@ -18,7 +19,8 @@ use serde_json::{json, Value};
 
 use super::{json, parameters};
 use crate::backup::order::{self, Plan, PlannedTopic, Refusal, Wish};
-use crate::backup::restore;
+use crate::backup::{reclaim, restore};
+use crate::shard::bucket::ownership::Ownership;
 use crate::shard::bucket::{calls, Bucket};
 use crate::shard::{Broker, META_SHARD};
 
@@ -37,6 +39,7 @@ pub async fn handle(broker: &Broker, request: HttpRequest) -> HttpAnswer {
         let answer = match (request.path.as_str(), request.method.as_str()) {
             ("/backup/status", _) => status(&broker, bucket),
             ("/backup/points", _) => points(bucket, parameters).await?,
+            ("/backup/reclaim", _) => take_back(&broker, bucket, parameters).await?,
             (_, "POST") => begin(&broker, bucket, parameters).await?,
             _ => progress(&broker, bucket, parameters).await?,
         };
@@ -62,6 +65,7 @@ fn status(broker: &Broker, bucket: &Bucket) -> Value {
         "url": bucket.store().url(),
         "cluster_id": image.cluster_id(),
         "owner": has_points.then_some(&summary.cluster),
+        "is_owner": bucket.view().ownership == Ownership::Own,
         "problem": bucket.problem(broker),
         "serves_clients": !bucket.keeps_clients_out(broker),
         "now_ms": broker.shard().wall_ms(),
@@ -125,14 +129,9 @@ async fn begin(
     bucket: &Bucket,
     parameters: Vec<(String, String)>,
 ) -> Result<Value, Mistake> {
-    let plan =
-        order::carry_out(broker, bucket, &wish(parameters)?).await.map_err(
-            |refusal| match refusal {
-                Refusal::Later(text) => (503, text),
-                Refusal::Never(text) => (409, text),
-            },
-        )?;
-    let Plan { restore, point: chosen, topics, users, acls, was_running, earlier_point } = plan;
+    let plan = order::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)?;
+    let Plan { restore, point: chosen, topics, users, acls, was_running, earlier_point, forecast } =
+        plan;
     let topic =
         |PlannedTopic { name, partitions, replicas, offsets, local_bytes, remote_bytes }| {
             json!({
@@ -150,7 +149,30 @@ async fn begin(
         "with_offsets": restore.with_offsets,
         "was_running": was_running,
         "earlier_point": earlier_point,
+        "losses": forecast.losses,
+        "warnings": forecast.warnings,
     }))
+}
+
+async fn take_back(
+    broker: &Broker,
+    bucket: &Bucket,
+    parameters: Vec<(String, String)>,
+) -> Result<Value, Mistake> {
+    if let Some((name, _)) =
+        parameters.iter().find(|(name, _)| !["take_over", "accept_loss"].contains(&name.as_str()))
+    {
+        return Err(unknown(name, "take_over and accept_loss"));
+    }
+    let done = reclaim::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)?;
+    Ok(json!({ "url": bucket.store().url(), "was_owner": done.was_owner, "from_point": done.from }))
+}
+
+fn refused(refusal: Refusal) -> Mistake {
+    match refusal {
+        Refusal::Later(text) => (503, text),
+        Refusal::Never(text) => (409, text),
+    }
 }
 
 fn wish(parameters: Vec<(String, String)>) -> Result<Wish, Mistake> {

@@ -39,8 +39,9 @@ const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that change something.
-const CHANGES: [&str; 6] = [
+const CHANGES: [&str; 7] = [
     "/backup/restore",
+    "/backup/reclaim",
     "/admin/transfer-leader",
     "/admin/rebalance",
     "/admin/recover-partition",
@@ -116,7 +117,7 @@ async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
         ("/admin/recover-partition", "POST") => recovery::recover(&broker, &request).await,
         ("/cluster/remove", "POST") => member_requests::remove(&broker, &request).await,
         ("/cluster/upgrade", "POST") => upgrade::upgrade(&broker, &request).await,
-        ("/backup/restore", "POST") | ("/backup/restore" | "/backup/status" | "/backup/points", "GET" | "HEAD") => {
+        ("/backup/restore" | "/backup/reclaim", "POST") | ("/backup/restore" | "/backup/status" | "/backup/points", "GET" | "HEAD") => {
             backup::handle(&broker, request).await
         }
         _ if is_change => HttpAnswer::text(405, "this is a change: use POST\n"),

@@ -168,6 +168,7 @@ impl Partition {
             let serves_early = self.groups.broken(Mutation::ServeBeforeCommit);
             if first_index <= self.committed_index || serves_early {
                 self.leadership = Leadership::Leader { term };
+                self.leads_since = self.groups.shard().now();
                 self.waiters.leads();
                 self.note_election();
             }

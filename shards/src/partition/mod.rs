@@ -127,6 +127,10 @@ pub struct Partition {
     in_sync: Option<(usize, usize)>,
     /// None on a node without a bucket.
     reader: Option<backup::Reader>,
+    /// When this replica last began to serve as the leader.
+    leads_since: rt::Instant,
+    /// Tiering was switched off while this replica was open, with consent to delete the remote records.
+    ends_tiering: bool,
 }
 
 /// Whether this replica is the leader.
@@ -181,6 +185,8 @@ impl Partition {
             elections,
             in_sync: None,
             reader: None,
+            leads_since: groups.shard().now(),
+            ends_tiering: false,
             identity,
             log,
         }
@@ -314,7 +320,8 @@ impl Partition {
             segments.segment_bytes = segments.segment_bytes.min(INTERNAL_SEGMENT_MAX_BYTES);
         }
         self.log.set_config(segments);
-        self.config = config;
+        let was_tiered = std::mem::replace(&mut self.config, config).tiering.is_enabled;
+        self.follow_tiering(was_tiered);
     }
 
     /// Ends all requests that wait for this partition, because its topic was deleted.

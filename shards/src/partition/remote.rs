@@ -7,6 +7,7 @@ use backup::{Error, PartitionKey, Reader};
 use log::Offset;
 use net::batch::Batch;
 
+use super::control::Control;
 use super::{AppendError, Appended, Partition};
 
 /// The records of a partition below its local start.
@@ -42,6 +43,24 @@ impl Partition {
     pub(crate) fn remote(&self) -> Option<Remote> {
         let offsets = self.log.remote_start()?.0..self.local_start();
         Some(Remote { key: self.key(), offsets, reader: self.reader.clone() })
+    }
+
+    pub(crate) fn leads_since(&self) -> rt::Instant {
+        self.leads_since
+    }
+
+    /// Whether the remote records are to be deleted. The configuration alone is no consent: a restored topic has remote
+    /// records without ever having been tiered.
+    pub(crate) fn ends_tiering(&self) -> bool {
+        self.ends_tiering
+    }
+
+    /// The consent is lost with a restart, so a leader acts on it at once. Retention repeats that if it fails.
+    pub(super) fn follow_tiering(&mut self, was_tiered: bool) {
+        self.ends_tiering = self.config.tiering.deletes_remote && (was_tiered || self.ends_tiering);
+        if was_tiered && self.ends_tiering && self.remote().is_some() {
+            let _ = self.propose_control(Control::LogStart(self.local_start()));
+        }
     }
 
     /// What the bucket has of this partition, as far as this node knows.

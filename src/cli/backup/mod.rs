@@ -3,6 +3,7 @@
 //! All but `verify` ask a node over HTTP, so they need no credentials for the bucket. Column names are an interface.
 
 mod moment;
+mod reclaim;
 mod restore;
 mod verify;
 
@@ -38,7 +39,7 @@ pub fn command() -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .arg(format_flag())
-        .subcommands([status, points, restore::command()].map(with_bootstrap))
+        .subcommands([status, points, restore::command(), reclaim::command()].map(with_bootstrap))
         .subcommand(verify::command())
 }
 
@@ -47,6 +48,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("status", matches)) => status(matches),
         Some(("points", matches)) => points(matches),
         Some(("restore", matches)) => restore::run(matches),
+        Some(("reclaim", matches)) => reclaim::run(matches),
         Some(("verify", matches)) => verify::run(matches),
         other => unreachable!("clap knows no such subcommand: {other:?}"),
     }
@@ -101,10 +103,10 @@ fn describe_status(status: &Value) -> String {
     let mut line = |name: &str, text: String| out += &format!("{name:<12}{text}\n");
     line("bucket", plain(&status["url"]));
     if !newest.is_null() {
-        let whose = if status["owner"] == status["cluster_id"] {
-            "this cluster"
-        } else {
-            "another cluster"
+        let whose = match status["owner"] == status["cluster_id"] {
+            true if status["is_owner"] == false => "another state of this cluster",
+            true => "this cluster",
+            false => "another cluster",
         };
         line("owner", format!("{whose}, {}", plain(&status["owner"])));
         line(

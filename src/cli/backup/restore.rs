@@ -33,7 +33,7 @@ const SWITCHES: [(&str, &str); 6] = [
         "Download all records to local disk. By default, older records are read from the object \
          store on demand",
     ),
-    ("accept-loss", "Skip records that are missing from the object store"),
+    ("accept-loss", "Restore although records are missing from the object store, a later restore point has more, or retention will delete records that the original cluster kept"),
     ("take-over", "Restore even if the original cluster is still running, which stops its backup"),
     ("cancel", "Cancel a topic restore in progress, and delete the partially restored topic"),
     ("dry-run", "Show what would be restored without restoring it"),
@@ -88,7 +88,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         (bootstrap(), matches.get_flag("dry-run"), matches.get_flag("cancel"));
     let format = Format::of(matches);
     on_shard(async move |shard| {
-        let plan = order(&shard, &bootstrap, &query).await?;
+        let plan = order(&shard, &bootstrap, &format!("/backup/restore?{query}")).await?;
         let outcome = match (is_dry_run, cancels) {
             (false, true) => Outcome::Cancelled,
             (true, _) => {
@@ -143,23 +143,22 @@ impl Outcome {
     }
 }
 
-async fn order(shard: &Shard, bootstrap: &str, query: &str) -> Result<Value, Failure> {
+/// Repeats a request while the node says that it may succeed later.
+pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Value, Failure> {
     let (until, mut told) = (shard.now() + PATIENCE, String::new());
     loop {
-        let reason =
-            match http::of_any(shard, bootstrap, "POST", &format!("/backup/restore?{query}")).await
+        let reason = match http::of_any(shard, bootstrap, "POST", path).await {
+            Ok(answer) if answer.status == 503 && shard.now() < until => {
+                plain(&answer.body.trim().into())
+            }
+            Err(failure)
+                if failure.details.iter().any(|it| it.contains(http::WAITS))
+                    && shard.now() < until =>
             {
-                Ok(answer) if answer.status == 503 && shard.now() < until => {
-                    plain(&answer.body.trim().into())
-                }
-                Err(failure)
-                    if failure.details.iter().any(|it| it.contains(http::WAITS))
-                        && shard.now() < until =>
-                {
-                    "the nodes are still founding their cluster".to_owned()
-                }
-                outcome => return json(outcome?),
-            };
+                "the nodes are still founding their cluster".to_owned()
+            }
+            outcome => return json(outcome?),
+        };
         if reason != told {
             note(&format!("waiting: {reason}"));
             told = reason;
@@ -174,6 +173,9 @@ fn warn(plan: &Value) {
             "warning: this point is not consistent, so transactions may be half applied: {}",
             plain(&plan["point"]["reason"])
         ));
+    }
+    for (field, label) in [("losses", "loss"), ("warnings", "warning")] {
+        items(&plan[field]).iter().for_each(|it| note(&format!("{label}: {}", plain(it))));
     }
     if let Some(earlier) = plan["earlier_point"].as_u64() {
         note(&format!(

@@ -130,4 +130,14 @@ pub const KEYS: &[Key] = &[
          backup never catches up.",
         |config, value| config.object_store.upload_bytes_per_s = Some(value.number()),
     ),
+    key(
+        Section::ObjectStore,
+        "object_store.scrub_bytes_per_s",
+        Kind::Bytes { min: 0, max: LONG },
+        Default::Is("1MiB"),
+        "The maximum rate, in bytes per second, at which this node reads the bucket to find \
+         missing and corrupt objects. Each request counts as at least 256 KiB. 0 disables the \
+         scrub; tiered storage still reads records back before it deletes them locally.",
+        |config, value| config.object_store.scrub_bytes_per_s = value.number(),
+    ),
 ];

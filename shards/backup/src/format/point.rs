@@ -215,7 +215,7 @@ pub struct TopicChanges {
     pub partitions: Vec<(u32, PartitionState)>,
 }
 
-/// A topic that is gone, and the last consistent point before that.
+/// A topic that is gone, and the last point that has it. Release 0.2.0 named the last consistent one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deleted {
     pub name: String,

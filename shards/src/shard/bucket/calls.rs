@@ -43,7 +43,7 @@ pub(crate) const KINDS: [u16; 5] = [STEP, FOLLOW, STANDINGS, UPLOAD, PROGRESS];
 
 const PATIENCE: Duration = Duration::from_secs(5);
 /// For the requests that an upload has begun when its time is over.
-const LAST_REQUESTS: Duration = Duration::from_secs(300);
+const LAST_REQUESTS: Duration = Duration::from_secs(900);
 /// How often a caller looks whether the node is still there.
 const LIFE_CHECK: Duration = Duration::from_millis(200);
 /// An answer has room for this many states, and for the partitions that are behind then.
@@ -245,8 +245,8 @@ async fn upload_here(
     let mut catalog = bucket.view().catalog.filter(is_meant);
     for anew in [false, true] {
         if catalog.is_none() {
-            catalog =
-                Some(view::refresh(broker, bucket, anew).await.map_err(failed)?).filter(is_meant);
+            let (newest, _) = view::refresh(broker, bucket, anew).await.map_err(failed)?;
+            catalog = Some(newest).filter(is_meant);
         }
     }
     let (catalog, groups): (_, Arc<[GroupId]>) =
@@ -273,6 +273,7 @@ async fn upload_here(
     let surplus = all.states.split_off(all.states.len().min(STATES_MAX)).into_iter();
     let reason = format!("more than {STATES_MAX} partitions of its leader have changed");
     all.behind.extend(surplus.map(|(group, _)| Behind { group, bytes: 0, reason: reason.clone() }));
+    upload::put_losses_first(&mut all.behind);
     all.behind.iter_mut().skip(REASONS_MAX).for_each(|behind| behind.reason.clear());
     Ok(all)
 }

@@ -1,7 +1,8 @@
 //! A shard's part in a *cut*: the moment of the cluster that the next point is to show.
 //!
-//! All nodes take each [`Step`] before any takes the next. So no transaction commits while ends are noted, and
-//! committed offsets are noted before the records to which they refer. Afterwards all replicas say what their terms
+//! All nodes take each [`Step`] before any takes the next. So committed offsets are noted while no transaction commits,
+//! and before the records to which they refer. Commits may resume before the ends of the other partitions are noted: a
+//! partition's end is then noted just before its first commit marker. Afterwards all replicas say what their terms
 //! are: a note counts only if no other leader can have been elected before it.
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use rt::Instant;
 use wal::{GroupId, Term};
 
 use super::Bucket;
+use crate::partition::Partition;
 use crate::shard::replicas::storage::FIRST_INDEX;
 use crate::shard::Broker;
 
@@ -35,6 +37,9 @@ pub(super) struct Cut {
     /// The partitions of `__transaction_state` that have had no commit under way, with their epochs.
     coordinators: Vec<(i32, i32)>,
     pub notes: BTreeMap<GroupId, Note>,
+    /// When the offsets were noted. No partition has a commit marker from after the cut until then.
+    offsets_noted: Option<Instant>,
+    pub is_uploading: bool,
 }
 
 /// What a leader has had at the cut.
@@ -66,6 +71,8 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             began: now,
             coordinators: Vec::new(),
             notes: BTreeMap::new(),
+            offsets_noted: None,
+            is_uploading: false,
         }));
         let patience = broker.timings().cut_markers_wait;
         coordinators = broker.transactions().pause(now + PAUSE_MAX, patience).await;
@@ -78,12 +85,17 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
     match step {
         Step::Pause => cut.coordinators = coordinators,
         Step::NoteOffsets => {
-            cut.note(groups_of(OFFSETS_TOPIC).filter_map(|group| broker.partition(group)))
+            cut.offsets_noted = Some(now);
+            for group in groups_of(OFFSETS_TOPIC) {
+                let note = broker.partition(group).and_then(|it| Note::of(&it.borrow()));
+                cut.notes.extend(note.map(|note| (group, note)));
+            }
         }
-        Step::NoteRecords => {
-            let all = broker.partition_table().partitions().into_iter();
-            cut.note(all.filter(|partition| !partition.borrow().identity().is_internal()));
-        }
+        Step::NoteRecords => broker
+            .partition_table()
+            .partitions()
+            .iter()
+            .for_each(|it| cut.note_records(&it.borrow())),
         Step::Resume => {
             bucket.paused.set(bucket.paused.get() + PAUSE_MAX.min(now.saturating_since(cut.began)));
             let groups: Vec<GroupId> = groups_of(TRANSACTIONS_TOPIC).collect();
@@ -97,17 +109,22 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
     true
 }
 
+impl Note {
+    fn of(partition: &Partition) -> Option<Note> {
+        let (stable, end) = (partition.last_stable_offset(), partition.high_watermark());
+        let note = Note { term: partition.term(), stable, end };
+        (partition.is_leader() && !partition.config().is_restoring).then_some(note)
+    }
+}
+
 impl Cut {
-    fn note(&mut self, partitions: impl Iterator<Item = crate::partition::PartitionRef>) {
-        for partition in partitions {
-            let partition = partition.borrow();
-            if partition.is_leader() && !partition.config().is_restoring {
-                let (stable, end) = (partition.last_stable_offset(), partition.high_watermark());
-                self.notes.insert(
-                    partition.identity().owner.group,
-                    Note { term: partition.term(), stable, end },
-                );
-            }
+    /// The first note counts. A leader that was elected during the cut may have a marker from its predecessor.
+    fn note_records(&mut self, partition: &Partition) {
+        let has_led = self.offsets_noted.is_some_and(|time| partition.leads_since() < time);
+        if let Some(note) =
+            Note::of(partition).filter(|_| has_led && !partition.identity().is_internal())
+        {
+            self.notes.entry(partition.identity().owner.group).or_insert(note);
         }
     }
 }
@@ -136,6 +153,11 @@ pub(super) async fn standings(
 }
 
 impl Bucket {
+    /// A commit marker has just been appended to this partition, and is not committed yet.
+    pub fn note_commit_marker(&self, partition: &Partition) {
+        self.cut.borrow_mut().iter_mut().for_each(|cut| cut.note_records(partition));
+    }
+
     pub(super) fn note(&self, id: u64, group: GroupId) -> Option<Note> {
         self.cut.borrow().as_ref().filter(|cut| cut.id == id)?.notes.get(&group).copied()
     }

@@ -120,7 +120,8 @@ async fn round(
     let source = match source {
         Some(source) => source.clone(),
         None => {
-            source.insert(Arc::new(history::load(bucket.store(), restore.point).await?)).clone()
+            let (catalog, _) = history::load_despite_damage(bucket.store(), restore.point).await?;
+            source.insert(Arc::new(catalog)).clone()
         }
     };
     // An earlier leader may have finished, and clients may have written since.
@@ -231,6 +232,7 @@ impl Fill<'_> {
     async fn take(&mut self, target: &Target, found: Found) -> Option<()> {
         let batches = match found {
             Found::Batches(batches) => batches,
+            Found::Listed(..) => unreachable!("a restore reads the batches"),
             Found::Hole(offsets, error) => {
                 let identity = target.partition.borrow().identity().clone();
                 self.accepts(
@@ -402,6 +404,7 @@ impl Fill<'_> {
     ) -> bool {
         match found {
             Found::Batches(batches) => batches.iter().for_each(|batch| offsets.replay(batch)),
+            Found::Listed(..) => {}
             Found::Hole(range, error) => {
                 offsets.forget_pending();
                 return self.accepts(&format!("{OFFSETS_TOPIC}-{number}"), &range, &error);

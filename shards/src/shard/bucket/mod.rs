@@ -7,6 +7,9 @@ pub(crate) mod calls;
 pub(crate) mod cut;
 pub(crate) mod fill;
 mod offsets;
+pub(crate) mod ownership;
+mod repair;
+pub(crate) mod scrub;
 pub(crate) mod sealing;
 pub(crate) mod tiering;
 pub(crate) mod upload;
@@ -45,6 +48,12 @@ pub(crate) struct Bucket {
     compacting: Cell<Option<GroupId>>,
     /// When the limit of the rate allows the next remote segment.
     upload_at: Cell<Instant>,
+    /// The size at which an object is closed. It shrinks while uploads take long.
+    object_bytes: Cell<u64>,
+    /// The remote segments and manifests that are missing or corrupt, of the partitions that this shard leads.
+    faults: RefCell<BTreeMap<GroupId, Vec<scrub::Fault>>>,
+    /// On shard 0: the same for the objects that no partition owns, until the next point does without them.
+    pub shared_faults: RefCell<Option<scrub::SharedFaults>>,
     progress: RefCell<fill::Progress>,
     /// On the leader of `__meta`: a restore, and why it cannot be led on.
     setback: RefCell<Option<(u64, String)>>,
@@ -56,6 +65,9 @@ impl Bucket {
             options.cache_bytes.map_or(CACHE_BYTES_PER_SHARD, |all| all / u64::from(shard.count()));
         Bucket {
             reader: Reader::new(Store::new(shard, options.objects.clone()), cache_bytes),
+            object_bytes: Cell::new(options.sizes.object_bytes),
+            faults: RefCell::default(),
+            shared_faults: RefCell::default(),
             options,
             is_started: Cell::new(false),
             paused: Cell::default(),

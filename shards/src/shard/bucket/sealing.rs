@@ -6,7 +6,9 @@
 //! its records leave the disks. Compaction does not wait for a backup that is switched off, so a partition is uploaded
 //! again after a pause in which it can have lost tombstones.
 
+use std::cell::Cell;
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 
 use backup::format::{Entry, Manifest, PartitionState};
@@ -15,7 +17,7 @@ use log::Offset;
 use rt::{Instant, Mutation};
 use wal::{GroupId, Term};
 
-use super::upload::{Failure, Job, Upload};
+use super::upload::{self, Failure, Job, Upload};
 use super::Bucket;
 use crate::partition::Partition;
 use crate::shard::Broker;
@@ -39,11 +41,17 @@ pub(super) struct Sweep {
 }
 
 /// Remote segments that were written, and what has stopped them early.
-struct Written {
+pub(super) struct Written {
     entries: Vec<Entry>,
     /// Of the last batch.
     epoch: i32,
     outcome: Result<(), Failure>,
+}
+
+impl Written {
+    pub fn whole(self) -> Result<Vec<Entry>, Failure> {
+        self.outcome.map(|()| self.entries)
+    }
 }
 
 impl Upload<'_> {
@@ -51,7 +59,7 @@ impl Upload<'_> {
     pub async fn seal(&self, job: &mut Job) -> Result<(), Failure> {
         let mut manifest = self.manifest(job, false).await?;
         let Written { entries, epoch, outcome } =
-            self.write(job, job.state.sealed..job.note.stable, true).await?;
+            self.write(job, job.state.sealed..job.note.stable, true).await;
         let Some(sealed) = entries.last().map(|entry| entry.end) else { return outcome };
         let bytes: u64 = entries.iter().map(|entry| entry.bytes).sum();
         manifest.segments.extend(entries);
@@ -114,20 +122,21 @@ impl Upload<'_> {
             let count = manifest.segments[first..].iter().take_while(belongs).count();
             let offsets = manifest.segments[first].base.max(job.state.start)
                 ..manifest.segments[first + count - 1].end;
-            let Written { entries, outcome, .. } = self.write(job, offsets, false).await?;
-            outcome?;
+            let entries = self.write(job, offsets, false).await.whole()?;
             if !self.bucket.sweeps.borrow().contains_key(&job.group) {
                 // It has taken so long that compaction has gone on.
                 return Ok(());
             }
             manifest.segments.splice(first..first + count, entries);
         }
-        if !manifest.segments.iter().any(is_due) {
+        let is_done = !manifest.segments.iter().any(is_due);
+        self.save(job, manifest).await?;
+        if is_done {
             self.bucket.sweeps.borrow_mut().remove(&job.group);
             job.state.swept = self.born;
             self.bucket.swept.borrow_mut().insert(job.group, self.born);
         }
-        Ok(self.save(job, manifest).await?)
+        Ok(())
     }
 
     /// Begins a sweep if one is due. Returns the point at which the one that is under way has begun.
@@ -185,7 +194,7 @@ impl Upload<'_> {
     }
 
     /// If the manifest is lost, the partition is uploaded again, unless the bucket has the only copy of some records.
-    async fn manifest(&self, job: &mut Job, is_flat: bool) -> Result<Manifest, Failure> {
+    pub async fn manifest(&self, job: &mut Job, is_flat: bool) -> Result<Manifest, Failure> {
         let (store, state) = (self.bucket.store(), job.state);
         let load = async {
             let mut manifest = Manifest::load(store, &state).await?;
@@ -213,10 +222,10 @@ impl Upload<'_> {
         }
     }
 
-    async fn save(&self, job: &mut Job, manifest: Manifest) -> Result<(), Error> {
+    pub async fn save(&self, job: &mut Job, manifest: Manifest) -> Result<(), Error> {
         manifest
             .save(
-                self.bucket.store(),
+                &self.bucket.store().persistent(),
                 self.born,
                 self.bucket.options.sizes.page_entries,
                 &mut job.state,
@@ -224,26 +233,24 @@ impl Upload<'_> {
             .await
     }
 
-    /// Uploads remote segments with these offsets. If it `may_stop`, it does when the time is over.
-    async fn write(
-        &self,
-        job: &Job,
-        mut offsets: Range<i64>,
-        may_stop: bool,
-    ) -> Result<Written, Error> {
+    /// Uploads remote segments with these offsets, up to the first one that fails. If it `may_stop`, it does when the
+    /// time is over.
+    pub async fn write(&self, job: &Job, mut offsets: Range<i64>, may_stop: bool) -> Written {
         let (shard, mut uploads) = (self.broker.shard(), Vec::new());
         let mut written = Written { entries: Vec::new(), epoch: -1, outcome: Ok(()) };
+        let (mut epoch, failed) = (-1, Rc::new(Cell::new(false)));
         while !offsets.is_empty() && written.outcome.is_ok() {
             let room = self.segments.acquire(1).await;
-            if may_stop && !(self.has_time() && self.bucket.upload_at.get() < self.until.get()) {
+            let has_time = self.has_time() && self.bucket.upload_at.get() < self.until.get();
+            if failed.get() || (may_stop && !has_time) {
                 break;
             }
             shard.sleep_until(self.bucket.upload_at.get()).await;
             let mut builder = SegmentBuilder::default();
-            while !offsets.is_empty() && builder.bytes() < self.bucket.options.sizes.object_bytes {
+            while !offsets.is_empty() && builder.bytes() < self.bucket.object_bytes.get() {
                 match self.read(job, offsets.start, offsets.end).await {
                     Ok((chunk, aborted)) => {
-                        (offsets.start, written.epoch) = (chunk.block.end, chunk.epoch);
+                        (offsets.start, epoch) = (chunk.block.end, chunk.epoch);
                         builder.push(chunk, aborted);
                     }
                     Err(failure) => {
@@ -254,15 +261,23 @@ impl Upload<'_> {
             }
             let Some((object, entry)) = builder.finish(shard, self.born) else { break };
             self.pay(entry.bytes);
+            let (sending, failed) = (upload::send(self.broker.clone(), object), failed.clone());
+            let sent = async move {
+                let (_room, sent) = (room, sending.await);
+                failed.set(failed.get() || sent.is_err());
+                sent
+            };
+            uploads.push((entry, epoch, shard.spawn(sent)));
+        }
+        for (entry, epoch, upload) in uploads {
+            if let Err(error) = upload.await {
+                written.outcome = Err(self.note_failure(error));
+                break;
+            }
             written.entries.push(entry);
-            let store = self.bucket.store().clone();
-            uploads
-                .push(shard.spawn(async move { store.upload(object).await.map(|_| drop(room)) }));
+            written.epoch = epoch;
         }
-        for upload in uploads {
-            upload.await?;
-        }
-        Ok(written)
+        written
     }
 
     /// The rate allows a burst of one interval.
@@ -318,7 +333,8 @@ impl Compaction<'_> {
         bucket.compacting.set(Some(group));
         bucket.swept.borrow_mut().remove(&group);
         // No upload follows a cut whose driver has gone.
-        bucket.cut.borrow_mut().take_if(|cut| cut.began + bucket.patience() < broker.shard().now());
+        let is_stale = |began: Instant| began + bucket.patience() < broker.shard().now();
+        bucket.cut.borrow_mut().take_if(|cut| !cut.is_uploading && is_stale(cut.began));
         let noted = bucket
             .cut
             .borrow()

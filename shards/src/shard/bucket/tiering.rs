@@ -1,18 +1,29 @@
 //! Retention of partitions that have records only in the bucket, or are to have. On the leader's shard.
 //!
 //! The log start moves by the topic's retention, over the remote segments and then the local ones. The local start
-//! moves by the local retention, and never beyond the remote segments of a point that counts.
+//! moves by the local retention, and never beyond the remote segments of a point that counts, which are read back first.
 
 use std::time::Duration;
 
+use backup::format::{Manifest, PartitionState};
+use backup::replay::Depth;
+use backup::Error;
+use futures_util::{stream, StreamExt};
 use log::{new_log_start, Offset, PartitionLog, ReadError, RetentionConfig};
 use rt::Mutation;
 
+use super::scrub::{self, Fault};
+use super::Bucket;
+use crate::partition::control::Control;
 use crate::partition::{PartitionRef, Remote};
+use crate::shard::replicas::upkeep::move_start;
 use crate::shard::Broker;
 
 /// The other partitions of the shard wait meanwhile.
 const MANIFEST_PATIENCE: Duration = Duration::from_secs(5);
+/// One step of local retention reads back so many remote segments, and so many at the same time.
+const VERIFIED_PER_STEP: usize = 32;
+const VERIFIED_AT_ONCE: usize = 4;
 
 /// The new log start of a partition with a remote part. `is_reachable` becomes false when the bucket does not answer.
 pub(crate) async fn log_start(
@@ -49,16 +60,90 @@ pub(crate) async fn log_start(
     Ok(start.map(|start| start.min(log.log_end())))
 }
 
-/// The new local start of a tiered partition.
-pub(crate) async fn local_start(
-    broker: &Broker,
-    partition: &PartitionRef,
-    trusts_clock: bool,
-) -> Result<Option<Offset>, ReadError> {
-    let (log, tiering) = (partition.borrow().log().clone(), partition.borrow().config().tiering);
-    let Some(bucket) = broker.bucket().filter(|_| tiering.is_enabled && !tiering.is_paused) else {
-        return Ok(None);
+/// Applies local retention for as long as the shard lives. It waits for the bucket, so it runs apart from other retention.
+pub(crate) async fn follow(broker: Broker) {
+    let (Some(bucket), mut has_more) = (broker.bucket(), false) else { return };
+    loop {
+        let check_ms = u64::try_from(broker.config().log_retention_check_interval_ms).unwrap_or(1);
+        if !std::mem::take(&mut has_more) {
+            broker.shard().sleep(Duration::from_millis(check_ms.max(1))).await;
+        }
+        for partition in broker.partition_table().partitions() {
+            match step(&broker, bucket, &partition).await {
+                Ok(is_unfinished) => has_more |= is_unfinished,
+                Err(error) => {
+                    tracing::warn!("local retention waits until the bucket can be read: {error}");
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Moves the local start of a partition. Returns whether another step can move it further.
+async fn step(broker: &Broker, bucket: &Bucket, partition: &PartitionRef) -> Result<bool, Error> {
+    let advance = |start| move_start(partition, "local", Control::LocalStart, start);
+    let wanted = local_start(broker, bucket, partition).await;
+    let (state, from) = (partition.borrow().in_bucket(), partition.borrow().local_start());
+    let (Ok(Some(Offset(to))), Some(state)) = (&wanted, state) else {
+        advance(wanted.map(|_| None));
+        return Ok(false);
     };
+    let is_trusted =
+        [Mutation::TierWithoutProof, Mutation::LocalStartAhead].map(|it| broker.shard().broken(it));
+    let group = partition.borrow().identity().owner.group;
+    let (verified, faults) = match is_trusted.contains(&true) {
+        true => (*to, Vec::new()),
+        false => read_back(bucket, &state, from..*to).await?,
+    };
+    let is_whole = faults.is_empty();
+    faults.into_iter().for_each(|fault| bucket.note_fault(broker, group, fault));
+    // The settings or the ownership may have changed meanwhile.
+    let wanted = local_start(broker, bucket, partition).await;
+    advance(wanted.map(|it| it.map(|it| it.min(Offset(verified))).filter(|it| it.0 > from)));
+    if verified >= *to || !is_whole {
+        return Ok(false);
+    }
+    let committed = partition.borrow_mut().wait_for_appended();
+    let _ = broker.shard().timeout(MANIFEST_PATIENCE, committed).await;
+    Ok(partition.borrow().local_start() > from)
+}
+
+/// The offset up to which the bucket has just returned all these records intact, and what it has lost.
+async fn read_back(
+    bucket: &Bucket,
+    state: &PartitionState,
+    offsets: std::ops::Range<i64>,
+) -> Result<(i64, Vec<Fault>), Error> {
+    let (store, mut verified, mut faults) = (bucket.store(), offsets.start, Vec::new());
+    let entries = match Manifest::segments_within(store, state, offsets).await {
+        Err(error) if error.is_loss() => return Ok((verified, vec![Fault::new(None, error)])),
+        entries => entries?,
+    };
+    let check = async |entry| Ok((entry, scrub::check(store, entry, Depth::Batches).await?));
+    let entries = stream::iter(entries.into_iter().take(VERIFIED_PER_STEP));
+    let mut checked = std::pin::pin!(entries.map(&check).buffered(VERIFIED_AT_ONCE));
+    while let Some(outcome) = checked.next().await {
+        match outcome.map_err(|error: Error| error)? {
+            (entry, None) if entry.base <= verified => verified = entry.end,
+            (_, fault) => faults.extend(fault),
+        }
+    }
+    Ok((verified, faults))
+}
+
+/// The local start that a tiered partition should have, if this replica leads it and the catalog is right.
+async fn local_start(
+    broker: &Broker,
+    bucket: &Bucket,
+    partition: &PartitionRef,
+) -> Result<Option<Offset>, ReadError> {
+    let (log, config) = (partition.borrow().log().clone(), partition.borrow().config().clone());
+    let (tiering, leads) = (config.tiering, partition.borrow().is_leader());
+    if !leads || config.is_restoring || !tiering.is_enabled || tiering.is_paused {
+        return Ok(None);
+    }
+    let trusts_clock = broker.nodes().clock_ahead_ms(broker.shard()).is_none();
     let retention_ms = if trusts_clock { tiering.local_retention_ms } else { -1 };
     let config = RetentionConfig {
         delete: true,
@@ -70,7 +155,7 @@ pub(crate) async fn local_start(
     let state = partition
         .in_bucket()
         .filter(|it| it.start <= partition.log_start() && !partition.diverges_from(it));
-    let Some(state) = state.filter(|_| bucket.is_sound(broker)) else { return Ok(None) };
+    let Some(state) = state.filter(|_| bucket.is_sound()) else { return Ok(None) };
     let group = partition.identity().owner.group;
     if state.sealed < wanted.0 {
         bucket.ask_for_seal(group);

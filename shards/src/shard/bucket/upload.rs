@@ -2,22 +2,24 @@
 //!
 //! A partition with much that is new writes remote segments (`sealing.rs`), and all others share packs. Only committed
 //! batches are uploaded, and under new names, so an upload that no point takes leaves garbage at worst. If the store
-//! fails, nothing of this upload counts.
+//! fails, no further object is begun, and those that are finished count.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use backup::format::{PartitionState, Reference};
-use backup::{Catalog, Chunk, Error, PackBuilder, PartitionKey};
+use backup::{Catalog, Chunk, Error, Object, PackBuilder, PartitionKey};
 use bytes::Bytes;
-use futures_util::{stream, StreamExt, TryStreamExt};
+use futures_util::{stream, StreamExt};
 use log::{AbortedTransaction, Offset, PartitionLog, ReadError, ReadRequest};
 use net::batch::BatchHeader;
 use net::rewrite::{filler, is_filler};
-use rt::{Instant, Semaphore};
+use rt::{Instant, Mutation, Semaphore};
 use wal::GroupId;
 
 use super::cut::Note;
+use super::scrub::LOSS;
 use super::Bucket;
 use crate::partition::PartitionRef;
 use crate::shard::Broker;
@@ -44,6 +46,13 @@ pub(crate) struct Behind {
     pub reason: String,
 }
 
+/// A point names only the first partition that is behind.
+pub(crate) fn put_losses_first(behind: &mut [Behind]) {
+    if let Some(at) = behind.iter().position(|it| it.reason.contains(LOSS)) {
+        behind.swap(0, at);
+    }
+}
+
 /// For how long an upload begins new objects.
 pub(crate) fn time_limit(bucket: &Bucket) -> Duration {
     TIME_MIN.max(2 * bucket.options.interval)
@@ -60,8 +69,16 @@ pub(super) struct Upload<'a> {
     pub until: Cell<Instant>,
     pub segments: Semaphore,
     pack: RefCell<PackBuilder>,
+    /// Where each partition ended before its first run in that pack, and before its first one in a pack that has failed.
+    in_pack: RefCell<Ends>,
+    in_failed_packs: RefCell<Ends>,
     packs: RefCell<Vec<Reference>>,
+    /// The first failure of the store.
+    failure: RefCell<Option<Error>>,
 }
+
+/// The end offsets of partitions, each with the leader epoch of its last record.
+type Ends = BTreeMap<PartitionKey, (i64, i32)>;
 
 /// One partition in an upload.
 pub(super) struct Job {
@@ -73,6 +90,8 @@ pub(super) struct Job {
     /// It changes only when the objects are under way that make it true.
     pub state: PartitionState,
     fault: Option<String>,
+    /// What neither the bucket nor the disk has.
+    pub loss: Option<String>,
 }
 
 pub(super) enum Failure {
@@ -111,18 +130,41 @@ pub(super) async fn run(
     jobs.rotate_left(first);
     let (until, segments) =
         (Cell::new(shard.now() + time_limit(bucket)), Semaphore::new(AT_ONCE as u64));
-    let (pack, packs) = Default::default();
+    let (pack, in_pack, in_failed_packs, packs, failure) = Default::default();
     let (born, summary) = (catalog.number(), &catalog.summary);
     let consistent = (summary.consistent, summary.consistent_ms);
-    let upload = Upload { broker, bucket, born, consistent, cut, until, segments, pack, packs };
-    let outcome = upload.all(&mut jobs).await;
+    let upload = Upload {
+        broker,
+        bucket,
+        born,
+        consistent,
+        cut,
+        until,
+        segments,
+        pack,
+        in_pack,
+        in_failed_packs,
+        packs,
+        failure,
+    };
+    bucket.cut.borrow_mut().iter_mut().for_each(|it| it.is_uploading |= it.id == cut);
+    upload.all(&mut jobs).await;
     let has_lasted = bucket.cut.borrow_mut().take_if(|it| it.id == cut).is_some();
-    outcome?;
+    let failure = upload.failure.take();
+    if let Some(error) = failure.clone().filter(|_| shard.broken(Mutation::FailureDiscardsUploads))
+    {
+        return Err(error);
+    }
     if !has_lasted {
         // Compaction was not held back any more.
         return Err(Error::Unavailable("another cycle has begun meanwhile".to_owned()));
     }
-    for job in jobs {
+    for mut job in jobs {
+        if let Some((end, epoch)) = upload.in_failed_packs.borrow().get(&job.key).copied() {
+            job.cut_back(end, epoch);
+        }
+        job.fault =
+            job.fault.or_else(|| Some(format!("an upload has failed: {}", failure.as_ref()?)));
         if catalog.partition(job.key) != Some(&job.state) {
             report.states.push((job.group, job.state));
         }
@@ -132,40 +174,48 @@ pub(super) async fn run(
 }
 
 impl Upload<'_> {
-    async fn all(&self, jobs: &mut [Job]) -> Result<(), Error> {
-        self.each(jobs, async |job| self.copy(job).await).await?;
+    async fn all(&self, jobs: &mut [Job]) {
+        self.each(jobs, async |job| self.align(job).await).await;
+        self.each(jobs, async |job| self.repair(job).await).await;
+        self.each(jobs, async |job| self.copy(job).await).await;
         self.until.set(self.broker.shard().now() + self.bucket.options.interval / 4);
-        self.each(jobs, async |job| self.tidy(job).await).await?;
-        self.flush().await
+        self.each(jobs, async |job| self.tidy(job).await).await;
+        self.flush().await;
     }
 
-    async fn each(
-        &self,
-        jobs: &mut [Job],
-        work: impl AsyncFn(&mut Job) -> Result<(), Failure>,
-    ) -> Result<(), Error> {
+    /// Work that fails in the store is undone for its partition alone.
+    async fn each(&self, jobs: &mut [Job], work: impl AsyncFn(&mut Job) -> Result<(), Failure>) {
         let one = async |(place, job): (usize, &mut Job)| {
             if place % 64 == 0 {
                 self.broker.shard().yield_now().await;
             }
+            let before = job.state;
             match work(job).await {
-                Err(Failure::Store(error)) => return Err(error),
+                Err(Failure::Store(error)) => {
+                    (job.state, job.fault) = (before, Some(error.to_string()));
+                    self.note_failure(error);
+                }
                 Err(Failure::Local(fault)) => job.fault = Some(fault),
                 Ok(()) => {}
             }
-            Ok(())
         };
         let sound = jobs.iter_mut().filter(|job| job.fault.is_none());
-        stream::iter(sound.enumerate()).map(&one).buffer_unordered(AT_ONCE).try_collect().await
+        stream::iter(sound.enumerate()).map(&one).buffer_unordered(AT_ONCE).collect().await
     }
 
     pub fn has_time(&self) -> bool {
-        self.broker.shard().now() < self.until.get() && self.bucket.has_cut(self.cut)
+        self.broker.shard().now() < self.until.get()
+            && self.bucket.has_cut(self.cut)
+            && self.failure.borrow().is_none()
+    }
+
+    /// No further object is begun.
+    pub fn note_failure(&self, error: Error) -> Failure {
+        Failure::Local(self.failure.borrow_mut().get_or_insert(error).to_string())
     }
 
     /// Uploads what is new.
     async fn copy(&self, job: &mut Job) -> Result<(), Failure> {
-        self.align(job).await?;
         let (from, end) = (job.state.end, job.note.end);
         if from >= end || !self.has_time() {
             return Ok(());
@@ -181,7 +231,7 @@ impl Upload<'_> {
                 return Ok(());
             }
         } else {
-            self.pack(job, &first).await?;
+            self.pack(job, &first).await;
         }
         self.pack_rest(job).await
     }
@@ -229,31 +279,40 @@ impl Upload<'_> {
     pub async fn pack_rest(&self, job: &mut Job) -> Result<(), Failure> {
         while job.state.end < job.note.end && self.has_time() {
             let (chunk, _) = self.read(job, job.state.end, job.note.end).await?;
-            self.pack(job, &chunk).await?;
+            self.pack(job, &chunk).await;
         }
         Ok(())
     }
 
-    async fn pack(&self, job: &mut Job, chunk: &Chunk) -> Result<(), Error> {
+    async fn pack(&self, job: &mut Job, chunk: &Chunk) {
         let state = &mut job.state;
         if state.sealed == state.end {
             (state.packed_since, state.packed_bytes) = (self.born, 0);
         }
+        self.in_pack.borrow_mut().entry(job.key).or_insert((state.end, state.epoch));
         (state.end, state.epoch) = (chunk.block.end, chunk.epoch);
         state.packed_bytes += u64::from(chunk.block.bytes);
         self.pack.borrow_mut().push(job.key, chunk);
-        if self.pack.borrow().bytes() >= self.bucket.options.sizes.object_bytes {
-            self.flush().await?;
+        if self.pack.borrow().bytes() >= self.bucket.object_bytes.get() {
+            self.flush().await;
         }
-        Ok(())
     }
 
-    async fn flush(&self) -> Result<(), Error> {
-        let Some(pack) = self.pack.take().finish(self.broker.shard(), self.born) else {
-            return Ok(());
-        };
-        self.packs.borrow_mut().push(pack.reference);
-        self.bucket.store().upload(pack).await.map(drop)
+    async fn flush(&self) {
+        let Some(pack) = self.pack.take().finish(self.broker.shard(), self.born) else { return };
+        let (reference, ends) = (pack.reference, self.in_pack.take());
+        self.packs.borrow_mut().push(reference);
+        if let Err(error) = send(self.broker.clone(), pack).await {
+            self.note_failure(error);
+            self.packs.borrow_mut().retain(|it| *it != reference);
+            for (key, end) in ends {
+                self.in_failed_packs
+                    .borrow_mut()
+                    .entry(key)
+                    .and_modify(|it| *it = end.min(*it))
+                    .or_insert(end);
+            }
+        }
     }
 
     /// The next block from `from` on, which is below `end`, and the aborted transactions in it.
@@ -293,6 +352,23 @@ impl Upload<'_> {
     }
 }
 
+/// Uploads a remote segment or a pack. On a slow link objects become smaller, so that points keep being written.
+pub(super) async fn send(broker: Broker, object: Object) -> Result<(), Error> {
+    let (bucket, shard) =
+        (broker.bucket().expect("only a node with a bucket uploads"), broker.shard());
+    let (began, bytes) = (shard.now(), object.reference.body().end);
+    bucket.store().upload(object).await?;
+    let (took, sizes, limit) =
+        (shard.now().saturating_since(began), bucket.options.sizes, time_limit(bucket));
+    let size = match bucket.object_bytes.get() {
+        size if took > limit => size.min(bytes / 2),
+        size if took < limit / 4 => size.saturating_add(bytes),
+        size => size,
+    };
+    bucket.object_bytes.set(size.max(sizes.block_bytes).min(sizes.object_bytes));
+    Ok(())
+}
+
 /// A batch within these offsets. Each replica has its own fillers and placeholders, which may reach beyond them.
 fn clipped(batch: &Bytes, lowest: i64, end: i64) -> Result<Bytes, Failure> {
     let header = BatchHeader::parse(batch).map_err(|error| Failure::Local(error.to_string()))?;
@@ -313,7 +389,16 @@ impl Job {
     fn new(partition: PartitionRef, note: Note, catalog: &Catalog) -> Job {
         let (log, key) = (partition.borrow().log().clone(), partition.borrow().key());
         let state = catalog.partition(key).copied().unwrap_or(PartitionState::empty(0));
-        Job { partition, group: log.identity().owner.group, log, key, note, state, fault: None }
+        Job {
+            partition,
+            group: log.identity().owner.group,
+            log,
+            key,
+            note,
+            state,
+            fault: None,
+            loss: None,
+        }
     }
 
     pub fn name(&self) -> String {
@@ -325,12 +410,23 @@ impl Job {
         Failure::Local(error.to_string())
     }
 
+    /// Gives up the packed records from this offset on.
+    fn cut_back(&mut self, end: i64, epoch: i32) {
+        if end <= self.state.sealed && self.state.sealed < self.state.end {
+            self.state = self.state.without_packs();
+        } else if (self.state.sealed..self.state.end).contains(&end) {
+            (self.state.end, self.state.epoch) = (end, epoch);
+        }
+    }
+
     fn behind(self) -> Option<Behind> {
         let (missing, start) =
             (self.note.end - self.state.end, self.partition.borrow().log_start());
         let has_gap =
             self.log.remote_start().is_some() && self.state.sealed < self.log.log_start().0;
-        let reason = if missing > 0 || has_gap {
+        let reason = if let Some(loss) = self.loss {
+            loss
+        } else if missing > 0 || has_gap {
             self.fault.unwrap_or_else(|| "its upload is behind".to_owned())
         } else if self.log.remote_start().is_some() && start < self.state.start {
             format!(

@@ -5,9 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{history, time, Catalog, Error};
+use backup::{heartbeat, history, time, Catalog, Error};
 use rt::Instant;
 
+use super::ownership::{self, Ownership};
+use super::scrub::LOSS;
 use super::Bucket;
 use crate::shard::Broker;
 
@@ -18,7 +20,10 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct View {
     /// The newest one, whoever owns it. None until the bucket has answered.
     pub catalog: Option<Arc<Catalog>>,
-    /// Since when the node knows that point, and whether it has known an earlier one.
+    pub ownership: Ownership,
+    /// Those of another writer.
+    heartbeats: Vec<String>,
+    /// Since when the node knows that point and those heartbeats, and whether it has known earlier ones.
     pub since: Instant,
     pub has_advanced: bool,
     /// When the bucket was last asked.
@@ -35,6 +40,8 @@ impl View {
         let (unreadable, unwritten) = (None, None);
         View {
             catalog: None,
+            ownership: Ownership::Own,
+            heartbeats: Vec::new(),
             since: now,
             has_advanced: false,
             asked: now,
@@ -50,15 +57,10 @@ impl Bucket {
         self.view.borrow().clone()
     }
 
-    /// The id of the cluster that owns the prefix, if that is another one.
-    pub fn stranger(&self, broker: &Broker) -> Option<String> {
-        let catalog = self.view.borrow().catalog.clone()?;
-        (!is_own(broker, &catalog)).then(|| catalog.summary.cluster.clone())
-    }
-
     /// Whether the points were there when the node last looked, and are its own.
-    pub fn is_sound(&self, broker: &Broker) -> bool {
-        self.view.borrow().unreadable.is_none() && self.stranger(broker).is_none()
+    pub fn is_sound(&self) -> bool {
+        let view = self.view.borrow();
+        view.unreadable.is_none() && view.ownership == Ownership::Own
     }
 
     /// Whether the node serves no Kafka clients. An empty cluster may be about to be restored, and records that clients
@@ -70,9 +72,9 @@ impl Bucket {
                 image.restore().is_some_and(|restore| restore.topic.is_none()),
             )
         });
+        let view = self.view.borrow();
         is_restored
-            || (is_empty
-                && (self.view.borrow().catalog.is_none() || self.stranger(broker).is_some()))
+            || (is_empty && (view.catalog.is_none() || view.ownership == Ownership::Foreign))
     }
 
     /// The age of the last consistent point of this cluster; without one, the time since the node's start.
@@ -99,15 +101,32 @@ impl Bucket {
             return Some(format!("{url} cannot be read, so {effect}: {reason}"));
         }
         let summary = &view.catalog.as_ref()?.summary;
-        match self.stranger(broker) {
-            Some(owner) if is_closed && !is_restored => Some(format!(
+        let owner = &summary.cluster;
+        match view.ownership {
+            Ownership::Foreign if is_closed && !is_restored => Some(format!(
                 "{url} has the backup of cluster {owner}, and this empty cluster serves no clients: run \
                  `chronik-server backup restore`, or set another object_store.prefix"
             )),
-            Some(owner) if !is_restored => Some(format!(
+            Ownership::Foreign if !is_restored => Some(format!(
                 "{url} belongs to cluster {owner}, so nothing is backed up or deleted there: stop this cluster if that \
-                 one has replaced it, or else set another object_store.prefix"
+                 one has replaced it. If that one has taken over this cluster's backup by mistake, stop it and run \
+                 `chronik-server backup reclaim`. Otherwise set another object_store.prefix"
             )),
+            Ownership::Diverged => Some(format!(
+                "{url} has restore points with this cluster's id that it has not written, so nothing is backed up or \
+                 deleted there. If this cluster is a copy, set another object_store.prefix. If its disks were rolled \
+                 back, restore the backup onto empty nodes. If a copy has written them, stop that copy and run \
+                 `chronik-server backup reclaim`"
+            )),
+            Ownership::Incomplete => Some(format!(
+                "{}, so nothing is backed up or deleted there: mount the directory, correct the bucket and the prefix, or \
+                 copy all objects there. Only if they are lost, run `chronik-server backup reclaim`",
+                match summary.number {
+                    0 => format!("all points have gone from {url}, or it is not where this cluster's backup is"),
+                    last => format!("{url} lacks the restore points that this cluster has written after point {last}"),
+                }
+            )),
+            _ if summary.reason.contains(LOSS) => Some(format!("{url}: {}", summary.reason)),
             _ if view.unwritten.is_some() => Some(format!("no point can be written to {url}: {}", view.unwritten?)),
             _ if is_restored || self.age(broker) <= AGE_MAX.max(3 * self.options.interval) => None,
             _ if summary.consistent == 0 => Some(format!("{url} has no consistent point yet: {}", summary.reason)),
@@ -120,40 +139,60 @@ impl Bucket {
     }
 }
 
-/// A prefix without points belongs to the first cluster that writes one.
-pub(crate) fn is_own(broker: &Broker, catalog: &Catalog) -> bool {
-    catalog.number() == 0 || catalog.summary.cluster == broker.image().cluster_id()
-}
-
 /// Reads the points that are new; with `anew`, also those that are known. On shard 0, as all below.
 pub(crate) async fn refresh(
     broker: &Broker,
     bucket: &Bucket,
     anew: bool,
-) -> Result<Arc<Catalog>, Error> {
+) -> Result<(Arc<Catalog>, Ownership), Error> {
     let _turn = bucket.following.acquire(1).await;
-    let known = bucket.view().catalog.filter(|_| !anew);
-    let newest = match history::newest(bucket.store(), known.as_ref()).await {
-        // A folder may be unmounted for a while. What was tiered into its place would be hidden afterwards.
-        Ok(newest)
-            if newest.number() == 0
-                && bucket.reader.catalog().is_some_and(|it| it.number() > 0) =>
-        {
-            Err(Error::Refused(
-                "all points have gone: put them back, or restart all nodes to begin a new backup"
-                    .to_owned(),
-            ))
+    let found = look(broker, bucket, anew).await;
+    show(broker, bucket, found.clone()).await;
+    found.map(|found| (found.newest, found.ownership))
+}
+
+/// What the prefix has.
+#[derive(Clone)]
+struct Found {
+    newest: Arc<Catalog>,
+    ownership: Ownership,
+    heartbeats: Vec<String>,
+    /// By which this cluster's records are found, if that has changed. Another writer has other records at the same offsets.
+    own: Option<Arc<Catalog>>,
+}
+
+impl Found {
+    fn own(newest: Arc<Catalog>) -> Found {
+        Found {
+            own: Some(newest.clone()),
+            newest,
+            ownership: Ownership::Own,
+            heartbeats: Vec::new(),
         }
-        newest => newest,
+    }
+}
+
+async fn look(broker: &Broker, bucket: &Bucket, anew: bool) -> Result<Found, Error> {
+    let (store, view, mark) = (bucket.store(), bucket.view(), ownership::mark(broker));
+    // A prefix that is being put right may get other points with the same numbers.
+    let known = view.catalog.filter(|_| !anew && view.ownership != Ownership::Incomplete);
+    let newest = history::newest(store, known.as_ref()).await?;
+    let ownership = ownership::judge(broker, bucket, &newest, mark).await?;
+    if ownership == Ownership::Own {
+        return Ok(Found::own(newest));
+    }
+    let is_new = view.ownership != ownership || bucket.reader.catalog().is_none();
+    let own = match is_new && broker.image().topics().len() > 0 {
+        true => ownership::last_own(broker, store, &newest).await?.map(Arc::new),
+        false => None,
     };
-    show(broker, bucket, newest.clone()).await;
-    newest
+    Ok(Found { heartbeats: heartbeat::read(store).await?, newest, ownership, own })
 }
 
 /// This node has written a point.
 pub(crate) async fn publish(broker: &Broker, bucket: &Bucket, catalog: Arc<Catalog>) {
     let _turn = bucket.following.acquire(1).await;
-    show(broker, bucket, Ok(catalog)).await;
+    show(broker, bucket, Ok(Found::own(catalog))).await;
 }
 
 /// How the last cycle has ended.
@@ -169,17 +208,17 @@ pub(crate) async fn note_cycle(broker: &Broker, failure: Option<String>) {
         .await;
 }
 
-async fn show(broker: &Broker, bucket: &Bucket, newest: Result<Arc<Catalog>, Error>) {
-    let (mut view, now) = (bucket.view(), broker.shard().now());
-    (view.asked, view.unreadable) = (now, newest.as_ref().err().map(ToString::to_string));
-    if let Ok(catalog) = newest {
-        if view.catalog.as_ref().is_none_or(|known| known.number() != catalog.number()) {
+async fn show(broker: &Broker, bucket: &Bucket, found: Result<Found, Error>) {
+    let (mut view, now, mut own) = (bucket.view(), broker.shard().now(), None);
+    (view.asked, view.unreadable) = (now, found.as_ref().err().map(ToString::to_string));
+    if let Ok(found) = found {
+        let is_known = view.catalog.as_ref().is_some_and(|it| it.number() == found.newest.number());
+        if !is_known || view.heartbeats != found.heartbeats {
             (view.since, view.has_advanced) = (now, view.catalog.is_some());
         }
-        view.catalog = Some(catalog);
+        (view.catalog, view.ownership) = (Some(found.newest), found.ownership);
+        (view.heartbeats, own) = (found.heartbeats, found.own);
     }
-    // Another cluster has other records at the same offsets.
-    let own = view.catalog.clone().filter(|catalog| is_own(broker, catalog));
     let update = move |broker: Broker| {
         if let Some(bucket) = broker.bucket() {
             let unwritten = bucket.view.borrow().unwritten.clone();

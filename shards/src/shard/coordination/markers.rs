@@ -112,9 +112,13 @@ pub async fn write(
     decision: Decision,
 ) -> Result<(), MarkerError> {
     let (identity, mut outcome) = (partition.borrow().identity().clone(), None);
+    let is_commit = decision.marker == Marker::Commit;
     let mut append = || {
         let mut partition = partition.borrow_mut();
         let appended = partition.append_marker(decision, broker.shard().wall_ms());
+        if let Some(bucket) = broker.bucket().filter(|_| appended == Ok(true) && is_commit) {
+            bucket.note_commit_marker(&partition);
+        }
         outcome = (appended != Err(MarkerError::Unavailable))
             .then(|| (appended, partition.wait_for_producers()));
         appended == Ok(true)

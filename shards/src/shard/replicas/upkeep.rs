@@ -84,21 +84,16 @@ async fn expire_records(
         retention_ms: if trusts_clock { config.retention_ms } else { -1 },
         ..config
     };
+    let ends_tiering = partition.borrow().ends_tiering();
     let wanted = match remote {
         None => log.retention(&config).await,
-        Some(remote) if topic.tiering.deletes_remote => Ok(Some(Offset(remote.offsets.end))),
+        Some(remote) if ends_tiering => Ok(Some(Offset(remote.offsets.end))),
         Some(remote) => tiering::log_start(broker, (&log, remote), &config, reaches_bucket).await,
     };
     move_start(partition, "log", Control::LogStart, wanted);
-    move_start(
-        partition,
-        "local",
-        Control::LocalStart,
-        tiering::local_start(broker, partition, trusts_clock).await,
-    );
 }
 
-fn move_start(
+pub(crate) fn move_start(
     partition: &PartitionRef,
     which: &str,
     control: fn(i64) -> Control,

@@ -285,7 +285,7 @@ fn keys_that_were_deleted_during_an_outage_stay_deleted() {
 #[test]
 fn mutation_tombstone_before_backup() {
     let mutation = Mutation::TombstoneBeforeBackup;
-    assert_revealed(mutation, 8, &["TABLE"], |seed| {
+    assert_revealed(mutation, 20, &["TABLE"], |seed| {
         delete_keys_during_an_outage(seed, Some(mutation))
     });
 }

@@ -1,6 +1,8 @@
 //! Clusters with a bucket. A restore goes to a new world, which has nothing of the old one but the bucket.
 
 mod disasters;
+mod losses;
+mod slow_stores;
 mod strangers;
 mod tiering;
 
@@ -50,24 +52,33 @@ struct Plan {
     nodes: usize,
     history: Duration,
     mutation: Option<Mutation>,
+    /// The nodes' default.
+    retention_ms: &'static str,
 }
 
 impl Plan {
     fn new(seed: u64, nodes: usize, mutation: Option<Mutation>) -> Plan {
-        Plan { seed, nodes, history: LONG_HISTORY, mutation }
+        Plan { seed, nodes, history: LONG_HISTORY, mutation, retention_ms: "-1" }
     }
 
     /// Starts empty nodes, whose clocks show a time after the newest point.
     fn start(self, bucket: &Bucket) -> Site {
-        let Plan { seed, nodes, history, mutation } = self;
+        let Plan { seed, nodes, history, mutation, retention_ms } = self;
         let clients: Vec<Bucket> = (0..nodes).map(|_| bucket.client()).collect();
         let objects = clients.clone();
         let options = move |node: usize, nodes: usize| {
             let defaults = BucketOptions::new(Arc::new(objects[node - 1].clone()));
-            let bucket = BucketOptions { interval: INTERVAL, history, sizes: SIZES, ..defaults };
+            let bucket = BucketOptions {
+                interval: INTERVAL,
+                history,
+                sizes: SIZES,
+                scrub_bytes_per_s: 64 << 20,
+                ..defaults
+            };
             let mut options = busy_options(node, nodes, "3").with_bucket(Some(bucket));
             options.settings =
                 options.settings.with("log.retention.check.interval.ms", "300").unwrap();
+            options.settings = options.settings.with("log.retention.ms", retention_ms).unwrap();
             options
         };
         let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], options);
@@ -161,13 +172,17 @@ impl Site {
 
     /// Orders a restore through node 1. The error is the whole answer.
     fn order(&self, parameters: &str) -> Result<(), String> {
-        let path = format!("/backup/restore?{parameters}");
+        self.post(format!("/backup/restore?{parameters}")).map(drop)
+    }
+
+    /// Repeats a request while it may succeed later. Gives the whole answer.
+    fn post(&self, path: String) -> Result<String, String> {
         self.ask(move |client| {
             let path = path.clone();
             async move {
                 loop {
                     match client.post(1, &path).await {
-                        answer if answer.starts_with("HTTP/1.1 200") => return Ok(()),
+                        answer if answer.starts_with("HTTP/1.1 200") => return Ok(answer),
                         answer if answer.starts_with("HTTP/1.1 503") => {}
                         answer => return Err(answer),
                     }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use rt::sim::{Bucket, BucketFaults, CrashKind};
 
+use super::tiering::{with_topics, TIERED};
 use super::{newest, points, require_whole, Plan, Site};
 
 impl Site {
-    fn write_one(&self) -> i64 {
+    pub(super) fn write_one(&self) -> i64 {
         self.ask(|client| async move {
             client.create(1, "spread", 1, 1).await;
             client.leaders(1, "spread").await;
@@ -85,7 +86,9 @@ fn no_backup_begins_in_the_place_of_one_that_has_gone() {
     site.await_backup().unwrap();
     let objects = site.bucket.objects();
     objects.keys().for_each(|key| site.bucket.tamper(key, None));
-    site.wait(20);
+    site.wait(10);
+    site.while_stopped(|| {});
+    site.wait(10);
     assert_eq!(newest(&site.bucket), 0);
     site.await_status("all points have gone");
     objects.into_iter().for_each(|(key, bytes)| site.bucket.tamper(&key, Some(bytes)));
@@ -105,4 +108,71 @@ fn a_request_that_is_lost_at_a_start_delays_the_backup_only_briefly() {
     let before = newest(&site.bucket);
     site.wait(20);
     assert!(newest(&site.bucket) > before);
+}
+
+/// Either of the two may write first.
+#[test]
+fn a_copy_of_the_cluster_never_changes_what_the_original_serves() {
+    for copy_is_first in [false, true] {
+        let original = with_topics(Plan::new(1, 1, None));
+        original.fill().unwrap();
+        original.stage.cluster.stop(1);
+        let disk = original.stage.cluster.disk(1).after(CrashKind::Kill, 0);
+        if !copy_is_first {
+            original.stage.cluster.revive(1);
+            original.write_more(3);
+            original.stage.cluster.stop(1);
+        }
+        let copy = Plan::new(2, 1, None).start(&original.bucket);
+        copy.while_stopped(|| copy.stage.cluster.replace_disk(1, &disk));
+        let before = original.bucket.objects();
+        copy.write_more(4);
+        assert_eq!(original.bucket.objects() != before, copy_is_first);
+        copy.compare(TIERED).unwrap();
+        original.stage.cluster.revive(1);
+        original.write_more(3);
+        original.compare(TIERED).unwrap();
+        [&copy, &original][usize::from(copy_is_first)].await_status("that it has not written");
+        original.post("/backup/reclaim".to_owned()).unwrap();
+        original.restored_whole().unwrap().compare(TIERED).unwrap();
+        copy.await_status("that it has not written");
+    }
+}
+
+#[test]
+fn a_cluster_whose_uploads_crawl_is_not_taken_for_stopped() {
+    let production = Plan::new(1, 1, None).found();
+    production.write_one();
+    production.await_backup().unwrap();
+    production.bucket.set_faults(BucketFaults { upload_bytes_per_s: 400, ..Default::default() });
+    production
+        .ask(|client| async move { client.produce(1, "spread", 0, &".".repeat(40_000)).await });
+    production.wait(10);
+    let (staging, point) =
+        (Plan::new(2, 1, None).start(&production.bucket), newest(&production.bucket));
+    for _ in 0..100 {
+        for site in [&production, &staging] {
+            site.stage.cluster.world.run_for(Duration::from_millis(100));
+        }
+    }
+    assert_eq!(newest(&production.bucket), point, "the upload is not slow");
+    assert!(staging.order("").unwrap_err().contains("--take-over"));
+}
+
+#[test]
+fn a_takeover_is_undone_without_a_loss() {
+    let production = with_topics(Plan::new(1, 3, None));
+    production.fill().unwrap();
+    let staging = Plan::new(2, 3, None).start(&production.bucket);
+    staging.order("take_over=true").unwrap();
+    staging.await_restore();
+    staging.ask(|client| async move { client.transaction_coordinator("a").await });
+    staging.write_more(3);
+    production.while_stopped(|| {});
+    production.write_more(3);
+    production.await_status("backup reclaim");
+    production.compare(TIERED).unwrap();
+    production.post("/backup/reclaim".to_owned()).unwrap();
+    production.restored_whole().unwrap().compare(TIERED).unwrap();
+    staging.await_status("belongs to cluster");
 }

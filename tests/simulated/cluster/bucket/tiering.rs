@@ -12,11 +12,11 @@ use crate::cluster::history::Shared;
 use crate::cluster::transactional::{Producer, Record};
 use crate::seeds::for_seeds;
 
-const TIERED: &str = "tiered";
-const PLAIN: &str = "plain";
+pub(super) const TIERED: &str = "tiered";
+pub(super) const PLAIN: &str = "plain";
 const SHORT_HISTORY: Duration = Duration::from_secs(12);
 
-fn with_topics(plan: Plan) -> Site {
+pub(super) fn with_topics(plan: Plan) -> Site {
     let site = plan.found();
     site.ask(move |client| async move {
         for topic in [TIERED, PLAIN] {
@@ -57,7 +57,7 @@ impl Site {
     }
 
     /// Writes for some seconds, and waits until the first records have left the disks.
-    fn fill(&self) -> Result<(), String> {
+    pub(super) fn fill(&self) -> Result<(), String> {
         self.begin_writing();
         self.wait(5);
         self.stage.settle()?;
@@ -74,7 +74,7 @@ impl Site {
     }
 
     /// Every replica of the topic has the committed records of the plain one. Returns them with their offsets.
-    fn compare(&self, topic: &'static str) -> Result<Vec<(i64, Record)>, String> {
+    pub(super) fn compare(&self, topic: &'static str) -> Result<Vec<(i64, Record)>, String> {
         self.ask(move |client| async move {
             let leader = client.leaders(1, PLAIN).await[0];
             let (plain, mut found) = (client.whole_topic(leader, PLAIN).await, Vec::new());
@@ -89,7 +89,7 @@ impl Site {
         })
     }
 
-    fn keys_in(&self, folder: &str) -> Vec<String> {
+    pub(super) fn keys_in(&self, folder: &str) -> Vec<String> {
         self.bucket.objects().into_keys().filter(|key| key.starts_with(folder)).collect()
     }
 }
@@ -249,14 +249,14 @@ fn mutation_ignore_block_checksum() {
 
 impl Site {
     /// Runs `change` while the only node is down.
-    fn while_stopped(&self, change: impl FnOnce()) {
+    pub(super) fn while_stopped(&self, change: impl FnOnce()) {
         self.stage.cluster.stop(1);
         change();
         self.stage.cluster.revive(1);
     }
 
     /// Writes for some more seconds.
-    fn write_more(&self, seconds: u64) {
+    pub(super) fn write_more(&self, seconds: u64) {
         let mut history = self.stage.history.borrow_mut();
         (history.finish, history.finished) = (false, 0);
         drop(history);
@@ -288,6 +288,9 @@ fn no_segment_is_collected_while_the_backup_lacks_tiered_records() {
         let lost = site.keys_in("points/").into_iter().filter(|key| *key >= first_lost);
         lost.for_each(|key| site.bucket.tamper(&key, None));
     });
+    site.await_status("lacks the restore points");
+    assert!(site.post("/backup/reclaim".to_owned()).unwrap_err().contains("--accept-loss"));
+    site.post("/backup/reclaim?accept_loss=true".to_owned()).unwrap();
     site.wait(8 * SHORT_HISTORY.as_secs());
     site.await_status("lacks its records from offset");
     assert!(segments.iter().all(|key| site.bucket.objects().contains_key(key)));

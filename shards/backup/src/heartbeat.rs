@@ -1,0 +1,26 @@
+//! Shows that the owner of a prefix is running while it writes no restore points, for example during a long upload.
+//!
+//! A heartbeat is an object with a new name, which replaces the earlier ones. It holds no data, and needs no clock.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::{Error, Store};
+
+const FOLDER: &str = "heartbeats";
+const LIST_PATIENCE: Duration = Duration::from_secs(10);
+
+pub async fn write(store: &Store) -> Result<(), Error> {
+    let earlier = read(store).await?;
+    let key = format!("{FOLDER}/{:032x}", u128::from_be_bytes(store.shard().entropy()));
+    store.create(&key, vec![Bytes::from_static(b"alive")]).await?;
+    store.delete(&earlier.iter().map(|name| format!("{FOLDER}/{name}")).collect::<Vec<_>>()).await
+}
+
+/// The result changes with each heartbeat.
+pub async fn read(store: &Store) -> Result<Vec<String>, Error> {
+    let mut names = store.list(FOLDER, "", LIST_PATIENCE).await?;
+    names.sort();
+    Ok(names)
+}

@@ -1,0 +1,149 @@
+//! Builds a catalog although some points of its chain cannot be read.
+//!
+//! It begins with the longest readable part of the chain, and adds what the later points say. What only an unreadable
+//! point has said is unknown: its packs, and the state of partitions that have not changed since.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+
+use crate::format::{Changes, Kind, PartitionState, Quality, Reference};
+use crate::history::{extend, load, points, summary};
+use crate::{Catalog, Error, Store};
+
+/// How many points are passed in the search for a readable one.
+const DAMAGED_MAX: usize = 200;
+
+/// A point, and why it cannot be used.
+pub type Unreadable = (u64, Error);
+
+/// If the newest point cannot be read, the result is a broken catalog with its number. It has the remote segments of the
+/// later points, because the disks may not have their records any more. What was in packs is uploaded again.
+pub(crate) async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
+    let Some(&newest) = numbers.last() else { return Ok(Catalog::default()) };
+    let mut catalog = match last_whole(store, numbers).await {
+        Err(loss) if loss.is_loss() => {
+            return Err(Error::Refused(format!(
+                "none of the last points can be read ({loss}): put them back, or set another object_store.prefix"
+            )))
+        }
+        found => found?,
+    };
+    let whole = catalog.summary.clone();
+    if whole.number < newest {
+        let unreadable =
+            add_later(store, &mut catalog, newest, PartitionState::without_packs).await?;
+        if let Some((_, loss)) = unreadable.first() {
+            tracing::error!("{loss}; the backup goes on from point {}", whole.number);
+        }
+        catalog.packs.retain(|pack| pack.born < whole.number);
+        (catalog.summary, catalog.crc) = (whole, 0);
+        (catalog.summary.number, catalog.summary.quality) = (newest, Quality::Inconsistent);
+    }
+    Ok(catalog)
+}
+
+/// The catalog of a point as far as it is known, for a restore, and the points that it lacks.
+pub async fn load_despite_damage(
+    store: &Store,
+    number: u64,
+) -> Result<(Catalog, Vec<Unreadable>), Error> {
+    match load(store, number).await {
+        Err(error) if error.is_loss() => {}
+        loaded => return Ok((loaded?, Vec::new())),
+    }
+    let first = number.saturating_sub(DAMAGED_MAX as u64).max(1);
+    let mut catalog = last_whole(store, &Vec::from_iter(first..=number)).await?;
+    let unreadable = add_later(store, &mut catalog, number, |state| *state).await?;
+    catalog.summary.number = number;
+    if let Some((first, _)) = unreadable.first() {
+        catalog.summary.quality = Quality::Inconsistent;
+        catalog.summary.reason = format!("point {first} cannot be read");
+    }
+    Ok((catalog, unreadable))
+}
+
+/// The catalog of the last of these points whose chain is whole.
+async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
+    let (mut below, mut loss) = (u64::MAX, Error::Gap);
+    for &number in numbers.iter().rev().take(DAMAGED_MAX) {
+        if number >= below {
+            continue;
+        }
+        let (catalog, outcome) = match summary(store, number).await {
+            Ok(summary) => {
+                below = summary.full;
+                extend(store, Catalog::default(), summary.full..=number).await
+            }
+            Err(error) => (Catalog::default(), Err(error)),
+        };
+        match outcome {
+            Err(error) if !error.is_loss() => return Err(error),
+            Err(error) => loss = error,
+            Ok(()) => {}
+        }
+        if catalog.number() > 0 {
+            return Ok(catalog);
+        }
+    }
+    Err(loss)
+}
+
+/// Applies the readable points up to `last`, with their partitions as `adapt` makes them.
+async fn add_later(
+    store: &Store,
+    catalog: &mut Catalog,
+    last: u64,
+    adapt: fn(&PartitionState) -> PartitionState,
+) -> Result<Vec<Unreadable>, Error> {
+    let mut points = std::pin::pin!(points(store, catalog.number() + 1..=last));
+    let (mut unreadable, mut is_first) = (Vec::new(), true);
+    while let Some((number, point)) = points.next().await {
+        match point {
+            Ok((summary, changes, crc)) if summary.cluster == catalog.summary.cluster => {
+                // The chain has ended here, so the point does not follow the one before it.
+                if is_first {
+                    unreadable.push((number - 1, Error::Gap));
+                }
+                (catalog.summary, catalog.crc) = (summary, crc);
+                merge(catalog, changes, adapt);
+            }
+            Err(error) if !error.is_loss() => return Err(error),
+            other => {
+                unreadable.push((number, other.err().unwrap_or(Error::Gap)));
+                catalog.packs.push(unknown_pack(number));
+            }
+        }
+        is_first = false;
+    }
+    Ok(unreadable)
+}
+
+/// Stands for the packs of an unreadable point. No object has its name, so a reader reports the offsets that it lacks.
+fn unknown_pack(point: u64) -> Reference {
+    Reference {
+        born: point - 1,
+        id: [0; 16],
+        kind: Kind::Pack,
+        head_bytes: 0,
+        body_bytes: 0,
+        crc: 0,
+    }
+}
+
+fn merge(catalog: &mut Catalog, changes: Changes, adapt: fn(&PartitionState) -> PartitionState) {
+    catalog.metadata = changes.metadata.or(catalog.metadata);
+    catalog.packs.extend(changes.packs);
+    changes.removed.iter().for_each(|id| drop(catalog.topics.remove(id)));
+    catalog.deleted.extend(changes.deleted);
+    catalog.adoptions.extend(changes.adoptions);
+    for topic in changes.topics {
+        let known = Arc::make_mut(catalog.topics.entry(topic.id).or_default());
+        known.name = topic.name;
+        for (number, state) in topic.partitions {
+            let count = known.partitions.len().max(number as usize + 1);
+            known.partitions.resize(count, PartitionState::empty(0));
+            known.partitions[number as usize] = adapt(&state);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Makes this cluster the owner of its prefix again, at an operator's request. On shard 0 of any node.
+//!
+//! It writes a claim with the cluster's own last catalog, which fences the other writer. Nothing is deleted: that
+//! writer's points stay in the history, and it can reclaim the prefix in turn.
+
+use std::sync::Arc;
+
+use backup::format::{Quality, Summary};
+use backup::Catalog;
+
+use super::order::{self, Refusal, Wish};
+use super::{driver, liveness};
+use crate::shard::bucket::ownership::{self, Ownership};
+use crate::shard::bucket::{view, Bucket};
+use crate::shard::Broker;
+
+/// What a reclaim has done.
+pub(crate) struct Reclaimed {
+    pub was_owner: bool,
+    /// The point from which the backup continues. None if it begins anew.
+    pub from: Option<u64>,
+}
+
+pub(crate) async fn carry_out(
+    broker: &Broker,
+    bucket: &Bucket,
+    wish: &Wish,
+) -> Result<Reclaimed, Refusal> {
+    order::await_metadata(broker).await?;
+    let (store, mark, image) = (bucket.store(), ownership::mark(broker), broker.image());
+    let (newest, ownership) = view::refresh(broker, bucket, true).await?;
+    let own = match ownership {
+        Ownership::Own => return Ok(Reclaimed { was_owner: true, from: Some(newest.number()) }),
+        // The operator says that this is all that is left.
+        Ownership::Incomplete => Some(Catalog::clone(&newest)).filter(|it| it.number() > 0),
+        Ownership::Foreign | Ownership::Diverged => {
+            ownership::last_own(broker, store, &newest).await?
+        }
+    };
+    if image.restore().is_some_and(|it| it.topic.is_none())
+        || (ownership == Ownership::Foreign && own.is_none() && mark.is_none())
+    {
+        return Err(Refusal::Never(format!(
+            "{} has no backup of this cluster: restore the one that it has, or set another object_store.prefix",
+            store.url()
+        )));
+    }
+    let lacks_objects = own.is_none() || ownership == Ownership::Incomplete;
+    if lacks_objects && !wish.accepts_loss && ownership::may_need_old_objects(broker).await {
+        return Err(Refusal::Never(format!(
+            "{} lacks this cluster's last restore point, so tiered or restored records may stay unreadable: put the \
+             objects there, or add --accept-loss",
+            store.url()
+        )));
+    }
+    if newest.number() > 0 && !wish.takes_over {
+        liveness::require_silence(broker, bucket, &newest)?;
+    }
+    let from = own.as_ref().map(Catalog::number);
+    let (own, mut before) = (own.unwrap_or_default(), Catalog::clone(&newest));
+    // Until the next consistent point, a restore must not choose one of the other writer.
+    (before.summary.consistent, before.summary.consistent_ms) = (own.summary.consistent, own.summary.consistent_ms);
+    let mut changes = own.as_changes();
+    changes.adoptions = newest.adoptions.iter().copied().chain([newest.number() + 1]).collect();
+    let reason = "the cluster has reclaimed its backup".to_owned();
+    let summary =
+        Summary { quality: Quality::Claim, reason, ..driver::summary(broker, bucket, &newest) };
+    let claim =
+        ownership::append(broker, (store, &mark), &before, (summary, changes), true).await?;
+    tracing::warn!("this cluster has reclaimed {} with point {}", store.url(), claim.number());
+    view::publish(broker, bucket, Arc::new(claim)).await;
+    Ok(Reclaimed { was_owner: false, from })
+}

@@ -1,0 +1,47 @@
+//! `chronik-server backup reclaim`: makes a cluster the owner of its prefix again.
+
+use clap::{Arg, ArgAction, ArgMatches, Command};
+
+use super::restore::order;
+use crate::cli::client::connect::{bootstrap, on_shard};
+use crate::cli::output::plain;
+use crate::cli::report::Format;
+use crate::failure::Failure;
+
+pub fn command() -> Command {
+    let switch = |id: &'static str, help: &'static str| {
+        Arg::new(id).long(id).action(ArgAction::SetTrue).help(help)
+    };
+    Command::new("reclaim")
+        .about(
+            "Resume this cluster's backup after another cluster took it over, or after it was lost",
+        )
+        .long_about(
+            "Resume this cluster's backup after a restore or a copy of the cluster took over its \
+             prefix, or after the prefix lost its restore points. The backup continues from this \
+             cluster's last restore point, or begins anew if there is none. Nothing is deleted.",
+        )
+        .arg(switch(
+            "take-over",
+            "Reclaim even if the other cluster is still running, which stops its backup",
+        ))
+        .arg(switch(
+            "accept-loss",
+            "Reclaim even if the prefix lacks objects with tiered or restored records",
+        ))
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let [takes_over, accepts_loss] = ["take-over", "accept-loss"].map(|id| matches.get_flag(id));
+    let (bootstrap, path) =
+        (bootstrap(), format!("/backup/reclaim?take_over={takes_over}&accept_loss={accepts_loss}"));
+    let done = on_shard(async move |shard| order(&shard, &bootstrap, &path).await)?;
+    let url = plain(&done["url"]);
+    let text = match done["from_point"].as_u64() {
+        _ if done["was_owner"] == true => format!("this cluster owns {url} already\n"),
+        Some(point) => format!("the backup in {url} continues from point {point}\n"),
+        None => format!("a new backup begins in {url}\n"),
+    };
+    Format::of(matches).show(&text, &done);
+    Ok(())
+}

@@ -1,0 +1,199 @@
+//! What the bucket loses is uploaded again or reported, and a restore says what it will lack.
+
+use backup::format::Summary;
+use net::builder::BatchBuilder;
+use rt::sim::CrashKind;
+
+use super::tiering::{with_topics, PLAIN, TIERED};
+use super::{consistent_points, newest, points, Plan, Site};
+use crate::cluster::client::produce_request;
+
+const DAY_MS: i64 = 86_400_000;
+
+impl Site {
+    fn start_of(&self, topic: &'static str, kind: i64) -> i64 {
+        self.ask(move |client| async move { client.listed_offset(topic, kind).await })
+    }
+
+    fn configure(&self, topic: &'static str, key: &'static str, value: &'static str) {
+        self.ask(move |client| async move { client.set(1, topic, key, value).await });
+    }
+
+    fn remove(&self, folders: &[&str]) {
+        folders
+            .iter()
+            .flat_map(|it| self.keys_in(it))
+            .for_each(|key| self.bucket.tamper(&key, None));
+    }
+
+    /// One record for each of so many points.
+    fn write_for_points(&self, count: usize) {
+        for _ in 0..count {
+            self.write_one();
+            self.await_backup().unwrap();
+        }
+    }
+}
+
+#[test]
+fn records_leave_the_disk_only_after_a_lost_segment_is_uploaded_again() {
+    let site = with_topics(Plan::new(1, 1, None));
+    site.configure(TIERED, "local.retention.ms", "600000");
+    site.write_more(4);
+    site.await_backup().unwrap();
+    site.remove(&["segments/"]);
+    site.configure(TIERED, "local.retention.ms", "1");
+    site.wait(6);
+    assert!(site.start_of(TIERED, -4) > 100);
+    site.compare(TIERED).unwrap();
+}
+
+#[test]
+fn the_scrub_uploads_again_whatever_the_disk_has() {
+    for folder in ["segments/", "packs/", "manifests/", "metadata/"] {
+        let site = with_topics(Plan::new(1, 1, None));
+        site.configure(TIERED, "local.retention.ms", "600000");
+        site.wait(18);
+        site.write_more(3);
+        site.await_backup().unwrap();
+        site.remove(&[folder]);
+        site.wait(45);
+        site.restored_whole().unwrap().compare(TIERED).unwrap();
+    }
+}
+
+#[test]
+fn the_loss_of_an_only_copy_is_reported_until_it_is_put_back() {
+    let site = with_topics(Plan::new(1, 1, None));
+    site.fill().unwrap();
+    let objects = site.bucket.objects();
+    site.remove(&["segments/"]);
+    site.await_status("has lost the only copy of offsets");
+    let refusal = site.successor().order("take_over=true").unwrap_err();
+    assert!(
+        refusal.contains("of tiered-0 are lost") && refusal.contains("--accept-loss"),
+        "{refusal}"
+    );
+    objects.into_iter().for_each(|(key, bytes)| site.bucket.tamper(&key, Some(bytes)));
+    site.await_status(r#""problem":null"#);
+    site.compare(TIERED).unwrap();
+}
+
+#[test]
+fn only_the_end_of_tiering_deletes_remote_records() {
+    let old = with_topics(Plan::new(1, 1, None));
+    old.fill().unwrap();
+    let site = old.restored_whole().unwrap();
+    for topic in [PLAIN, TIERED] {
+        assert!(site.start_of(topic, -4) > 0);
+        site.configure(topic, "remote.log.delete.on.disable", "true");
+        site.configure(topic, "remote.storage.enable", "false");
+    }
+    site.wait(3);
+    assert_eq!(
+        (site.start_of(PLAIN, -2), site.start_of(TIERED, -2)),
+        (0, site.start_of(TIERED, -4))
+    );
+}
+
+#[test]
+fn a_damaged_point_costs_only_its_own_records_and_needs_consent() {
+    let old = Plan::new(1, 1, None).found();
+    old.write_for_points(2);
+    let packs = old.keys_in("packs/");
+    old.write_for_points(3);
+    let pack = old.keys_in("packs/").into_iter().find(|key| !packs.contains(key)).unwrap();
+    let point = pack["packs/".len()..][..20].parse::<u64>().unwrap() + 1;
+    old.bucket.tamper(&Summary::key(point), None);
+    let new = old.successor();
+    let refusal = new.order("take_over=true").unwrap_err();
+    assert!(refusal.contains(&format!("point {point} cannot be read")), "{refusal}");
+    assert!(refusal.contains("offsets 2 to 2 of spread-0 are lost"), "{refusal}");
+    new.order("take_over=true&accept_loss=true").unwrap();
+    new.await_restore();
+    let records = new.ask(|client| async move { client.whole_topic(1, "spread").await });
+    assert_eq!(Vec::from_iter(records.into_iter().map(|(offset, _)| offset)), [0, 1, 3, 4]);
+}
+
+#[test]
+fn an_undelete_offers_the_inconsistent_point_that_has_more() {
+    let site = Plan::new(1, 3, None).found();
+    site.ask(|client| async move {
+        for topic in ["spread", "scratch"] {
+            assert_eq!(client.create(1, topic, 1, 1).await, 0);
+        }
+        for (topic, node) in [("spread", 1), ("scratch", 3)] {
+            client.assign(1, topic, 0, &[node]).await;
+            client.in_sync(1, topic, &[node]).await;
+        }
+        client.produce(3, "scratch", 0, "record").await
+    });
+    site.write_for_points(1);
+    site.stage.cluster.crash(3, CrashKind::Kill);
+    site.wait(3);
+    site.write_one();
+    site.wait(15);
+    site.ask(|client| async move { client.delete_topic("spread").await });
+    site.stage.cluster.revive(3);
+    site.await_backup().unwrap();
+    let refusal = site.order("topic=spread").unwrap_err();
+    let later = refusal.rsplit_once("`--point ").unwrap().1.split_once('`').unwrap().0;
+    site.order(&format!("topic=spread&point={later}")).unwrap();
+    site.await_restore();
+    assert_eq!(site.start_of("spread", -1), 2);
+}
+
+#[test]
+fn a_time_finds_its_point_after_the_clock_was_wrong() {
+    let site = Plan::new(1, 1, None).found();
+    site.write_one();
+    let (world, node) = (&site.stage.cluster.world, site.stage.cluster.node(1));
+    for (offset_ms, seconds) in [(0, 5), (3 * DAY_MS, 25), (0, 4), (-3 * DAY_MS, 9), (0, 3)] {
+        world.set_wall_clock(node, offset_ms);
+        site.wait(seconds);
+    }
+    let (all, usable) = (points(&site.bucket), consistent_points(&site.bucket));
+    let is_right =
+        |it: &&Summary| (it.time_ms - all[0].time_ms).abs() < DAY_MS && it.number >= usable[0];
+    for point in all.iter().filter(is_right).filter(|it| it.number > 10) {
+        let path = format!("/backup/points?limit=1&at_ms={}", point.time_ms);
+        let found = site.ask(move |client| {
+            let path = path.clone();
+            async move { client.request(1, "GET", &path).await }
+        });
+        let listed = found.split_once(r#""points":"#).unwrap().1;
+        assert!(listed.contains(&format!(r#""number":{},"#, point.number)), "{point:?}: {listed}");
+    }
+}
+
+#[test]
+fn a_restore_names_what_the_default_retention_would_delete() {
+    let mut old = Plan::new(1, 1, None).found();
+    old.ask(|client| async move {
+        client.create(1, "spread", 1, 1).await;
+        let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"record"));
+        client.call(1, &produce_request("spread", 0, batch.build().unwrap().bytes), 9).await
+    });
+    old.await_backup().unwrap();
+    let early = newest(&old.bucket);
+    old.stage.cluster.world.set_wall_clock(old.stage.cluster.node(1), 30 * DAY_MS);
+    old.await_backup().unwrap();
+    assert!(!old
+        .successor()
+        .post("/backup/restore?take_over=true".to_owned())
+        .unwrap()
+        .contains("retention"));
+    old.plan.retention_ms = "604800000";
+    let new = old.successor();
+    let refusal = new.order("take_over=true").unwrap_err();
+    assert!(
+        refusal.contains("about 1 offset of topic spread") && refusal.contains("log_retention_ms"),
+        "{refusal}"
+    );
+    // The record was new at that point, so any cluster may have had it.
+    let plan = new.post(format!("/backup/restore?take_over=true&point={early}")).unwrap();
+    assert!(
+        plan.contains(r#""losses":[]"#) && plan.contains("about 1 offset of topic spread"),
+        "{plan}"
+    );
+}
