@@ -65,6 +65,7 @@ impl Operator {
         if !std::mem::take(&mut self.impaired).is_empty() {
             self.note("the faults end");
         }
+        self.bucket().inspect(|bucket| bucket.set_faults(Default::default()));
         self.stage.heal();
     }
 

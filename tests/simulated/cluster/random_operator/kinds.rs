@@ -42,6 +42,14 @@ pub(super) enum Kind {
     SecondCluster,
     /// Needs `SecondDisk`.
     FailedDisk,
+    /// The cluster has a bucket and a tiered topic. The following kinds need that.
+    Bucket,
+    StoreTrouble,
+    LostObject,
+    CopiedCluster,
+    Takeover,
+    MovedPrefix,
+    UnmountedBucket,
 }
 
 use Kind::*;
@@ -83,9 +91,17 @@ pub(super) const FAULTS: [Kind; 12] = [
     FullDisk,
 ];
 
+pub(super) const BUCKET_EVENTS: [Kind; 6] =
+    [StoreTrouble, LostObject, CopiedCluster, Takeover, MovedPrefix, UnmountedBucket];
+
 /// About half of all kinds.
 pub(super) fn of_seed(seed: u64) -> Vec<Kind> {
-    let all = ACTIONS.into_iter().chain(FAULTS).chain([ForceBootstrap, SecondDisk, LongFaults]);
+    let all = ACTIONS.into_iter().chain(FAULTS).chain(BUCKET_EVENTS).chain([
+        ForceBootstrap,
+        SecondDisk,
+        LongFaults,
+        Bucket,
+    ]);
     let drawn = all.clone().filter(|kind| draw(seed, 100 + *kind as u64, 2) == 0);
     let Ok(names) = std::env::var("CHRONIK_KINDS") else { return drawn.collect() };
     let named = |name| all.clone().find(|kind| format!("{kind:?}") == name).expect("a kind");

@@ -10,6 +10,8 @@
 mod accidents;
 mod actions;
 mod advice;
+mod bucket;
+mod bucket_events;
 mod commands;
 mod corruption;
 mod deletions;
@@ -25,6 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use rt::sim::Bucket;
 use rt::Mutation;
 use shards::config::Options;
 
@@ -57,7 +61,6 @@ enum Way {
 }
 
 /// What the nodes are started with.
-#[derive(Debug)]
 struct Settings {
     nodes: usize,
     way: Way,
@@ -73,6 +76,7 @@ struct Settings {
     replaced: BTreeSet<usize>,
     /// The node that bootstraps a cluster of its own.
     alone: Option<usize>,
+    bucket: Option<Bucket>,
 }
 
 impl Settings {
@@ -89,6 +93,7 @@ impl Settings {
             offline: BTreeSet::new(),
             replaced: BTreeSet::new(),
             alone: None,
+            bucket: kinds.contains(&Kind::Bucket).then(Bucket::default),
         }
     }
 
@@ -135,7 +140,10 @@ impl Settings {
         options.replication.snapshot_threshold = 6;
         options.healing.rejoins = self.are_pods;
         options.partitions_per_shard = if self.are_pods { 1 } else { 2 };
-        options
+        match &self.bucket {
+            Some(bucket) => bucket::with_bucket(options, bucket),
+            None => options,
+        }
     }
 }
 
@@ -149,12 +157,18 @@ struct Operator {
     /// The node whose disk is lost and not replaced yet, how often it had started, and whether the operator leaves the
     /// replacement to the cluster.
     lost: Option<(usize, u32, bool)>,
+    mutation: Option<Mutation>,
+    tiered: bucket::Acknowledged,
+    /// The lost objects whose records the disks may lack, as they were.
+    only_copies: BTreeMap<String, Bytes>,
+    flipped_objects: BTreeSet<String>,
 }
 
 impl Operator {
     fn new(seed: u64, nodes: usize, kinds: Vec<Kind>, mutation: Option<Mutation>) -> Operator {
         let settings = Rc::new(RefCell::new(Settings::new(seed, nodes, &kinds)));
-        tracing::warn!("{:?} {kinds:?}", settings.borrow());
+        let Settings { way, are_pods, .. } = *settings.borrow();
+        tracing::warn!("{nodes} nodes, {way:?}, pods: {are_pods}, {kinds:?}");
         let (told, times) = (settings.clone(), vec![Duration::ZERO; nodes]);
         let is_heavy = seed % HEAVY_EVERY == HEAVY_EVERY - 1;
         let cluster =
@@ -178,7 +192,19 @@ impl Operator {
             settings.borrow_mut().joins.insert(1);
         }
         let ledger = Ledger::watch(&stage);
-        Operator { stage, kinds, settings, ledger, impaired: BTreeMap::new(), lost: None }
+        let (impaired, tiered, only_copies, flipped_objects) = Default::default();
+        Operator {
+            stage,
+            kinds,
+            settings,
+            ledger,
+            impaired,
+            lost: None,
+            mutation,
+            tiered,
+            only_copies,
+            flipped_objects,
+        }
     }
 
     /// Returns the number of actions and faults.
@@ -186,6 +212,9 @@ impl Operator {
         let mut events = 0;
         self.create_or_delete();
         self.stage.run_for(2_000, 4_000)?;
+        if self.bucket().is_some() {
+            self.begin_tiering()?;
+        }
         for _ in 0..self.stage.below(3, 6) {
             for _ in 0..self.stage.below(2, 5) {
                 events += self.disturb()?;
@@ -210,12 +239,18 @@ impl Operator {
         self.stage.cluster.id();
         self.stage
             .audit(async |client, history| clients::audit(client, history, PARTITIONS).await)?;
+        self.check_bucket()?;
         Ok(events)
     }
 
     /// One action or one fault, in addition to the active faults. Returns how many there were.
     fn disturb(&mut self) -> Result<u64, String> {
         self.stage.run_for(20, 900)?;
+        if let Some(bucket) = self.bucket().filter(|_| self.stage.below(0, 3) == 0) {
+            let chosen = self.kinds.iter().copied().filter(|it| kinds::BUCKET_EVENTS.contains(it));
+            let Some(kind) = self.pick(&chosen.collect::<Vec<_>>()) else { return Ok(0) };
+            return self.disturb_bucket(kind, &bucket).map(|()| 1);
+        }
         let is_action = self.stage.below(0, 2) > 0;
         let some: &[Kind] = if is_action { &kinds::ACTIONS } else { &kinds::FAULTS };
         let chosen: Vec<Kind> = self.kinds.iter().copied().filter(|it| some.contains(it)).collect();

@@ -73,3 +73,31 @@ fn mutation_refused_node_replaces_member() {
 fn mutation_second_cluster_unnoticed() {
     reveal(Mutation::SecondClusterUnnoticed, &[Kind::SecondCluster], &["UNTRUE"]);
 }
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_trust_cluster_id() {
+    reveal(
+        Mutation::TrustClusterId,
+        &[Kind::Bucket, Kind::CopiedCluster],
+        &["FOREIGN", "LOST", "BACKLOG"],
+    );
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_tier_without_proof() {
+    reveal(Mutation::TierWithoutProof, &[Kind::Bucket, Kind::LostObject], &["LOST"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_restore_hides_loss() {
+    reveal(Mutation::RestoreHidesLoss, &[Kind::Bucket, Kind::LostObject], &["SILENT"]);
+}
+
+#[test]
+#[ignore = "tests/simulate.sh --mutations runs it"]
+fn mutation_failure_discards_uploads() {
+    reveal(Mutation::FailureDiscardsUploads, &[Kind::Bucket, Kind::StoreTrouble], &["BACKLOG"]);
+}

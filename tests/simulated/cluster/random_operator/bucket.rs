@@ -1,0 +1,307 @@
+//! The cluster's bucket, a tiered topic, and what must hold for both when the faults have ended.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::format::{Summary, HEADER_BYTES};
+use backup::replay::Depth;
+use backup::{history, verify, Store};
+use bytes::Bytes;
+use net::batch::Batch;
+use net::builder::BatchBuilder;
+use rt::sim::{Bucket, BucketFaults, World, WorldOptions};
+use rt::Mutation;
+use shards::config::{BucketOptions, ObjectSizes, Options};
+
+use super::Operator;
+use crate::cluster::client::{fetch_request, produce_request, ClusterClient};
+use crate::cluster::ground::{options, Cluster, LIMIT};
+
+pub(super) const TIERED: &str = "tiered";
+/// Each value begins with this.
+pub(super) const SIGN: &str = "a tiered record";
+const VALUE_BYTES: usize = 600;
+/// The disks keep at least so many records.
+pub(super) const LOCAL_RECORDS: i64 = 10;
+const INTERVAL: Duration = Duration::from_secs(1);
+/// So many seconds may a backup need to become whole.
+const HEALING_SECONDS: usize = 240;
+
+/// The value at each acknowledged offset.
+pub(super) type Acknowledged = Rc<RefCell<BTreeMap<i64, String>>>;
+
+pub(super) fn with_bucket(options: Options, bucket: &Bucket) -> Options {
+    let sizes = ObjectSizes {
+        block_bytes: 4_000,
+        object_bytes: 16_000,
+        seal_bytes: 8_000,
+        seal_after: Duration::from_secs(20),
+        page_entries: 4,
+    };
+    let (history, usual) = (Duration::from_secs(60), BucketOptions::new(Arc::new(bucket.client())));
+    options.with_bucket(Some(BucketOptions { interval: INTERVAL, history, sizes, ..usual }))
+}
+
+/// Writes one record, through whichever node leads.
+pub(super) async fn write(client: &ClusterClient, acknowledged: &Acknowledged) {
+    write_bytes(client, acknowledged, VALUE_BYTES).await
+}
+
+async fn write_bytes(client: &ClusterClient, acknowledged: &Acknowledged, bytes: usize) {
+    let value = format!("{SIGN} {:.<bytes$}", client.shard.random());
+    let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(value.as_bytes()));
+    let request = produce_request(TIERED, 0, batch.build().expect("a batch").bytes);
+    for node in 1..=client.addresses.len() {
+        let asking = client.shard.timeout(INTERVAL, client.ask(node, &request, 9)).await;
+        let Ok(Ok(response)) = asking else { continue };
+        let outcome = &response.responses[0].partition_responses[0];
+        if outcome.error_code == 0 {
+            acknowledged.borrow_mut().insert(outcome.base_offset, value);
+            return;
+        }
+    }
+}
+
+/// Reads the tiered topic at each node in turn, until one has served every acknowledged record.
+fn compare(cluster: &Cluster, acknowledged: &Acknowledged) -> Result<(), String> {
+    let (missing, wrong) =
+        (Rc::new(RefCell::new(acknowledged.borrow().clone())), Rc::new(RefCell::new(None)));
+    let (left, found) = (missing.clone(), wrong.clone());
+    let done = cluster.begin_client(move |client| {
+        let (left, found) = (left.clone(), found.clone());
+        async move {
+            let (next, until) =
+                (|| left.borrow().keys().next().copied(), client.shard.now() + LIMIT);
+            let mut node = client.random_node();
+            while let Some(offset) = next().filter(|_| client.shard.now() < until) {
+                let response = client.ask(node, &fetch_request(TIERED, 0, offset), 11).await.ok();
+                let records =
+                    response.and_then(|mut it| it.responses.pop()?.partitions.pop()?.records);
+                let mut records = records.unwrap_or_default();
+                while let Ok(batch) = Batch::split_from(&mut records) {
+                    let value = left.borrow_mut().remove(&batch.header.base_offset);
+                    if value.is_some_and(|it| !String::from_utf8_lossy(&batch.bytes).contains(&it))
+                    {
+                        found.replace(Some(batch.header.base_offset));
+                    }
+                }
+                if next() == Some(offset) {
+                    node = client.random_node();
+                    client.shard.sleep(INTERVAL / 10).await;
+                }
+            }
+        }
+    });
+    cluster.world.run_until(|_| done.get(), 2 * LIMIT);
+    let first = missing.borrow().keys().next().copied();
+    match (wrong.take(), first) {
+        (Some(offset), _) => {
+            Err(format!("FOREIGN: the tiered topic has another record at {offset}"))
+        }
+        (_, Some(offset)) => Err(format!("LOST: the tiered topic does not serve offset {offset}")),
+        _ => Ok(()),
+    }
+}
+
+/// A store with the same objects, and without faults.
+fn copy_of(bucket: &Bucket) -> Bucket {
+    let copy = Bucket::default();
+    bucket.objects().into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
+    copy
+}
+
+pub(super) fn newest_point(bucket: &Bucket) -> Summary {
+    let points = bucket.objects().into_iter().filter(|(key, _)| key.starts_with("points/"));
+    points.rev().find_map(|(_, bytes)| Some(Summary::decode(&bytes).ok()?.0)).unwrap_or_default()
+}
+
+/// Why a point cannot be restored whole.
+fn damage(bucket: &Bucket, point: u64) -> Option<String> {
+    let (world, found) = (World::new(0, WorldOptions::default()), Rc::new(RefCell::new(None)));
+    let (told, bucket) = (found.clone(), copy_of(bucket));
+    world.add_node("operator", 1, move |shard| {
+        let (told, store) = (told.clone(), Store::new(&shard, Arc::new(bucket.clone())));
+        async move {
+            let damage = async {
+                verify::contents(&store, &history::load(&store, point).await?, Depth::Batches, drop)
+                    .await
+            };
+            told.replace(Some(damage.await));
+        }
+    });
+    world.run_until(|_| found.borrow().is_some(), LIMIT);
+    found.take().filter(|it| *it != Ok(Vec::new())).map(|it| format!("{it:.300?}"))
+}
+
+/// Flips the first bit after the head of an object.
+pub(super) fn flipped(object: &Bytes) -> Bytes {
+    let head_bytes = u32::from_le_bytes(object[8..12].try_into().unwrap()) as usize;
+    let mut bytes = object.to_vec();
+    bytes[(HEADER_BYTES + head_bytes).min(object.len() - 1)] ^= 1;
+    bytes.into()
+}
+
+/// One empty node in another world that has this bucket, and that has tried a restore. Gives the response.
+pub(super) fn restore_elsewhere(
+    seed: u64,
+    bucket: &Bucket,
+    query: &str,
+    mutation: Option<Mutation>,
+) -> (Cluster, String) {
+    let bucket = bucket.clone();
+    let other = Cluster::with_network(seed, &[Duration::ZERO], false, move |node, nodes| {
+        with_bucket(options(node, nodes), &bucket)
+    });
+    mutation.inspect(|it| other.world.set_mutation(*it, true));
+    other.await_starts(1);
+    let (path, until) = (format!("/backup/restore?{query}"), other.world.now() + LIMIT / 4);
+    let response = Rc::new(RefCell::new(String::new()));
+    let told = response.clone();
+    let done = other.begin_client(move |client| {
+        let (path, told) = (path.clone(), told.clone());
+        async move {
+            while client.shard.now() < until {
+                told.replace(client.post(1, &path).await);
+                if !told.borrow().starts_with("HTTP/1.1 503") {
+                    break;
+                }
+                client.shard.sleep(INTERVAL / 4).await;
+            }
+        }
+    });
+    other.world.run_until(|_| done.get(), LIMIT);
+    (other, response.take())
+}
+
+impl Operator {
+    pub(super) fn bucket(&self) -> Option<Bucket> {
+        self.settings.borrow().bucket.clone()
+    }
+
+    pub(super) fn begin_tiering(&self) -> Result<(), String> {
+        let replicas = self.stage.nodes.min(3) as i16;
+        self.stage.cluster.client(move |client| async move {
+            client
+                .shows(
+                    1,
+                    "/cluster/status",
+                    &format!(r#""format_level":{}"#, shards::metadata::FORMAT_LEVEL),
+                )
+                .await;
+            assert_eq!(client.create(1, TIERED, 1, replicas).await, 0);
+            let local_bytes = (2 * LOCAL_RECORDS as usize * VALUE_BYTES).to_string();
+            for (key, value) in [
+                ("retention.ms", "-1"),
+                ("segment.ms", "1000"),
+                ("local.retention.bytes", &local_bytes),
+                ("remote.storage.enable", "true"),
+            ] {
+                client.set(1, TIERED, key, value).await;
+            }
+        });
+        let acknowledged = self.tiered.clone();
+        self.stage.add_client(move |client, history| {
+            let acknowledged = acknowledged.clone();
+            async move {
+                while !history.borrow().finish {
+                    write(&client, &acknowledged).await;
+                    client.pace(&history, Duration::from_millis(60)).await;
+                }
+            }
+        });
+        self.stage.run_for(3_000, 9_000)
+    }
+
+    /// A cluster serves its own records even before it has its prefix back. Then its backup becomes whole, within the
+    /// limits of a real store, and a restore has all records or says that it has not.
+    pub(super) fn check_bucket(&mut self) -> Result<(), String> {
+        let Some(bucket) = self.bucket() else { return Ok(()) };
+        for (key, bytes) in std::mem::take(&mut self.only_copies) {
+            bucket.tamper(&key, Some(bytes));
+        }
+        compare(&self.stage.cluster, &self.tiered)?;
+        if self.kinds.contains(&super::Kind::StoreTrouble) {
+            self.build_backlog(&bucket)?;
+        }
+        self.await_whole_backup(&bucket)?;
+        bucket.set_faults(BucketFaults::default());
+        compare(&self.stage.cluster, &self.tiered)?;
+        self.check_restore(&bucket)
+    }
+
+    fn build_backlog(&self, bucket: &Bucket) -> Result<(), String> {
+        bucket.set_faults(BucketFaults { refusals: 1000, ..BucketFaults::default() });
+        let acknowledged = self.tiered.clone();
+        self.stage.cluster.ask(async move |client| {
+            for _ in 0..60 {
+                write_bytes(&client, &acknowledged, 12_000).await;
+            }
+        });
+        let throttle = Some((200_000, Duration::from_secs(5)));
+        bucket.set_faults(BucketFaults {
+            throttle,
+            page_names: 20,
+            limits_names: true,
+            ..BucketFaults::default()
+        });
+        Ok(())
+    }
+
+    fn await_whole_backup(&mut self, bucket: &Bucket) -> Result<(), String> {
+        let (mut first, mut status, mut lack) =
+            (newest_point(bucket).number + 2, String::new(), None);
+        for _ in 0..HEALING_SECONDS / 4 {
+            self.stage.run_for(4_000, 4_000)?;
+            status = self.http("GET", "/backup/status".to_owned());
+            if status.contains("backup reclaim") {
+                self.post("/backup/reclaim".to_owned());
+                first = newest_point(bucket).number + 1;
+            }
+            let point = newest_point(bucket).consistent;
+            if point >= first && status.contains(r#""problem":null"#) {
+                lack = damage(bucket, point);
+                if lack.is_none() {
+                    return Ok(());
+                }
+            }
+        }
+        Err(match lack {
+            Some(lack) => format!("UNHEALED: the last consistent point lacks {lack}"),
+            None => format!(
+                "BACKLOG: no point becomes consistent: {}",
+                status.lines().last().unwrap_or_default()
+            ),
+        })
+    }
+
+    fn check_restore(&mut self, bucket: &Bucket) -> Result<(), String> {
+        let is_damaged =
+            self.kinds.contains(&super::Kind::LostObject) && self.stage.below(0, 1) == 0;
+        let key = Summary::key(newest_point(bucket).number + 1);
+        if is_damaged {
+            let acknowledged = self.tiered.clone();
+            self.stage.cluster.ask(async move |client| {
+                for _ in 0..15 {
+                    write(&client, &acknowledged).await;
+                    client.shard.sleep(INTERVAL).await;
+                }
+            });
+            self.await_whole_backup(bucket)?;
+        }
+        let copy = copy_of(bucket);
+        if let Some(point) = copy.objects().get(&key).filter(|_| is_damaged) {
+            copy.tamper(&key, Some(flipped(point)));
+        }
+        let seed = self.stage.cluster.world.random();
+        let (restored, response) = restore_elsewhere(seed, &copy, "take_over=true", self.mutation);
+        match response.lines().last().unwrap_or_default() {
+            _ if response.starts_with("HTTP/1.1 200") => compare(&restored, &self.tiered)
+                .map_err(|what| format!("SILENT: after a restore: {}", what.to_lowercase())),
+            refusal if is_damaged && refusal.contains("--accept-loss") => Ok(()),
+            refusal => Err(format!("UNRESTORED: {refusal}")),
+        }
+    }
+}
