@@ -77,23 +77,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let ((mut security, reloader), bucket) = (secrets::load(&mut config)?, config.open_bucket()?);
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
-    offline_dirs::leave_out_unusable(&mut config);
-    for warning in crate::further_folders::check(&config)? {
-        tracing::warn!("{warning}");
-    }
-    let _folders = DataFolder::claim_all(&config.data_dir, &config.more_data_dirs)?;
-    // If the file is missing the folder is new, and the start reports a damaged one.
-    let identity =
-        std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
-    if let Some(text) = config.choose_node_id(bootstrap::Identity::node_id_in(&identity)) {
-        tracing::info!("{text}");
-    }
-    if config.force_bootstrap && !offline_dirs::is_restart() {
-        force::run(&config)?;
-    }
-    for warning in config.data_dirs().filter_map(file_system_warning) {
-        tracing::warn!("{warning}");
-    }
+    let _folders = prepare_data_dirs(&mut config)?;
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
     let others = claim_listeners(&mut security.listeners, &port)?;
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
@@ -126,6 +110,28 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
             Err(setback) => attempt.retreat(setback)?,
         }
     }
+}
+
+/// Locks the usable data directories, and takes the node id from the first one.
+fn prepare_data_dirs(config: &mut Config) -> Result<Vec<DataFolder>, Failure> {
+    offline_dirs::leave_out_unusable(config);
+    for warning in crate::further_folders::check(config)? {
+        tracing::warn!("{warning}");
+    }
+    let folders = DataFolder::claim_all(&config.data_dir, &config.more_data_dirs)?;
+    // If the file is missing the folder is new, and the start reports a damaged one.
+    let identity =
+        std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
+    if let Some(text) = config.choose_node_id(bootstrap::Identity::node_id_in(&identity)) {
+        tracing::info!("{text}");
+    }
+    if config.force_bootstrap && !offline_dirs::is_restart() {
+        force::run(config)?;
+    }
+    for warning in config.data_dirs().filter_map(file_system_warning) {
+        tracing::warn!("{warning}");
+    }
+    Ok(folders)
 }
 
 fn screen(
@@ -408,6 +414,31 @@ fn http_hosts(config: &Config) -> Vec<String> {
     own.into_iter().chain(config.advertised_addr.clone()).chain(config.http_hosts.clone()).collect()
 }
 
+/// The broker's settings under Kafka's names.
+fn settings(
+    config: &Config,
+    security: &SecurityOptions,
+    bound: SocketAddr,
+) -> Result<Settings, Failure> {
+    let mut settings = Settings::new(NodeId(config.node_id));
+    let advertised = config.advertised_addr.as_ref().map(|host| {
+        let port = config.advertised_port.unwrap_or(bound.port());
+        format!("PLAINTEXT://{}", host_and_port(host, port))
+    });
+    let listener = SocketAddr::new(config.bind_addr, bound.port());
+    let mut facts =
+        vec![("listeners", format!("PLAINTEXT://{listener}")), ("log.dirs", data_dirs(config))];
+    facts.extend(advertised.map(|listener| ("advertised.listeners", listener)));
+    facts.extend(security_facts(config, security));
+    facts.extend(config.kafka.iter().map(|(name, value)| (*name, value.clone())));
+    for (name, value) in facts {
+        settings = settings
+            .with(name, &value)
+            .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
+    }
+    Ok(settings)
+}
+
 /// Converts the configuration to the broker's options. `bound` is the address on which the shards
 /// listen.
 fn broker_options(
@@ -417,23 +448,7 @@ fn broker_options(
     descriptors: Descriptors,
 ) -> Result<Options, Failure> {
     let config = &attempt.config;
-    let node = NodeId(config.node_id);
-    let mut settings = Settings::new(node);
-    let advertised = config.advertised_addr.as_ref().map(|host| {
-        let port = config.advertised_port.unwrap_or(bound.port());
-        format!("PLAINTEXT://{}", host_and_port(host, port))
-    });
-    let listener = SocketAddr::new(config.bind_addr, bound.port());
-    let mut facts =
-        vec![("listeners", format!("PLAINTEXT://{listener}")), ("log.dirs", data_dirs(config))];
-    facts.extend(advertised.map(|listener| ("advertised.listeners", listener)));
-    facts.extend(security_facts(config, &security));
-    facts.extend(config.kafka.iter().map(|(name, value)| (*name, value.clone())));
-    for (name, value) in facts {
-        settings = settings
-            .with(name, &value)
-            .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
-    }
+    let settings = settings(config, &security, bound)?;
     Ok(Options {
         cluster: config.cluster(),
         // A forced bootstrap creates a cluster with a new id.
@@ -478,7 +493,7 @@ fn broker_options(
         partition_series_max: config.partition_series_max,
         io_backend_reason: attempt.backend.reason(),
         aws_signer: aws_signer(config)?,
-        ..Options::new(node, config.data_dir.clone())
+        ..Options::new(NodeId(config.node_id), config.data_dir.clone())
     })
 }
 
