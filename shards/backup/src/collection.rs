@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::{stream, StreamExt};
+use futures_util::{future, stream, StreamExt};
 use rt::Mutation;
 
 use crate::format::{Kind, Manifest, PartitionState, Reference, Summary};
@@ -16,6 +16,14 @@ use crate::{history, Catalog, Error, Store};
 /// For the list of a whole folder.
 const LIST_PATIENCE: Duration = Duration::from_secs(1800);
 const MANIFESTS_AT_ONCE: usize = 4;
+const COLLECTED: [Kind; 4] = [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::Metadata];
+
+/// Whether the prefix has anything that a collection could delete, apart from points.
+pub async fn has_objects(store: &Store) -> Result<bool, Error> {
+    let first = |kind: Kind| store.list_page(kind.folder(), "", history::LONG_LIST);
+    let pages = future::try_join_all(COLLECTED.map(first)).await?;
+    Ok(pages.iter().flat_map(|(names, _)| names).any(|it| Reference::parse_name(it).is_some()))
+}
 
 /// The point that is to be the oldest, if that is a later one than so far.
 pub async fn horizon(
@@ -51,10 +59,12 @@ pub async fn collect(store: &Store, newest: &Catalog) -> Result<usize, Error> {
         mark(store, &history::load(store, *number).await?, &mut needed).await?;
     }
     let points = history::numbers(store, 0).await?.into_iter().filter(|number| *number < oldest);
-    let points: Vec<String> = points.map(Summary::key).collect();
+    let copies = history::numbers_in(store, history::COPIES, 0).await?.into_iter();
+    let copies = copies.filter(|number| *number < oldest).map(history::copy_key);
+    let points: Vec<String> = copies.chain(points.map(Summary::key)).collect();
     store.delete(&points).await?;
     let mut count = points.len();
-    for folder in [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::Metadata].map(Kind::folder) {
+    for folder in COLLECTED.map(Kind::folder) {
         let is_garbage = |(born, id)| born < oldest && !needed.contains(&id);
         let mut garbage = Vec::new();
         for some in store.list(folder, "", LIST_PATIENCE).await?.chunks(1024) {

@@ -1,7 +1,8 @@
 //! The chain of points: finds the newest one, loads the catalog of any one, searches by time, and adds the next.
 //!
 //! A point is created only if its number is free, so each number has one winner. That fences every writer that has
-//! not seen the newest point.
+//! not seen the newest point. The winner also writes a copy, because a point may have the only reference to objects
+//! with the only copy of records. It is read if the point is missing or corrupt.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,19 +19,26 @@ pub use crate::search::at;
 
 /// At least every so many points one is full.
 pub const FULL_EVERY: u64 = 60;
+pub(crate) const COPIES: &str = "point-copies";
 /// The points that are read at the same time.
-const READ_AT_ONCE: usize = 8;
+const READ_AT_ONCE: usize = 16;
+/// A point of up to this size takes one request.
+const FIRST_READ_BYTES: u64 = 256 << 10;
 /// For the list of the last points, and for that of all.
 const SHORT_LIST: Duration = Duration::from_secs(10);
-const LONG_LIST: Duration = Duration::from_secs(120);
+pub(crate) const LONG_LIST: Duration = Duration::from_secs(120);
 
 /// The numbers of the points from `first` on, ascending.
 pub async fn numbers(store: &Store, first: u64) -> Result<Vec<u64>, Error> {
+    numbers_in(store, Kind::Point.folder(), first).await
+}
+
+pub(crate) async fn numbers_in(store: &Store, folder: &str, first: u64) -> Result<Vec<u64>, Error> {
     let (after, patience) = match first {
         0 => (String::new(), LONG_LIST),
         _ => (format!("{:020}", first - 1), SHORT_LIST),
     };
-    let names = store.list(Kind::Point.folder(), &after, patience).await?;
+    let names = store.list(folder, &after, patience).await?;
     let mut numbers: Vec<u64> =
         names.iter().filter(|it| it.len() == 20).filter_map(|it| it.parse().ok()).collect();
     numbers.sort_unstable();
@@ -52,7 +60,9 @@ pub async fn newest(store: &Store, known: Option<&Arc<Catalog>>) -> Result<Arc<C
             _ => {}
         }
     }
-    newest_readable(store, &numbers(store, 0).await?).await.map(Arc::new)
+    let mut all = numbers(store, 0).await?;
+    all.extend(numbers_in(store, COPIES, all.last().map_or(0, |last| last + 1)).await?);
+    newest_readable(store, &all).await.map(Arc::new)
 }
 
 /// The catalog of exactly this point.
@@ -90,23 +100,62 @@ pub(crate) fn points(
     store: &Store,
     numbers: RangeInclusive<u64>,
 ) -> impl Stream<Item = (u64, Result<Point, Error>)> + '_ {
-    let read = async |number| {
-        let (_, length) = start_of(store, number).await?;
-        store.read(&Summary::key(number), 0..length, |bytes| Summary::decode_whole(&bytes)).await
-    };
+    let read =
+        async |number| either_copy(number, async |key| point_at(store, key, number).await).await;
     stream::iter(numbers)
         .map(move |number| async move { (number, read(number).await) })
         .buffered(READ_AT_ONCE)
 }
 
+/// The same without recourse to the copies.
+pub(crate) fn originals(
+    store: &Store,
+    numbers: RangeInclusive<u64>,
+) -> impl Stream<Item = (u64, Result<Point, Error>)> + '_ {
+    let read =
+        move |number| async move { (number, point_at(store, &Summary::key(number), number).await) };
+    stream::iter(numbers).map(read).buffered(READ_AT_ONCE)
+}
+
+async fn point_at(store: &Store, key: &str, number: u64) -> Result<Point, Error> {
+    let check = |bytes: bytes::Bytes| match summary_in(&bytes, number)? {
+        (_, length) if length > FIRST_READ_BYTES => Ok(Err(length)),
+        _ => Summary::decode_whole(&bytes).map(Ok),
+    };
+    match store.read(key, 0..FIRST_READ_BYTES, check).await? {
+        Ok(point) => Ok(point),
+        Err(length) => store.read(key, 0..length, |bytes| Summary::decode_whole(&bytes)).await,
+    }
+}
+
+pub(crate) fn copy_key(number: u64) -> String {
+    format!("{COPIES}/{number:020}")
+}
+
+/// Reads a point, or else its copy. If both are lost, the error is that of the point.
+async fn either_copy<T>(
+    number: u64,
+    read: impl AsyncFn(&str) -> Result<T, Error>,
+) -> Result<T, Error> {
+    match read(&Summary::key(number)).await {
+        Err(loss) if loss.is_loss() => {
+            read(&copy_key(number))
+                .await
+                .map_err(|error| if error.is_loss() { loss } else { error })
+        }
+        outcome => outcome,
+    }
+}
+
 /// The checksum by which the next point refers to this one.
 pub async fn checksum(store: &Store, number: u64) -> Result<u32, Error> {
     let check = |bytes: bytes::Bytes| Ok(Kind::Point.open(&bytes)?.1);
-    store.read(&Summary::key(number), 0..SUMMARY_MAX_BYTES, check).await
+    either_copy(number, async |key| store.read(key, 0..SUMMARY_MAX_BYTES, check).await).await
 }
 
 pub async fn summary(store: &Store, number: u64) -> Result<Summary, Error> {
-    Ok(start_of(store, number).await?.0)
+    let check = |bytes: bytes::Bytes| Ok(summary_in(&bytes, number)?.0);
+    either_copy(number, async |key| store.read(key, 0..SUMMARY_MAX_BYTES, check).await).await
 }
 
 /// The summaries of these points, as far as they are not lost.
@@ -119,14 +168,11 @@ pub async fn summaries(store: &Store, numbers: RangeInclusive<u64>) -> Result<Ve
         .collect()
 }
 
-async fn start_of(store: &Store, number: u64) -> Result<(Summary, u64), Error> {
-    let check = |bytes: bytes::Bytes| match Summary::decode(&bytes)? {
-        (summary, _) if summary.number != number => {
-            Err(FormatError::Contradiction("it is another point"))
-        }
-        decoded => Ok(decoded),
-    };
-    store.read(&Summary::key(number), 0..SUMMARY_MAX_BYTES, check).await
+/// The summary at the start of a point, and the length of that point.
+fn summary_in(start: &[u8], number: u64) -> Result<(Summary, u64), FormatError> {
+    let decoded = Summary::decode(start)?;
+    let is_it = decoded.0.number == number;
+    is_it.then_some(decoded).ok_or(FormatError::Contradiction("it is another point"))
 }
 
 /// Writes the point after `before`, and returns its catalog. Of `summary`, this sets the numbers of points other than
@@ -168,19 +214,25 @@ pub async fn append_announced(
     next.crc = crc;
     announce(&next).await?;
     let key = Summary::key(number);
-    if !store.create(&key, pieces).await? {
+    if !store.create(&key, pieces.clone()).await? {
         return Err(Error::Taken(number));
     }
     // The number is free again when its point is collected, and all are free in a bucket that was emptied.
     let listed = numbers(store, before.number()).await?;
-    if before.number() > 0 && listed.first() != Some(&before.number()) {
+    if before.number() > 0
+        && listed.first() != Some(&before.number())
+        && numbers_in(store, COPIES, before.number()).await?.first() != Some(&before.number())
+    {
         if listed.last() == Some(&number) {
             store.delete(&[key]).await?;
         }
         return Err(Error::Missing(Summary::key(before.number())));
     }
-    match listed.last() > Some(&number) {
-        true => Err(Error::Taken(number + 1)),
-        false => Ok(next),
+    if listed.last() > Some(&number) {
+        return Err(Error::Taken(number + 1));
     }
+    if let Err(error) = store.create(&copy_key(number), pieces).await {
+        tracing::warn!("point {number} has no copy: {error}");
+    }
+    Ok(next)
 }

@@ -21,24 +21,23 @@ pub type Unreadable = (u64, Error);
 /// later points, because the disks may not have their records any more. What was in packs is uploaded again.
 pub(crate) async fn newest_readable(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
     let Some(&newest) = numbers.last() else { return Ok(Catalog::default()) };
-    let mut catalog = match last_whole(store, numbers).await {
-        Err(loss) if loss.is_loss() => {
-            return Err(Error::Refused(format!(
-                "none of the last points can be read ({loss}): put them back, or set another object_store.prefix"
-            )))
-        }
-        found => found?,
-    };
-    let whole = catalog.summary.clone();
-    if whole.number < newest {
+    let mut catalog = last_whole(store, numbers).await?;
+    let whole = catalog.number();
+    if whole < newest {
         let unreadable =
             add_later(store, &mut catalog, newest, PartitionState::without_packs).await?;
-        if let Some((_, loss)) = unreadable.first() {
-            tracing::error!("{loss}; the backup goes on from point {}", whole.number);
+        let loss = unreadable.into_iter().next().map_or(Error::Gap, |(_, loss)| loss);
+        if catalog.summary.cluster.is_empty() {
+            return Err(Error::Refused(format!(
+                "none of the last points can be read ({loss}): put them back, or set another object_store.prefix"
+            )));
         }
-        catalog.packs.retain(|pack| pack.born < whole.number);
-        (catalog.summary, catalog.crc) = (whole, 0);
-        (catalog.summary.number, catalog.summary.quality) = (newest, Quality::Inconsistent);
+        tracing::error!("{loss}; the backup goes on with what the other points say");
+        catalog.packs.retain(|pack| pack.born < whole);
+        // An unreadable point may have been an adoption. The next one is full, and has its objects too.
+        catalog.adoptions.push(newest + 1);
+        (catalog.summary.number, catalog.summary.quality, catalog.crc) =
+            (newest, Quality::Inconsistent, 0);
     }
     Ok(catalog)
 }
@@ -55,6 +54,9 @@ pub async fn load_despite_damage(
     let first = number.saturating_sub(DAMAGED_MAX as u64).max(1);
     let mut catalog = last_whole(store, &Vec::from_iter(first..=number)).await?;
     let unreadable = add_later(store, &mut catalog, number, |state| *state).await?;
+    if catalog.summary.cluster.is_empty() {
+        return Err(unreadable.into_iter().next_back().map_or(Error::Gap, |(_, loss)| loss));
+    }
     catalog.summary.number = number;
     if let Some((first, _)) = unreadable.first() {
         catalog.summary.quality = Quality::Inconsistent;
@@ -63,9 +65,9 @@ pub async fn load_despite_damage(
     Ok((catalog, unreadable))
 }
 
-/// The catalog of the last of these points whose chain is whole.
+/// The catalog of the last of these points whose chain is whole. Without one, an empty catalog before the points searched.
 async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
-    let (mut below, mut loss) = (u64::MAX, Error::Gap);
+    let mut below = u64::MAX;
     for &number in numbers.iter().rev().take(DAMAGED_MAX) {
         if number >= below {
             continue;
@@ -77,16 +79,16 @@ async fn last_whole(store: &Store, numbers: &[u64]) -> Result<Catalog, Error> {
             }
             Err(error) => (Catalog::default(), Err(error)),
         };
-        match outcome {
-            Err(error) if !error.is_loss() => return Err(error),
-            Err(error) => loss = error,
-            Ok(()) => {}
+        if let Some(error) = outcome.err().filter(|error| !error.is_loss()) {
+            return Err(error);
         }
         if catalog.number() > 0 {
             return Ok(catalog);
         }
     }
-    Err(loss)
+    let mut empty = Catalog::default();
+    empty.summary.number = numbers.last().map_or(0, |last| last.saturating_sub(DAMAGED_MAX as u64));
+    Ok(empty)
 }
 
 /// Applies the readable points up to `last`, with their partitions as `adapt` makes them.
@@ -100,7 +102,12 @@ async fn add_later(
     let (mut unreadable, mut is_first) = (Vec::new(), true);
     while let Some((number, point)) = points.next().await {
         match point {
-            Ok((summary, changes, crc)) if summary.cluster == catalog.summary.cluster => {
+            Ok((summary, changes, crc)) => {
+                // A claim has replaced the whole catalog, which had other records at the same offsets.
+                if summary.claim != catalog.summary.claim {
+                    catalog.topics.clear();
+                    catalog.packs.retain(|pack| pack.born + 1 >= summary.claim);
+                }
                 // The chain has ended here, so the point does not follow the one before it.
                 if is_first {
                     unreadable.push((number - 1, Error::Gap));
@@ -109,8 +116,8 @@ async fn add_later(
                 merge(catalog, changes, adapt);
             }
             Err(error) if !error.is_loss() => return Err(error),
-            other => {
-                unreadable.push((number, other.err().unwrap_or(Error::Gap)));
+            Err(loss) => {
+                unreadable.push((number, loss));
                 catalog.packs.push(unknown_pack(number));
             }
         }

@@ -230,8 +230,7 @@ impl Store {
         self.retry(attempt).await
     }
 
-    /// A failure repeats only the part that has failed. `patience` is for a store that reports no progress. Only the
-    /// last attempts have all of it, so that a lost request does not cost that long.
+    /// A failure repeats only the page that has failed.
     pub(crate) async fn list(
         &self,
         folder: &str,
@@ -240,15 +239,7 @@ impl Store {
     ) -> Result<Vec<String>, Error> {
         let (mut all, mut after) = (Vec::new(), after.to_owned());
         loop {
-            let left = Cell::new(ATTEMPTS);
-            let attempt = async || {
-                left.set(left.get().saturating_sub(1));
-                let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
-                let list = |objects: &dyn Objects| objects.list_some(self.shard(), folder, &after);
-                let names = self.request(Operation::List, patience, list).await;
-                names.map_err(|error| Error::of_request(folder, error))
-            };
-            let (names, has_more) = self.retry(attempt).await?;
+            let (names, has_more) = self.list_page(folder, &after, patience).await?;
             let last = names.iter().max().filter(|_| has_more).cloned();
             all.extend(names);
             match last {
@@ -256,6 +247,25 @@ impl Store {
                 None => return Ok(all),
             }
         }
+    }
+
+    /// Some names, and whether more follow. `patience` is for a store that reports no progress. Only the last attempts
+    /// have all of it, so that a lost request does not cost that long.
+    pub(crate) async fn list_page(
+        &self,
+        folder: &str,
+        after: &str,
+        patience: Duration,
+    ) -> Result<(Vec<String>, bool), Error> {
+        let left = Cell::new(ATTEMPTS);
+        let attempt = async || {
+            left.set(left.get().saturating_sub(1));
+            let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
+            let list = |objects: &dyn Objects| objects.list_some(self.shard(), folder, after);
+            let names = self.request(Operation::List, patience, list).await;
+            names.map_err(|error| Error::of_request(folder, error))
+        };
+        self.retry(attempt).await
     }
 
     pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), Error> {

@@ -19,7 +19,8 @@ pub struct Damage {
 
 /// Reads all points of the history, and checks that each follows the one before it.
 pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error> {
-    let mut points = std::pin::pin!(history::points(store, newest.oldest.max(1)..=newest.number));
+    let mut points =
+        std::pin::pin!(history::originals(store, newest.oldest.max(1)..=newest.number));
     let (mut before, mut damage) = (None, Vec::new());
     while let Some((number, point)) = points.next().await {
         let follows = |summary: &Summary| {
@@ -48,7 +49,12 @@ pub async fn chain(store: &Store, newest: &Summary) -> Result<Vec<Damage>, Error
 }
 
 /// Checks one object as far as it has records within these offsets, without any cache.
-pub async fn object(store: &Store, object: &Reference, offsets: Range<i64>, depth: Depth) -> Result<(), Error> {
+pub async fn object(
+    store: &Store,
+    object: &Reference,
+    offsets: Range<i64>,
+    depth: Depth,
+) -> Result<(), Error> {
     let blocks = match object.kind {
         Kind::Segment => |head: &[u8]| Ok(SegmentHead::decode(head)?.blocks),
         Kind::Pack => {

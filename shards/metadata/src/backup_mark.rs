@@ -4,7 +4,8 @@
 //! before each point is written, and is not part of the image, so that no shard has to follow it.
 //!
 //! ```text
-//! mark: serial u64, url str, is restored u8, list<{number of a point u64, its checksum u32}>
+//! mark: serial u64, url str, is restored u8, list<point>, list<former point>
+//! point: number u64, checksum u32
 //! ```
 
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub struct BackupMark {
     /// The points that may have been written, latest attempt first, and then the last ones that are known to be. Number 0
     /// stands for an empty prefix, and checksum 0 for an unknown one.
     pub points: Vec<(u64, u32)>,
+    /// The same of the prefix that the cluster had before.
+    pub former: Vec<(u64, u32)>,
 }
 
 impl State {
@@ -46,10 +49,12 @@ impl BackupMark {
         w.u64(self.serial);
         w.str(&self.url);
         w.bool(self.is_restored);
-        w.list(&self.points, |w, (number, crc)| {
-            w.u64(*number);
-            w.u32(*crc);
-        });
+        for points in [&self.points, &self.former] {
+            w.list(points, |w, (number, crc)| {
+                w.u64(*number);
+                w.u32(*crc);
+            });
+        }
     }
 
     pub(super) fn read(r: &mut Fields<'_>) -> Result<BackupMark, FieldError> {
@@ -59,6 +64,7 @@ impl BackupMark {
             url: r.string()?,
             is_restored: r.bool()?,
             points: r.list(point)?,
+            former: r.list(point)?,
         })
     }
 }
@@ -81,6 +87,7 @@ mod tests {
                 url: "u".to_owned(),
                 is_restored: true,
                 points: vec![(point, 3)],
+                former: vec![(1, 2)],
             };
             let bytes = Command::MarkBackup { mark }.encode(0);
             state.apply(Command::decode(&bytes).unwrap().1, 0).unwrap();

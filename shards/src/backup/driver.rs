@@ -148,7 +148,7 @@ impl Driver<'_> {
             store.check_conditions().await?;
             self.is_checked = true;
         }
-        let faults = self.bucket.shared_faults.take();
+        let faults = self.bucket.shared_faults.borrow().clone();
         let next = match whole {
             Some(restore) => self.claim(&catalog, &restore).await?,
             // All nodes must see the same catalog before they upload.
@@ -159,13 +159,14 @@ impl Driver<'_> {
             }
             None if faults.iter().flatten().any(|it| catalog.packs.contains(it)) => {
                 self.metadata = None;
-                self.give_up_packs(&catalog, &faults.unwrap_or_default()).await?
+                self.give_up_packs(&catalog, faults.as_deref().unwrap_or_default()).await?
             }
             None => match self.cycle(&catalog, faults.is_some()).await? {
                 Some(next) => next,
                 None => return Ok(false),
             },
         };
+        self.bucket.shared_faults.borrow_mut().take_if(|now| faults.as_ref() == Some(now));
         let next = Arc::new(next);
         view::publish(broker, self.bucket, next.clone()).await;
         self.is_in_doubt = false;

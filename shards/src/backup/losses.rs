@@ -3,6 +3,7 @@
 //! A *loss* goes beyond what the backup promises, and needs the operator's consent. A *warning* does not.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +68,30 @@ impl Forecast {
         }
     }
 
+    /// A cluster that reclaims its prefix names its own last consistent point in the claim. Later ones are not its own.
+    pub(super) async fn note_writer(
+        &mut self,
+        store: &Store,
+        newest: &Summary,
+        chosen: u64,
+    ) -> Result<(), Error> {
+        let mut next = newest.claim;
+        while next > chosen {
+            let found = history::summaries(store, next - 1..=next).await?;
+            let [before, claim] = &found[..] else { break };
+            if claim.consistent < chosen {
+                self.losses.push(format!(
+                    "point {chosen} is from another writer, before this backup was reclaimed with point {next}. Its own \
+                     last one before that is point {}",
+                    claim.consistent
+                ));
+                break;
+            }
+            next = before.claim;
+        }
+        Ok(())
+    }
+
     /// `later` is inconsistent, and is the last point that would have met the request.
     pub(super) fn note_later(&mut self, chosen: &Catalog, later: &Catalog, topic: Option<TopicId>) {
         let meant =
@@ -124,13 +149,9 @@ impl Forecast {
         let (from, mut expiries) = (expired_to.clone(), BTreeMap::<TopicId, Expiry>::new());
         let take = async |key: PartitionKey, found| {
             match (found, configs.get(&key.0)) {
-                (Found::Hole(offsets, error), _) => self.losses.push(format!(
-                    "offsets {} to {} of {}-{} are lost: {error}",
-                    offsets.start,
-                    offsets.end - 1,
-                    catalog.topics[&key.0].name,
-                    key.1
-                )),
+                (Found::Hole(offsets, error), _) => {
+                    self.losses.push(hole((catalog, restore), key, offsets, &error))
+                }
                 (Found::Listed(offsets, timestamp @ 0..), Some(config))
                     if expired_to[&key] == offsets.start =>
                 {
@@ -211,6 +232,20 @@ impl Forecast {
             }
         }
     }
+}
+
+fn hole(
+    (catalog, restore): (&Catalog, &Restore),
+    key: PartitionKey,
+    offsets: Range<i64>,
+    error: &Error,
+) -> String {
+    let (name, last) = (&catalog.topics[&key.0].name, offsets.end - 1);
+    let stays_remote =
+        !restore.download && catalog.partition(key).is_some_and(|it| offsets.start < it.sealed);
+    let effect =
+        if stays_remote { ", and consumers stop there unless you add --download" } else { "" };
+    format!("offsets {} to {last} of {name}-{} are lost ({error}){effect}", offsets.start, key.1)
 }
 
 /// The last point whose summary can be read.

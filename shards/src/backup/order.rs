@@ -227,7 +227,7 @@ fn check_cluster(
     let (image, url, owner) = (broker.image(), bucket.store().url(), &newest.summary.cluster);
     match (wish.topic.is_some(), ownership == Ownership::Own) {
         _ if wish.cancels => return never("no restore is under way"),
-        _ if [Ownership::Diverged, Ownership::Incomplete].contains(&ownership) => {
+        _ if ![Ownership::Own, Ownership::Foreign].contains(&ownership) => {
             return never(bucket.problem(broker).unwrap_or_default())
         }
         (true, true) => {}
@@ -317,6 +317,9 @@ async fn choose(
         return never(format!(
             "point {number} only marks the beginning of a restore: choose another one"
         ));
+    }
+    if wish.point.is_none() {
+        forecast.note_writer(store, &newest.summary, number).await?;
     }
     forecast.note_later(&source.catalog, &last, id);
     let Some(name) = &wish.topic else { return Ok((source, None)) };

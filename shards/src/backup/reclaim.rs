@@ -19,6 +19,8 @@ pub(crate) struct Reclaimed {
     pub was_owner: bool,
     /// The point from which the backup continues. None if it begins anew.
     pub from: Option<u64>,
+    /// The last point of the other writer, if there is one.
+    pub displaced: Option<u64>,
 }
 
 pub(crate) async fn carry_out(
@@ -30,22 +32,35 @@ pub(crate) async fn carry_out(
     let (store, mark, image) = (bucket.store(), ownership::mark(broker), broker.image());
     let (newest, ownership) = view::refresh(broker, bucket, true).await?;
     let own = match ownership {
-        Ownership::Own => return Ok(Reclaimed { was_owner: true, from: Some(newest.number()) }),
+        Ownership::Own => {
+            return Ok(Reclaimed { was_owner: true, from: Some(newest.number()), displaced: None })
+        }
         // The operator says that this is all that is left.
         Ownership::Incomplete => Some(Catalog::clone(&newest)).filter(|it| it.number() > 0),
+        Ownership::Orphaned => {
+            return Err(Refusal::Never(bucket.problem(broker).unwrap_or_default()))
+        }
         Ownership::Foreign | Ownership::Diverged => {
             ownership::last_own(broker, store, &newest).await?
         }
     };
     if image.restore().is_some_and(|it| it.topic.is_none())
-        || (ownership == Ownership::Foreign && own.is_none() && mark.is_none())
+        || (ownership == Ownership::Foreign && own.is_none())
     {
         return Err(Refusal::Never(format!(
             "{} has no backup of this cluster: restore the one that it has, or set another object_store.prefix",
             store.url()
         )));
     }
-    let lacks_objects = own.is_none() || ownership == Ownership::Incomplete;
+    if ownership == Ownership::Diverged && own.is_none() && !wish.accepts_loss {
+        return Err(Refusal::Never(format!(
+            "{} has only the other writer's backup, which a new one would replace after the history period: set another \
+             object_store.prefix, or add --accept-loss",
+            store.url()
+        )));
+    }
+    let is_collected = own.as_ref().is_none_or(|it| it.number() < newest.summary.oldest);
+    let lacks_objects = is_collected || ownership == Ownership::Incomplete;
     if lacks_objects && !wish.accepts_loss && ownership::may_need_old_objects(broker).await {
         return Err(Refusal::Never(format!(
             "{} lacks this cluster's last restore point, so tiered or restored records may stay unreadable: put the \
@@ -59,7 +74,8 @@ pub(crate) async fn carry_out(
     let from = own.as_ref().map(Catalog::number);
     let (own, mut before) = (own.unwrap_or_default(), Catalog::clone(&newest));
     // Until the next consistent point, a restore must not choose one of the other writer.
-    (before.summary.consistent, before.summary.consistent_ms) = (own.summary.consistent, own.summary.consistent_ms);
+    (before.summary.consistent, before.summary.consistent_ms) =
+        (own.summary.consistent, own.summary.consistent_ms);
     let mut changes = own.as_changes();
     changes.adoptions = newest.adoptions.iter().copied().chain([newest.number() + 1]).collect();
     let reason = "the cluster has reclaimed its backup".to_owned();
@@ -69,5 +85,6 @@ pub(crate) async fn carry_out(
         ownership::append(broker, (store, &mark), &before, (summary, changes), true).await?;
     tracing::warn!("this cluster has reclaimed {} with point {}", store.url(), claim.number());
     view::publish(broker, bucket, Arc::new(claim)).await;
-    Ok(Reclaimed { was_owner: false, from })
+    let displaced = Some(newest.number()).filter(|_| ownership != Ownership::Incomplete);
+    Ok(Reclaimed { was_owner: false, from, displaced })
 }

@@ -165,7 +165,9 @@ async fn take_back(
         return Err(unknown(name, "take_over and accept_loss"));
     }
     let done = reclaim::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)?;
-    Ok(json!({ "url": bucket.store().url(), "was_owner": done.was_owner, "from_point": done.from }))
+    Ok(
+        json!({ "url": bucket.store().url(), "was_owner": done.was_owner, "from_point": done.from, "displaced_point": done.displaced }),
+    )
 }
 
 fn refused(refusal: Refusal) -> Mistake {

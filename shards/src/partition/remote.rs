@@ -78,7 +78,11 @@ impl Partition {
 
     /// A request for records below the local start has failed. Another replica could do no better.
     pub(crate) fn note_remote_failure(&self, offset: i64, error: &Error) {
-        if let Some(reader) = self.reader.as_ref().filter(|reader| reader.may_report()) {
+        let Some(reader) = &self.reader else { return };
+        if error.is_loss() {
+            reader.suspect(self.key(), offset);
+        }
+        if reader.may_report() {
             let (topic, partition, url) =
                 (&*self.identity.topic, self.identity.partition, reader.store().url());
             tracing::error!(

@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::restore::order;
 use crate::cli::client::connect::{bootstrap, on_shard};
-use crate::cli::output::plain;
+use crate::cli::output::{note, plain};
 use crate::cli::report::Format;
 use crate::failure::Failure;
 
@@ -42,6 +42,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         Some(point) => format!("the backup in {url} continues from point {point}\n"),
         None => format!("a new backup begins in {url}\n"),
     };
+    if let Some(point) = done["displaced_point"].as_u64() {
+        note(&format!(
+            "warning: what the other writer has backed up, up to point {point}, is deleted after the history period. \
+             Until then, `chronik-server backup restore --point {point} --topic NAME --as NAME` recovers it"
+        ));
+    }
     Format::of(matches).show(&text, &done);
     Ok(())
 }

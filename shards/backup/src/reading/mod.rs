@@ -47,6 +47,8 @@ struct Inner {
     tidy_at: Cell<Instant>,
     served_blocks: Cell<u64>,
     report_at: Cell<Instant>,
+    /// An offset of each partition at which a consumer has met a missing or corrupt object.
+    suspects: RefCell<BTreeMap<PartitionKey, i64>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,6 +78,7 @@ impl Reader {
             tidy_at: Cell::new(shard.now()),
             served_blocks: Cell::new(0),
             report_at: Cell::new(shard.now()),
+            suspects: RefCell::default(),
         }))
     }
 
@@ -110,6 +113,14 @@ impl Reader {
             self.0.report_at.set(now + REPORT_INTERVAL);
         }
         is_due
+    }
+
+    pub fn suspect(&self, key: PartitionKey, offset: i64) {
+        self.0.suspects.borrow_mut().insert(key, offset);
+    }
+
+    pub fn take_suspects(&self) -> BTreeMap<PartitionKey, i64> {
+        self.0.suspects.take()
     }
 
     /// Resolves when a read from this offset needs no request.

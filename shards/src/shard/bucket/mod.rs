@@ -17,9 +17,10 @@ pub(crate) mod view;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{Reader, Store};
+use backup::{Catalog, Reader, Store};
 use rt::{Instant, Semaphore, Shard};
 use wal::GroupId;
 
@@ -36,6 +37,8 @@ pub(crate) struct Bucket {
     /// For how long commits of transactions were held back in all.
     pub paused: Cell<Duration>,
     view: RefCell<view::View>,
+    /// The catalog before the reader's. Unlike the newest point, its point cannot be missing unnoticed.
+    confirmed: RefCell<Option<Arc<Catalog>>>,
     /// On shard 0: held while the view gets another catalog.
     following: Semaphore,
     cut: RefCell<Option<cut::Cut>>,
@@ -72,6 +75,7 @@ impl Bucket {
             is_started: Cell::new(false),
             paused: Cell::default(),
             view: RefCell::new(view::View::new(shard.now())),
+            confirmed: RefCell::default(),
             following: Semaphore::new(1),
             cut: RefCell::default(),
             unsealed: RefCell::default(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::format::{Changes, Summary};
-use backup::{history, Catalog, Error, Store};
+use backup::{collection, history, Catalog, Error, Store};
 use metadata::{BackupMark, Command, OWNERSHIP_LEVEL};
 use rt::Mutation;
 
@@ -17,8 +17,6 @@ use crate::shard::Broker;
 
 /// A mark keeps so many attempts, whose requests may still take effect.
 const ATTEMPTS_MAX: usize = 16;
-/// The backup continues by itself if the bucket has lost no more than so many points before the last one.
-const ANCESTORS: usize = 2;
 const METADATA_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(crate) type Mark = Option<Arc<BackupMark>>;
@@ -34,6 +32,8 @@ pub(crate) enum Ownership {
     Diverged,
     /// The last points of this cluster are missing, perhaps all.
     Incomplete,
+    /// There is no point, but there are objects, which the garbage collection of a new backup would delete.
+    Orphaned,
 }
 
 pub(crate) fn mark(broker: &Broker) -> Mark {
@@ -50,6 +50,23 @@ pub(crate) fn place(mark: &BackupMark, catalog: &Catalog) -> Option<usize> {
 
 /// `before` is the mark from before `newest` was read.
 pub(super) async fn judge(
+    broker: &Broker,
+    bucket: &Bucket,
+    newest: &Catalog,
+    before: Mark,
+) -> Result<Ownership, Error> {
+    let ownership = by_points(broker, bucket, newest, before).await?;
+    let begins = ownership == Ownership::Own && newest.number() == 0;
+    if begins && collection::has_objects(bucket.store()).await? {
+        // The backup may have begun meanwhile.
+        let has_points = !history::numbers(bucket.store(), 0).await?.is_empty();
+        let later = Error::Unavailable("restore points are being added".to_owned());
+        return if has_points { Err(later) } else { Ok(Ownership::Orphaned) };
+    }
+    Ok(ownership)
+}
+
+async fn by_points(
     broker: &Broker,
     bucket: &Bucket,
     newest: &Catalog,
@@ -74,7 +91,11 @@ pub(super) async fn judge(
     if place(&now, newest).is_some() || (first(&before)..first(&now)).contains(&number) {
         return Ok(Ownership::Own);
     }
-    let is_new_prefix = number == 0 && now.url != bucket.store().url();
+    let has_moved = now.url != bucket.store().url();
+    if has_moved && number > 0 && now.former.contains(&(number, newest.crc)) {
+        return Ok(Ownership::Own);
+    }
+    let is_new_prefix = number == 0 && has_moved;
     Ok(match number < first(&now) {
         true if is_new_prefix && !may_need_old_objects(broker).await => Ownership::Own,
         true => Ownership::Incomplete,
@@ -174,21 +195,22 @@ pub(crate) async fn append(
 
 fn following(mark: &BackupMark, url: String, before: &Catalog, next: &Catalog) -> BackupMark {
     let is_claim = next.summary.claim == next.number();
-    let mut points = vec![(next.number(), next.crc)];
+    let (mut points, mut former) = (vec![(next.number(), next.crc)], mark.former.clone());
     match place(mark, before) {
         Some(at) => {
             points.extend(mark.points[..at].iter().take(ATTEMPTS_MAX));
-            let ancestors =
-                mark.points[at + 1..].iter().filter(|(it, _)| (1..before.number()).contains(it));
-            points.extend([&mark.points[at]].into_iter().chain(ancestors.take(ANCESTORS)));
+            points.push(mark.points[at]);
         }
         // If the claim fails, the cluster still knows its own last point.
         None if is_claim => {
-            let surplus = mark.points.len().saturating_sub(ATTEMPTS_MAX + 1 + ANCESTORS);
+            let surplus = mark.points.len().saturating_sub(ATTEMPTS_MAX + 1);
             points.extend(&mark.points[surplus..]);
         }
-        None => points.push((before.number(), before.crc)),
+        None => {
+            points.push((before.number(), before.crc));
+            former.clone_from(&mark.points);
+        }
     }
     let is_restored = mark.is_restored || next.summary.claim > 0 || !next.adoptions.is_empty();
-    BackupMark { serial: mark.serial + 1, url, is_restored, points }
+    BackupMark { serial: mark.serial + 1, url, is_restored, points, former }
 }

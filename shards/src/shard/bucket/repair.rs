@@ -14,12 +14,25 @@ impl Upload<'_> {
         let (local, has_remote) = (job.log.log_start().0, job.log.remote_start().is_some());
         // Newer remote segments of a compacted log would lack the tombstones for the older ones.
         let is_compacted = job.log.compacted().clean.0 > local;
+        let manifest = job.state.manifest;
         for fault in faults {
+            let is_past = manifest.is_none()
+                || fault.repaired_in.is_some_and(|it| Some(it) != manifest)
+                || fault.segment.is_some_and(|it| it.end <= job.state.start);
+            if is_past {
+                self.bucket.forget_fault(job.group, &fault);
+                continue;
+            }
             let is_lost = match fault.segment {
-                _ if job.state.manifest.is_none() => false,
-                Some(segment) if segment.end <= job.state.start => false,
                 Some(_) if fault.is_final => true,
-                Some(segment) if has_remote || !is_compacted => self.replace(job, segment).await?,
+                Some(segment) if has_remote || !is_compacted => {
+                    self.replace(job, segment).await.inspect_err(|_| {
+                        job.loss = Some(format!(
+                            "{LOSS} records that cannot be uploaded again yet ({})",
+                            fault.error
+                        ));
+                    })?
+                }
                 None if has_remote => true,
                 _ => {
                     job.state = PartitionState::empty(local);
@@ -28,7 +41,12 @@ impl Upload<'_> {
             };
             match is_lost {
                 true => self.keep(job, &fault),
-                false => self.bucket.forget_fault(job.group, &fault),
+                false if job.state.manifest == manifest => {
+                    self.bucket.forget_fault(job.group, &fault)
+                }
+                false => {
+                    self.bucket.change_fault(job.group, &fault, |it| it.repaired_in = manifest)
+                }
             }
         }
         Ok(())
@@ -52,15 +70,12 @@ impl Upload<'_> {
     }
 
     fn keep(&self, job: &mut Job, fault: &Fault) {
-        let mut all = self.bucket.faults.borrow_mut();
-        let known =
-            all.get_mut(&job.group).into_iter().flatten().find(|it| it.object() == fault.object());
         let local = job.log.log_start().0;
         let (base, end) = fault.segment.map_or((0, local), |it| (it.base, it.end.min(local)));
-        if let Some(known) = known {
+        self.bucket.change_fault(job.group, fault, |known| {
             known.is_final = true;
             known.segment.iter_mut().for_each(|it| it.end = end);
-        }
+        });
         job.loss.get_or_insert(format!(
             "{LOSS} the only copy of offsets {} to {} ({}): put that object back, or give up the records below \
              offset {end} with DeleteRecords",

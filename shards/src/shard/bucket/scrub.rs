@@ -11,6 +11,7 @@ use backup::replay::Depth;
 use backup::{history, verify, Error, Store};
 use wal::GroupId;
 
+use super::tiering::read_back;
 use super::Bucket;
 use crate::partition::PartitionRef;
 use crate::shard::membership::decides;
@@ -34,11 +35,13 @@ pub(super) struct Fault {
     pub error: Error,
     /// An upload has found that the disk lacks its records too.
     pub is_final: bool,
+    /// The manifest that an upload has replaced. The repair counts once a point has another one.
+    pub repaired_in: Option<Reference>,
 }
 
 impl Fault {
     pub fn new(segment: Option<Entry>, error: Error) -> Fault {
-        Fault { segment, error, is_final: false }
+        Fault { segment, error, is_final: false, repaired_in: None }
     }
 
     pub fn object(&self) -> Option<Reference> {
@@ -52,6 +55,7 @@ pub(crate) type SharedFaults = Vec<Reference>;
 pub(crate) fn start(broker: &Broker, bucket: &Bucket) {
     let (shard, options) = (broker.shard(), &bucket.options);
     shard.spawn(recheck(broker.clone())).detach();
+    shard.spawn(check_suspects(broker.clone())).detach();
     if options.scrub_bytes_per_s > 0 {
         let pause = PASS_INTERVALS * options.interval;
         shard.spawn(follow(broker.clone(), Depth::Heads, pause)).detach();
@@ -65,7 +69,8 @@ pub(super) async fn check(
     segment: Entry,
     depth: Depth,
 ) -> Result<Option<Fault>, Error> {
-    let loss = loss_of(verify::object(store, &segment.object, segment.base..segment.end, depth).await)?;
+    let loss =
+        loss_of(verify::object(store, &segment.object, segment.base..segment.end, depth).await)?;
     Ok(loss.map(|error| Fault::new(Some(segment), error)))
 }
 
@@ -171,6 +176,27 @@ impl Pass<'_> {
     }
 }
 
+/// Checks at once what consumers could not read.
+async fn check_suspects(broker: Broker) {
+    let Some(bucket) = broker.bucket() else { return };
+    loop {
+        broker.shard().sleep(bucket.options.interval).await;
+        for ((topic, number), offset) in bucket.reader.take_suspects() {
+            let image = broker.image();
+            let found = image.topic_by_id(topic).and_then(|it| it.partition(number));
+            let Some(group) = found.map(|it| it.group) else { continue };
+            let is_known = bucket.faults.borrow().contains_key(&group);
+            let partition = broker.partition(group).filter(|it| it.borrow().is_leader());
+            let state = partition.and_then(|it| it.borrow().in_bucket());
+            if let Some(state) = state.filter(|_| !is_known && bucket.is_sound()) {
+                let faults =
+                    read_back(bucket, &state, offset..offset + 1).await.unwrap_or_default().1;
+                faults.into_iter().for_each(|fault| bucket.note_fault(&broker, group, fault));
+            }
+        }
+    }
+}
+
 /// Forgets the faults of objects that were put back, and of partitions that this shard no longer leads.
 async fn recheck(broker: Broker) {
     let Some(bucket) = broker.bucket() else { return };
@@ -219,6 +245,17 @@ impl Bucket {
             }
             known.push(fault);
         }
+    }
+
+    pub(super) fn change_fault(
+        &self,
+        group: GroupId,
+        fault: &Fault,
+        change: impl FnOnce(&mut Fault),
+    ) {
+        let mut all = self.faults.borrow_mut();
+        let mut known = all.get_mut(&group).into_iter().flatten();
+        known.find(|it| it.object() == fault.object()).map(change);
     }
 
     pub(super) fn forget_fault(&self, group: GroupId, fault: &Fault) {

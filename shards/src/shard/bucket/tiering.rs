@@ -1,7 +1,7 @@
 //! Retention of partitions that have records only in the bucket, or are to have. On the leader's shard.
 //!
 //! The log start moves by the topic's retention, over the remote segments and then the local ones. The local start
-//! moves by the local retention, and never beyond the remote segments of a point that counts, which are read back first.
+//! moves by the local retention, and never beyond the remote segments of the last two points, which are read back first.
 
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ async fn step(broker: &Broker, bucket: &Bucket, partition: &PartitionRef) -> Res
 }
 
 /// The offset up to which the bucket has just returned all these records intact, and what it has lost.
-async fn read_back(
+pub(super) async fn read_back(
     bucket: &Bucket,
     state: &PartitionState,
     offsets: std::ops::Range<i64>,
@@ -167,7 +167,9 @@ async fn local_start(
     let limit = if broker.shard().broken(Mutation::LocalStartAhead) {
         wanted
     } else {
-        Offset(state.sealed)
+        let confirmed = bucket.confirmed.borrow();
+        let before = confirmed.as_ref().and_then(|it| it.partition(partition.key()));
+        Offset(state.sealed.min(before.map_or(0, |it| it.sealed)))
     };
     Ok(Some(wanted.min(limit)).filter(|start| *start > log.log_start()))
 }

@@ -73,8 +73,8 @@ impl Bucket {
             )
         });
         let view = self.view.borrow();
-        is_restored
-            || (is_empty && (view.catalog.is_none() || view.ownership == Ownership::Foreign))
+        let has_other = [Ownership::Foreign, Ownership::Orphaned].contains(&view.ownership);
+        is_restored || (is_empty && (view.catalog.is_none() || has_other))
     }
 
     /// The age of the last consistent point of this cluster; without one, the time since the node's start.
@@ -114,9 +114,14 @@ impl Bucket {
             )),
             Ownership::Diverged => Some(format!(
                 "{url} has restore points with this cluster's id that it has not written, so nothing is backed up or \
-                 deleted there. If this cluster is a copy, set another object_store.prefix. If its disks were rolled \
-                 back, restore the backup onto empty nodes. If a copy has written them, stop that copy and run \
-                 `chronik-server backup reclaim`"
+                 deleted there. If this cluster is a copy, set another object_store.prefix; if it has tiered records, \
+                 copy the objects there and reclaim that prefix. If its disks were rolled back, restore the backup \
+                 onto empty nodes. If a copy has written them, stop that copy and run `chronik-server backup reclaim`"
+            )),
+            Ownership::Orphaned => Some(format!(
+                "{url} has objects of a backup but no restore point, so no backup begins there{}: copy the directory \
+                 `points` there too, or set another object_store.prefix",
+                if is_closed { ", and this empty cluster serves no clients" } else { "" }
             )),
             Ownership::Incomplete => Some(format!(
                 "{}, so nothing is backed up or deleted there: mount the directory, correct the bucket and the prefix, or \
@@ -126,7 +131,7 @@ impl Bucket {
                     last => format!("{url} lacks the restore points that this cluster has written after point {last}"),
                 }
             )),
-            _ if summary.reason.contains(LOSS) => Some(format!("{url}: {}", summary.reason)),
+            _ if summary.reason.contains(LOSS) || summary.reason.contains("this backup lacks") => Some(format!("{url}: {}", summary.reason)),
             _ if view.unwritten.is_some() => Some(format!("no point can be written to {url}: {}", view.unwritten?)),
             _ if is_restored || self.age(broker) <= AGE_MAX.max(3 * self.options.interval) => None,
             _ if summary.consistent == 0 => Some(format!("{url} has no consistent point yet: {}", summary.reason)),
@@ -223,7 +228,14 @@ async fn show(broker: &Broker, bucket: &Bucket, found: Result<Found, Error>) {
         if let Some(bucket) = broker.bucket() {
             let unwritten = bucket.view.borrow().unwritten.clone();
             bucket.view.replace(View { unwritten, ..view.clone() });
-            own.iter().for_each(|catalog| bucket.reader.set_catalog(catalog.clone()));
+            if let Some(catalog) = &own {
+                if let Some(last) = bucket.reader.catalog().filter(|it| it.crc != catalog.crc) {
+                    bucket
+                        .confirmed
+                        .replace(Some(last).filter(|it| it.number() < catalog.number()));
+                }
+                bucket.reader.set_catalog(catalog.clone());
+            }
         }
         std::future::ready(())
     };

@@ -25,7 +25,7 @@ fn a_backup_is_shown_restored_and_verified() {
         assert_fields(
             &site.json("backup status", 0),
             "url cluster_id owner problem serves_clients now_ms interval_ms history_ms newest consistent oldest \
-             topics bytes deleted_topics restore",
+             topics bytes deleted_topics restore is_owner",
         );
         let points = site.json("backup points --at now", 0);
         assert_fields(&points, "oldest points");
@@ -50,7 +50,7 @@ fn restore(site: &Site) {
         assert_fields(
             &result,
             "id point topic topics users acls with_offsets was_running earlier_point dry_run cancelled restored \
-             took_ms notes",
+             took_ms notes losses warnings",
         );
         assert_fields(
             &result["topics"][0],

@@ -2,20 +2,20 @@
 
 use backup::format::Summary;
 use net::builder::BatchBuilder;
-use rt::sim::CrashKind;
+use rt::sim::{BucketFaults, CrashKind};
 
 use super::tiering::{with_topics, PLAIN, TIERED};
-use super::{consistent_points, newest, points, Plan, Site};
+use super::{consistent_points, newest, points, require_whole, Plan, Site};
 use crate::cluster::client::produce_request;
 
 const DAY_MS: i64 = 86_400_000;
 
 impl Site {
-    fn start_of(&self, topic: &'static str, kind: i64) -> i64 {
+    pub(super) fn start_of(&self, topic: &'static str, kind: i64) -> i64 {
         self.ask(move |client| async move { client.listed_offset(topic, kind).await })
     }
 
-    fn configure(&self, topic: &'static str, key: &'static str, value: &'static str) {
+    pub(super) fn configure(&self, topic: &'static str, key: &'static str, value: &'static str) {
         self.ask(move |client| async move { client.set(1, topic, key, value).await });
     }
 
@@ -105,6 +105,8 @@ fn a_damaged_point_costs_only_its_own_records_and_needs_consent() {
     let pack = old.keys_in("packs/").into_iter().find(|key| !packs.contains(key)).unwrap();
     let point = pack["packs/".len()..][..20].parse::<u64>().unwrap() + 1;
     old.bucket.tamper(&Summary::key(point), None);
+    old.successor().order("take_over=true").expect("the copy is used");
+    old.lose_point(point);
     let new = old.successor();
     let refusal = new.order("take_over=true").unwrap_err();
     assert!(refusal.contains(&format!("point {point} cannot be read")), "{refusal}");
@@ -196,4 +198,70 @@ fn a_restore_names_what_the_default_retention_would_delete() {
         plan.contains(r#""losses":[]"#) && plan.contains("about 1 offset of topic spread"),
         "{plan}"
     );
+}
+
+#[test]
+fn the_copy_of_the_newest_point_keeps_its_tiered_records() {
+    let site = with_topics(Plan::new(1, 1, None));
+    site.fill().unwrap();
+    site.while_stopped(|| site.remove(&["points/"]));
+    site.compare(TIERED).unwrap();
+    site.restored_whole().unwrap().compare(TIERED).unwrap();
+}
+
+#[test]
+fn a_lost_first_point_does_not_stop_the_backup() {
+    let site = Plan::new(1, 1, None).found();
+    site.write_for_points(1);
+    site.while_stopped(|| site.lose_point(1));
+    assert_eq!(site.restored_whole().unwrap().write_one(), 1);
+}
+
+#[test]
+fn a_lost_claim_does_not_bring_undone_records_back() {
+    let old = with_topics(Plan::new(1, 1, None));
+    old.await_backup().unwrap();
+    let empty = newest(&old.bucket);
+    old.fill().unwrap();
+    let site = old.restored(empty).unwrap();
+    site.ask(|client| async move { client.transaction_coordinator("a").await });
+    site.fill().unwrap();
+    let (records, claim) =
+        (site.compare(TIERED).unwrap(), points(&site.bucket).last().unwrap().claim);
+    site.while_stopped(|| site.lose_point(claim));
+    assert_eq!(site.compare(TIERED), Ok(records));
+    site.await_status(r#""problem":null"#);
+}
+
+#[test]
+fn a_repair_counts_only_with_its_point() {
+    let site = with_topics(Plan::new(1, 1, None));
+    site.configure(TIERED, "local.retention.ms", "600000");
+    site.write_more(4);
+    site.await_backup().unwrap();
+    site.remove(&["segments/"]);
+    site.bucket.set_faults(BucketFaults { refusals: 400, ..Default::default() });
+    site.wait(100);
+    site.heal_bucket();
+    site.wait(40);
+    let last = newest(&site.bucket);
+    site.restored(last).unwrap().compare(TIERED).unwrap();
+    assert!(require_whole(&site.bucket).is_ok());
+}
+
+#[test]
+fn a_loss_that_a_consumer_meets_is_reported_before_the_next_scrub() {
+    let site = with_topics(Plan::new(1, 1, None));
+    site.fill().unwrap();
+    site.while_stopped(|| site.remove(&["segments/"]));
+    let first = newest(&site.bucket);
+    site.ask(|client| async move {
+        client.leaders(1, TIERED).await;
+        for _ in 0..10 {
+            client.read_committed(1, TIERED, 0).await;
+            client.shard.sleep(super::PAUSE).await;
+        }
+    });
+    site.await_status("has lost the only copy of offsets");
+    assert!(newest(&site.bucket) < first + 40);
 }

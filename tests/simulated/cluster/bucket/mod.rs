@@ -119,6 +119,10 @@ impl Site {
         found.take().expect("STUCK: a client waits for ever")
     }
 
+    fn lose_point(&self, number: u64) {
+        keys_of_point(number).iter().for_each(|key| self.bucket.tamper(key, None));
+    }
+
     fn wait(&self, seconds: u64) {
         self.stage.cluster.world.run_for(Duration::from_secs(seconds));
     }
@@ -220,6 +224,11 @@ impl Site {
 pub fn points(bucket: &Bucket) -> Vec<Summary> {
     let objects = bucket.objects().into_iter().filter(|(key, _)| key.starts_with("points/"));
     objects.map(|(_, bytes)| Summary::decode(&bytes).expect("a point").0).collect()
+}
+
+/// The keys of a point and of its copy.
+pub fn keys_of_point(number: u64) -> [String; 2] {
+    [Summary::key(number), format!("point-copies/{number:020}")]
 }
 
 fn newest(bucket: &Bucket) -> u64 {

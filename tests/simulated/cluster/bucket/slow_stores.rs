@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rt::sim::BucketFaults;
 
-use super::{points, Plan, Site};
+use super::{newest, points, Plan, Site};
 
 const RECORD_BYTES: usize = 1_000;
 
@@ -93,4 +93,22 @@ fn a_backlog_shrinks_on_a_link_that_is_a_fifth_faster_than_the_producers() {
     let before = site.behind_bytes();
     site.write_at(2, 50_000, 30);
     assert!(site.behind_bytes() < before, "{before} bytes become {}", site.behind_bytes());
+}
+
+/// The command waits 70 seconds for the plan.
+#[test]
+fn a_restore_is_planned_in_time_on_a_distant_store() {
+    let old = Plan::new(1, 1, None).found();
+    old.write_one();
+    while newest(&old.bucket) < 56 {
+        old.wait(1);
+    }
+    let new = old.successor();
+    new.await_status("has the backup of cluster");
+    new.bucket
+        .set_faults(BucketFaults { latency: Duration::from_millis(1500), ..Default::default() });
+    let now = || new.ask(|client| async move { client.shard.wall_ms() });
+    let began = now();
+    new.order("take_over=true").unwrap();
+    assert!(now() - began < 50_000);
 }

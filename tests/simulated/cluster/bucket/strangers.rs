@@ -176,3 +176,79 @@ fn a_takeover_is_undone_without_a_loss() {
     production.restored_whole().unwrap().compare(TIERED).unwrap();
     staging.await_status("belongs to cluster");
 }
+
+#[test]
+fn a_cluster_that_never_owned_a_prefix_cannot_reclaim_it() {
+    let old = Plan::new(1, 1, None).found();
+    old.write_one();
+    old.await_backup().unwrap();
+    let other = Plan::new(2, 1, None).found();
+    other.await_backup().unwrap();
+    other.while_stopped(|| {
+        other.bucket.objects().keys().for_each(|key| other.bucket.tamper(key, None));
+        old.bucket.objects().into_iter().for_each(|(key, it)| other.bucket.tamper(&key, Some(it)));
+    });
+    let refusal = other.post("/backup/reclaim?take_over=true&accept_loss=true".to_owned());
+    assert!(refusal.unwrap_err().contains("has no backup of this cluster"));
+}
+
+#[test]
+fn no_backup_begins_among_the_objects_of_another_one() {
+    let old = Plan::new(1, 1, None).found();
+    old.write_one();
+    old.await_backup().unwrap();
+    let (points, others): (Vec<_>, Vec<_>) =
+        old.bucket.objects().into_iter().partition(|(key, _)| key.starts_with("point"));
+    let copy = Bucket::default();
+    others.into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
+    let new = Plan::new(2, 1, None).start(&copy);
+    new.await_status("objects of a backup but no restore point");
+    new.wait(10);
+    assert_eq!(newest(&copy), 0);
+    points.into_iter().for_each(|(key, bytes)| copy.tamper(&key, Some(bytes)));
+    new.order("take_over=true").unwrap();
+    new.await_restore();
+    assert_eq!(new.write_one(), 1);
+}
+
+/// The cluster cannot know whether its last point was written, so local retention must not rely on that one.
+#[test]
+fn a_bucket_that_lacks_its_last_points_loses_no_tiered_record() {
+    for lacking in [1, 2] {
+        let site = with_topics(Plan::new(1, 1, None));
+        site.fill().unwrap();
+        site.configure(TIERED, "local.retention.ms", "600000");
+        site.write_more(4);
+        let before = site.start_of(TIERED, -4);
+        site.configure(TIERED, "local.retention.ms", "1");
+        while site.start_of(TIERED, -4) == before {}
+        site.stage.cluster.stop(1);
+        let (objects, last) = (site.bucket.objects(), newest(&site.bucket));
+        (0..lacking).for_each(|back| site.lose_point(last - back));
+        site.stage.cluster.revive(1);
+        if lacking > 1 {
+            site.await_status("lacks the restore points");
+            objects.into_iter().for_each(|(key, bytes)| site.bucket.tamper(&key, Some(bytes)));
+        }
+        site.restored_whole().unwrap().compare(TIERED).unwrap();
+    }
+}
+
+#[test]
+fn a_time_at_which_another_cluster_had_the_prefix_needs_consent() {
+    let production = Plan::new(1, 1, None).found();
+    production.write_one();
+    production.await_backup().unwrap();
+    let staging = Plan::new(2, 1, None).start(&production.bucket);
+    staging.order("take_over=true").unwrap();
+    staging.await_restore();
+    staging.await_backup().unwrap();
+    let theirs = points(&staging.bucket).pop().unwrap();
+    production.wait(120);
+    let done = production.post("/backup/reclaim".to_owned()).unwrap();
+    assert!(done.contains(&format!(r#""displaced_point":{}"#, theirs.number)), "{done}");
+    production.await_backup().unwrap();
+    let refusal = production.order(&format!("topic=spread&as=old&at_ms={}", theirs.time_ms));
+    assert!(refusal.unwrap_err().contains("is from another writer"));
+    production.order(&format!("topic=spread&as=old&point={}", theirs.number)).unwrap();
+}

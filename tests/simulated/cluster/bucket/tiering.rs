@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::format::{Summary, HEADER_BYTES};
+use backup::format::HEADER_BYTES;
 use rt::sim::assert_revealed;
 use rt::Mutation;
 
@@ -269,9 +269,9 @@ impl Site {
 #[test]
 fn the_points_after_a_damaged_one_keep_their_remote_segments() {
     let site = with_topics(Plan { history: SHORT_HISTORY, ..Plan::new(1, 1, None) });
-    let key = Summary::key(super::newest(&site.bucket) + 2);
+    let point = super::newest(&site.bucket) + 2;
     site.fill().unwrap();
-    site.while_stopped(|| site.bucket.tamper(&key, None));
+    site.while_stopped(|| site.lose_point(point));
     site.wait(8 * SHORT_HISTORY.as_secs());
     site.compare(TIERED).unwrap();
     site.restored_whole().unwrap().compare(TIERED).unwrap();
@@ -281,12 +281,11 @@ fn the_points_after_a_damaged_one_keep_their_remote_segments() {
 fn no_segment_is_collected_while_the_backup_lacks_tiered_records() {
     let site = with_topics(Plan { history: SHORT_HISTORY, ..Plan::new(1, 1, None) });
     site.fill().unwrap();
-    let first_lost = Summary::key(super::newest(&site.bucket));
+    let first_lost = super::newest(&site.bucket);
     site.write_more(5);
     let segments = site.keys_in("segments/");
     site.while_stopped(|| {
-        let lost = site.keys_in("points/").into_iter().filter(|key| *key >= first_lost);
-        lost.for_each(|key| site.bucket.tamper(&key, None));
+        (first_lost..=super::newest(&site.bucket)).for_each(|point| site.lose_point(point));
     });
     site.await_status("lacks the restore points");
     assert!(site.post("/backup/reclaim".to_owned()).unwrap_err().contains("--accept-loss"));

@@ -17,6 +17,7 @@ use rt::Mutation;
 use shards::config::{BucketOptions, ObjectSizes, Options};
 
 use super::Operator;
+use crate::cluster::bucket::keys_of_point;
 use crate::cluster::client::{fetch_request, produce_request, ClusterClient};
 use crate::cluster::ground::{options, Cluster, LIMIT};
 
@@ -280,7 +281,7 @@ impl Operator {
     fn check_restore(&mut self, bucket: &Bucket) -> Result<(), String> {
         let is_damaged =
             self.kinds.contains(&super::Kind::LostObject) && self.stage.below(0, 1) == 0;
-        let key = Summary::key(newest_point(bucket).number + 1);
+        let keys = keys_of_point(newest_point(bucket).number + 1);
         if is_damaged {
             let acknowledged = self.tiered.clone();
             self.stage.cluster.ask(async move |client| {
@@ -292,8 +293,9 @@ impl Operator {
             self.await_whole_backup(bucket)?;
         }
         let copy = copy_of(bucket);
-        if let Some(point) = copy.objects().get(&key).filter(|_| is_damaged) {
-            copy.tamper(&key, Some(flipped(point)));
+        let objects = copy.objects();
+        for key in keys.iter().filter(|_| is_damaged) {
+            copy.tamper(key, objects.get(key).map(flipped));
         }
         let seed = self.stage.cluster.world.random();
         let (restored, response) = restore_elsewhere(seed, &copy, "take_over=true", self.mutation);

@@ -72,8 +72,8 @@ impl Operator {
         let is_tiered = |key: &str| {
             key.starts_with("segments/") && String::from_utf8_lossy(&objects[key]).contains(SIGN)
         };
-        let folder = ["segments/", "packs/", "metadata/", "tiered", "tiered"]
-            [self.stage.below(0, 4) as usize];
+        let folder = ["segments/", "packs/", "metadata/", "points/", "tiered", "tiered"]
+            [self.stage.below(0, 5) as usize];
         let keys = objects
             .keys()
             .filter(|key| key.starts_with(folder) || (folder == "tiered" && is_tiered(key)));
