@@ -48,22 +48,29 @@ pub(super) fn with_bucket(options: Options, bucket: &Bucket) -> Options {
 
 /// Writes one record, through whichever node leads.
 pub(super) async fn write(client: &ClusterClient, acknowledged: &Acknowledged) {
-    write_bytes(client, acknowledged, VALUE_BYTES).await
+    write_bytes(client, acknowledged, VALUE_BYTES, 1).await;
 }
 
-async fn write_bytes(client: &ClusterClient, acknowledged: &Acknowledged, bytes: usize) {
+/// Asks the nodes from `first` on, and returns the one that has acknowledged.
+async fn write_bytes(
+    client: &ClusterClient,
+    acknowledged: &Acknowledged,
+    bytes: usize,
+    first: usize,
+) -> Option<usize> {
     let value = format!("{SIGN} {:.<bytes$}", client.shard.random());
     let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(value.as_bytes()));
     let request = produce_request(TIERED, 0, batch.build().expect("a batch").bytes);
-    for node in 1..=client.addresses.len() {
+    for node in (first..=client.addresses.len()).chain(1..first) {
         let asking = client.shard.timeout(INTERVAL, client.ask(node, &request, 9)).await;
         let Ok(Ok(response)) = asking else { continue };
         let outcome = &response.responses[0].partition_responses[0];
         if outcome.error_code == 0 {
             acknowledged.borrow_mut().insert(outcome.base_offset, value);
-            return;
+            return Some(node);
         }
     }
+    None
 }
 
 /// Reads the tiered topic at each node in turn, until one has served every acknowledged record.
@@ -237,8 +244,10 @@ impl Operator {
         bucket.set_faults(BucketFaults { refusals: 1000, ..BucketFaults::default() });
         let acknowledged = self.tiered.clone();
         self.stage.cluster.ask(async move |client| {
+            // Each node that is dead for good costs a timeout.
+            let mut leader = 1;
             for _ in 0..60 {
-                write_bytes(&client, &acknowledged, 12_000).await;
+                leader = write_bytes(&client, &acknowledged, 12_000, leader).await.unwrap_or(1);
             }
         });
         let throttle = Some((200_000, Duration::from_secs(5)));
