@@ -28,8 +28,9 @@ const VALUE_BYTES: usize = 600;
 /// The disks keep at least so many records.
 pub(super) const LOCAL_RECORDS: i64 = 10;
 const INTERVAL: Duration = Duration::from_secs(1);
-/// So many seconds may a backup need to become whole.
-const HEALING_SECONDS: usize = 240;
+/// So many seconds may a backup need to become whole, besides the time that its backlog takes at this rate.
+const HEALING_SECONDS: u64 = 240;
+const THROTTLED_BYTES_PER_S: u64 = 40_000;
 
 /// The value at each acknowledged offset.
 pub(super) type Acknowledged = Rc<RefCell<BTreeMap<i64, String>>>;
@@ -250,7 +251,7 @@ impl Operator {
                 leader = write_bytes(&client, &acknowledged, 12_000, leader).await.unwrap_or(1);
             }
         });
-        let throttle = Some((200_000, Duration::from_secs(5)));
+        let throttle = Some((5 * THROTTLED_BYTES_PER_S, Duration::from_secs(5)));
         bucket.set_faults(BucketFaults {
             throttle,
             page_names: 20,
@@ -263,8 +264,11 @@ impl Operator {
     fn await_whole_backup(&mut self, bucket: &Bucket) -> Result<(), String> {
         let (mut first, mut status, mut lack) =
             (newest_point(bucket).number + 2, String::new(), None);
-        for _ in 0..HEALING_SECONDS / 4 {
+        let (mut seconds, mut backlog_bytes) = (0, 0);
+        while seconds < HEALING_SECONDS + backlog_bytes / THROTTLED_BYTES_PER_S {
             self.stage.run_for(4_000, 4_000)?;
+            seconds += 4;
+            backlog_bytes = backlog_bytes.max(newest_point(bucket).behind_bytes);
             status = self.http("GET", "/backup/status".to_owned());
             if status.contains("backup reclaim") {
                 self.post("/backup/reclaim".to_owned());
