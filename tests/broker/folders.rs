@@ -212,6 +212,28 @@ fn a_failed_write_costs_no_record_that_is_still_in_a_log() {
     assert!(broker.terminate().success());
 }
 
+/// A checkpoint names only the active segment, and there may be none.
+#[test]
+fn a_replica_with_only_closed_segments_waits_for_its_disk() {
+    let mut node = Node::stopped();
+    let more = node.more(&["a", "b"]);
+    let arguments = ["--shards", "2", "--more-data-dirs", &more];
+    let rolling = ["--log-roll-ms", "1", "--log-retention-check-interval-ms", "50"];
+    node.broker.restart_with(&[&arguments[..], &rolling].concat());
+    // Each closes a segment, and is too short for the next one to be written.
+    produce_to(&mut Wire::connect(node.broker.port()), PARTITIONS, 10);
+    eventually("all segments are closed", || {
+        let text = get(node.broker.port(), "/metrics").body;
+        text.lines().any(|it| it.starts_with("chronik_flush_rounds_total") && !it.ends_with(" 0"))
+    });
+    assert!(node.broker.terminate().success());
+    node.broker
+        .restart_with(&[&arguments[..], &["--offline-data-dirs", &node.more(&["b"])]].concat());
+    assert_eq!(node.broker.log().matches("the file is missing").count(), 3);
+    node.broker.kill();
+    node.serves_all(&["a", "b"], "2");
+}
+
 /// A flush that is interrupted leaves a directory which no checkpoint names.
 #[test]
 fn directories_that_fail_in_turn_never_supersede_the_current_segments() {

@@ -159,9 +159,13 @@ impl LogContext {
         })
     }
 
-    /// If this replica needs a folder, it gets one on the first disk.
+    /// For a replica that may have a folder on a disk that is offline. If it needs a new one, it gets it on the first disk.
     pub fn pin_to_first_disk(&self, owner: wal::Owner) {
         self.files.disks.pinned.borrow_mut().insert(owner);
+    }
+
+    pub(crate) fn may_be_on_offline_disk(&self, owner: wal::Owner) -> bool {
+        self.files.disks.pinned.borrow().contains(&owner)
     }
 
     /// The place in the list of [`Self::on_disks`] of the folder that has a partition. `None` if it has no files yet.

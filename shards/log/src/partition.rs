@@ -503,6 +503,12 @@ async fn find_segments(
     for at in 1..state.closed.len() {
         state.closed[at - 1].next_offset = state.closed[at].base_offset;
     }
+    // Closed segments are known only by their files, which may be on a disk that is offline.
+    let has_none = state.active.is_none() && state.closed.is_empty() && state.log_start < end;
+    if has_none && context.may_be_on_offline_disk(identity.owner) {
+        let what = "the file is missing".to_owned();
+        return Err(OpenError::Segment { base_offset: state.log_start, what });
+    }
     if let Some(active) = &state.active {
         let what = match active_length {
             None => "the file is missing".to_owned(),

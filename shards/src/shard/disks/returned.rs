@@ -1,6 +1,6 @@
 //! Prepares the segments of a data directory that was offline. On shard 0, before any log is open.
 //!
-//! A replica whose checkpoint named no segment in that directory has continued without it, always in the first data
+//! A replica that needed no record from that directory has continued without it, always in the first data
 //! directory. That one is never offline, and no replica moves while another is. So a replica with files in both has
 //! written those in the first one later. The others are set aside, never deleted here.
 

@@ -1,6 +1,7 @@
 //! How the operator follows the advice of the nodes, until the cluster is whole again.
 
 use super::commands::{Placed, View};
+use super::kinds::Kind;
 use super::{Operator, OTHER, PROBE};
 use crate::cluster::client::{end_request, fetch_request};
 use crate::cluster::clients::TOPIC;
@@ -26,6 +27,11 @@ impl Operator {
                         self.lost = Some((node, self.stage.cluster.starts_of(node), true));
                     }
                 }
+            } else if said.contains("no room for a log file")
+                && self.kinds.contains(&Kind::FailedDisk)
+            {
+                // A disk that fails or returns needs new logs, for which the operator makes space.
+                self.heal();
             } else if !said.contains("is a member of the cluster already")
                 && !said.contains("knows this node")
             {
