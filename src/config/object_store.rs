@@ -21,6 +21,12 @@ pub struct ObjectStore {
     pub scrub_bytes_per_s: u64,
 }
 
+impl ObjectStore {
+    pub(crate) fn is_set(&self) -> bool {
+        self.location.backend != Backend::Local || self.location.path.is_some()
+    }
+}
+
 impl Config {
     /// None if there is no object store. It starts threads and sends no request.
     pub fn open_bucket(&self) -> Result<Option<BucketOptions>, Failure> {
@@ -33,7 +39,7 @@ impl Config {
             upload_bytes_per_s,
             scrub_bytes_per_s,
         } = self.object_store;
-        if location.backend == Backend::Local && location.path.is_none() {
+        if !self.object_store.is_set() {
             return Ok(None);
         }
         let prefix = if location.prefix.is_empty() { &self.cluster_name } else { &location.prefix };

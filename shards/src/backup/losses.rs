@@ -134,6 +134,16 @@ impl Forecast {
                  may be half applied. The points before it do not depend on it"
             ));
         }
+        let is_unknown =
+            |it: &&Arc<Topic>| !it.is_internal() && !catalog.topics.contains_key(&it.id);
+        if let Some((first, _)) = source.unreadable.first().filter(|_| restore.topic.is_none()) {
+            self.losses.extend(source.image.topics().filter(is_unknown).map(|topic| {
+                format!(
+                    "topic {} is missing, and only a point before {first} can have it",
+                    topic.name
+                )
+            }));
+        }
         let configs: BTreeMap<TopicId, &TopicConfig> =
             topics.iter().map(|(it, config)| (it.id, config)).collect();
         let is_needed = |id: &TopicId| {

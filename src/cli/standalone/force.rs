@@ -35,7 +35,7 @@ pub fn run(config: &Config) -> Result<(), Failure> {
     let listed = config.peers.iter().filter(|peer| peer.node != own.node);
     let listed = listed.map(|peer| (peer.node.0, raft_address(peer))).collect();
     let (folder, budget_bytes) = (config.data_dir.clone(), config.wal_budget_bytes);
-    let more = config.more_data_dirs.clone();
+    let (more, has_bucket) = (config.more_data_dirs.clone(), config.object_store.is_set());
     on_shard(move |shard| async move {
         let failed =
             |error: &dyn std::fmt::Display| Failure::new(Exit::DataFolder, error.to_string());
@@ -49,7 +49,7 @@ pub fn run(config: &Config) -> Result<(), Failure> {
             return Ok(());
         }
         refuse_if_any_answers(&shard, &remains, listed).await?;
-        confirm(&remains)?;
+        confirm(&remains, has_bucket)?;
         let options = |shards| WalOptions::for_shards(budget_bytes, shards);
         let done = remains.stand_alone(&shard, &data, &own, options).await;
         done.map_err(|error| failed(&error).hint("start with --force-bootstrap once more"))?;
@@ -85,7 +85,7 @@ async fn refuse_if_any_answers(
     Ok(())
 }
 
-fn confirm(remains: &Remains) -> Result<(), Failure> {
+fn confirm(remains: &Remains, has_bucket: bool) -> Result<(), Failure> {
     let survey = &remains.survey;
     let nodes: Vec<String> = survey.others.iter().map(|(node, _)| node.to_string()).collect();
     let id = &survey.cluster_id;
@@ -108,6 +108,10 @@ fn confirm(remains: &Remains) -> Result<(), Failure> {
         text += "It may lack records of these, which it was still being sent:\n";
         let named = survey.partial.iter().take(NAMED_MAX);
         text.extend(named.map(|(topic, number)| format!("  {topic} {number}\n")));
+    }
+    if has_bucket {
+        text += "Restoring the bucket onto empty nodes may lose less. Otherwise it keeps the lost records, also tiered \
+                 ones, only for object_store.history_ms: recover them with `backup restore --at TIME --topic NAME --as NAME`.\n";
     }
     print(&format!("{text}\nType the id of the cluster, {id}, to go on: "));
     let _ = std::io::stdout().flush();

@@ -93,7 +93,8 @@ async fn by_points(
     }
     let has_moved = now.url != bucket.store().url();
     if has_moved && number > 0 && now.former.contains(&(number, newest.crc)) {
-        return Ok(Ownership::Own);
+        let is_stale = may_need_old_objects(broker).await;
+        return Ok(if is_stale { Ownership::Incomplete } else { Ownership::Own });
     }
     let is_new_prefix = number == 0 && has_moved;
     Ok(match number < first(&now) {

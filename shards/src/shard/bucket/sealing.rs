@@ -182,8 +182,9 @@ impl Upload<'_> {
         if let Some(last) = manifest.segments.last().filter(|last| last.end < local) {
             // While no point is consistent, the remote segments of the missing records are not collected.
             return Err(Failure::Local(format!(
-                "this backup lacks its records from offset {} to {local}: restore them from another point with --topic \
-                 and --as, and then give up those below {local} with DeleteRecords",
+                "this backup lacks its records from offset {} to {local}: if the prefix has changed, set the old one \
+                 again. Otherwise restore them from an earlier point with --point, --topic and --as, and only then give \
+                 up those below {local} with DeleteRecords",
                 last.end
             )));
         }

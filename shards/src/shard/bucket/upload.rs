@@ -430,8 +430,9 @@ impl Job {
             self.fault.unwrap_or_else(|| "its upload is behind".to_owned())
         } else if self.log.remote_start().is_some() && start < self.state.start {
             format!(
-                "this backup lacks its records below offset {}: set the bucket and the prefix that have them, or give \
-                 them up with DeleteRecords",
+                "this backup lacks its records below offset {}: set the bucket and the prefix that have them, or \
+                 restore them from an earlier point with --point, --topic and --as. Only then give them up with \
+                 DeleteRecords",
                 self.state.start
             )
         } else {

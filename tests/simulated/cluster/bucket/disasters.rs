@@ -14,6 +14,7 @@ use rt::Mutation;
 use super::{consistent_points, newest, require_whole, Plan, Site, PAUSE};
 use crate::cluster::client::ClusterClient;
 use crate::cluster::exactly_once::{audit, create_topics};
+use crate::cluster::ground::LIMIT;
 use crate::cluster::transactional::Producer;
 use crate::cluster::workers::{Ledger, Progress, SharedLedger, TABLE};
 use crate::seeds::for_seeds;
@@ -116,7 +117,7 @@ fn restore_every_point(seed: u64, mutation: Option<Mutation>) -> Result<(), Stri
     let old = Plan::new(seed, 3, mutation).found();
     old.stage.cluster.client(create_topics);
     let work = old.begin_work();
-    old.stage.run_for(1_500, 1_500)?;
+    old.stage.cluster.world.run_until(|_| work.0.borrow().confirmed().count() > 5, LIMIT);
     let first = newest(&old.bucket) + 2;
     old.stage.cluster.world.set_network((20_000, 12_000_000), 0);
     old.stage.run_for(6_000, 6_000)?;

@@ -234,6 +234,17 @@ fn a_lost_claim_does_not_bring_undone_records_back() {
 }
 
 #[test]
+fn a_restore_names_the_topics_that_only_a_lost_claim_had() {
+    let old = Plan::new(1, 1, None).found();
+    old.write_for_points(1);
+    let site = old.restored_whole().unwrap();
+    site.await_backup().unwrap();
+    site.lose_point(points(&site.bucket).last().unwrap().claim);
+    let refusal = site.successor().order("take_over=true").unwrap_err();
+    assert!(refusal.contains("topic spread is missing"), "{refusal}");
+}
+
+#[test]
 fn a_repair_counts_only_with_its_point() {
     let site = with_topics(Plan::new(1, 1, None));
     site.configure(TIERED, "local.retention.ms", "600000");

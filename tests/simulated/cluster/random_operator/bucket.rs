@@ -310,6 +310,12 @@ impl Operator {
         for key in keys.iter().filter(|_| is_damaged) {
             copy.tamper(key, objects.get(key).map(flipped));
         }
+        let is_tiered = |(key, bytes): &(&String, &Bytes)| {
+            key.starts_with("segments/") && String::from_utf8_lossy(bytes).contains(SIGN)
+        };
+        if is_damaged && self.stage.below(0, 1) == 0 {
+            objects.iter().find(is_tiered).into_iter().for_each(|(key, _)| copy.tamper(key, None));
+        }
         let seed = self.stage.cluster.world.random();
         let (restored, response) = restore_elsewhere(seed, &copy, "take_over=true", self.mutation);
         match response.lines().last().unwrap_or_default() {
