@@ -26,7 +26,7 @@ pub(super) const TIERED: &str = "tiered";
 pub(super) const SIGN: &str = "a tiered record";
 const VALUE_BYTES: usize = 600;
 /// The disks keep at least so many records.
-pub(super) const LOCAL_RECORDS: i64 = 10;
+pub(super) const LOCAL_RECORDS: i64 = 30;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// So many seconds may a backup need to become whole, besides the time that its backlog takes at this rate.
 const HEALING_SECONDS: u64 = 240;
