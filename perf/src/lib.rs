@@ -9,6 +9,7 @@ pub mod error;
 pub mod failover;
 pub mod figures;
 pub mod frames;
+mod light;
 pub mod load;
 pub mod null;
 pub mod process;

@@ -19,6 +19,8 @@ use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 
 /// The exit code with which a step of `.ci/run` says that this machine cannot run it.
 const NOT_CHECKED: u8 = 77;
+/// Kafka is not warm while a turn takes less than this part of its lowest processor time for each GB so far.
+const FALLING: f64 = 0.95;
 
 fn main() -> ExitCode {
     let matches = command().get_matches();
@@ -213,15 +215,21 @@ impl Session<'_> {
     /// Gives the brokers that stay running a turn that does not count, and Kafka as many as it needs.
     fn warm_up(&mut self, row: &Row, subjects: &[Subject]) -> Result<(), PerfError> {
         self.stage.begin_row(row.setup);
+        self.stage.use_one_core(row.is_on_one_core());
         if row.setup == Setup::Fresh {
             return Ok(());
         }
         // Kafka is last in a round. Here it is first, so that it warms up together with its producer.
         for &subject in subjects.iter().rev() {
             self.stage.prepare(subject, self.tools)?;
-            self.ask(row, subject, "warm-up")?;
-            while self.stage.is_cold(subject) {
-                self.ask(row, subject, "warm-up")?;
+            let mut last_cost = f64::INFINITY;
+            loop {
+                let cost = self.ask(row, subject, "warm-up")?.figures.get("cpu_s_per_gb").copied();
+                let falling = cost.filter(|it| subject.is_kafka() && *it < FALLING * last_cost);
+                if falling.is_none() && !self.stage.is_cold(subject) {
+                    break;
+                }
+                last_cost = cost.map_or(last_cost, |it| it.min(last_cost));
             }
         }
         Ok(())

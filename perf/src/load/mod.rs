@@ -38,7 +38,7 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(50);
 const LATENCY_MAX_US: u64 = 600_000_000;
 
 /// Microseconds with three digits.
-fn histogram() -> Histogram<u64> {
+pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("constant bounds")
 }
 

@@ -9,6 +9,7 @@ pub mod cluster;
 mod compat;
 pub mod counters;
 pub mod disk_floor;
+mod fio;
 pub mod java_producer;
 pub mod kafka;
 pub mod kernel_setting;

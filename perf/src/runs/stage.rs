@@ -37,6 +37,7 @@ pub struct Stage {
     /// How long a JVM must have worked before it is measured.
     warm_up: Duration,
     setup: Setup,
+    is_on_one_core: bool,
     nodes: BTreeMap<Subject, Arc<Running>>,
     clusters: BTreeMap<Subject, Arc<Cluster>>,
     /// The duration of the turns that the running brokers of each subject have had.
@@ -64,6 +65,14 @@ impl Stage {
         }
     }
 
+    /// The same, for a row that pins its brokers or does not.
+    pub fn use_one_core(&mut self, is_on_one_core: bool) {
+        if std::mem::replace(&mut self.is_on_one_core, is_on_one_core) != is_on_one_core {
+            self.nodes.clear();
+            self.worked.clear();
+        }
+    }
+
     /// Starts the brokers that a subject keeps for this row, unless they run.
     pub fn prepare(&mut self, subject: Subject, tools: &Tools) -> Result<(), PerfError> {
         match self.setup {
@@ -78,7 +87,8 @@ impl Stage {
         if let Some(node) = self.nodes.get(&subject) {
             return Ok(node.clone());
         }
-        let node = Arc::new(Running::settled(subject, tools, &[])?);
+        let flags: &[&str] = if self.is_on_one_core { &["--shards", "1"] } else { &[] };
+        let node = Arc::new(Running::settled(subject, tools, flags)?);
         self.nodes.insert(subject, node.clone());
         Ok(node)
     }

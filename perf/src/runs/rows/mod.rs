@@ -1,6 +1,7 @@
 //! The rows: what is measured, on which brokers, and with which target.
 
 mod backup;
+mod capacity;
 mod cluster;
 mod cost;
 mod endurance;
@@ -56,6 +57,14 @@ const OURS: &[Subject] = &[Subject::Chronik];
 const BOTH_WAYS: &[Subject] = &[Subject::Chronik, Subject::ChronikRelaxed];
 
 pub static ROWS: &[Row] = &[
+    capacity::SMALL_REQUESTS,
+    capacity::ONE_PRODUCER,
+    capacity::MANY_PRODUCERS,
+    capacity::WIDE,
+    capacity::LARGE_BATCHES,
+    capacity::LZ4,
+    capacity::ZSTD,
+    capacity::TAIL,
     Row {
         name: "small-records",
         alias: Some("P1"),
@@ -613,6 +622,11 @@ impl Row {
     /// The row's name or alias, whichever `name` is, in its usual spelling.
     pub fn spelling(&self, name: &str) -> Option<&'static str> {
         [self.name].into_iter().chain(self.alias).find(|own| own.eq_ignore_ascii_case(name))
+    }
+
+    /// Whether the broker has a single shard and a CPU of its own.
+    pub fn is_on_one_core(&self) -> bool {
+        self.name.starts_with(capacity::PREFIX)
     }
 
     /// Variants of Chronik can be asked whatever Chronik is asked.
