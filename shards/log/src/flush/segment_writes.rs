@@ -3,7 +3,7 @@
 //!
 //! The caller (`segment_flush`) keeps this order, and runs one round at a time on the partition's shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rt::{File, Mutation};
 
-use super::flush_plan::{Progress, Run, SegmentWrite};
+use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
 use super::segment_flush::{CheckpointSink, FlushError};
 use super::staged_batches::Layout;
 use crate::checkpoint::BLOCK;
@@ -23,6 +23,10 @@ use crate::state::Applied;
 use crate::state_file::{self, parse_state_name, Kept};
 use crate::syncs::Since;
 use crate::types::{CommittedBatch, Offset, Payload, PlanInput};
+
+/// The most that is read back from the WAL at once for one partition.
+const READ_BACK_BATCHES: usize = 32;
+const READ_BACK_BYTES: usize = 512 << 10;
 
 /// The writes for a partition, which must be synced and then applied to its state.
 pub(super) struct Written {
@@ -168,7 +172,7 @@ async fn write_run(
     assert!(run.position.is_multiple_of(BLOCK), "a direct write begins with a block");
     assert!(run.position >= segment.from.0, "written blocks are never written again");
     let mut position = run.position;
-    let mut pieces = run.pieces.iter();
+    let (mut pieces, mut loaded) = (&run.pieces[..], VecDeque::new());
     let mut current: Bytes = Bytes::new();
     while position < end {
         let most = context.round_write_bytes().next_multiple_of(BLOCK).max(BLOCK);
@@ -176,8 +180,11 @@ async fn write_run(
         let mut buf = context.round_buffer(length);
         while buf.len() < length {
             if current.is_empty() {
-                let Some(next) = pieces.next() else { break };
-                current = piece(partition, &segment.batches[next.batch], &next.bytes).await?;
+                if loaded.is_empty() {
+                    load(partition, segment, &mut pieces, &mut loaded).await?;
+                }
+                let Some(next) = loaded.pop_front() else { break };
+                current = next;
             }
             let part = current.split_to(current.len().min(length - buf.len()));
             buf.extend_from_slice(&part);
@@ -191,20 +198,48 @@ async fn write_run(
     Ok(())
 }
 
+/// Takes the next piece, if there is one. If it has left the cache, the following ones are read from the WAL at the same
+/// time: with one read after the other, a round that is behind falls further behind until the WAL is full.
+async fn load(
+    partition: &PartitionInner,
+    segment: &SegmentWrite,
+    pieces: &mut &[Piece],
+    loaded: &mut VecDeque<Bytes>,
+) -> Result<(), FlushError> {
+    let read = |it: &'_ Piece| piece(partition, &segment.batches[it.batch], it.bytes.clone());
+    let mut bytes = 0;
+    let is_read_now = |it: &&Piece| {
+        bytes += it.bytes.len();
+        bytes <= READ_BACK_BYTES && matches!(segment.batches[it.batch].payload, Payload::Wal(_))
+    };
+    let count = pieces.iter().take(READ_BACK_BATCHES).take_while(is_read_now).count();
+    match pieces.split_off(..count.max(1)) {
+        None => {}
+        Some([one]) => loaded.push_back(read(one).await?),
+        Some(several) => {
+            *loaded = rt::join_all(several.iter().map(read))
+                .await
+                .into_iter()
+                .collect::<Result<_, _>>()?
+        }
+    }
+    Ok(())
+}
+
 /// Reads some bytes of a batch; of a staged batch, only those that share a block with other
 /// batches.
 async fn piece(
     partition: &PartitionInner,
     batch: &CommittedBatch,
-    bytes: &Range<usize>,
+    bytes: Range<usize>,
 ) -> Result<Bytes, FlushError> {
     let (Payload::Wal(location), Some(at)) = (&batch.payload, batch.staged) else {
-        return Ok(payload(partition, batch).await?.slice(bytes.clone()));
+        return Ok(payload(partition, batch).await?.slice(bytes));
     };
     let owner = partition.identity.owner;
     let read = partition.context.reader.read_edges(owner, batch.index, *location).await;
     let edge = read.and_then(|(_, edges)| {
-        let edge = Layout::new(at.position, batch.length).edge(&edges, bytes);
+        let edge = Layout::new(at.position, batch.length).edge(&edges, &bytes);
         edge.ok_or(format!("its pointer has {} bytes of edges", edges.len()))
     });
     edge.map_err(|what| lost(partition, batch, what))
