@@ -5,8 +5,11 @@
 
 use std::cell::Cell;
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
+
+use rt::Either;
 
 use crate::core::{Core, Stop};
 use crate::error::DiskError;
@@ -119,13 +122,36 @@ async fn prepare(core: &Rc<Core>, sequence: FileSequence) -> Result<(), DiskErro
     Ok(())
 }
 
+/// Creates a further spare. That is slow under load, so the log goes on with recycled files meanwhile.
 async fn fill(core: &Rc<Core>) -> Result<(), DiskError> {
-    if let Some(spare) = make_spare(core, Core::running).await? {
+    let mut making = pin!(make_spare(core, Core::running));
+    let made = loop {
+        match rt::either(&mut making, can_use_spare(core)).await {
+            Either::Left(made) => break made?,
+            Either::Right(sequence) => match prepare(core, sequence).await {
+                Err(error) if error.is_no_space() => break making.await?,
+                prepared => prepared?,
+            },
+        }
+    };
+    if let Some(spare) = made {
         // If the disk is full by then, the next start may need this file.
         sync_names(core).await?;
         core.state_mut().spares.push_back(spare);
     }
     Ok(())
+}
+
+/// Waits until a file is to be prepared and there is a spare for it.
+async fn can_use_spare(core: &Core) -> FileSequence {
+    loop {
+        match next(core) {
+            Next::Prepare(sequence) if core.preparing() && !core.state().spares.is_empty() => {
+                return sequence
+            }
+            _ => core.preparer_bell.notified().await,
+        }
+    }
 }
 
 /// A failed sync is never repeated, whatever its error.
@@ -145,12 +171,13 @@ async fn make_spare(
         let state = core.state();
         let newest = state.gather.newest();
         let is_calm = last.replace(newest) == newest;
+        let lag_bytes = state.gather.fill_lag(left, bytes);
         if !goes_on(core) {
             Pace::Stop
         } else if !state.files.contains_key(&state.gather.file()) {
             Pace::Fast
-        } else if is_next && state.gather.outruns(left, bytes) {
-            Pace::Steady
+        } else if is_next && lag_bytes > 0 {
+            Pace::Steady { lag_bytes }
         } else if is_calm {
             Pace::Calm
         } else {

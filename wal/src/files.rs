@@ -108,8 +108,8 @@ pub(crate) enum Pace {
     Calm,
     /// Frames are written, and come first.
     Slow,
-    /// The same, but the log would need the file before it is filled.
-    Steady,
+    /// The same, but the log would need the file before it is filled. Short pieces would not keep up with long frames.
+    Steady { lag_bytes: u64 },
     /// The log ends: no file is needed any more.
     Stop,
 }
@@ -157,7 +157,9 @@ async fn fill(
             Pace::Fast => (FILL_BYTES, None),
             Pace::Calm => (CALM_FILL_BYTES, Some(CALM_FILL_PAUSE)),
             Pace::Slow => (SLOW_FILL_BYTES, Some(SLOW_FILL_PAUSE)),
-            Pace::Steady => (SLOW_FILL_BYTES, None),
+            Pace::Steady { lag_bytes } => {
+                (lag_bytes.next_multiple_of(SLOW_FILL_BYTES).min(FILL_BYTES), None)
+            }
             Pace::Stop => return Ok(false),
         };
         let began = shard.now();

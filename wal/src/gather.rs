@@ -182,10 +182,13 @@ impl Gather {
         self.file_bytes - self.end_of_plan()
     }
 
-    /// Whether the current file is full before a new one of `bytes` is filled, of which `left` are
-    /// missing, if both go on as they have so far.
-    pub fn outruns(&self, left: u64, bytes: u64) -> bool {
-        self.room_in_file() * bytes < left * self.file_bytes
+    /// How far the filling of the next file is behind, if `left` of its `bytes` are missing. It should keep step with the
+    /// current file, and end when an eighth of that is free, because it also needs its header and its name.
+    pub fn fill_lag(&self, left: u64, bytes: u64) -> u64 {
+        let margin = self.file_bytes / 8;
+        left.saturating_sub(
+            self.room_in_file().saturating_sub(margin) * bytes / (self.file_bytes - margin),
+        )
     }
 
     /// Announces records of this total size: the next frame must have room for all of them.
