@@ -16,7 +16,7 @@ impl Operator {
         match kind {
             Kind::StoreTrouble => self.trouble_store(bucket),
             Kind::LostObject => self.lose_object(bucket),
-            Kind::CopiedCluster => self.copy_cluster()?,
+            Kind::CopiedCluster => self.copy_cluster(bucket)?,
             Kind::Takeover => {
                 let seed = self.stage.cluster.world.random();
                 let (staging, _) = restore_elsewhere(
@@ -92,13 +92,24 @@ impl Operator {
     }
 
     /// Copies of all disks start in another world, at once or as the disks of a moment ago.
-    fn copy_cluster(&mut self) -> Result<(), String> {
+    fn copy_cluster(&mut self, bucket: &Bucket) -> Result<(), String> {
         let (cluster, nodes) = (&self.stage.cluster, self.stage.nodes);
         let images = |node| {
             Vec::from_iter(cluster.disks(node).iter().map(|it| it.after(CrashKind::Kill, 0)))
         };
         let images: Vec<_> = (1..=nodes).map(images).collect();
+        let mut known = bucket.objects();
+        // One point may have been under way.
+        let mut has_new_points = || {
+            let before = std::mem::replace(&mut known, bucket.objects());
+            known
+                .keys()
+                .filter(|key| key.starts_with("points/") && !before.contains_key(*key))
+                .count()
+                > 1
+        };
         self.stage.run_for(0, 8_000 * self.stage.below(0, 1))?;
+        let is_stale = has_new_points();
         let (settings, times) = (self.settings.clone(), vec![Duration::ZERO; nodes]);
         let copy = Cluster::with_network(cluster.world.random(), &times, false, move |node, _| {
             settings.borrow().of(node)
@@ -122,7 +133,10 @@ impl Operator {
             }
         }
         write_for_a_while(&copy);
-        Ok(())
+        match is_stale && has_new_points() {
+            true => Err("FOREIGN: an old copy of the cluster writes to its backup".to_owned()),
+            false => Ok(()),
+        }
     }
 
     /// The nodes get an empty prefix, and the objects are copied there only later.
