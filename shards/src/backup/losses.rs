@@ -120,14 +120,8 @@ impl Forecast {
         }
     }
 
-    /// Reads the heads of the objects that the restore needs.
-    pub(super) async fn note_contents(
-        &mut self,
-        store: &Store,
-        (source, restore): (&Source, &Restore),
-        topics: &[Restored],
-    ) -> Result<(), Error> {
-        let (catalog, now_ms) = (&source.catalog, store.shard().wall_ms());
+    fn note_unreadable_points(&mut self, source: &Source, restore: &Restore) {
+        let catalog = &source.catalog;
         for (number, error) in &source.unreadable {
             self.losses.push(format!(
                 "point {number} cannot be read ({error}), so the records that it added may be missing, and transactions \
@@ -144,6 +138,17 @@ impl Forecast {
                 )
             }));
         }
+    }
+
+    /// Reads the heads of the objects that the restore needs.
+    pub(super) async fn note_contents(
+        &mut self,
+        store: &Store,
+        (source, restore): (&Source, &Restore),
+        topics: &[Restored],
+    ) -> Result<(), Error> {
+        let (catalog, now_ms) = (&source.catalog, store.shard().wall_ms());
+        self.note_unreadable_points(source, restore);
         let configs: BTreeMap<TopicId, &TopicConfig> =
             topics.iter().map(|(it, config)| (it.id, config)).collect();
         let is_needed = |id: &TopicId| {
