@@ -6,15 +6,15 @@
 //! need no wakers for each other; they share the [`Pipeline`]. Holds no borrow across an await.
 //! Connections are closed as in kafka-semantics.md section 1: an invalid request gets no answer.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::{poll_fn, Future};
 use std::pin::pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{ApiKey, RequestKind};
+use bytes::Bytes;
+use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestKind};
 use rt::Either;
 
 use crate::frames::{Ended, Expected, FrameReader, Idleness};
@@ -24,8 +24,10 @@ use crate::listener::Listener;
 use crate::login::Login;
 use crate::moving::{Departure, Moving};
 use crate::pipeline::{Entry, Pipeline, State};
-use crate::registry::{self, Api};
-use crate::service::{Answer, ConnectionContext, LocalFuture, Request, Service};
+use crate::produce::{self, ProduceQueue, Start};
+use crate::registry;
+use crate::responses::Responses;
+use crate::service::{Answer, ConnectionContext, Request, Service};
 use crate::stats::add;
 use crate::tls::Transport;
 use crate::{api_versions, http, schema};
@@ -125,6 +127,11 @@ struct Connection {
     pipeline: RefCell<Pipeline>,
     /// Set by the writing half when the reading half may be able to start more requests.
     progress: Cell<bool>,
+    /// The time of the present round of reading and writing, once a request has needed it.
+    round_time: Cell<Option<rt::Instant>>,
+    produces: OnceCell<Option<Box<dyn ProduceQueue>>>,
+    /// The lists of the last Produce request.
+    spare: Cell<ProduceRequest>,
 }
 
 impl Idleness for Connection {
@@ -184,8 +191,31 @@ impl Connection {
         service: Rc<dyn Service>,
         context: ConnectionContext,
     ) -> Connection {
-        let (context, (pipeline, progress)) = (Rc::new(context), Default::default());
-        Connection { shard, stream, network, service, context, pipeline, progress }
+        let (pipeline, progress, round_time, produces, spare) = Default::default();
+        let context = Rc::new(context);
+        Connection {
+            shard,
+            stream,
+            network,
+            service,
+            context,
+            pipeline,
+            progress,
+            round_time,
+            produces,
+            spare,
+        }
+    }
+
+    fn produces(&self) -> Option<&dyn ProduceQueue> {
+        self.produces.get_or_init(|| self.service.produce_queue(&self.context)).as_deref()
+    }
+
+    /// All requests that start in one round share a reading of the clock.
+    fn round_time(&self) -> rt::Instant {
+        let time = self.round_time.get().unwrap_or_else(|| self.shard.now());
+        self.round_time.set(Some(time));
+        time
     }
 
     fn frames(&self) -> FrameReader {
@@ -264,6 +294,7 @@ impl Connection {
             poll_fn(|context| {
                 for _ in 0..ROUNDS_MAX {
                     self.progress.set(false);
+                    self.round_time.set(None);
                     if is_reading && reading.as_mut().poll(context).is_ready() {
                         is_reading = false;
                     }
@@ -397,10 +428,13 @@ impl Connection {
             return Err(Ended::BadBody);
         }
         self.afford(&mut charge, elements).await;
-        let body =
-            schema::newer::decode_request(api, version, &mut body).map_err(|_| Ended::BadBody)?;
-        self.note_software(&body, version);
         let is_produce = api.key == ApiKey::Produce;
+        let body = match is_produce {
+            true => produce::decode(&body, version, self.spare.take()).map(RequestKind::Produce),
+            false => schema::newer::decode_request(api, version, &mut body),
+        };
+        let body = body.map_err(|_| Ended::BadBody)?;
+        self.note_software(&body, version);
         self.turn(is_produce, size_bytes).await?;
         if let Some(until) = self.context.muted_until.take() {
             Box::pin(self.stay_muted(until)).await?;
@@ -412,7 +446,7 @@ impl Connection {
                 return Ok(());
             }
         }
-        let started = self.shard.now();
+        let started = self.round_time();
         let of_login = match login {
             Some(login) => login.answer(&body, version).await.map_err(Ended::Stopped)?,
             None => None,
@@ -427,20 +461,37 @@ impl Connection {
             size_bytes: size_bytes as u32,
             context: Rc::clone(&self.context),
         };
-        let answer = match of_login {
-            Some(response) => Box::pin(std::future::ready(Answer::Message(*response))),
-            None => self.service.call(request),
+        let state = match of_login {
+            Some(response) => State::Done(Box::new(Answer::Message(*response))),
+            None => self.begin(request, started).await,
         };
-        let state = self.begin(answer).await;
         let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
         self.pipeline.borrow_mut().started(entry, is_produce);
         Ok(())
     }
 
+    /// Passes a Produce request to the queue, and all others to the service.
+    async fn begin(&self, request: Request, now: rt::Instant) -> State {
+        let start = match &request.body {
+            RequestKind::Produce(body) => self.produces().map(|it| it.start(&request, body, now)),
+            _ => None,
+        };
+        let Some(start @ (Start::Queued | Start::After(_))) = start else {
+            return self.call(request).await;
+        };
+        if let RequestKind::Produce(body) = request.body {
+            self.spare.set(produce::emptied(body));
+        }
+        if let Start::After(rest) = start {
+            rest.await;
+        }
+        State::Queued
+    }
+
     /// Polls a request until its order among the connection's requests is fixed, which is usually
     /// once. The writing half does all later polls.
-    async fn begin(&self, answer: LocalFuture<Answer>) -> State {
-        let mut state = State::Running(answer);
+    async fn call(&self, request: Request) -> State {
+        let mut state = State::Running(self.service.call(request));
         poll_fn(|context| match state.poll_answer(context) {
             Poll::Ready(answer) => Poll::Ready(State::Done(Box::new(answer))),
             Poll::Pending if self.context.delays_next_request.get() => Poll::Pending,
@@ -537,33 +588,32 @@ impl Connection {
     /// Ends when no request is in flight and no more will arrive, or when the broker closes the
     /// connection.
     async fn write_answers(&self) {
-        let mut scratch = BytesMut::new();
-        let mut parts = Vec::new();
-        let mut written = Vec::new();
+        let (mut responses, mut written) = (Responses::default(), Vec::new());
         while let Some(mut entry) = self.next_entry().await {
             if entry.api.key == ApiKey::Produce {
                 self.stream.socket().defer_short_writes();
             }
-            let answer = self.answer_of(&mut entry).await;
-            let mut bytes = self.encode(&entry, answer, &mut scratch, &mut parts);
+            self.respond(&mut entry, &mut responses).await;
             written.push(entry);
-            while bytes < self.network.limits.write_together_max_bytes {
+            while responses.bytes() < self.network.limits.write_together_max_bytes {
                 let Some(mut entry) = self.take_unless_stopped() else { break };
-                let polled = poll_once(|context| entry.state.poll_answer(context));
-                let Poll::Ready(answer) = polled.await else {
+                let polled =
+                    poll_once(|context| self.poll_response(&mut entry, &mut responses, context));
+                if polled.await.is_pending() {
                     self.pipeline.borrow_mut().put_back(entry);
                     break;
-                };
-                bytes += self.encode(&entry, answer, &mut scratch, &mut parts);
+                }
                 written.push(entry);
             }
+            let bytes = responses.bytes();
             let has_state =
                 written.iter().any(|it| ![ApiKey::Produce, ApiKey::Fetch].contains(&it.api.key));
             let held = has_state.then(|| self.network.answers.charge(bytes));
-            self.send(&mut parts, bytes).await;
+            self.send(responses.take(), bytes).await;
             drop(held);
+            let now = self.shard.now();
             for entry in written.drain(..) {
-                self.finish(entry);
+                self.finish(entry, now);
             }
             self.progress.set(true);
             if self.pipeline.borrow().stopped.is_some() {
@@ -589,24 +639,24 @@ impl Connection {
 
     /// Waits for the answer. If the client is gone, a Fetch is dropped, and all other requests run
     /// to their end.
-    async fn answer_of(&self, entry: &mut Entry) -> Answer {
+    async fn respond(&self, entry: &mut Entry, responses: &mut Responses) {
         let is_fetch = entry.api.key == ApiKey::Fetch;
         let is_overdraft = entry.charge.is_overdraft();
-        let answered = poll_fn(|context| match entry.state {
+        let added = poll_fn(|context| match entry.state {
             State::Running(_) if is_fetch && self.pipeline.borrow().hung_up => {
                 entry.state = State::Taken;
-                Poll::Ready(Answer::None)
+                Poll::Ready(())
             }
-            _ => entry.state.poll_answer(context),
+            _ => self.poll_response(entry, responses, context),
         });
         if !is_overdraft {
-            return answered.await;
+            return added.await;
         }
-        let answer = self.shard.timeout(self.network.limits.linger, answered).await;
-        answer.unwrap_or_else(|rt::Elapsed| {
+        if self.shard.timeout(self.network.limits.linger, added).await.is_err() {
             entry.state = State::Taken;
-            Answer::Close { reason: "a request waits too long while others need its memory" }
-        })
+            self.pipeline.borrow_mut().stopped =
+                Some("a request waits too long while others need its memory");
+        }
     }
 
     fn take_unless_stopped(&self) -> Option<Entry> {
@@ -614,30 +664,27 @@ impl Connection {
         pipeline.stopped.is_none().then(|| pipeline.take())?
     }
 
-    /// Appends the answer's frame to `parts` and returns its length.
-    fn encode(
+    /// Adds the response to a request when it is ready.
+    fn poll_response(
         &self,
-        entry: &Entry,
-        answer: Answer,
-        scratch: &mut BytesMut,
-        parts: &mut Vec<Bytes>,
-    ) -> usize {
-        if self.pipeline.borrow().stopped.is_some() {
-            return 0;
-        }
-        let encoded = match answer {
-            Answer::None => return 0,
-            Answer::Close { reason } => Err(reason),
-            Answer::Encoded(body) => Ok(frame_encoded(entry, body, scratch, parts)),
-            Answer::Message(message) => frame_message(entry, &message, scratch, parts),
-        };
-        match encoded {
-            Ok(bytes) => bytes,
-            Err(reason) => {
-                self.pipeline.borrow_mut().stopped = Some(reason);
-                0
+        entry: &mut Entry,
+        responses: &mut Responses,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        let added = match entry.state {
+            State::Queued => {
+                let queue = self.produces().expect("it has the request");
+                ready!(responses.poll_add(entry, |body| queue.poll_oldest(context, body)))
             }
+            _ => {
+                let answer = ready!(entry.state.poll_answer(context));
+                responses.add(entry, answer)
+            }
+        };
+        if let Err(reason) = added {
+            self.pipeline.borrow_mut().stopped = Some(reason);
         }
+        Poll::Ready(())
     }
 
     async fn send(&self, parts: &mut Vec<Bytes>, bytes: usize) {
@@ -682,8 +729,8 @@ impl Connection {
         }
     }
 
-    fn finish(&self, entry: Entry) {
-        let latency = self.shard.now().saturating_since(entry.started);
+    fn finish(&self, entry: Entry, now: rt::Instant) {
+        let latency = now.saturating_since(entry.started);
         self.network.stats.answered(entry.api.key, latency);
         let is_produce = entry.api.key == ApiKey::Produce;
         self.pipeline.borrow_mut().finished(is_produce, entry.size_bytes);
@@ -740,43 +787,4 @@ async fn unshare(shard: &rt::Shard, parts: &mut [Bytes]) {
             shard.yield_now().await;
         }
     }
-}
-
-/// Appends length field, header and body as slices, without a copy of the body.
-fn frame_encoded(
-    entry: &Entry,
-    body: Vec<Bytes>,
-    scratch: &mut BytesMut,
-    parts: &mut Vec<Bytes>,
-) -> usize {
-    let body_bytes: usize = body.iter().map(Bytes::len).sum();
-    scratch.put_i32(0);
-    header::encode_response_header(scratch, entry.api, entry.version, entry.correlation_id);
-    let length = scratch.len() - 4 + body_bytes;
-    scratch[..4].copy_from_slice(&(length as u32).to_be_bytes());
-    parts.push(scratch.split().freeze());
-    parts.extend(body.into_iter().filter(|part| !part.is_empty()));
-    4 + length
-}
-
-fn frame_message(
-    entry: &Entry,
-    message: &crate::ResponseKind,
-    scratch: &mut BytesMut,
-    parts: &mut Vec<Bytes>,
-) -> Result<usize, &'static str> {
-    scratch.put_i32(0);
-    header::encode_response_header(scratch, entry.api, entry.version, entry.correlation_id);
-    if let Err(error) = schema::newer::encode_response(entry.api, entry.version, message, scratch) {
-        // A handler has set a field that does not exist in this version. This is a bug, not a
-        // client's mistake.
-        let Api { key, .. } = entry.api;
-        tracing::error!("answer to {key:?} version {} cannot be encoded: {error}", entry.version);
-        scratch.clear();
-        return Err("an answer could not be encoded");
-    }
-    let bytes = scratch.len();
-    scratch[..4].copy_from_slice(&((bytes - 4) as u32).to_be_bytes());
-    parts.push(scratch.split().freeze());
-    Ok(bytes)
 }

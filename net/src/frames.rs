@@ -55,6 +55,8 @@ const READ_AHEAD_MAX_BYTES: usize = 2 * 1024 * 1024;
 /// A read asks for so many bytes beyond the expected frame. If they come, they tell the length of
 /// the next frame; if not, the socket is known to be empty. Either saves a system call.
 const LOOK_AHEAD_BYTES: usize = 64;
+/// The rest of a buffer takes the next read too, if it has room for so many frames like the last one.
+const SHARING_FRAMES: usize = 16;
 /// Frames above this wait for room in the shard's memory budget.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;
 /// The buffer that a connection gets at least for a large frame.
@@ -147,7 +149,7 @@ impl FrameReader {
         &mut self,
         idleness: &impl Idleness,
     ) -> Result<(Bytes, Charge), Ended> {
-        let started = self.begin(idleness).await?;
+        let mut started = self.begin(idleness).await?;
         let length = (&self.buffer[..LENGTH_BYTES]).get_i32();
         let max = match self.expected {
             Expected::Request => self.network.limits.frame_max_bytes,
@@ -160,10 +162,9 @@ impl FrameReader {
             return Err(Ended::BadLength(length));
         }
         let whole = LENGTH_BYTES + length as usize;
-        let started = self
-            .fill(whole.min(LENGTH_BYTES + header::PEEK_BYTES), whole, started, idleness)
-            .await?;
-        let peeked = &self.buffer[LENGTH_BYTES..whole.min(LENGTH_BYTES + header::PEEK_BYTES)];
+        let peeked_end = whole.min(LENGTH_BYTES + header::PEEK_BYTES);
+        self.fill(peeked_end, whole, &mut started, idleness).await?;
+        let peeked = &self.buffer[LENGTH_BYTES..peeked_end];
         match header::peek(peeked) {
             Ok(_) | Err(HeaderError::UnknownApiVersions { .. } | HeaderError::Refused { .. }) => {}
             Err(_) if self.expected == Expected::BareToken => {}
@@ -174,7 +175,7 @@ impl FrameReader {
                 return Err(Ended::Header(error));
             }
         }
-        self.fill(whole, whole, started, idleness).await?;
+        self.fill(whole, whole, &mut started, idleness).await?;
         self.last_frame_bytes = whole;
         self.buffer.advance(LENGTH_BYTES);
         let frame = self.buffer.split_to(length as usize).freeze();
@@ -184,13 +185,14 @@ impl FrameReader {
     }
 
     /// Waits for the length field of the next frame. Returns the time at which its first byte was
-    /// there.
-    async fn begin(&mut self, idleness: &impl Idleness) -> Result<rt::Instant, Ended> {
+    /// there, if it had to wait for the others.
+    async fn begin(&mut self, idleness: &impl Idleness) -> Result<Option<rt::Instant>, Ended> {
         if self.buffer.is_empty() {
             self.wait_for_frame(idleness).await?;
         }
-        let started = self.shard.now();
-        self.fill(LENGTH_BYTES, LENGTH_BYTES, started, idleness).await
+        let mut started = None;
+        self.fill(LENGTH_BYTES, LENGTH_BYTES, &mut started, idleness).await?;
+        Ok(started)
     }
 
     async fn wait_for_frame(&mut self, idleness: &impl Idleness) -> Result<(), Ended> {
@@ -202,9 +204,12 @@ impl FrameReader {
             true => ready,
             false => READ_MIN_BYTES,
         };
+        let enough = (SHARING_FRAMES * self.last_frame_bytes).max(READ_MIN_BYTES / 4);
         let mut patience = SHRINK_AFTER.min(idle_max);
         loop {
-            self.buffer.reserve(reserve + LOOK_AHEAD_BYTES);
+            if self.buffer.capacity() < reserve.min(enough) + LOOK_AHEAD_BYTES {
+                self.buffer.reserve(reserve + LOOK_AHEAD_BYTES);
+            }
             // The smallest buffers are not counted, because the number of connections is limited.
             self.charge.set(if reserve > READ_MIN_BYTES { reserve } else { 0 });
             let read = self.stream.read_into(&mut self.buffer);
@@ -233,28 +238,29 @@ impl FrameReader {
     }
 
     /// Reads until `want` bytes are in the buffer. They belong to a frame of `whole` bytes that
-    /// began at `started`. Returns that time, increased by the time for which the frame had to wait
+    /// began at `started`, or now. That time is increased by the time for which the frame has to wait
     /// for memory, because that is not the client's fault.
     async fn fill(
         &mut self,
         want: usize,
         whole: usize,
-        mut started: rt::Instant,
+        started: &mut Option<rt::Instant>,
         idleness: &impl Idleness,
-    ) -> Result<rt::Instant, Ended> {
+    ) -> Result<(), Ended> {
         let is_large = whole > LARGE_FRAME_BYTES;
         while self.buffer.len() < want {
+            let started = started.get_or_insert_with(|| self.shard.now());
             if is_large && self.network.memory.is_short() {
                 let since = self.shard.now();
                 self.network.memory.room_for(&mut self.charge, || idleness.is_idle()).await;
                 let waited = self.shard.now().saturating_since(since);
                 add(&self.network.stats.memory_waits, u64::from(!waited.is_zero()));
-                started = started + waited;
+                *started = *started + waited;
             }
             self.grow(whole);
-            self.read_some(started, is_large).await?;
+            self.read_some(*started, is_large).await?;
         }
-        Ok(started)
+        Ok(())
     }
 
     /// Waits for bytes as long as the client has time left, and reads them.

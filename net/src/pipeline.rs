@@ -31,6 +31,8 @@ pub(crate) enum State {
     Running(LocalFuture<Answer>),
     /// Boxed, because an entry is moved several times, and an answer is large.
     Done(Box<Answer>),
+    /// It is in the connection's queue of Produce requests.
+    Queued,
     /// The writing half has the answer.
     Taken,
 }
@@ -47,6 +49,7 @@ impl State {
                 }
                 polled
             }
+            State::Queued => unreachable!("the queue writes its own responses"),
             State::Taken => unreachable!("an answer is taken once"),
         }
     }

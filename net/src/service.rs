@@ -16,6 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use rt::ShardId;
 
 use crate::moving::Affinity;
+use crate::produce::ProduceQueue;
 
 /// A future on one shard.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -66,6 +67,11 @@ pub trait Service {
     /// await. All other requests run to their end for a limited time, and their answer is
     /// discarded.
     fn call(&self, request: Request) -> LocalFuture<Answer>;
+
+    /// The queue for the Produce requests of a connection. Without one, they go through [`Service::call`].
+    fn produce_queue(&self, _context: &Rc<ConnectionContext>) -> Option<Box<dyn ProduceQueue>> {
+        None
+    }
 
     /// Answers one HTTP request that arrived on the Kafka port or on the admin listener.
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer>;

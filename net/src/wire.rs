@@ -153,7 +153,8 @@ pub struct RefusedRecord {
 
 /// Encodes a Fetch answer without copying large records.
 pub fn encode_fetch(answer: FetchAnswer, version: i16) -> Vec<Bytes> {
-    let mut writer = Writer::new(version >= 12);
+    let mut head = BytesMut::with_capacity(256);
+    let mut writer = Writer::new(&mut head, version >= 12);
     writer.head.put_i32(answer.throttle_time_ms);
     if version >= 7 {
         writer.head.put_i16(answer.error.code());
@@ -174,32 +175,57 @@ pub fn encode_fetch(answer: FetchAnswer, version: i16) -> Vec<Bytes> {
 
 /// Encodes a Produce answer.
 pub fn encode_produce(answer: &ProduceAnswer, version: i16) -> Vec<Bytes> {
-    let mut writer = Writer::new(version >= 9);
-    writer.count(answer.topics.len());
+    let mut body = BytesMut::new();
+    let mut writer = ProduceWriter::new(&mut body, version, answer.topics.len());
     for topic in &answer.topics {
-        writer.topic(&topic.name, topic.id, version);
-        writer.count(topic.partitions.len());
-        for partition in &topic.partitions {
-            writer.produce_partition(partition, version);
-        }
-        writer.tags(0);
+        writer.topic(&topic.name, topic.id, topic.partitions.iter().cloned());
     }
-    writer.head.put_i32(answer.throttle_time_ms);
-    writer.node_endpoints(&answer.node_endpoints, version >= 10);
-    writer.finish()
+    writer.finish(answer.throttle_time_ms, &answer.node_endpoints);
+    vec![body.freeze()]
+}
+
+/// Appends the body of a Produce response to a buffer, topic by topic.
+pub struct ProduceWriter<'a> {
+    writer: Writer<'a>,
+    version: i16,
+}
+
+impl ProduceWriter<'_> {
+    pub fn new(out: &mut BytesMut, version: i16, topics: usize) -> ProduceWriter<'_> {
+        let mut writer = Writer::new(out, version >= 9);
+        writer.count(topics);
+        ProduceWriter { writer, version }
+    }
+
+    pub fn topic(
+        &mut self,
+        name: &str,
+        id: Uuid,
+        partitions: impl ExactSizeIterator<Item = ProducePartition>,
+    ) {
+        self.writer.topic(name, id, self.version);
+        self.writer.count(partitions.len());
+        partitions.for_each(|partition| self.writer.produce_partition(&partition, self.version));
+        self.writer.tags(0);
+    }
+
+    pub fn finish(mut self, throttle_time_ms: i32, endpoints: &[NodeEndpoint]) {
+        self.writer.head.put_i32(throttle_time_ms);
+        self.writer.node_endpoints(endpoints, self.version >= 10);
+    }
 }
 
 /// Collects the bytes of a message: small fields are written to `head`, and slices are added after
 /// it.
-struct Writer {
+struct Writer<'a> {
     flexible: bool,
-    head: BytesMut,
+    head: &'a mut BytesMut,
     parts: Vec<Bytes>,
 }
 
-impl Writer {
-    fn new(flexible: bool) -> Writer {
-        Writer { flexible, head: BytesMut::with_capacity(256), parts: Vec::new() }
+impl Writer<'_> {
+    fn new(head: &mut BytesMut, flexible: bool) -> Writer<'_> {
+        Writer { flexible, head, parts: Vec::new() }
     }
 
     fn finish(mut self) -> Vec<Bytes> {
@@ -215,7 +241,7 @@ impl Writer {
 
     fn count(&mut self, count: usize) {
         match self.flexible {
-            true => put_unsigned_varint(&mut self.head, count as u32 + 1),
+            true => put_unsigned_varint(self.head, count as u32 + 1),
             false => self.head.put_i32(count as i32),
         }
     }
@@ -224,7 +250,7 @@ impl Writer {
         match (self.flexible, text) {
             (true, None) => self.head.put_u8(0),
             (false, None) => self.head.put_i16(-1),
-            (true, Some(text)) => put_compact(&mut self.head, text),
+            (true, Some(text)) => put_compact(self.head, text),
             (false, Some(text)) => {
                 // Text that is too long is truncated. This happens only to error messages: names
                 // have at most 249 bytes.
@@ -238,7 +264,7 @@ impl Writer {
     /// Writes the number of tagged fields at the end of a flexible structure. The fields follow.
     fn tags(&mut self, count: usize) {
         if self.flexible {
-            put_unsigned_varint(&mut self.head, count as u32);
+            put_unsigned_varint(self.head, count as u32);
         }
     }
 
@@ -351,7 +377,7 @@ impl Writer {
         }
         self.tags(1);
         self.head.put_u8(0);
-        put_unsigned_varint(&mut self.head, field.len() as u32);
+        put_unsigned_varint(self.head, field.len() as u32);
         self.head.put_slice(&field);
     }
 }

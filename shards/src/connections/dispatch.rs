@@ -3,11 +3,19 @@
 //! The connections of one shard call a [`Service`]. It has no state; the handlers use the shard
 //! through the [`Broker`].
 
+use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
+use bytes::BytesMut;
+use kafka_protocol::messages::ProduceRequest;
+use metadata::access::Rate;
+use net::produce::{ProduceQueue, Reply, Start};
+use net::{Answer, ConnectionContext, HttpAnswer, HttpRequest, LocalFuture, Request};
 
 use crate::api;
+use crate::api::quotas::Quota;
+use crate::api::records::produce::Queue;
 use crate::connections::limits::ConnectionCounts;
 use crate::shard::Broker;
 
@@ -30,6 +38,11 @@ impl net::Service for Service {
         answer(&self.broker, request)
     }
 
+    fn produce_queue(&self, context: &Rc<ConnectionContext>) -> Option<Box<dyn ProduceQueue>> {
+        let queue = Queue::new(&self.broker, context);
+        Some(Box::new(Produces { broker: self.broker.clone(), queue }))
+    }
+
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
         answer_http(&self.broker, request)
     }
@@ -40,6 +53,26 @@ impl net::Service for Service {
 
     fn allows_move(&self, to: rt::ShardId) -> bool {
         ConnectionCounts::of(&self.broker).allows_move(self.broker.shard().id(), to)
+    }
+}
+
+/// Takes the Produce requests for which the layers around their handler have nothing to do.
+struct Produces {
+    broker: Broker,
+    queue: Queue,
+}
+
+impl ProduceQueue for Produces {
+    fn start(&self, request: &Request, body: &ProduceRequest, now: rt::Instant) -> Start {
+        if is_closed(&self.broker) || Quota::of(&self.broker, request, Rate::RequestTime).is_some()
+        {
+            return Start::Declined;
+        }
+        self.queue.start(request, body, now).map_or(Start::Queued, Start::After)
+    }
+
+    fn poll_oldest(&self, context: &mut Context<'_>, response: &mut BytesMut) -> Poll<Reply> {
+        self.queue.poll_oldest(context, response)
     }
 }
 

@@ -6,6 +6,7 @@ mod deleted_topics;
 mod fetch;
 mod idempotence;
 mod one_node;
+mod pipelining;
 mod produce;
 mod secured;
 mod talk;

@@ -37,17 +37,20 @@ pub(super) struct Produced<'a> {
 type Validated = Result<Stored, Refused>;
 
 impl Produced<'_> {
-    /// Never waits if the batch is neither compressed nor to be compressed.
+    /// Whether the batch is compressed or is to be compressed. If not, [`Self::run`] takes little time.
+    pub fn needs_codec(&self) -> bool {
+        let keeps_plain =
+            matches!(self.config.compression, Compression::Producer | Compression::Uncompressed);
+        self.header().is_some_and(|header| header.codec() != Some(Codec::None) || !keeps_plain)
+    }
+
+    fn header(&self) -> Option<BatchHeader> {
+        self.records.and_then(|records| BatchHeader::parse(records).ok())
+    }
+
+    /// Validates a batch that needs a codec.
     pub async fn validate(&self, broker: &Broker, effort: &mut Effort) -> Validated {
-        let header = self.records.and_then(|records| BatchHeader::parse(records).ok());
-        let needs_codec = |header: &BatchHeader| {
-            header.codec() != Some(Codec::None)
-                || !matches!(
-                    self.config.compression,
-                    Compression::Producer | Compression::Uncompressed
-                )
-        };
-        let Some(header) = header.filter(needs_codec) else { return self.run(effort) };
+        let Some(header) = self.header() else { return self.run(effort) };
         let is_unread = effort.trusts_headers && self.config.compression == Compression::Producer;
         if header.size_bytes() <= INLINE_MAX_BYTES || is_unread {
             let attempt = effort.attempt(INLINE_DECOMPRESSED_MAX_BYTES);
@@ -89,7 +92,7 @@ impl Produced<'_> {
         }
     }
 
-    fn run(&self, effort: &Effort) -> Validated {
+    pub fn run(&self, effort: &Effort) -> Validated {
         let Produced { records, config, partition: (topic, number), now_ms, version } = *self;
         validation::batch(records, config, (topic, number), now_ms, (version, effort))
     }

@@ -1,0 +1,105 @@
+//! Collects the response frames that a connection sends together.
+//!
+//! Consecutive small responses lie in one buffer. Encoded bodies are added as slices, without a copy.
+
+use std::task::Poll;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::pipeline::Entry;
+use crate::produce::Reply;
+use crate::service::Answer;
+use crate::{header, schema};
+
+#[derive(Default)]
+pub(crate) struct Responses {
+    parts: Vec<Bytes>,
+    parts_bytes: usize,
+    /// What follows the parts.
+    tail: BytesMut,
+}
+
+impl Responses {
+    pub(crate) fn bytes(&self) -> usize {
+        self.parts_bytes + self.tail.len()
+    }
+
+    /// All frames. The caller must empty the list before it adds another response.
+    pub(crate) fn take(&mut self) -> &mut Vec<Bytes> {
+        self.cut();
+        self.parts_bytes = 0;
+        &mut self.parts
+    }
+
+    /// Adds the frame of an answer. An error is the reason to close the connection.
+    pub(crate) fn add(&mut self, entry: &Entry, answer: Answer) -> Result<(), &'static str> {
+        match answer {
+            Answer::None => {}
+            Answer::Close { reason } => return Err(reason),
+            Answer::Encoded(body) => {
+                let (start, body_bytes) = (self.begin(entry), body.iter().map(Bytes::len).sum());
+                self.end(start, body_bytes);
+                self.cut();
+                self.parts.extend(body.into_iter().filter(|part| !part.is_empty()));
+                self.parts_bytes += body_bytes;
+            }
+            Answer::Message(message) => {
+                let (start, api, version) = (self.begin(entry), entry.api, entry.version);
+                if let Err(error) =
+                    schema::newer::encode_response(api, version, &message, &mut self.tail)
+                {
+                    // A handler has set a field that does not exist in this version. This is a bug, not a
+                    // client's mistake.
+                    let key = api.key;
+                    tracing::error!(
+                        "answer to {key:?} version {version} cannot be encoded: {error}"
+                    );
+                    self.tail.truncate(start);
+                    return Err("an answer could not be encoded");
+                }
+                self.end(start, 0);
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for a body that `poll` writes in place.
+    pub(crate) fn poll_add(
+        &mut self,
+        entry: &Entry,
+        poll: impl FnOnce(&mut BytesMut) -> Poll<Reply>,
+    ) -> Poll<Result<(), &'static str>> {
+        let start = self.begin(entry);
+        let polled = poll(&mut self.tail);
+        match polled {
+            Poll::Ready(Reply::Written) => self.end(start, 0),
+            _ => self.tail.truncate(start),
+        }
+        polled.map(|reply| match reply {
+            Reply::Written | Reply::None => Ok(()),
+            Reply::Close { reason } => Err(reason),
+        })
+    }
+
+    /// Writes the header of a frame, and returns the position of its length field.
+    fn begin(&mut self, entry: &Entry) -> usize {
+        let Entry { api, version, correlation_id, .. } = *entry;
+        let start = self.tail.len();
+        self.tail.put_i32(0);
+        header::encode_response_header(&mut self.tail, api, version, correlation_id);
+        start
+    }
+
+    /// Sets the length of the last frame, of which `more_bytes` follow as slices.
+    fn end(&mut self, start: usize, more_bytes: usize) {
+        let length = self.tail.len() - start - 4 + more_bytes;
+        self.tail[start..start + 4].copy_from_slice(&(length as u32).to_be_bytes());
+    }
+
+    fn cut(&mut self) {
+        if !self.tail.is_empty() {
+            self.parts_bytes += self.tail.len();
+            self.parts.push(self.tail.split().freeze());
+        }
+    }
+}

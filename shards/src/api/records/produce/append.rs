@@ -1,0 +1,339 @@
+//! Appends a checked batch to its partition, and waits for the outcome. Runs on the shard that owns the partition.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{ready, Context, Poll};
+use std::time::Duration;
+
+use net::ErrorCode;
+use raft::driver::Follower;
+use rt::local::oneshot;
+use wal::{GroupId, Index};
+
+use super::{Acks, Append, PartitionAnswer, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
+use crate::api::scatter::Ask;
+use crate::api::transactions::admission_code;
+use crate::config::Acknowledge;
+use crate::partition::backlog::{Begun, Place};
+use crate::partition::failed_batches::Boundary;
+use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
+use crate::shard::coordination::admission::{self, AdmissionError, Admitted};
+use crate::shard::health::Operation;
+use crate::shard::Broker;
+
+/// From this version on, clients know TRANSACTION_ABORTABLE.
+const ABORTABLE_SINCE: i16 = 11;
+/// How often the leader looks whether more replicas than a majority have a batch.
+const COPIES_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Handles the batches that another shard has sent. First it appends all of them in order, then it waits.
+pub(super) fn append_all(
+    broker: Broker,
+    asks: Vec<Ask<PartitionRequest>>,
+) -> impl Future<Output = Vec<(usize, PartitionAnswer)>> {
+    let at = broker.shard().now();
+    let started: Vec<_> = asks
+        .iter()
+        .map(|ask| (ask.slot, ask.group, start(&broker, ask.group, &ask.what)))
+        .collect();
+    async move {
+        let mut all = Vec::with_capacity(started.len());
+        for (slot, group, started) in started {
+            all.push((slot, conclude(&broker, group, started, at).await));
+        }
+        all
+    }
+}
+
+/// The answer for the result of a [`start`] at this time.
+pub(super) async fn conclude(
+    broker: &Broker,
+    group: GroupId,
+    started: Result<Started, PartitionAnswer>,
+    at: rt::Instant,
+) -> PartitionAnswer {
+    let mut told = match started {
+        Ok(started) => finish(broker, started, at).await,
+        Err(told) => told,
+    };
+    // A leader that was replaced without knowing it lacks the producer's latest batches.
+    if told.error == ErrorCode::OutOfOrderSequenceNumber && !still_leads(broker, group).await {
+        told = PartitionAnswer::failed(ErrorCode::NotLeaderOrFollower, None);
+    }
+    note_health(broker, group, &told, at);
+    told
+}
+
+async fn still_leads(broker: &Broker, group: GroupId) -> bool {
+    let Some(partition) = broker.partition(group) else { return false };
+    Box::pin(confirm_leader(&partition)).await
+}
+
+/// Reports the failures of a leader that are not the client's fault. The health checks find a small
+/// ISR, full disks and restores in the partition's state.
+fn note_health(broker: &Broker, group: GroupId, answer: &PartitionAnswer, arrived: rt::Instant) {
+    let (failures, operation) = (&broker.stats().failures, Operation::Produce(group));
+    if answer.error.is_none() {
+        return failures.succeeded(operation);
+    }
+    let now = broker.shard().now();
+    let is_brokers_fault = match answer.error {
+        ErrorCode::RequestTimedOut => now.saturating_since(arrived) >= Duration::from_secs(1),
+        ErrorCode::NotLeaderOrFollower
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend => true,
+        _ => false,
+    };
+    let seems_writable = |partition: PartitionRef| {
+        let partition = partition.borrow();
+        partition.is_leader() && partition.has_min_in_sync() && !partition.config().is_restoring
+    };
+    if is_brokers_fault && broker.partition(group).is_some_and(seems_writable) {
+        let message = answer.explanation.as_ref().and_then(|it| it.message.as_deref());
+        failures.failed(operation, arrived, now, message.unwrap_or(answer.error.name()));
+    }
+}
+
+/// A batch whose order among all appends of its partition is fixed.
+pub(super) struct Started {
+    partition: PartitionRef,
+    stage: Stage,
+    what: Facts,
+}
+
+impl Started {
+    /// The answer of an append that succeeds with a single wait. `None` if it needs [`conclude`], which
+    /// also applies the time limit.
+    pub fn poll_success(
+        &mut self,
+        broker: &Broker,
+        group: GroupId,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<PartitionAnswer>> {
+        let Stage::Appended(appended, wait) = &mut self.stage else { return Poll::Ready(None) };
+        let outcome = ready!(Pin::new(&mut *wait).poll(context));
+        *wait = Wait::Over(outcome);
+        if outcome != Outcome::Done || copies_to_await(&self.partition, &self.what).is_some() {
+            return Poll::Ready(None);
+        }
+        broker.stats().failures.succeeded(Operation::Produce(group));
+        Poll::Ready(Some(success(&self.partition, &self.what, *appended)))
+    }
+}
+
+/// What is still needed of an [`Append`] when the partition has its batch.
+struct Facts {
+    terms: Terms,
+    log_append_time_ms: i64,
+    is_transactional: bool,
+    bytes: u32,
+    records: u32,
+    /// Where the producer's next batch begins.
+    end: Option<Boundary>,
+}
+
+enum Stage {
+    /// It may wait for the transaction coordinator.
+    Admitting(oneshot::Receiver<Admitted>),
+    /// It waits for room in the write-ahead log.
+    Queued(Place),
+    Appended(Appended, Wait),
+}
+
+/// Fixes the order of a batch among the appends of its partition, or refuses it.
+pub(super) fn start(
+    broker: &Broker,
+    group: GroupId,
+    request: &PartitionRequest,
+) -> Result<Started, PartitionAnswer> {
+    let Append { batch, log_append_time_ms, terms, claim, follows_failure } = match request {
+        PartitionRequest::Append(append) => append,
+        PartitionRequest::Refuse(refused) => {
+            let log_start = partition_of(broker, group)?.borrow().log_start();
+            return Err(PartitionAnswer::refused(refused.clone(), log_start));
+        }
+    };
+    if *follows_failure {
+        // This shard has not seen the previous batch, which ends where this one begins.
+        broker.backlog().note_failure(group, Boundary::before(&batch.header));
+    }
+    let end = Boundary::after(&batch.header);
+    let partition = partition_for_append(broker, group, terms.acks)
+        .inspect_err(|_| broker.backlog().note_failure(group, end))?;
+    let what = Facts {
+        terms: *terms,
+        log_append_time_ms: *log_append_time_ms,
+        is_transactional: claim.is_some(),
+        bytes: batch.bytes.len() as u32,
+        records: batch.header.record_count as u32,
+        end,
+    };
+    let stage = match claim {
+        Some(claim) => Stage::Admitting(admission::append(broker, &partition, claim, batch)),
+        None => match broker.backlog().append(&partition, batch) {
+            Ok(begun) => stage_of(broker, &partition, &what, begun),
+            Err(error) => return Err(refused_by(&partition, &error)),
+        },
+    };
+    Ok(Started { partition, stage, what })
+}
+
+fn partition_of(broker: &Broker, group: GroupId) -> Result<PartitionRef, PartitionAnswer> {
+    broker.partition(group).ok_or_else(|| PartitionAnswer::failed(broker.absent(group), None))
+}
+
+/// The partition, if it is here and has enough replicas for `acks`. All errors are retriable.
+fn partition_for_append(
+    broker: &Broker,
+    group: GroupId,
+    acks: Acks,
+) -> Result<PartitionRef, PartitionAnswer> {
+    let partition = partition_of(broker, group)?;
+    if acks == Acks::All && !partition.borrow().has_min_in_sync() {
+        let message = "fewer replicas are in sync than min.insync.replicas asks for";
+        let refused =
+            PartitionAnswer::failed(ErrorCode::NotEnoughReplicas, Some(message.to_owned()));
+        return Err(PartitionAnswer { log_start: partition.borrow().log_start(), ..refused });
+    }
+    Ok(partition)
+}
+
+fn stage_of(broker: &Broker, partition: &PartitionRef, what: &Facts, begun: Begun) -> Stage {
+    match begun {
+        Begun::Waits(place) => Stage::Queued(place),
+        Begun::Appended(appended) => {
+            Stage::Appended(appended, note_appended(broker, partition, what, appended))
+        }
+    }
+}
+
+fn not_admitted(partition: &PartitionRef, error: AdmissionError, version: i16) -> PartitionAnswer {
+    let code = match (&error, admission_code(&error, version >= ABORTABLE_SINCE)) {
+        // Kafka finds an old epoch before it looks at the log, and tells no log start.
+        (_, code @ ErrorCode::InvalidProducerEpoch) => code,
+        (AdmissionError::Partition(error), _) => return refused_by(partition, error),
+        (_, code @ ErrorCode::ConcurrentTransactions) if version >= ADDS_PARTITIONS_SINCE => code,
+        // Every producer retries this code.
+        _ if error.is_undecided() => ErrorCode::NotEnoughReplicas,
+        (_, code) => code,
+    };
+    PartitionAnswer::failed(code, Some(error.to_string()))
+}
+
+fn refused_by(partition: &PartitionRef, error: &AppendError) -> PartitionAnswer {
+    let log_start = partition.borrow().log_start();
+    PartitionAnswer { log_start, ..PartitionAnswer::failed(error.code(), Some(error.to_string())) }
+}
+
+/// Counts an append, and returns what the request must wait for.
+fn note_appended(
+    broker: &Broker,
+    partition: &PartitionRef,
+    what: &Facts,
+    appended: Appended,
+) -> Wait {
+    let mut state = partition.borrow_mut();
+    if appended.duplicate_of_ms.is_none() {
+        let (bytes, records) = (what.bytes.into(), what.records.into());
+        state.traffic().appended(bytes, records);
+        broker.stats().appended(bytes, records);
+    }
+    let acks = match broker.options().acknowledge {
+        // If an acknowledged batch were lost, the rest of its transaction would still commit.
+        _ if what.is_transactional => Acks::All,
+        Acknowledge::Relaxed => Acks::None,
+        _ => what.terms.acks,
+    };
+    match acks {
+        Acks::None => Wait::Over(Outcome::Done),
+        // The append waited in the queue, and this handler for another partition. Another leader may have
+        // replaced the entry meanwhile.
+        _ if !state.has_led_since(&appended) => Wait::Over(Outcome::LeadershipLost),
+        Acks::Leader => state.wait_for_persist(appended.index),
+        Acks::All => state.wait_for_commit(appended.index),
+    }
+}
+
+/// Waits for the outcome of an append that was started at this time.
+async fn finish(broker: &Broker, started: Started, at: rt::Instant) -> PartitionAnswer {
+    let Started { partition, mut stage, what } = started;
+    let until = at + what.terms.timeout;
+    let (appended, wait) = loop {
+        let begun = match stage {
+            Stage::Appended(appended, wait) => break (appended, wait),
+            Stage::Admitting(admitted) => {
+                admitted.await.unwrap_or(Err(AppendError::NotLeader.into()))
+            }
+            Stage::Queued(place) => {
+                // Half of the request's time, so that the client still waits for the answer.
+                let appended = broker.shard().timeout_at(at + what.terms.timeout / 2, place).await;
+                appended
+                    .unwrap_or(Err(AppendError::Full(Full::Log)))
+                    .map(Begun::Appended)
+                    .map_err(AdmissionError::from)
+            }
+        };
+        match begun {
+            Ok(begun) => stage = stage_of(broker, &partition, &what, begun),
+            Err(error) => return not_admitted(&partition, error, what.terms.version),
+        }
+    };
+    let error = match broker.shard().timeout_at(until, wait).await {
+        Ok(Outcome::Done) => match copies_to_await(&partition, &what) {
+            Some(needed)
+                if !has_copies(broker, &partition, (appended.index, needed), until).await =>
+            {
+                ErrorCode::NotEnoughReplicasAfterAppend
+            }
+            _ => return success(&partition, &what, appended),
+        },
+        Ok(Outcome::LeadershipLost) => ErrorCode::NotLeaderOrFollower,
+        Ok(Outcome::MajorityLost) => ErrorCode::NotEnoughReplicasAfterAppend,
+        Ok(Outcome::Deleted) => ErrorCode::UnknownTopicOrPartition,
+        Err(_) => ErrorCode::RequestTimedOut,
+    };
+    // The batch was appended, but a new leader may remove it. Then its retry must come first.
+    broker.backlog().note_failure(partition.borrow().identity().owner.group, what.end);
+    PartitionAnswer::failed(error, None)
+}
+
+fn success(partition: &PartitionRef, what: &Facts, appended: Appended) -> PartitionAnswer {
+    PartitionAnswer {
+        base_offset: appended.base_offset,
+        log_append_time_ms: appended.duplicate_of_ms.unwrap_or(what.log_append_time_ms),
+        log_start: partition.borrow().log_start(),
+        ..PartitionAnswer::failed(ErrorCode::None, None)
+    }
+}
+
+/// The copies that `min.insync.replicas` asks for, if a commit does not prove them. A group with
+/// several voters commits nothing that fewer than two have.
+fn copies_to_await(partition: &PartitionRef, what: &Facts) -> Option<usize> {
+    let needed = partition.borrow().config().min_insync_replicas as usize;
+    (what.terms.acks == Acks::All && needed > 2).then_some(needed)
+}
+
+/// Waits until a committed entry is durable on so many replicas. False if that does not happen in time.
+async fn has_copies(
+    broker: &Broker,
+    partition: &PartitionRef,
+    (index, needed): (Index, usize),
+    until: rt::Instant,
+) -> bool {
+    let group = partition.borrow().identity().owner.group;
+    loop {
+        let Some(membership) = broker.groups().membership(group) else { return false };
+        let needed = needed.min(membership.voters.len());
+        let own = broker.groups().status(group).is_some_and(|status| status.persisted >= index);
+        let followers = broker.groups().followers(group);
+        let has_it = |it: &&Follower| it.is_voter && it.matched >= index;
+        let have = followers.iter().filter(has_it).count();
+        if have + usize::from(own) >= needed {
+            return true;
+        }
+        if !partition.borrow().is_leader() || broker.shard().now() >= until {
+            return false;
+        }
+        broker.shard().sleep(COPIES_INTERVAL).await;
+    }
+}

@@ -1,0 +1,224 @@
+//! The checks of a Produce request that need no partition state. They run on the shard of the connection.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::ProduceRequest;
+use metadata::{Image, Topic, TopicId};
+use net::batch::BatchHeader;
+use net::produce::TOPIC_IDS_SINCE;
+use net::{ErrorCode, Request};
+use wal::GroupId;
+
+use super::{Acks, Append, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
+use crate::api::authorization::Caller;
+use crate::api::records::validate::Produced;
+use crate::config::TopicConfig;
+use crate::partition::failed_batches::Boundary;
+use crate::partition::validation::{Effort, Refused, Stored};
+use crate::shard::coordination::admission::Claim;
+use crate::shard::Broker;
+
+/// The most batches in a request. Each takes about 2 KB until it is answered, however short it is.
+const BATCHES_MAX: usize = 100_000;
+
+/// How far the checks of one batch have come.
+pub(super) enum Checked {
+    /// No shard is asked.
+    Refused(Refused),
+    /// It goes to the shard of its partition.
+    For(GroupId, PartitionRequest),
+    /// Its validation may have to wait for a thread.
+    NeedsCodec(GroupId, Terms, Arc<str>, Arc<TopicConfig>),
+}
+
+/// The checks of one request.
+pub(super) struct Checks {
+    version: i16,
+    now_ms: i64,
+    effort: Effort,
+    claim: Option<Claim>,
+}
+
+impl Checks {
+    pub fn new(broker: &Broker, request: &Request, body: &ProduceRequest, now_ms: i64) -> Checks {
+        let adds = request.version >= ADDS_PARTITIONS_SINCE;
+        let id = body.transactional_id.as_ref();
+        let claim = id.map(|id| Claim { transactional_id: id.as_str().into(), adds });
+        let mut effort = Effort::of_request(request.size_bytes as usize);
+        effort.trusts_headers = !broker.options().validate_compressed_batches;
+        Checks { version: request.version, now_ms, effort, claim }
+    }
+
+    /// Adds a result for each batch, in order, without waiting.
+    pub fn run(
+        &self,
+        (broker, image): (&Broker, &Image),
+        request: &Request,
+        body: &ProduceRequest,
+        results: &mut Vec<Checked>,
+    ) {
+        let (caller, version) = (Caller::of(broker, request), self.version);
+        let terms =
+            caller.iter().try_for_each(|it| it.check_transaction(body)).and(terms(body, version));
+        for topic in &body.topic_data {
+            let allowed =
+                caller.iter().try_for_each(|it| it.check_write(topic, version >= TOPIC_IDS_SINCE));
+            let known = allowed.and(topic_of(image, topic, version));
+            let config = known.ok().and_then(|known| broker.topic_config(known.id));
+            results.extend(topic.partition_data.iter().map(|data| match (terms, known) {
+                (Err(error), _) | (_, Err(error)) => Checked::Refused(Refused::code(error)),
+                (Ok(terms), Ok(known)) => self.check(broker, (known, config.as_ref()), data, terms),
+            }));
+        }
+    }
+
+    fn check(
+        &self,
+        broker: &Broker,
+        (topic, config): (&Topic, Option<&Arc<TopicConfig>>),
+        data: &PartitionProduceData,
+        terms: Terms,
+    ) -> Checked {
+        let Some((located, config)) = topic.partition(data.index).zip(config) else {
+            return Checked::Refused(Refused::code(ErrorCode::UnknownTopicOrPartition));
+        };
+        if broker.is_disk_full() {
+            let message = "the broker's disk has reached disk_reserve_bytes".to_owned();
+            return Checked::Refused(Refused::with_message(ErrorCode::KafkaStorageError, message));
+        }
+        let produced = self.produced(&topic.name, config, data);
+        match produced.needs_codec() {
+            true => Checked::NeedsCodec(located.group, terms, topic.name.clone(), config.clone()),
+            false => self.validated(located.group, terms, produced.run(&self.effort)),
+        }
+    }
+
+    /// Completes the results that need a codec.
+    pub async fn run_codecs(
+        &self,
+        broker: &Broker,
+        body: &ProduceRequest,
+        results: &mut [Checked],
+    ) {
+        let mut effort = self.effort.clone();
+        for ((_, data), result) in batches(body).zip(results) {
+            if let Checked::NeedsCodec(group, terms, topic, config) = result {
+                let validated =
+                    self.produced(topic, config, data).validate(broker, &mut effort).await;
+                *result = self.validated(*group, *terms, validated);
+            }
+        }
+    }
+
+    fn produced<'a>(
+        &self,
+        topic: &'a Arc<str>,
+        config: &'a Arc<TopicConfig>,
+        data: &'a PartitionProduceData,
+    ) -> Produced<'a> {
+        let (records, partition) = (data.records.as_ref(), (topic, data.index));
+        Produced { records, config, partition, now_ms: self.now_ms, version: self.version }
+    }
+
+    fn validated(&self, group: GroupId, terms: Terms, result: Result<Stored, Refused>) -> Checked {
+        let what = match result {
+            Ok(Stored { batch, log_append_time_ms }) => {
+                let claim = self.claim.clone().filter(|_| batch.header.is_transactional());
+                let append =
+                    Append { batch, log_append_time_ms, terms, claim, follows_failure: false };
+                PartitionRequest::Append(append)
+            }
+            Err(refused) if refused.hides_log_start => return Checked::Refused(refused),
+            Err(refused) => PartitionRequest::Refuse(refused),
+        };
+        Checked::For(group, what)
+    }
+}
+
+/// The batches of a request in their order, each with its topic.
+pub(super) fn batches(
+    body: &ProduceRequest,
+) -> impl Iterator<Item = (&TopicProduceData, &PartitionProduceData)> {
+    let topics = body.topic_data.iter();
+    topics.flat_map(|topic| topic.partition_data.iter().map(move |data| (topic, data)))
+}
+
+/// The kind of acknowledgement, or why the whole request is refused.
+fn terms(body: &ProduceRequest, version: i16) -> Result<Terms, ErrorCode> {
+    let mut producers = batches(body).filter_map(|(_, data)| transactional_producer(data));
+    match producers.next() {
+        Some(_) if body.transactional_id.is_none() => {
+            return Err(ErrorCode::TransactionalIdAuthorizationFailed)
+        }
+        Some(first) if producers.any(|other| other != first) => {
+            return Err(ErrorCode::InvalidProducerIdMapping)
+        }
+        _ => {}
+    }
+    if body.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>() > BATCHES_MAX {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let acks = match body.acks {
+        0 => Acks::None,
+        1 => Acks::Leader,
+        -1 => Acks::All,
+        _ => return Err(ErrorCode::InvalidRequiredAcks),
+    };
+    Ok(Terms { acks, timeout: super::timeout(body), version })
+}
+
+fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
+    data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok())
+}
+
+fn transactional_producer(data: &PartitionProduceData) -> Option<(i64, i16)> {
+    header_of(data)
+        .filter(BatchHeader::is_transactional)
+        .map(|header| (header.producer_id, header.producer_epoch))
+}
+
+fn topic_of<'a>(
+    image: &'a Image,
+    topic: &TopicProduceData,
+    version: i16,
+) -> Result<&'a Arc<Topic>, ErrorCode> {
+    let known = if version >= TOPIC_IDS_SINCE {
+        image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)?
+    } else {
+        image.topic(&topic.name.0).ok_or(ErrorCode::UnknownTopicOrPartition)?
+    };
+    // Clients may not write to internal topics.
+    if known.is_internal() {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    Ok(known)
+}
+
+/// Notes a batch that the checks have refused with a retriable error, and returns true then. An
+/// append is marked if it follows such a batch.
+pub(super) fn track_failures(
+    broker: &Broker,
+    topic: &TopicProduceData,
+    data: &PartitionProduceData,
+    checked: &mut Checked,
+) -> bool {
+    let name = (&topic.name, topic.topic_id, data.index);
+    let key = || BuildHasherDefault::<DefaultHasher>::default().hash_one(name);
+    let mut failures = broker.early_failures().borrow_mut();
+    match checked {
+        Checked::For(_, PartitionRequest::Append(append)) => {
+            append.follows_failure =
+                !failures.is_empty() && failures.take_previous(key(), &append.batch.header);
+            false
+        }
+        Checked::NeedsCodec(..) => unreachable!("the checks are complete"),
+        Checked::For(_, PartitionRequest::Refuse(refused)) | Checked::Refused(refused) => {
+            let header = header_of(data).filter(|_| refused.error.is_retriable());
+            let end = header.and_then(|header| Boundary::after(&header));
+            failures.note(key(), end);
+            end.is_some()
+        }
+    }
+}

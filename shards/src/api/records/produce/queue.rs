@@ -1,0 +1,309 @@
+//! The Produce requests of one connection, from their checks to their responses.
+//!
+//! The requests, their topics and their batches lie in three lists that are used again, each in the order of arrival.
+//! Only the oldest request is polled, so one timer serves all. A batch gets a future of its own only if it needs
+//! another shard, fails, or waits for more than one event.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{ready, Context, Poll};
+
+use bytes::BytesMut;
+use kafka_protocol::messages::{ProduceRequest, TopicName};
+use metadata::access::Rate;
+use net::produce::Reply;
+use net::wire::ProduceWriter;
+use net::{ApiKey, ConnectionContext, LocalFuture, Request};
+use rt::{Instant, Sleep};
+use wal::GroupId;
+
+use super::append::{append_all, conclude, start, Started};
+use super::check::{batches, track_failures, Checked, Checks};
+use super::{PartitionAnswer, PartitionRequest};
+use crate::api::quotas;
+use crate::api::records::current_leaders::CurrentLeaders;
+use crate::api::scatter::Scatter;
+use crate::shard::Broker;
+
+/// An empty list keeps room for so many items.
+const KEPT_ITEMS: usize = 32;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Queue(Rc<RefCell<InFlight>>);
+
+struct InFlight {
+    broker: Broker,
+    context: Rc<ConnectionContext>,
+    requests: VecDeque<Pending>,
+    /// Each with its name, its id, and the number of its batches.
+    topics: VecDeque<(TopicName, uuid::Uuid, usize)>,
+    batches: VecDeque<PendingBatch>,
+    /// So many batches of the oldest request need no more polls.
+    settled: usize,
+    /// Never later than the deadline of a request that waits.
+    timer: Sleep,
+    /// Requests that start at the same time share a reading of the wall clock.
+    clock: (Instant, i64),
+    /// Room for the results of a request's checks.
+    checked: Vec<Checked>,
+}
+
+struct Pending {
+    version: i16,
+    size_bytes: u32,
+    throttle_time_ms: i32,
+    is_unanswered: bool,
+    at: Instant,
+    until: Instant,
+    topics: usize,
+    batches: usize,
+    /// The answers for its batches on other shards.
+    elsewhere: Option<LocalFuture<Vec<PartitionAnswer>>>,
+}
+
+struct PendingBatch {
+    partition: i32,
+    /// None if no shard is asked.
+    group: Option<GroupId>,
+    progress: Progress,
+}
+
+enum Progress {
+    Started(GroupId, Started),
+    Concluding(LocalFuture<PartitionAnswer>),
+    Elsewhere,
+    Answered(PartitionAnswer),
+}
+
+impl Queue {
+    pub fn new(broker: &Broker, context: &Rc<ConnectionContext>) -> Queue {
+        let (requests, topics, batches, settled, checked) = Default::default();
+        Queue(Rc::new(RefCell::new(InFlight {
+            broker: broker.clone(),
+            context: context.clone(),
+            requests,
+            topics,
+            batches,
+            settled,
+            timer: broker.shard().sleep_until(Instant::FAR),
+            clock: (Instant::FAR, 0),
+            checked,
+        })))
+    }
+
+    /// Checks a request and sends its batches to their partitions. If a batch needs a codec, the returned
+    /// future does that, and no other request may start before it ends.
+    pub fn start(
+        &self,
+        request: &Request,
+        body: &ProduceRequest,
+        now: Instant,
+    ) -> Option<LocalFuture<()>> {
+        let all = &mut *self.0.borrow_mut();
+        let (broker, size_bytes) = (&all.broker, request.size_bytes);
+        if all.clock.0 != now {
+            all.clock = (now, broker.shard().wall_ms());
+        }
+        let pending = Pending {
+            version: request.version,
+            size_bytes,
+            throttle_time_ms: quotas::charge(broker, request, Rate::Produce, size_bytes as usize),
+            is_unanswered: body.acks == 0,
+            at: now,
+            until: now + super::timeout(body),
+            topics: body.topic_data.len(),
+            batches: batches(body).count(),
+            elsewhere: None,
+        };
+        let checks = Checks::new(broker, request, body, all.clock.1);
+        let mut checked = std::mem::take(&mut all.checked);
+        broker.with_image(|image| checks.run((broker, image), request, body, &mut checked));
+        if !checked.iter().any(|it| matches!(it, Checked::NeedsCodec(..))) {
+            all.send(pending, body, checked);
+            return None;
+        }
+        let (queue, broker, body) = (self.clone(), broker.clone(), body.clone());
+        Some(Box::pin(async move {
+            checks.run_codecs(&broker, &body, &mut checked).await;
+            let at = broker.shard().now();
+            let pending = Pending { at, until: at + super::timeout(&body), ..pending };
+            queue.0.borrow_mut().send(pending, &body, checked);
+        }))
+    }
+
+    /// Removes the oldest request when all its batches have their answers, and appends its response.
+    pub fn poll_oldest(&self, context: &mut Context<'_>, response: &mut BytesMut) -> Poll<Reply> {
+        let all = &mut *self.0.borrow_mut();
+        ready!(all.poll_answers(context));
+        let reply = all.reply(response);
+        if all.requests.is_empty() {
+            restart(&mut all.requests);
+            restart(&mut all.topics);
+            restart(&mut all.batches);
+        }
+        Poll::Ready(reply)
+    }
+}
+
+impl InFlight {
+    /// This shard begins its part last, so that the others work meanwhile.
+    fn send(&mut self, mut request: Pending, body: &ProduceRequest, mut checked: Vec<Checked>) {
+        let (broker, first) = (&self.broker, self.batches.len());
+        let (mut scatter, mut has_failure) = (None::<Scatter<_, _>>, false);
+        for ((topic, data), checked) in batches(body).zip(&mut checked) {
+            has_failure |= track_failures(broker, topic, data, checked);
+        }
+        let is_here = |group: GroupId| broker.shard_of(group) == broker.shard().id();
+        for checked in &checked {
+            match checked {
+                Checked::For(group, what) if !is_here(*group) => {
+                    scatter.get_or_insert_default().ask(broker, *group, what.clone())
+                }
+                _ => {}
+            }
+        }
+        let other = scatter.as_ref().and_then(Scatter::only_shard);
+        request.elsewhere =
+            scatter.map(|it| Box::pin(it.send(broker, append_all)) as LocalFuture<_>);
+        for ((_, data), checked) in batches(body).zip(checked.drain(..)) {
+            let (group, progress) = match checked {
+                Checked::For(group, what) if is_here(group) => {
+                    (Some(group), Progress::start(broker, group, &what, request.at))
+                }
+                Checked::For(group, _) => (Some(group), Progress::Elsewhere),
+                Checked::Refused(refused) => {
+                    (None, Progress::Answered(PartitionAnswer::refused(refused, -1)))
+                }
+                Checked::NeedsCodec(..) => unreachable!("the checks are complete"),
+            };
+            self.batches.push_back(PendingBatch { partition: data.index, group, progress });
+        }
+        // The connection must not move away from the shard that remembers its failure.
+        let stays =
+            || has_failure || self.batches.range(first..).flat_map(|it| it.group).any(is_here);
+        self.context.note_produce(other.filter(|_| !stays()), request.size_bytes);
+        let topics = body.topic_data.iter();
+        self.topics
+            .extend(topics.map(|it| (it.name.clone(), it.topic_id, it.partition_data.len())));
+        self.requests.push_back(request);
+        checked.shrink_to(KEPT_ITEMS);
+        self.checked = checked;
+    }
+
+    /// Waits for this shard first, so that the others need not wake it.
+    fn poll_answers(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let request = self.requests.front_mut().expect("a request was started");
+        for batch in self.batches.range_mut(self.settled..request.batches) {
+            ready!(batch.progress.poll(&self.broker, request, &mut self.timer, context));
+            self.settled += 1;
+        }
+        if let Some(elsewhere) = &mut request.elsewhere {
+            let answers = ready!(elsewhere.as_mut().poll(context));
+            let batches = self.batches.iter_mut().map(|batch| &mut batch.progress);
+            let waiting = batches.filter(|it| matches!(it, Progress::Elsewhere));
+            answers
+                .into_iter()
+                .zip(waiting)
+                .for_each(|(answer, it)| *it = Progress::Answered(answer));
+        }
+        self.settled = 0;
+        Poll::Ready(())
+    }
+
+    fn reply(&mut self, response: &mut BytesMut) -> Reply {
+        let request = self.requests.pop_front().expect("a request was started");
+        let topics = self.topics.drain(..request.topics);
+        let mut answers = self.batches.drain(..request.batches).map(|batch| {
+            let Progress::Answered(answer) = batch.progress else {
+                unreachable!("all batches of the request have their answers")
+            };
+            self.broker.stats().told(ApiKey::Produce, answer.error.code());
+            (batch.partition, batch.group, answer)
+        });
+        if request.is_unanswered {
+            return match answers.filter(|(.., answer)| !answer.error.is_none()).count() {
+                0 => Reply::None,
+                _ => Reply::Close { reason: "a produce with acks=0 failed" },
+            };
+        }
+        let mut leaders = CurrentLeaders::new(&self.broker, &self.context);
+        let mut writer = ProduceWriter::new(response, request.version, request.topics);
+        for (name, id, count) in topics {
+            let partitions = answers.by_ref().take(count).map(|(partition, group, answer)| {
+                let leader = leaders.after(answer.error, group);
+                answer.on_wire(partition, leader)
+            });
+            writer.topic(&name.0, id, partitions);
+        }
+        writer.finish(request.throttle_time_ms, &leaders.endpoints());
+        Reply::Written
+    }
+}
+
+impl Progress {
+    fn start(broker: &Broker, group: GroupId, what: &PartitionRequest, at: Instant) -> Progress {
+        match start(broker, group, what) {
+            Ok(started) => Progress::Started(group, started),
+            refused => Progress::concluding(broker, group, refused, at),
+        }
+    }
+
+    fn concluding(
+        broker: &Broker,
+        group: GroupId,
+        started: Result<Started, PartitionAnswer>,
+        at: Instant,
+    ) -> Progress {
+        let broker = broker.clone();
+        Progress::Concluding(Box::pin(async move { conclude(&broker, group, started, at).await }))
+    }
+
+    /// Ready when this shard has nothing more to do for the batch.
+    fn poll(
+        &mut self,
+        broker: &Broker,
+        request: &Pending,
+        timer: &mut Sleep,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        if let Progress::Started(group, started) = self {
+            match started.poll_success(broker, *group, context) {
+                Poll::Ready(Some(answer)) => {
+                    *self = Progress::Answered(answer);
+                    return Poll::Ready(());
+                }
+                Poll::Ready(None) => {}
+                Poll::Pending => ready!(poll_deadline(timer, request.until, context)),
+            }
+        }
+        *self = match std::mem::replace(self, Progress::Elsewhere) {
+            Progress::Started(group, it) => Progress::concluding(broker, group, Ok(it), request.at),
+            other => other,
+        };
+        if let Progress::Concluding(concluding) = self {
+            *self = Progress::Answered(ready!(concluding.as_mut().poll(context)));
+        }
+        Poll::Ready(())
+    }
+}
+
+/// Ready at `until`. The timer is set again only if it is too late or has fired, which is seldom.
+fn poll_deadline(timer: &mut Sleep, until: Instant, context: &mut Context<'_>) -> Poll<()> {
+    if timer.deadline() < until {
+        ready!(Pin::new(&mut *timer).poll(context));
+    }
+    if timer.deadline() != until {
+        timer.reset(until);
+    }
+    Pin::new(timer).poll(context)
+}
+
+/// Lets an empty list begin at the start of its memory again, which is probably cached.
+fn restart<T>(list: &mut VecDeque<T>) {
+    list.clear();
+    list.shrink_to(KEPT_ITEMS);
+}
