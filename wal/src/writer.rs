@@ -1,29 +1,35 @@
 //! The task that writes frames, one at a time.
 //!
 //! The records that arrive while a frame is being written form the next one, which is written as
-//! soon as the previous one is durable. The only timer is for the empty frame that confirms the
-//! last one. A file must be prepared before frames are written to it. After any error the log has
+//! soon as the previous one is durable, unless the log is filling up ([`pause_after`]). An empty frame
+//! confirms the last one. A file must be prepared before frames are written to it. After any error the log has
 //! failed; nothing is repeated. One task per shard.
 
 use bytes::Bytes;
 use std::rc::Rc;
+use std::time::Duration;
 
 use rt::{Buf, Instant, Mutation};
 
-use crate::core::{Core, DurableFrame, Stop, CONFIRM_AFTER};
+use crate::core::{Core, DurableFrame, State, Stop, CONFIRM_AFTER};
 use crate::error::{DiskError, WalError};
 use crate::files::LogFile;
 use crate::format::BLOCK_BYTES;
 use crate::gather::Frame;
-use crate::options::Flush;
+use crate::options::{Flush, WalOptions};
 use crate::types::{FileSequence, FrameNumber};
+
+/// The longest pause after a frame, as a multiple of the time of its write and in absolute terms.
+const PAUSE_FACTOR_MAX: f64 = 8.0;
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 pub(crate) async fn run(core: Rc<Core>) {
     loop {
         match next(&core) {
             Next::Write(frame) => {
-                if write(&core, *frame).await.is_err() {
-                    return;
+                let Ok(pause) = write(&core, *frame).await else { return };
+                if let Some(pause) = pause {
+                    core.shard.sleep(pause).await;
                 }
             }
             Next::WaitUntil(deadline) => {
@@ -82,8 +88,25 @@ fn next(core: &Core) -> Next {
     }
 }
 
-/// After an error the log has failed already.
-async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<(), WalError> {
+/// Leaves the disk to the flush of segments if that is far behind, and the more so the less room is left.
+/// Otherwise the log would fill, and stop all producers until a whole round has ended. Short frames take little from the
+/// flush. A log with few live records does not wait for it, however many files these keep in use.
+fn pause_after(
+    state: &State,
+    options: &WalOptions,
+    bytes: u64,
+    took: Duration,
+) -> Option<Duration> {
+    let budget = state.budget_bytes(options);
+    if bytes < options.frame_max_bytes / 4 || state.index.live_by_file().sum::<u64>() < budget / 5 {
+        return None;
+    }
+    let factor = budget as f64 / 2.0 / state.data_room_bytes(options).max(1) as f64 - 1.0;
+    (factor > 0.0).then(|| took.mul_f64(factor.min(PAUSE_FACTOR_MAX)).min(PAUSE_MAX))
+}
+
+/// Returns the pause before the next frame. After an error the log has failed already.
+async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Option<Duration>, WalError> {
     let file = prepared(core, &frame).await?;
     if let Err(error) = payloads_durable(core, &mut frame).await {
         core.poison(error);
@@ -110,8 +133,9 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<(), WalError> {
     assert_place(core, &file, &written, buf.len() as u64);
     match make_durable(core, &file, buf, written.position).await {
         Ok(buf) => {
-            complete(core, &written, buf);
-            Ok(())
+            let bytes = buf.len() as u64;
+            let took = complete(core, &written, buf);
+            Ok(pause_after(&core.state(), &core.options, bytes, took))
         }
         Err(error) => {
             core.poison(error);
@@ -185,7 +209,8 @@ struct Written {
     records_end: usize,
 }
 
-fn complete(core: &Rc<Core>, written: &Written, buf: Buf) {
+/// Returns the time that the frame has taken.
+fn complete(core: &Rc<Core>, written: &Written, buf: Buf) -> Duration {
     let (number, records) = (written.number, written.records);
     let now = core.shard.now();
     let mut state = core.state_mut();
@@ -211,6 +236,7 @@ fn complete(core: &Rc<Core>, written: &Written, buf: Buf) {
     }
     core.change.notify_all();
     core.recycler_bell.notify_one();
+    now.saturating_since(since)
 }
 
 /// The records of a durable frame, for callers that cache slices of them. They are copied if they

@@ -4,6 +4,7 @@
 mod common;
 mod damage;
 mod disk_faults;
+mod pacing;
 mod records;
 
 use std::cell::RefCell;
