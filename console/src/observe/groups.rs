@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use net::ErrorCode;
+use rt::Notify;
 use shards::coordinators::consumer_groups::overview::Overview;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::Image;
@@ -25,6 +26,8 @@ use crate::Console;
 const PAUSE_PER_OFFSET: Duration = Duration::from_millis(10);
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How long a question waits for the round that it has started.
+const FRESH_ROUND_WAIT: Duration = Duration::from_secs(1);
 /// At least half an hour.
 const POINTS_MAX: usize = 180;
 /// Of a node. Further groups have their lag only on their own pages.
@@ -40,6 +43,12 @@ const READS_MAX: usize = 500;
 pub struct Lags {
     groups: RefCell<BTreeMap<String, Watched>>,
     is_incomplete: Cell<bool>,
+    /// Whether somebody has asked since the last round began.
+    is_asked: Cell<bool>,
+    /// Whether the lags are older than they would be if somebody had asked.
+    is_stale: Cell<bool>,
+    asked: Notify,
+    measured: Notify,
 }
 
 #[derive(Default)]
@@ -104,6 +113,29 @@ pub fn total(parts: impl Iterator<Item = Lag>) -> Lag {
     (sum, oldest.filter(|age_ms| *age_ms > 0 || !lacks_age))
 }
 
+impl Lags {
+    /// Keeps the rounds frequent, and waits a little for one if the lags are stale.
+    async fn ask(&self, console: &Console) {
+        self.is_asked.set(true);
+        if self.is_stale.get() {
+            let measured = self.measured.notified();
+            self.asked.notify_all();
+            let _ = console.shard().timeout(FRESH_ROUND_WAIT, measured).await;
+        }
+    }
+
+    /// Waits for the next round, after one with so many offsets.
+    async fn pause(&self, console: &Console, offsets: usize) {
+        let usual = (PAUSE_PER_OFFSET * offsets as u32).clamp(PAUSE_MIN, PAUSE_MAX);
+        console.shard().sleep(usual).await;
+        let more = super::unasked_pause(offsets).saturating_sub(usual);
+        if !self.is_asked.take() && !more.is_zero() {
+            self.is_stale.set(true);
+            let _ = console.shard().timeout(more, self.asked.notified()).await;
+        }
+    }
+}
+
 impl TopicLag {
     pub fn lag(&self) -> Lag {
         (self.records, self.age_ms)
@@ -137,7 +169,9 @@ impl Summary {
 
 /// The groups as they are now, with the lag of the last round, and notes on what is missing.
 pub(super) async fn summaries(console: &Console) -> (Vec<Summary>, Vec<String>) {
-    let ((groups, is_whole), lags) = (list(&console.broker, false).await, &console.observed.lags);
+    let lags = &console.observed.lags;
+    lags.ask(console).await;
+    let (groups, is_whole) = list(&console.broker, false).await;
     let (mut all, mut pace) = (Vec::new(), Pace::on(console.shard()));
     for group in groups {
         let topics = lags.groups.borrow().get(&group.listing.group).map(|it| it.topics.clone());
@@ -148,6 +182,9 @@ pub(super) async fn summaries(console: &Console) -> (Vec<Summary>, Vec<String>) 
     let notes = [
         (!is_whole)
             .then(|| format!("Node {node} still loads groups, or has too many to list all.")),
+        lags.is_stale
+            .get()
+            .then(|| format!("Node {node} still measures: its lags may be minutes old.")),
         lags.is_incomplete.get().then(|| {
             format!("Node {node} has too many groups to list every lag. Open a group to see it.")
         }),
@@ -192,14 +229,13 @@ async fn list(broker: &Broker, with_offsets: bool) -> (Vec<Overview>, bool) {
 /// Measures the lag of all groups, round after round.
 pub(super) async fn record(console: Console) {
     let lags = &console.observed.lags;
-    let mut pause = PAUSE_MIN;
+    let mut offsets = 0;
     for round in 0.. {
-        console.shard().sleep(pause).await;
+        lags.pause(&console, offsets).await;
         let (mut groups, _) = list(&console.broker, true).await;
         groups.retain(|group| !group.offsets.is_empty());
-        let offsets: usize = groups.iter().flat_map(|it| &it.offsets).map(|(_, it)| it.len()).sum();
+        offsets = groups.iter().flat_map(|it| &it.offsets).map(|(_, it)| it.len()).sum();
         lags.is_incomplete.set(groups.len() > WATCHED_GROUPS_MAX || offsets > WATCHED_OFFSETS_MAX);
-        pause = (PAUSE_PER_OFFSET * offsets as u32).clamp(PAUSE_MIN, PAUSE_MAX);
         groups.truncate(WATCHED_GROUPS_MAX);
         let measured = measure(&console, &groups).await;
         let (time_ms, mut pace) = (console.shard().wall_ms(), Pace::on(console.shard()));
@@ -216,6 +252,8 @@ pub(super) async fn record(console: Console) {
             (watched.topics, watched.round) = (topics, round);
         }
         lags.groups.borrow_mut().retain(|_, watched| watched.round == round);
+        lags.is_stale.set(false);
+        lags.measured.notify_all();
     }
 }
 

@@ -23,6 +23,10 @@ use crate::Console;
 
 /// How often replicas are counted while nobody asks, so that a first answer has rates.
 const UNASKED_INTERVAL: Duration = Duration::from_secs(30);
+/// While nobody asks, each partition or offset that a round looks at lengthens the pause after it. So rounds take too
+/// small a part of the time to show in the p99 of clients.
+const UNASKED_PAUSE_PER_ITEM: Duration = Duration::from_millis(50);
+const UNASKED_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long figures are reused at least, and at most.
 const REUSE_MIN: Duration = Duration::from_secs(4);
 const REUSE_MAX: Duration = Duration::from_secs(12);
@@ -52,7 +56,8 @@ pub fn start(console: &Console) {
     until_stopped(console, async move {
         loop {
             replicas::counted(&own).await;
-            own.shard().sleep(UNASKED_INTERVAL).await;
+            let pause = unasked_pause(partitions(&own.broker.image()));
+            own.shard().sleep(pause.max(UNASKED_INTERVAL)).await;
         }
     });
 }
@@ -60,8 +65,15 @@ pub fn start(console: &Console) {
 /// How long a count of all partitions is reused. It takes processor time from clients, so the time
 /// grows with their number: by a millisecond for each.
 fn reuse(image: &Image) -> Duration {
-    let partitions: usize = image.topics().map(|topic| topic.partitions.len()).sum();
-    Duration::from_millis(partitions as u64).clamp(REUSE_MIN, REUSE_MAX)
+    Duration::from_millis(partitions(image) as u64).clamp(REUSE_MIN, REUSE_MAX)
+}
+
+fn partitions(image: &Image) -> usize {
+    image.topics().map(|topic| topic.partitions.len()).sum()
+}
+
+fn unasked_pause(items: usize) -> Duration {
+    (UNASKED_PAUSE_PER_ITEM * items as u32).min(UNASKED_PAUSE_MAX)
 }
 
 fn until_stopped(console: &Console, task: impl Future<Output = ()> + 'static) {
