@@ -206,7 +206,8 @@ const BROKER: &[Key] = &[
         Default::Is("8"),
         "The maximum number of a new topic's partitions that are grouped on one shard of their \
          leader. A produce request costs one disk write per shard that it touches. 1 distributes \
-         the partitions across all shards; use it if a single core is the bottleneck. The value \
+         the partitions across all shards; use it if a single core is the bottleneck. With more \
+         than two shards, the default is 16 divided by their number, and at least 1. The value \
          on the node that receives the topic creation request applies.",
         |config, value| config.partitions_per_shard = value.number(),
     ),

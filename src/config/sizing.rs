@@ -32,6 +32,9 @@ const BUDGET_MIN_MIB: u64 = 16;
 const CACHE_PER_SHARD_MIB: u64 = 64;
 const LOG_PER_SHARD_MIB: u64 = 512;
 
+/// By default, a new topic with so many partitions on a node is spread over all its shards.
+const PARTITIONS_FOR_ALL_SHARDS: u64 = 16;
+
 /// What the start screen and `doctor` say about shards and memory.
 #[derive(Clone, Debug, Default)]
 pub struct Sizing {
@@ -66,6 +69,7 @@ pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Spac
     // In whole GiB, so that the budget seldom changes with the free space.
     let log_max_gib = disk.map_or(0, |it| (it.total_bytes / 20).min(it.available_bytes / 4) >> 30);
     grow(resolved, "wal_budget_bytes", (LOG_PER_SHARD_MIB, count), log_max_gib << 10);
+    spread(resolved, count);
     let follows_quota = matches!(resolved.origin("shards"), Origin::Host(_));
     let memory = memory(resolved, limits.memory_bytes);
     limits.memory_bytes.into_iter().for_each(|bytes| kept(resolved, bytes));
@@ -101,6 +105,15 @@ fn grow(resolved: &mut Resolved, name: &str, (each_mib, shards): (u64, u64), max
             Value::Integer(bytes),
             &format!("for {shards} shards on this machine"),
         );
+    }
+}
+
+/// Grouping partitions saves CPU time, which matters less the more shards would stay idle.
+fn spread(resolved: &mut Resolved, shards: u64) {
+    let (name, most) = ("partitions_per_shard", (PARTITIONS_FOR_ALL_SHARDS / shards).max(1) as i64);
+    let default = resolved.value(name).filter(|_| *resolved.origin(name) == Origin::Default);
+    if default.is_some_and(|default| most < default.number()) {
+        resolved.derive(name, Value::Integer(most), &format!("for {shards} shards"));
     }
 }
 
@@ -187,6 +200,14 @@ mod tests {
         assert_eq!(grown(32, 128, (2000, 2000)), (2048, 16 << 10));
         assert_eq!(grown(32, 4, (100, 100)), (512, 5 << 10));
         assert_eq!(grown(32, 1, (2000, 7)), (128, 1024));
+    }
+
+    #[test]
+    fn partitions_are_grouped_less_on_more_shards_unless_that_is_set() {
+        let most = |flags: &[(&str, &str)]| fitted(flags, None, None).config.partitions_per_shard;
+        let by_shards = ["1", "2", "4", "8", "64"].map(|shards| most(&[("shards", shards)]));
+        assert_eq!(by_shards, [8, 8, 4, 2, 1]);
+        assert_eq!((most(&[]), most(&[("partitions_per_shard", "8")])), (1, 8));
     }
 
     fn budgets_mib(resolved: &Resolved) -> (u64, u64, Option<u64>) {
