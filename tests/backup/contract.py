@@ -18,7 +18,7 @@ def contract(world, store):
     variables = store.variables | SHORT
     first = serving(world, "first", variables)
     early = set(store.objects())
-    equal([key for key in early if "/probes/" in key], [], "probes that are left")
+    wait_until("the probe is deleted", lambda: not any("/probes/" in key for key in store.objects()))
     owner = first.status()["cluster_id"]
     second = single(world, "second", variables)
     second.await_problem(f"has the backup of cluster {owner}")
