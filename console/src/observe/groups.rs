@@ -114,13 +114,17 @@ pub fn total(parts: impl Iterator<Item = Lag>) -> Lag {
 }
 
 impl Lags {
-    /// Keeps the rounds frequent, and waits a little for one if the lags are stale.
-    async fn ask(&self, console: &Console) {
+    /// Keeps the rounds frequent, and starts one if the lags are stale.
+    fn note_question(&self) {
         self.is_asked.set(true);
+        self.asked.notify_all();
+    }
+
+    /// The same, and waits a little for that round.
+    async fn ask(&self, console: &Console) {
+        self.note_question();
         if self.is_stale.get() {
-            let measured = self.measured.notified();
-            self.asked.notify_all();
-            let _ = console.shard().timeout(FRESH_ROUND_WAIT, measured).await;
+            let _ = console.shard().timeout(FRESH_ROUND_WAIT, self.measured.notified()).await;
         }
     }
 
@@ -328,6 +332,7 @@ impl Question for AboutGroup {
     type Answer = Details;
 
     async fn answer(self, console: &Console) -> Result<Details> {
+        console.observed.lags.note_question();
         let (broker, id) = (&console.broker, self.id.clone());
         let home = home_of(&broker.image(), OFFSETS_TOPIC, &id);
         let (group, partition) = home.ok_or(ErrorCode::NotCoordinator)?;

@@ -67,6 +67,12 @@ fn a_node_that_nobody_asks_measures_many_lags_seldom_but_answers_with_fresh_ones
     api.write("t", json!([{ "value": "new" }]));
     assert_eq!(column(&api.get("/groups")["items"], "/lag_records"), [1]);
     assert_eq!(column(&api.get("/groups/g")["lag_history"], "/records"), [0, 1, 1]);
+    // An open page of the group keeps the rounds frequent too.
+    for _ in 0..8 {
+        std::thread::sleep(Duration::from_secs(3));
+        api.get("/groups/g");
+    }
+    assert_eq!(column(&api.get("/groups/g")["lag_history"], "/records"), [0, 1, 1, 1, 1]);
 }
 
 #[test]
