@@ -149,6 +149,8 @@ const TURN_MAX_BYTES: usize = 512 * 1024;
 
 /// The elements of a request are charged to the memory budget only if there are more than this.
 const ELEMENTS_FREE: u32 = 1024;
+/// The same for a Produce request, of which a connection may have many in flight.
+const PRODUCE_ELEMENTS_FREE: u32 = 16;
 /// The approximate memory for an array element in the decoded request and its answer.
 const ELEMENT_BYTES: usize = 512;
 
@@ -408,14 +410,14 @@ impl Connection {
         mut charge: Charge,
         mut login: Option<&mut Login>,
     ) -> Result<(), Ended> {
-        let size_bytes = frame.len();
+        let frame_bytes = frame.len();
         let mut body = frame;
         let header = match header::decode_request_header(&mut body) {
             Ok(header) => header,
             Err(error) => {
                 let (correlation_id, answer) = refusal(error, &body, login)?;
                 charge.set(charge.bytes() + answer.len());
-                return self.refuse(answer, correlation_id, size_bytes, charge).await;
+                return self.refuse(answer, correlation_id, frame_bytes, charge).await;
             }
         };
         let RequestHeader { api, version, correlation_id, client_id } = header;
@@ -427,8 +429,8 @@ impl Connection {
         {
             return Err(Ended::BadBody);
         }
-        self.afford(&mut charge, elements).await;
         let is_produce = api.key == ApiKey::Produce;
+        let size_bytes = frame_bytes + self.afford(&mut charge, elements, is_produce).await;
         let body = match is_produce {
             true => produce::decode(&body, version, self.spare.take()).map(RequestKind::Produce),
             false => schema::newer::decode_request(api, version, &mut body),
@@ -458,7 +460,7 @@ impl Connection {
             correlation_id,
             client_id,
             body,
-            size_bytes: size_bytes as u32,
+            size_bytes: frame_bytes as u32,
             context: Rc::clone(&self.context),
         };
         let state = match of_login {
@@ -541,12 +543,16 @@ impl Connection {
     }
 
     /// Charges the memory of a decoded request with many elements, which may be many times the size
-    /// of its frame. Waits for room in the budget first.
-    async fn afford(&self, charge: &mut Charge, elements: u32) {
+    /// of its frame, and returns it. Waits for room in the budget first if they are very many.
+    async fn afford(&self, charge: &mut Charge, elements: u32, is_produce: bool) -> usize {
         if elements > ELEMENTS_FREE {
             self.network.memory.room_for(charge, || self.is_idle()).await;
-            charge.set(charge.bytes() + elements as usize * ELEMENT_BYTES);
+        } else if !is_produce || elements <= PRODUCE_ELEMENTS_FREE {
+            return 0;
         }
+        let bytes = elements as usize * ELEMENT_BYTES;
+        charge.set(charge.bytes() + bytes);
+        bytes
     }
 
     /// Waits until the request may start. If the client goes away meanwhile, a Fetch before this

@@ -11,6 +11,9 @@ use crate::produce::Reply;
 use crate::service::Answer;
 use crate::{header, schema};
 
+/// A longer buffer is not used again, because no budget counts it while the connection is idle.
+const KEPT_MAX_BYTES: usize = 16 << 10;
+
 #[derive(Default)]
 pub(crate) struct Responses {
     parts: Vec<Bytes>,
@@ -97,9 +100,26 @@ impl Responses {
     }
 
     fn cut(&mut self) {
-        if !self.tail.is_empty() {
-            self.parts_bytes += self.tail.len();
-            self.parts.push(self.tail.split().freeze());
+        let part = match self.tail.len() {
+            0 => return,
+            1..=KEPT_MAX_BYTES => self.tail.split(),
+            _ => std::mem::take(&mut self.tail),
+        };
+        self.parts_bytes += part.len();
+        self.parts.push(part.freeze());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_short_buffer_is_kept_after_its_responses() {
+        for (bytes, is_kept) in [(100, true), (1 << 20, false)] {
+            let mut responses = Responses::default();
+            responses.tail.resize(bytes, 0);
+            assert_eq!(responses.take()[0].is_unique(), !is_kept);
         }
     }
 }

@@ -103,6 +103,24 @@ fn many_pipelined_produces_with_a_small_window() {
 }
 
 #[test]
+fn the_entries_of_produces_count_towards_the_bytes_in_flight() {
+    let limits = Limits { in_flight_max_bytes: 100_000, ..Limits::default() };
+    serve(limits, |server| async move {
+        let mut client = server.client().await;
+        let request = produce(1, 5).with_topic_data(vec![Default::default(); 80]);
+        for _ in 0..10 {
+            client.send(&request, 9).await.expect("sends");
+        }
+        let mut most = 0;
+        for _ in 0..10 {
+            client.receive::<ProduceRequest>(9).await.expect("an answer");
+            most = most.max(server.recorder.running.get());
+        }
+        assert_eq!(most, 2);
+    });
+}
+
+#[test]
 fn acks_0_gets_no_answer_and_a_failed_one_closes() {
     serve(Limits::default(), |server| async move {
         let mut client = server.client().await;

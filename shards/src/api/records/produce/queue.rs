@@ -121,6 +121,7 @@ impl Queue {
         };
         let checks = Checks::new(broker, request, body, all.clock.1);
         let mut checked = std::mem::take(&mut all.checked);
+        checked.reserve(pending.batches);
         broker.with_image(|image| checks.run((broker, image), request, body, &mut checked));
         if !checked.iter().any(|it| matches!(it, Checked::NeedsCodec(..))) {
             all.send(pending, body, checked);
@@ -169,6 +170,7 @@ impl InFlight {
         let other = scatter.as_ref().and_then(Scatter::only_shard);
         request.elsewhere =
             scatter.map(|it| Box::pin(it.send(broker, append_all)) as LocalFuture<_>);
+        self.batches.reserve(request.batches);
         for ((_, data), checked) in batches(body).zip(checked.drain(..)) {
             let (group, progress) = match checked {
                 Checked::For(group, what) if is_here(group) => {
