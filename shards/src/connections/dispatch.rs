@@ -96,13 +96,16 @@ fn is_closed(broker: &Broker) -> bool {
 /// Clients connect again after a closed connection.
 async fn when_open(broker: Broker, request: Request) -> Answer {
     let until = broker.shard().now() + OPENING_WAIT;
-    while is_closed(&broker) {
-        if broker.shard().now() >= until {
-            return Answer::Close {
-                reason: "the cluster waits for its restore: see `chronik-server backup status`",
-            };
-        }
+    // A later Produce request must not find the cluster open before this one does.
+    request.context.delays_next_request.set(true);
+    while is_closed(&broker) && broker.shard().now() < until {
         broker.shard().sleep(OPENING_CHECK).await;
+    }
+    request.context.delays_next_request.set(false);
+    if is_closed(&broker) {
+        return Answer::Close {
+            reason: "the cluster waits for its restore: see `chronik-server backup status`",
+        };
     }
     api::answer(broker, request).await
 }
