@@ -42,8 +42,10 @@ impl Operator {
         if let Some(dead) = recovering.filter(|node| self.stage.cluster.is_dead(*node)) {
             self.remove(dead, "drain");
         }
-        self.lost =
-            self.lost.filter(|(node, starts, _)| self.stage.cluster.starts_of(*node) == *starts);
+        let cluster = &self.stage.cluster;
+        self.lost = self.lost.filter(|(node, starts, _)| {
+            cluster.starts_of(*node) == *starts && !cluster.is_dead(*node)
+        });
         let Some((node, _, is_patient)) = self.lost else { return Ok(()) };
         let advice = match is_patient {
             true => self.http_at(node, "GET", "/health".to_owned()),
