@@ -13,8 +13,9 @@ use crate::support::wire::Wire;
 const DECOMPRESSED_BYTES: usize = 128 << 20;
 /// Of the topics: snappy makes 6 MiB of the above, the other codecs below one.
 const MESSAGE_MAX: &str = "8388608";
-/// What all of it together may cost the broker.
-const MEMORY_BYTES: u64 = 64 << 20;
+/// What all of it together may cost the broker: less than one bomb. The search by time alone takes up to 64 MiB,
+/// because its buffer of 32 MiB has grown from smaller ones that the allocator may still hold.
+const MEMORY_BYTES: u64 = 96 << 20;
 
 /// A batch of one record without a key, whose value is zeros.
 pub fn bomb(codec: Codec) -> Vec<u8> {
