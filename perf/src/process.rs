@@ -35,19 +35,31 @@ pub fn usage(pid: u32) -> Result<Usage, PerfError> {
     })
 }
 
+/// The part of a process's CPU time that the kernel has spent for it.
+pub fn kernel_time(pid: u32) -> Result<Duration, PerfError> {
+    let times = times_of(&read(pid, "stat")?).ok_or(PerfError::Malformed("/proc/PID/stat"))?;
+    Ok(times.1)
+}
+
 fn read(pid: u32, file: &str) -> Result<String, PerfError> {
     let path = format!("/proc/{pid}/{file}");
     fs::read_to_string(&path).map_err(PerfError::io(path))
 }
 
+fn cpu_of(stat: &str) -> Option<Duration> {
+    times_of(stat).map(|(user, system)| user + system)
+}
+
 /// User and system time of all threads, also of those that ended. The program's name, in
 /// parentheses, may itself hold spaces and parentheses.
-fn cpu_of(stat: &str) -> Option<Duration> {
+fn times_of(stat: &str) -> Option<(Duration, Duration)> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(Duration::from_millis((user + system) * 1000 / TICKS_PER_SECOND))
+    let mut next = || {
+        let ticks: u64 = fields.next()?.parse().ok()?;
+        Some(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
+    };
+    Some((next()?, next()?))
 }
 
 /// The number behind a label.

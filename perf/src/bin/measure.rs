@@ -13,7 +13,7 @@ use chronik_perf::runs::rows::{self, Row, ELSEWHERE, ROWS};
 use chronik_perf::runs::sites::{check, links::Links};
 use chronik_perf::runs::stage::{Setup, Stage};
 use chronik_perf::runs::subject::Subject;
-use chronik_perf::runs::table;
+use chronik_perf::runs::{report, table};
 use chronik_perf::{figures, PerfError};
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
     let matches = command().get_matches();
     let done = match matches.subcommand() {
         Some(("run", matches)) => run(matches),
-        Some(("table", matches)) => table::write(path(matches, "out").expect("it is required")),
+        Some(("table", matches)) => write_pages(matches),
         Some(("figures", matches)) => tools(matches).and_then(|tools| {
             let _congestion = steady()?;
             figures::print(&tools, scale(matches))
@@ -58,10 +58,11 @@ fn main() -> ExitCode {
     }
 }
 
+fn folder(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).value_name("PATH").value_parser(value_parser!(PathBuf)).help(help)
+}
+
 fn command() -> Command {
-    let folder = |name: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name("PATH").value_parser(value_parser!(PathBuf)).help(help)
-    };
     let scale = Arg::new("scale")
         .long("scale")
         .default_value("1")
@@ -72,6 +73,14 @@ fn command() -> Command {
         .value_name("SECONDS")
         .value_parser(value_parser!(u64))
         .help("How long Kafka and its producer work before they count; default: 60 times --scale");
+    let rounds = Arg::new("rounds")
+        .long("rounds")
+        .default_value("5")
+        .value_parser(value_parser!(u32).range(1..));
+    let names = Subject::ALL.map(Subject::name).join(", ");
+    let subjects = Arg::new("subjects").long("subjects").value_delimiter(',');
+    let subjects = subjects.action(ArgAction::Append).help(format!("Only these: {names}"));
+    let page = folder("page", "The manual's page, whose figures the results replace");
     let places = [
         folder("server", "The broker's binary; default: beside this one"),
         folder("other-server", "The binary of the subject chronik-other"),
@@ -86,24 +95,16 @@ fn command() -> Command {
         .subcommand(
             Command::new("run")
                 .about("Runs rows: every subject once per round, in turns")
-                .arg(Arg::new("row").required(true).action(ArgAction::Append).help("Or `all`"))
                 .arg(
-                    Arg::new("rounds")
-                        .long("rounds")
-                        .default_value("5")
-                        .value_parser(value_parser!(u32).range(1..)),
-                )
-                .arg(
-                    Arg::new("subjects")
-                        .long("subjects")
-                        .value_delimiter(',')
+                    Arg::new("row")
+                        .required(true)
                         .action(ArgAction::Append)
-                        .help(format!(
-                            "Only these: {}",
-                            Subject::ALL.map(Subject::name).join(", ")
-                        )),
+                        .help("Or `all`, or `report`"),
                 )
+                .arg(rounds)
+                .arg(subjects)
                 .arg(warm_up)
+                .arg(page.clone())
                 .arg(folder("out", "Where results are appended").required(true))
                 .arg(scale.clone())
                 .args(places.clone()),
@@ -111,7 +112,8 @@ fn command() -> Command {
         .subcommand(
             Command::new("table")
                 .about("Writes the page and the plots of a folder of results")
-                .arg(folder("out", "The folder").required(true)),
+                .arg(folder("out", "The folder").required(true))
+                .arg(page),
         )
         .subcommand(
             Command::new("check-sites")
@@ -151,13 +153,15 @@ fn steady() -> Result<KernelSetting, PerfError> {
 fn run(matches: &ArgMatches) -> Result<(), PerfError> {
     let tools = tools(matches)?;
     // Results are stored under the name by which their row was asked for.
-    let mut chosen: Vec<(&Row, &str)> = Vec::new();
+    let mut chosen: Vec<(&Row, &str, Vec<Subject>)> = Vec::new();
     for name in matches.get_many::<String>("row").into_iter().flatten() {
         match name.as_str() {
-            "all" => chosen.extend(ROWS.iter().map(|row| (row, row.name))),
+            "all" => chosen.extend(ROWS.iter().map(|row| (row, row.name, row.subjects.to_vec()))),
+            "report" => chosen.extend(report::rows().map(|(row, usual)| (row, row.name, usual))),
             name => {
                 let row = rows::row(name)?;
-                chosen.push((row, row.spelling(name).expect("it was found by this name")));
+                let name = row.spelling(name).expect("it was found by this name");
+                chosen.push((row, name, row.subjects.to_vec()));
             }
         }
     }
@@ -179,9 +183,11 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
         tools: &tools,
         stage: Stage::new(Duration::from_secs(warm_up)),
     };
-    for (row, name) in chosen {
+    for (row, name, usual) in chosen {
         let wanted = |subject: &Subject| match subjects.is_empty() {
-            true => row.subjects.contains(subject),
+            true => {
+                usual.contains(subject) && row.suits(*subject) && tools.server_of(*subject).is_ok()
+            }
             false => subjects.contains(subject) && row.suits(*subject),
         };
         let asked: Vec<_> = Subject::ALL.into_iter().filter(wanted).collect();
@@ -196,7 +202,13 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
             }
         }
     }
-    table::write(session.out)
+    write_pages(matches)
+}
+
+fn write_pages(matches: &ArgMatches) -> Result<(), PerfError> {
+    let out = path(matches, "out").expect("it is required");
+    table::write(out)?;
+    path(matches, "page").map_or(Ok(()), |page| report::write(out, page))
 }
 
 /// What all runs of one call have in common.

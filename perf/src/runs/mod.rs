@@ -18,6 +18,7 @@ pub mod machine;
 pub mod metrics;
 pub mod plot;
 pub mod record;
+pub mod report;
 pub mod rows;
 pub mod seat;
 pub mod sites;

@@ -17,10 +17,18 @@ const COLUMNS: usize = 2;
 
 /// The picture of a row.
 pub fn row(row: &Row, records: &[Record]) -> String {
-    let panels: Vec<_> = row
-        .figures
-        .iter()
-        .map(|figure| (figure, bars(row, figure, records)))
+    let panels = row.figures.iter().map(|figure| (row, figure, figure.title));
+    picture(&format!("{}: {}", row.name, row.title), panels, records)
+}
+
+/// A picture with a titled panel for each of these figures that has results.
+pub(super) fn picture<'a>(
+    title: &str,
+    panels: impl Iterator<Item = (&'a Row, &'a Figure, &'static str)>,
+    records: &[Record],
+) -> String {
+    let panels: Vec<_> = panels
+        .map(|(row, figure, title)| (Figure { title, ..*figure }, bars(row, figure, records)))
         .filter(|(_, bars)| !bars.is_empty())
         .collect();
     let most_bars = panels.iter().map(|(_, bars)| bars.len()).max().unwrap_or(0);
@@ -32,7 +40,7 @@ pub fn row(row: &Row, records: &[Record]) -> String {
          viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
          <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
          <text x=\"10\" y=\"20\" font-size=\"15\" font-weight=\"bold\">{}</text>\n",
-        escaped(&format!("{}: {}", row.name, row.title)),
+        escaped(title),
     );
     for (nth, (figure, bars)) in panels.iter().enumerate() {
         let x = nth % COLUMNS * PANEL_WIDTH;

@@ -128,7 +128,7 @@ fn ratio(out: &mut String, row: &Row, other: Subject, records: &[Record]) {
     out.push_str(" |\n");
 }
 
-fn shown(spread: Option<Spread>, decimals: usize) -> String {
+pub(super) fn shown(spread: Option<Spread>, decimals: usize) -> String {
     match spread {
         None => String::new(),
         Some(Spread { median, count: 1, .. }) => format!("{median:.decimals$}"),

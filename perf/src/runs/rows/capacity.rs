@@ -11,6 +11,7 @@ use super::{figure, Figure, Row, STORING};
 use crate::error::PerfError;
 use crate::light::{Load, Shape};
 use crate::load::topics;
+use crate::process;
 use crate::runs::fio::{self, Writes};
 use crate::runs::lab::{run, Turn};
 use crate::runs::metrics;
@@ -28,12 +29,15 @@ const STEP: Duration = Duration::from_millis(250);
 /// The load counts after so many steps or bytes at the latest, but not as sustained.
 const STEPS_MAX: u64 = 120;
 const LEAD_IN_MAX_BYTES: u64 = 8 << 30;
+/// The resolution of CPU times.
+const TICK: Duration = Duration::from_millis(10);
 /// A rise of less than this is no new maximum.
 const RISE_BYTES: f64 = 4.0 * MB;
 
 const FIGURES: &[Figure] = &[
     figure("mb_s", "MB/s", 0),
     figure("requests_s", "requests/s", 0),
+    figure("kernel_requests_s", "requests per kernel CPU-s", 0),
     figure("consumed_mb_s", "consumed MB/s", 0),
     figure("p50_ms", "p50 ms", 1),
     figure("p99_ms", "p99 ms", 1),
@@ -185,8 +189,9 @@ fn drive(
         (most, calm) = if now > most + RISE_BYTES { (now, 0) } else { (most, calm + 1) };
         steps += 1;
     }
-    let before = broker.usage()?;
+    let (before, kernel_before) = (broker.usage()?, process::kernel_time(broker.pid())?);
     let period = load.run_for(Duration::from_secs_f64(10.0 * scale))?;
+    let kernel = (process::kernel_time(broker.pid())? - kernel_before).max(TICK);
     let (after, unflushed) = (broker.usage()?, unflushed_bytes(broker, subject)?);
     let (seconds, requests) = (period.took.as_secs_f64(), period.latency_us.len() as f64);
     let (payload, cpu_s) =
@@ -197,6 +202,7 @@ fn drive(
     let figures = [
         ("mb_s", payload / MB / seconds),
         ("requests_s", requests / seconds),
+        ("kernel_requests_s", requests / kernel.as_secs_f64()),
         ("p50_ms", latency_ms(0.5)),
         ("p99_ms", latency_ms(0.99)),
         ("cpu_s_per_gb", cpu_s / (payload / MB / 1024.0)),
