@@ -7,8 +7,8 @@ use super::record::{self, Record, Spread};
 use super::rows::{Figure, Row};
 use super::subject::Subject;
 
-const PANEL_WIDTH: usize = 480;
-const LABEL_WIDTH: usize = 150;
+const PANEL_WIDTH: usize = 500;
+const LABEL_WIDTH: usize = 170;
 const VALUE_WIDTH: usize = 70;
 const BAR_HEIGHT: usize = 18;
 const BAR_STEP: usize = 26;
