@@ -55,7 +55,7 @@ const READ_AHEAD_MAX_BYTES: usize = 2 * 1024 * 1024;
 /// A read asks for so many bytes beyond the expected frame. If they come, they tell the length of
 /// the next frame; if not, the socket is known to be empty. Either saves a system call.
 const LOOK_AHEAD_BYTES: usize = 64;
-/// The rest of a buffer takes the next read too, if it has room for so many frames like the last one.
+/// The next read reuses the buffer if its free space holds this number of frames of the last frame's size.
 const SHARING_FRAMES: usize = 16;
 /// Frames above this wait for room in the shard's memory budget.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;

@@ -17,7 +17,7 @@ use crate::service::{LocalFuture, Request};
 const FLEXIBLE_SINCE: i16 = 9;
 /// From this version on, topics are named by id.
 pub const TOPIC_IDS_SINCE: i16 = 13;
-/// The lists that are kept have room for so many topics, and for so many partitions of each.
+/// The maximum capacity that a reused request keeps: topics, and partitions per topic.
 const KEPT_TOPICS: usize = 4;
 const KEPT_PARTITIONS: usize = 16;
 

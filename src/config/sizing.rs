@@ -32,7 +32,7 @@ const BUDGET_MIN_MIB: u64 = 16;
 const CACHE_PER_SHARD_MIB: u64 = 64;
 const LOG_PER_SHARD_MIB: u64 = 512;
 
-/// By default, a new topic with so many partitions on a node is spread over all its shards.
+/// The default of `partitions_per_shard` is at most this number divided by the number of shards.
 const PARTITIONS_FOR_ALL_SHARDS: u64 = 16;
 
 /// What the start screen and `doctor` say about shards and memory.

@@ -122,7 +122,7 @@ async fn prepare(core: &Rc<Core>, sequence: FileSequence) -> Result<(), DiskErro
     Ok(())
 }
 
-/// Creates a further spare. That is slow under load, so the log goes on with recycled files meanwhile.
+/// Creates another spare file. This is slow under load, so recycled files are prepared in the meantime.
 async fn fill(core: &Rc<Core>) -> Result<(), DiskError> {
     let mut making = pin!(make_spare(core, Core::running));
     let made = loop {

@@ -128,7 +128,7 @@ impl Lags {
         }
     }
 
-    /// Waits for the next round, after one with so many offsets.
+    /// Waits until the next round is due. `offsets` is the number of offsets in the last round.
     async fn pause(&self, console: &Console, offsets: usize) {
         let usual = (PAUSE_PER_OFFSET * offsets as u32).clamp(PAUSE_MIN, PAUSE_MAX);
         console.shard().sleep(usual).await;

@@ -23,8 +23,8 @@ use crate::Console;
 
 /// How often replicas are counted while nobody asks, so that a first answer has rates.
 const UNASKED_INTERVAL: Duration = Duration::from_secs(30);
-/// While nobody asks, each partition or offset that a round looks at lengthens the pause after it. So rounds take too
-/// small a part of the time to show in the p99 of clients.
+/// While nobody asks, each partition or offset that a round looks at lengthens the pause after it. This limits the
+/// share of time that rounds take on a large cluster.
 const UNASKED_PAUSE_PER_ITEM: Duration = Duration::from_millis(50);
 const UNASKED_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long figures are reused at least, and at most.

@@ -23,10 +23,10 @@ use crate::runs::subject::{Running, Subject};
 pub const PREFIX: &str = "core-";
 const TOPIC: &str = "capacity";
 const MB: f64 = (1u64 << 20) as f64;
-/// The load is sustained when the unflushed bytes have had no new maximum for so many steps.
+/// The load is sustained after this number of consecutive steps without a new maximum of unflushed bytes.
 const CALM_STEPS: u32 = 8;
 const STEP: Duration = Duration::from_millis(250);
-/// The load counts after so many steps or bytes at the latest, but not as sustained.
+/// The limits of the lead-in. A turn that reaches one is measured, but marked as not sustained.
 const STEPS_MAX: u64 = 120;
 const LEAD_IN_MAX_BYTES: u64 = 8 << 30;
 /// The resolution of CPU times.

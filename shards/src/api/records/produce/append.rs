@@ -313,7 +313,7 @@ fn copies_to_await(partition: &PartitionRef, what: &Facts) -> Option<usize> {
     (what.terms.acks == Acks::All && needed > 2).then_some(needed)
 }
 
-/// Waits until a committed entry is durable on so many replicas. False if that does not happen in time.
+/// Waits until a committed entry is durable on `needed` replicas. Returns false if that does not happen in time.
 async fn has_copies(
     broker: &Broker,
     partition: &PartitionRef,

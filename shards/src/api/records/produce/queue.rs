@@ -28,7 +28,7 @@ use crate::api::records::current_leaders::CurrentLeaders;
 use crate::api::scatter::Scatter;
 use crate::shard::Broker;
 
-/// An empty list keeps room for so many items.
+/// The maximum capacity that an empty list keeps.
 const KEPT_ITEMS: usize = 32;
 
 /// Cheap to clone.
@@ -42,7 +42,7 @@ struct InFlight {
     /// Each with its name, its id, and the number of its batches.
     topics: VecDeque<(TopicName, uuid::Uuid, usize)>,
     batches: VecDeque<PendingBatch>,
-    /// So many batches of the oldest request need no more polls.
+    /// The number of the oldest request's first batches that need no more polls.
     settled: usize,
     /// Never later than the deadline of a request that waits.
     timer: Sleep,
