@@ -1,22 +1,33 @@
 # Recording and alert rules for Chronik clusters. `severity: critical` means that clients are refused, or records are at
 # risk, now; `warning` means that somebody should look within the day. `action` says what to do.
+#
+# Each job is one cluster, so every aggregation and join keeps the label `job`. Other programs may export the metrics whose
+# names do not begin with `chronik_`, so those are selected by the name of the job.
 groups:
   - name: chronik-records
     rules:
       # What any node of a cluster says about a partition: a node that is cut off knows less.
       - record: job_topic_partition:raft_leader:max
-        expr: max by (job, topic, partition) (raft_leader)
+        expr: max by (job, topic, partition) (raft_leader{job=~"chronik.*"})
       - record: job_topic_partition:partition_isr_size:max
-        expr: max by (job, topic, partition) (partition_isr_size)
+        expr: max by (job, topic, partition) (partition_isr_size{job=~"chronik.*"})
       - record: job_topic_partition:chronik_partition_high_watermark:max
         expr: max by (job, topic, partition) (chronik_partition_high_watermark)
+      # The next offset that a group reads: its committed offset, or the log start offset if that is higher.
+      - record: job_group_topic_partition:chronik_consumer_next_offset:max
+        expr: |
+          max by (job, topic, partition) (chronik_partition_log_start_offset)
+          > on (job, topic, partition) group_right ()
+          max by (job, group, topic, partition) (chronik_consumer_committed_offset)
+          or
+          max by (job, group, topic, partition) (chronik_consumer_committed_offset)
       - record: job_group_topic:chronik_consumer_lag_records:sum
         expr: |
           sum by (job, group, topic) (
             clamp_min(
               job_topic_partition:chronik_partition_high_watermark:max
               - on (job, topic, partition) group_right ()
-              max by (job, group, topic, partition) (chronik_consumer_committed_offset),
+              job_group_topic_partition:chronik_consumer_next_offset:max,
               0
             )
           )
@@ -30,12 +41,15 @@ groups:
   - name: chronik-cluster
     rules:
       - alert: ChronikNotMonitored
-        expr: absent(up{job=~"chronik.*"})
+        expr: |
+          group by (job) (max_over_time(up{job=~"chronik.*"}[1d])) unless on (job) up{job=~"chronik.*"}
+          or
+          absent(max_over_time(up{job=~"chronik.*"}[1d]))
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: Prometheus scrapes no Chronik broker.
+          summary: "Prometheus scrapes no Chronik broker{{ with $labels.job }} of {{ . }}{{ end }}."
           action: Check the scrape configuration. The names of its jobs must begin with "chronik".
 
       - alert: ChronikNodeDown
@@ -47,13 +61,28 @@ groups:
           summary: "{{ $labels.instance }} does not answer."
           action: Start the broker again. Its log says why it ended. Until it is back, one more failure may stop writes.
 
+      - alert: ChronikNodeUnreachable
+        # ChronikNodeDown misses a node that only Prometheus can reach, or that service discovery has dropped.
+        expr: |
+          max by (job) (cluster_size{job=~"chronik.*"} - cluster_quorum_size{job=~"chronik.*"}) > 0
+          unless on (job) up{job=~"chronik.*"} == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node of {{ $labels.job }} cannot reach {{ $value }} of its peers."
+          action: Run "chronik-server cluster status", which names them. Start them, or restore the network between the nodes.
+
       - alert: ChronikNoMajority
+        # The last term is for service discovery, which drops the targets of a cluster whose pods are all gone.
         expr: |
           sum by (job) (up{job=~"chronik.*"}) <= count by (job) (up{job=~"chronik.*"}) / 2
           or
-          max by (job) (cluster_quorum_size) <= max by (job) (cluster_size) / 2
+          max by (job) (cluster_quorum_size{job=~"chronik.*"}) <= max by (job) (cluster_size{job=~"chronik.*"}) / 2
           or
           max by (job) (chronik_voters_reachable) <= max by (job) (chronik_voters) / 2
+          or
+          0 * group by (job) (max_over_time(up{job=~"chronik.*"}[1h])) unless on (job) up{job=~"chronik.*"}
         for: 1m
         labels:
           severity: critical
@@ -62,7 +91,7 @@ groups:
           action: Start the missing nodes, or restore the network between them. Do not delete any data folder.
 
       - alert: ChronikSeveralControllers
-        expr: sum by (job) (raft_leader{topic="__meta"}) > 1
+        expr: sum by (job) (raft_leader{job=~"chronik.*", topic="__meta"}) > 1
         for: 1m
         labels:
           severity: critical
@@ -87,7 +116,7 @@ groups:
           action: Run "chronik-server cluster status", which describes the problem and its remedy.
 
       - alert: ChronikNodeNotMonitored
-        expr: count by (job) (up{job=~"chronik.*"}) < max by (job) (cluster_size)
+        expr: count by (job) (up{job=~"chronik.*"}) < max by (job) (cluster_size{job=~"chronik.*"})
         for: 15m
         labels:
           severity: warning
@@ -175,7 +204,9 @@ groups:
       - alert: ChronikLeadersUnstable
         expr: |
           count by (job) (
-            max by (job, topic, partition) (max_over_time(raft_term[30m]) - min_over_time(raft_term[30m])) > 10
+            max by (job, topic, partition) (
+              max_over_time(raft_term{job=~"chronik.*"}[30m]) - min_over_time(raft_term{job=~"chronik.*"}[30m])
+            ) > 10
           )
         for: 5m
         labels:
@@ -334,7 +365,7 @@ groups:
       - alert: ChronikConsumerBehind
         expr: |
           count by (job, group, topic) (
-            chronik_consumer_committed_offset
+            job_group_topic_partition:chronik_consumer_next_offset:max
             < on (job, topic, partition) group_left ()
             (job_topic_partition:chronik_partition_high_watermark:max offset 15m)
           )

@@ -109,6 +109,7 @@ tests:
     alert_rule_test:
       - {eval_time: 2h, alertname: ChronikNotMonitored, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNodeDown, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikNodeUnreachable, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikNoMajority, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikSeveralControllers, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikCriticalProblem, exp_alerts: []}
@@ -152,6 +153,62 @@ tests:
             exp_annotations:
               summary: 'Prometheus scrapes no Chronik broker.'
               action: 'Check the scrape configuration. The names of its jobs must begin with "chronik".'
+
+  - name: service discovery drops all nodes of one of two clusters
+    interval: 1m
+    input_series:
+      - {series: 'up{job="chronik",instance="node1:9092"}', values: '1x120'}
+      - {series: 'up{job="chronik-test",instance="test1:9092"}', values: '1x5 stale'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ChronikNoMajority, exp_alerts: []}
+      - eval_time: 8m
+        alertname: ChronikNoMajority
+        exp_alerts:
+          - exp_labels: {job: chronik-test, severity: critical}
+            exp_annotations:
+              summary: 'chronik-test refuses all writes: the nodes that are up (0) are no majority.'
+              action: 'Start the missing nodes, or restore the network between them. Do not delete any data folder.'
+      - {eval_time: 2h, alertname: ChronikNoMajority, exp_alerts: []}
+      - eval_time: 2h
+        alertname: ChronikNotMonitored
+        exp_alerts:
+          - exp_labels: {job: chronik-test, severity: warning}
+            exp_annotations:
+              summary: 'Prometheus scrapes no Chronik broker of chronik-test.'
+              action: 'Check the scrape configuration. The names of its jobs must begin with "chronik".'
+
+  - name: another program exports metrics with the same names
+    interval: 1m
+    input_series:
+      - {series: 'cluster_size{job="other",instance="a"}', values: '3x40'}
+      - {series: 'cluster_quorum_size{job="other",instance="a"}', values: '1x40'}
+      - {series: 'raft_leader{job="other",instance="a",topic="__meta"}', values: '1x40'}
+      - {series: 'raft_leader{job="other",instance="b",topic="__meta"}', values: '1x40'}
+      - {series: 'raft_term{job="other",instance="a"}', values: '1+1x40'}
+    alert_rule_test:
+      - {eval_time: 40m, alertname: ChronikNoMajority, exp_alerts: []}
+      - {eval_time: 40m, alertname: ChronikNodeUnreachable, exp_alerts: []}
+      - {eval_time: 40m, alertname: ChronikSeveralControllers, exp_alerts: []}
+      - {eval_time: 40m, alertname: ChronikLeadersUnstable, exp_alerts: []}
+
+  - name: a node misses a peer, which only in the second cluster is known to be down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="chronik",instance="node1:9092"}', values: '1x25'}
+      - {series: 'cluster_size{job="chronik",instance="node1:9092"}', values: '3x25'}
+      - {series: 'cluster_quorum_size{job="chronik",instance="node1:9092"}', values: '3x5 2x20'}
+      - {series: 'up{job="chronik-test",instance="test2:9092"}', values: '0x25'}
+      - {series: 'cluster_size{job="chronik-test",instance="test1:9092"}', values: '3x25'}
+      - {series: 'cluster_quorum_size{job="chronik-test",instance="test1:9092"}', values: '2x25'}
+    alert_rule_test:
+      - {eval_time: 7m, alertname: ChronikNodeUnreachable, exp_alerts: []}
+      - eval_time: 9m
+        alertname: ChronikNodeUnreachable
+        exp_alerts:
+          - exp_labels: {job: chronik, severity: warning}
+            exp_annotations:
+              summary: 'A node of chronik cannot reach 1 of its peers.'
+              action: 'Run "chronik-server cluster status", which names them. Start them, or restore the network between the nodes.'
 
   - name: one of three nodes is down
     interval: 1m
@@ -606,6 +663,21 @@ tests:
         exp_samples:
           - labels: 'job_group_topic:chronik_consumer_lag_records:sum{job="chronik",group="billing",topic="orders"}'
             value: 30
+
+  - name: deleted records are no lag
+    interval: 1m
+    input_series:
+      - {series: 'chronik_partition_high_watermark{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '100x45'}
+      - {series: 'chronik_partition_log_start_offset{job="chronik",instance="node1:9092",topic="orders",partition="0"}', values: '80x10 100x34'}
+      - {series: 'chronik_consumer_committed_offset{job="chronik",instance="node1:9092",group="billing",topic="orders",partition="0"}', values: '70x45'}
+    promql_expr_test:
+      - expr: job_group_topic:chronik_consumer_lag_records:sum
+        eval_time: 5m
+        exp_samples:
+          - labels: 'job_group_topic:chronik_consumer_lag_records:sum{job="chronik",group="billing",topic="orders"}'
+            value: 20
+    alert_rule_test:
+      - {eval_time: 45m, alertname: ChronikConsumerBehind, exp_alerts: []}
 
   - name: a transaction hangs
     interval: 1m

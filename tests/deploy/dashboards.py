@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Checks the Grafana dashboards in deploy/grafana.
 
-    dashboards.py rules                 what they must have: the rules of Grafana's dashboard-linter that apply
+    dashboards.py rules                 what they must have: the rules of Grafana's dashboard-linter that apply,
+                                        and those that keep clusters and other programs apart
     dashboards.py healthy PROMETHEUS    every query has data, and no red panel counts anything
     dashboards.py degraded PROMETHEUS   one of three nodes is down: the panels that must say so do
 
-PROMETHEUS is the URL of one that has scraped a running cluster with topics, groups and clients for some seconds. A panel
+PROMETHEUS is the URL of one that has scraped a running cluster with topics, groups and clients for some seconds. A table
 with `noValue` shows only what is wrong, so it is empty in a healthy cluster.
 
 When you change a dashboard, run the linter itself too, where Go can fetch it:
@@ -48,7 +49,7 @@ def targets(dashboard):
 
 def metric_names():
     lines = (ROOT / "tests/golden/metrics.txt").read_text().splitlines()
-    return {line.split()[0]: line.split()[1] for line in lines}
+    return {"up": "gauge"} | {line.split()[0]: line.split()[1] for line in lines}
 
 
 def check_rules(name, dashboard):
@@ -70,6 +71,13 @@ def check_rules(name, dashboard):
         expect(panel["datasource"] == SOURCE, where, "must use $datasource")
         expect(panel["targets"], where, "has no query")
         expect("unit" in panel["fieldConfig"]["defaults"], where, "needs a unit")
+        for legend in (target["legendFormat"] for target in panel["targets"] if panel["type"] != "table"):
+            expect(legend.startswith(("{{job}}", "{{instance}}")), where, "the legend must name the cluster or the node")
+        for step in panel.get("transformations", []):
+            expect("job" not in step["options"]["excludeByName"], where, "must show the cluster")
+        if panel["type"] == "stat":
+            colour = panel["fieldConfig"]["defaults"]["thresholds"]["steps"][0]["color"]
+            expect(colour == "red", where, "must be red without data")
     names = metric_names()
     for panel, query in targets(dashboard):
         check_query(f"{name}, {panel['title']}", query, names)
@@ -78,19 +86,28 @@ def check_rules(name, dashboard):
 def check_query(where, query, names):
     selectors = re.findall(r"([a-z_]+)\{([^}]*)\}(\[[^]]*\])?", query)
     expect(selectors, where, "selects no metric")
+    for operator in re.findall(r"\b(sum|min|max|avg|count|group|topk|on)\b(?! by \(job| \(job) ?(?:by )?\(", query):
+        expect(False, where, f"`{operator}` mixes clusters: keep the label job")
     for metric, labels, window in selectors:
         family = re.sub(r"_(bucket|sum|count)$", "", metric)
         kind = names.get(metric) or names.get(family)
         expect(kind, where, f"the broker has no metric {metric}")
         required = 'job=~"$job", instance=~"$instance"'
         expect(labels.startswith(required), where, f"{metric} needs {required}")
-        expect(window in ("", "[$__rate_interval]"), where, f"{metric} must use $__rate_interval")
+        is_ours = metric.startswith("chronik_") or 'job=~"chronik.*"' in labels or "chronik_build_info" in query
+        expect(is_ours, where, f"other programs may export {metric} too")
+        expect(window in ("", "[$__rate_interval]") or metric == "up", where, f"{metric} must use $__rate_interval")
         is_gauge = kind == "gauge"
         expect(is_gauge or window, where, f"{metric} only grows: use rate or increase")
 
 
 def values(prometheus, query):
-    """The values of an instant query, with all variables at `All`."""
+    found = series(prometheus, query)
+    return found if isinstance(found, str) else [value for _, value in found]
+
+
+def series(prometheus, query):
+    """The labels and values of an instant query, with all variables at `All`."""
     query = query.replace("$__rate_interval", "15s")
     query = re.sub(r"\$\w+", ".+", query)
     url = f"{prometheus}/api/v1/query?" + urllib.parse.urlencode({"query": query})
@@ -98,7 +115,7 @@ def values(prometheus, query):
         answer = json.load(urllib.request.urlopen(url, timeout=10))
     except urllib.error.HTTPError as error:
         return error.read().decode()
-    return [float(sample["value"][1]) for sample in answer["data"]["result"]]
+    return [(sample["metric"], float(sample["value"][1])) for sample in answer["data"]["result"]]
 
 
 def check_data(name, dashboard, prometheus, is_healthy):
@@ -108,14 +125,14 @@ def check_data(name, dashboard, prometheus, is_healthy):
         if isinstance(found, str):
             expect(False, where, found)
             continue
-        shows_faults = "noValue" in panel["fieldConfig"]["defaults"]
+        shows_faults = panel["type"] == "table" and "noValue" in panel["fieldConfig"]["defaults"]
         if shows_faults:
             expect(bool(found) != is_healthy, where, f"{len(found)} series")
             continue
         expect(any(map(math.isfinite, found)), where, f"no data ({found}) from {query}")
         if panel["type"] == "stat":
             is_due = not is_healthy and panel["title"] in DEGRADED
-            expect(found and (found[0] > 0) == is_due, where, f"shows {found}")
+            expect(found and (found[0] > 0 if is_due else found[0] == 0), where, f"shows {found}")
 
 
 def check_variables(name, dashboard, prometheus):
@@ -145,4 +162,5 @@ def main():
     sys.exit(bool(faults))
 
 
-main()
+if __name__ == "__main__":
+    main()
