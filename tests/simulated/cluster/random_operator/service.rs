@@ -17,6 +17,10 @@ use crate::cluster::client::produce_request;
 const HEALING_MS: u64 = 5_000;
 /// The longest latency that counts as normal. A write takes a few milliseconds without faults.
 const LATENCY_MAX: Duration = Duration::from_millis(250);
+/// A leader keeps leading on a disk whose operations take this long.
+const TOLERATED_OPERATION: Duration = Duration::from_millis(20);
+/// A simulated WAL file holds as little as two batches, so a write may wait for the creation of three files.
+const WRITE_OPERATIONS_MAX: u32 = 3 * 10 + 4;
 /// A write that takes longer counts as refused.
 const OUTAGE: Duration = Duration::from_secs(3);
 /// A node checks its free space at least once a second.
@@ -40,10 +44,11 @@ impl Operator {
             // A new leader needs the metadata for its epoch.
             if is_majority(&partition.replicas) && is_majority(&view.voters) {
                 // One write may meet a leadership transfer.
-                if !(0..2).any(|_| self.accepts(partition, LATENCY_MAX)) {
+                let limit = self.normal_latency(partition);
+                if !(0..2).any(|_| self.accepts(partition, limit)) {
                     return Err(format!(
                         "UNSERVED: nodes {healthy:?} are healthy, but {partition:?} acknowledges no \
-                         write within {LATENCY_MAX:?}; faults: {:?}",
+                         write within {limit:?}; faults: {:?}",
                         self.impaired
                     ));
                 }
@@ -67,6 +72,14 @@ impl Operator {
         }
         self.note("writes and health are as they should be");
         Ok(())
+    }
+
+    fn normal_latency(&self, partition: &Placed) -> Duration {
+        let leaders = self.nodes().into_iter().filter(|node| *node == partition.leader);
+        let disks = leaders.flat_map(|node| self.stage.cluster.disks(node));
+        let delays = disks.map(|disk| Duration::from_nanos(disk.faults().slow_by_ns));
+        let tolerated = delays.filter(|delay| *delay <= TOLERATED_OPERATION).max();
+        LATENCY_MAX + tolerated.unwrap_or_default() * WRITE_OPERATIONS_MAX
     }
 
     /// A node whose only disk is below the reserve must store no record that the others can commit without it.
