@@ -35,6 +35,8 @@ pub fn latencies(folder: &Path, records: u32, interval: Duration) -> io::Result<
             *taken.select_nth_unstable(NODES / 2).1
         }));
     }
+    // With online discard, freeing the logs would stall the next load.
+    rustix::fs::sync();
     all.sort_unstable();
     Ok(all)
 }

@@ -44,6 +44,8 @@ const FIGURES: &[Figure] = &[
     figure("cpu_s_per_gb", "broker CPU-s/GB", 2),
     figure("written_per_byte", "written/payload", 2),
     figure("fio_mb_s", "fio MB/s", 0),
+    figure("kept_mb_s", "fio, kept WAL files", 0),
+    figure("staged_mb_s", "fio, staged runs", 0),
     figure("broker_cores", "broker cores", 2),
     figure("client_cores", "client cores", 2),
     figure("is_sustained", "sustained", 0),
@@ -59,7 +61,15 @@ const MANY: Shape = Shape {
     codec: Codec::None,
     has_consumers: false,
 };
-const FULL_FRAMES: Option<Writes> = Some(Writes::Frames("600k"));
+
+/// The disk's limit for a WAL with such frames, and for the two ways to write small batches only once.
+fn limits(frame: &'static str, runs: Writes) -> [(&'static str, Writes); 3] {
+    [
+        ("fio_mb_s", Writes::Frames(frame)),
+        ("kept_mb_s", Writes::KeptFrames(frame)),
+        ("staged_mb_s", runs),
+    ]
+}
 
 const fn row(
     (name, title): (&'static str, &'static str),
@@ -84,28 +94,36 @@ pub const SMALL_REQUESTS: Row = row(
     ("core-small-requests", "one core, one small record in each request"),
     "64 producers, 16 partitions, 100 B",
     ">= 3 x release 0.2.0",
-    |turn| measure(turn, Shape { producers: 64, records: 1, record_bytes: 100, ..MANY }, None),
+    |turn| measure(turn, Shape { producers: 64, records: 1, record_bytes: 100, ..MANY }, &[]),
 );
 pub const ONE_PRODUCER: Row = row(
     ("core-one-producer", "one core, one producer"),
     "batches of 16 KB, 5 in flight",
     ">= 1.5 x release 0.2.0",
     |turn| {
-        measure(turn, Shape { partitions: 1, producers: 1, ..MANY }, Some(Writes::Frames("40k")))
+        measure(
+            turn,
+            Shape { partitions: 1, producers: 1, ..MANY },
+            &limits("40k", Writes::StagedRuns("40k", 1)),
+        )
     },
 );
 pub const MANY_PRODUCERS: Row = row(
     ("core-16-producers", "one core, 16 producers"),
     "16 partitions, batches of 16 KB, 5 in flight for each",
     ">= 1.6 x release 0.2.0 at half its CPU-s/GB; written/payload <= 1.2; p99 <= 4 x p50",
-    |turn| measure(turn, MANY, FULL_FRAMES),
+    |turn| measure(turn, MANY, &limits("600k", Writes::StagedRuns("76k", 16))),
 );
 pub const WIDE: Row = row(
     ("core-500-producers", "one core, 500 producers"),
     "500 partitions, batches of 16 KB, 1 in flight for each",
     "as core-16-producers",
     |turn| {
-        measure(turn, Shape { partitions: 500, producers: 500, in_flight: 1, ..MANY }, FULL_FRAMES)
+        measure(
+            turn,
+            Shape { partitions: 500, producers: 500, in_flight: 1, ..MANY },
+            &limits("2M", Writes::StagedRuns("16k", 100)),
+        )
     },
 );
 pub const LARGE_BATCHES: Row = row(
@@ -116,7 +134,7 @@ pub const LARGE_BATCHES: Row = row(
         measure(
             turn,
             Shape { partitions: 4, producers: 4, records: 960, ..MANY },
-            Some(Writes::Bulk),
+            &[("fio_mb_s", Writes::Bulk)],
         )
     },
 );
@@ -124,24 +142,28 @@ pub const LZ4: Row = row(
     ("core-lz4", "one core, lz4"),
     "as core-16-producers, with 45 KB of JSON in each batch; MB/s before compression",
     ">= 2 x Kafka",
-    |turn| measure(turn, Shape { codec: Codec::Lz4, records: 45, ..MANY }, None),
+    |turn| measure(turn, Shape { codec: Codec::Lz4, records: 45, ..MANY }, &[]),
 );
 pub const ZSTD: Row = row(("core-zstd", "one core, zstd"), "as core-lz4", ">= 2 x Kafka", |turn| {
-    measure(turn, Shape { codec: Codec::Zstd, records: 45, ..MANY }, None)
+    measure(turn, Shape { codec: Codec::Zstd, records: 45, ..MANY }, &[])
 });
 pub const TAIL: Row = row(
     ("core-tail", "one core, consumers at the tail"),
     "as core-16-producers, with a consumer for each partition",
     "the consumers keep up",
-    |turn| measure(turn, Shape { has_consumers: true, ..MANY }, None),
+    |turn| measure(turn, Shape { has_consumers: true, ..MANY }, &[]),
 );
 
-fn measure(turn: &mut Turn<'_>, shape: Shape, disk: Option<Writes>) -> Result<Figures, PerfError> {
+fn measure(
+    turn: &mut Turn<'_>,
+    shape: Shape,
+    limits: &[(&str, Writes)],
+) -> Result<Figures, PerfError> {
     let (broker, subject, scale) = (turn.node()?, turn.subject, turn.scale);
     let [client_cpu, broker_cpu] = two_cpus()?;
     let mut figures = Figures::new();
-    if let Some(writes) = disk.filter(|_| subject == Subject::Chronik) {
-        figures.insert("fio_mb_s".to_owned(), fio::rate(turn, writes)? / MB);
+    for (name, writes) in limits.iter().filter(|_| subject == Subject::Chronik) {
+        figures.insert((*name).to_owned(), fio::rate(turn, *writes)? / MB);
     }
     // A JVM compiles faster with all CPUs.
     if !turn.stage.is_cold(subject) {
