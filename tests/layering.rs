@@ -64,8 +64,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "registries",
         ],
     ),
-    ("src/cloud", &["rt"]),
-    ("src/lines", &["net"]),
+    ("rt/cloud", &["rt"]),
+    ("net/lines", &["net"]),
     ("perf", &["net", "rt", "security"]),
     ("tests/differential", &[]),
     ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "backup", "bootstrap"]),
@@ -105,7 +105,7 @@ const EDGES: &[(&str, &[&str])] = &[
 ];
 
 /// The folders whose code does not run under the seeded simulator. Tests are exempt as well.
-const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "src/"];
+const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "src/", "net/lines/"];
 
 /// What the simulated crates must not name, and what they use instead.
 const BANNED: &[(&str, &str)] = &[
@@ -284,6 +284,11 @@ fn the_folders_of_the_broker_import_downwards() {
         }
     }
     report(problems);
+}
+
+#[test]
+fn the_binary_contains_no_crate() {
+    report(files("Cargo.toml").into_iter().filter(|path| path.starts_with("src/")).collect());
 }
 
 #[test]
