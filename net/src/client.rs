@@ -2,8 +2,7 @@
 //!
 //! Sends any request in a version that the caller chooses, one after another or pipelined, and
 //! checks that answers arrive in order. The caller handles retries, metadata and reconnecting.
-//! Answers are decoded without the checks for untrusted input, so the broker must be trusted. Only
-//! one task may use a client.
+//! Responses are checked before they are decoded. Only one task may use a client.
 
 use std::net::SocketAddr;
 
@@ -204,6 +203,9 @@ impl Client {
             let actual = header.correlation_id;
             return Err(ClientError::WrongCorrelation { expected, actual });
         }
+        let api = crate::registry::find(R::KEY);
+        api.and_then(|api| crate::schema::responses::check(api, version, &frame).ok())
+            .ok_or_else(|| ClientError::Decode("a length or a count in it is wrong".into()))?;
         R::Response::decode(&mut frame, version)
             .map_err(|error| ClientError::Decode(error.to_string()))
     }

@@ -9,6 +9,7 @@
 //! for every version.
 
 pub mod newer;
+pub mod responses;
 pub mod sample;
 
 use kafka_protocol::messages::ApiKey;
@@ -230,14 +231,7 @@ fn request(key: ApiKey) -> Option<&'static [Field]> {
 /// than the given bytes. Bytes after the body are allowed.
 pub fn check(api: &Api, version: i16, body: &[u8]) -> Result<u32, Malformed> {
     let fields = request(api.key).ok_or(Malformed)?;
-    let mut walk = Walk {
-        reader: Reader::new(body),
-        version,
-        flexible: api.is_flexible(version),
-        elements_left: ELEMENTS_MAX,
-        longest_string: 0,
-        string_bytes: 0,
-    };
+    let mut walk = Walk::over(body, api, version, ELEMENTS_MAX);
     walk.structure(fields)?;
     let elements = ELEMENTS_MAX - walk.elements_left;
     let is_commit = matches!(api.key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit);
@@ -258,7 +252,12 @@ struct Walk<'a> {
     string_bytes: usize,
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    fn over(body: &'a [u8], api: &Api, version: i16, elements_left: u32) -> Walk<'a> {
+        let (reader, flexible) = (Reader::new(body), api.is_flexible(version));
+        Walk { reader, version, flexible, elements_left, longest_string: 0, string_bytes: 0 }
+    }
+
     fn structure(&mut self, fields: &'static [Field]) -> Result<(), Malformed> {
         for field in fields {
             match field.kind {

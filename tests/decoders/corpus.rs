@@ -31,7 +31,7 @@ use crate::entries::worlds::{self, FILES, REACHED_BYTES, WAL_OPTIONS};
 
 /// (decoder, name, bytes)
 pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
-    let mut seeds = requests();
+    let mut seeds = [requests(), responses()].concat();
     seeds.push(("batch", "plain", plain_batch()));
     seeds.push(("checkpoint", "active", checkpoint().encode(&IDENTITY)));
     let closed = LogCheckpoint { active: None, state_file: None, ..checkpoint() };
@@ -68,6 +68,16 @@ pub fn seeds() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     seeds.extend(objects());
     seeds.extend(points());
     seeds
+}
+
+fn responses() -> Vec<(&'static str, &'static str, Vec<u8>)> {
+    let palette = Palette { strings: &["orders", ""], blobs: &[b"\x01\x02\x03"] };
+    let seed = |(name, key, version): (&'static str, u8, u8)| {
+        let api = registry::find(key.into()).expect("a known API");
+        let body = net::schema::sample::response(api, version.into(), &[1, 2, 1], &palette);
+        ("response", name, [&[key, version][..], &body.expect("a shape")].concat())
+    };
+    [("fetch", 1, 12), ("metadata", 3, 12), ("offsets", 9, 5), ("versions", 18, 3)].map(seed).into()
 }
 
 /// Seeds that another version of a library would write otherwise: stored, and not compared.

@@ -36,6 +36,7 @@ pub type Decoder = fn(&[u8]);
 
 pub const DECODERS: &[(&str, Decoder)] = &[
     ("request", request),
+    ("response", response),
     ("batch", batch),
     ("wal", wal_file),
     ("checkpoint", checkpoint),
@@ -70,6 +71,13 @@ pub fn request(bytes: &[u8]) {
     if schema::check(header.api, header.version, &body).is_ok() {
         let _ = RequestKind::decode(header.api.key, &mut body, header.version);
     }
+}
+
+/// An API key and a version, each in one byte, and the body of a response.
+pub fn response(bytes: &[u8]) {
+    let [key, version, body @ ..] = bytes else { return };
+    let Some(api) = net::registry::find(i16::from(*key)) else { return };
+    let _ = schema::responses::decode(api, i16::from(*version), &mut Bytes::copy_from_slice(body));
 }
 
 /// Record batches as a Produce carries them.

@@ -1,4 +1,4 @@
-//! Generates valid bodies of every request and version from their definitions.
+//! Generates valid bodies of every request, response and version from their definitions.
 //!
 //! For tests, which truncate, extend and change the bodies to see them refused. The broker itself
 //! writes no requests. Pure; the same choices give the same bytes.
@@ -18,11 +18,24 @@ pub struct Palette<'a> {
 /// Generates a body of that version; `None` for an API that is not served. `choices` determines
 /// counts and values, and is repeated if it is too short.
 pub fn sample(api: &Api, version: i16, choices: &[u8], palette: &Palette<'_>) -> Option<Bytes> {
-    let flexible = api.is_flexible(version);
-    let out = BytesMut::new();
+    Some(of_fields(request(api.key)?, (api, version), choices, palette))
+}
+
+/// The same for a response.
+pub fn response(api: &Api, version: i16, choices: &[u8], palette: &Palette<'_>) -> Option<Bytes> {
+    Some(of_fields(super::responses::fields(api.key)?, (api, version), choices, palette))
+}
+
+fn of_fields(
+    fields: &'static [Field],
+    (api, version): (&Api, i16),
+    choices: &[u8],
+    palette: &Palette<'_>,
+) -> Bytes {
+    let (flexible, out) = (api.is_flexible(version), BytesMut::new());
     let mut author = Author { choices, taken: 0, palette, version, flexible, out, shapes: None };
-    author.structure(request(api.key)?);
-    Some(author.out.freeze())
+    author.structure(fields);
+    author.out.freeze()
 }
 
 /// How many elements an array has, and whether each begins with its number. If not, they are all the same.

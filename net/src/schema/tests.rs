@@ -34,6 +34,21 @@ proptest! {
         }
     }
 
+    #[test]
+    fn definitions_of_responses_agree_with_the_codec(choices in proptest::collection::vec(any::<u8>(), 1..64)) {
+        let palette = Palette { strings: &["", "xy"], blobs: &[b"", b"\x01\x02\x03"] };
+        for api in registry::advertised() {
+            for version in api.served_min..=api.max.min(api.codec_max) {
+                let body = sample::response(api, version, &choices, &palette).expect("a shape");
+                let mut rest = body.clone();
+                prop_assert!(responses::decode(api, version, &mut rest).is_ok(), "{} {version}", api.name());
+                prop_assert!(rest.is_empty(), "{} {version}: {} left", api.name(), rest.len());
+                let cut = &body[..body.len() - 1];
+                prop_assert!(responses::check(api, version, cut).is_err(), "{} {version}", api.name());
+            }
+        }
+    }
+
     /// The codec decodes everything that the check accepts, without reserving more memory than the
     /// frame's elements need. The bytes are random, and the codec gets only those that the check
     /// accepts.
