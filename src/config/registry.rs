@@ -136,9 +136,9 @@ const UNITS: [&[&str]; 2] = [
 fn difference(wanted: &str, candidate: &str) -> usize {
     match (quantity(wanted), quantity(candidate)) {
         (Some((wanted, unit)), Some((candidate, same))) if unit == same => {
-            edit_distance(wanted, candidate)
+            strsim::levenshtein(wanted, candidate)
         }
-        _ => edit_distance(wanted, candidate),
+        _ => strsim::levenshtein(wanted, candidate),
     }
 }
 
@@ -146,21 +146,6 @@ fn difference(wanted: &str, candidate: &str) -> usize {
 fn quantity(name: &str) -> Option<(&str, usize)> {
     let (rest, unit) = name.rsplit_once('_')?;
     Some((rest, UNITS.iter().position(|units| units.contains(&unit))?))
-}
-
-/// Levenshtein distance in bytes.
-fn edit_distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.bytes().enumerate() {
-            let substituted = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]

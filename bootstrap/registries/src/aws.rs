@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
+use quick_xml::events::Event;
 use rt::{AwsSigner, Shard};
 
 use crate::client::{request, Client};
@@ -143,22 +144,21 @@ async fn region(shard: &Shard, client: &Client, server: &str) -> io::Result<Stri
     Ok(String::from_utf8_lossy(&answer.map_err(explained)?).trim().to_owned())
 }
 
-/// The texts of all XML elements whose names, from the outside in, end with `path`. The answers of AWS have no
-/// entities, comments or attributes in these elements.
+/// The texts of all XML elements whose names, from the outside in, end with `path`.
 fn texts(xml: &str, path: &[&str]) -> Vec<String> {
-    let (mut open, mut found) = (Vec::new(), Vec::new());
-    for part in xml.split('<').skip(1) {
-        let (tag, text) = part.split_once('>').unwrap_or((part, ""));
-        if tag.starts_with('/') {
-            open.pop();
-        } else if !tag.starts_with(['?', '!']) && !tag.ends_with('/') {
-            open.push(tag.split_whitespace().next().unwrap_or_default());
-            if open.ends_with(path) {
-                found.push(text.trim().to_owned());
+    let (mut reader, mut open, mut found) =
+        (quick_xml::Reader::from_str(xml), Vec::new(), Vec::new());
+    loop {
+        match reader.read_event() {
+            Ok(Event::Start(tag)) => open.push(String::from_utf8_lossy(tag.name().0).into_owned()),
+            Ok(Event::End(_)) => drop(open.pop()),
+            Ok(Event::Text(text)) if open[open.len().saturating_sub(path.len())..] == *path => {
+                found.push(String::from_utf8_lossy(&text).trim().to_owned());
             }
+            Ok(Event::Eof) | Err(_) => return found,
+            Ok(_) => {}
         }
     }
-    found
 }
 
 #[cfg(test)]

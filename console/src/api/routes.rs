@@ -2,19 +2,20 @@
 //!
 //! To add an operation, add a line here and describe it in `openapi.yaml`. A test compares the two.
 
+use net::http::router;
 use net::LocalFuture;
 
 use super::security::{acls, quotas, users};
 use super::{cluster, groups, records, session, topic_changes, topics, transactions, Call, Input};
 use crate::error::{Error, Result};
-use crate::http::query::decoded;
+use crate::http::query::not_utf8;
 use crate::http::reply::Reply;
 use crate::kafka::Client;
 use crate::Console;
 
-pub struct Route {
-    method: &'static str,
-    path: &'static str,
+type Route = router::Route<Operation>;
+
+pub struct Operation {
     /// With spaces between them.
     pub parameters: &'static str,
     handler: Handler,
@@ -33,14 +34,18 @@ macro_rules! routes {
             $(Route {
                 method: stringify!($verb),
                 path: $open,
-                parameters: "",
-                handler: Handler::Public(|console, input| Box::pin($greeter(console, input))),
+                handler: Operation {
+                    parameters: "",
+                    handler: Handler::Public(|console, input| Box::pin($greeter(console, input))),
+                },
             },)*
             $(Route {
                 method: stringify!($method),
                 path: $path,
-                parameters: $parameters,
-                handler: Handler::Private(|call| Box::pin($handler(call))),
+                handler: Operation {
+                    parameters: $parameters,
+                    handler: Handler::Private(|call| Box::pin($handler(call))),
+                },
             },)*
         ];
     };
@@ -83,22 +88,22 @@ routes! {
     PATCH "/quotas" "" quotas::change;
 }
 
-/// The route of a path below `/api/v1`, and the name in that path.
-pub fn find(method: &str, path: &str) -> Result<(&'static Route, String)> {
-    let matching = ROUTES.iter().filter_map(|route| Some((route, route.name_in(path)?)));
-    let methods = Vec::from_iter(matching.clone().map(|(route, _)| route.method));
-    match matching.clone().find(|(route, _)| route.method == method) {
+/// The operation of a path below `/api/v1`, and the name in that path.
+pub fn find(method: &str, path: &str) -> Result<(&'static Operation, String)> {
+    match router::find(ROUTES, method, path) {
         // Browsers would remove these three from a path.
-        Some((route, name @ ("=" | "=." | "=.."))) => Ok((route, name[1..].to_owned())),
-        Some((route, name)) => Ok((route, decoded(name)?)),
-        None if methods.is_empty() => {
+        Ok((route, name @ ("=" | "=." | "=.."))) => Ok((&route.handler, name[1..].to_owned())),
+        Ok((route, name)) => Ok((&route.handler, router::decoded(name).ok_or_else(not_utf8)?)),
+        Err(methods) if methods.is_empty() => {
             Err(Error::new(404, "UNKNOWN_PATH", "There is no such path. See /api/v1/openapi.yaml."))
         }
-        None => Err(Error::new(405, "WRONG_METHOD", format!("Use {} here.", methods.join(" or ")))),
+        Err(methods) => {
+            Err(Error::new(405, "WRONG_METHOD", format!("Use {} here.", methods.join(" or "))))
+        }
     }
 }
 
-impl Route {
+impl Operation {
     pub fn is_public(&self) -> bool {
         matches!(self.handler, Handler::Public(_))
     }
@@ -113,15 +118,6 @@ impl Route {
                 handler(Call { client, name, query, body })
             }
         }
-    }
-
-    /// None if the path is not this route's.
-    fn name_in<'a>(&self, path: &'a str) -> Option<&'a str> {
-        let Some((before, after)) = self.path.split_once("{name}") else {
-            return (path == self.path).then_some("");
-        };
-        let name = path.strip_prefix(before)?.strip_suffix(after)?;
-        (!name.is_empty() && !name.contains('/')).then_some(name)
     }
 }
 
@@ -145,7 +141,7 @@ mod tests {
                 (_, Some(name)) => *described.last_mut().unwrap() += &format!(" {name}"),
             }
         }
-        let line = |it: &Route| format!("{} {} {}", it.method, it.path, it.parameters);
+        let line = |it: &Route| format!("{} {} {}", it.method, it.path, it.handler.parameters);
         assert_eq!(described, Vec::from_iter(ROUTES.iter().map(|it| line(it).trim().to_owned())));
     }
 
@@ -154,8 +150,8 @@ mod tests {
         for (written, name) in
             [("a%2Foffsets", "a/offsets"), ("=..", ".."), ("%3D", "="), ("a+b", "a+b")]
         {
-            let (route, found) = find("GET", &format!("/groups/{written}")).unwrap();
-            assert_eq!((route.path, found.as_str()), ("/groups/{name}", name));
+            let (operation, found) = find("GET", &format!("/groups/{written}")).unwrap();
+            assert_eq!((operation.parameters, found.as_str()), ("", name));
         }
     }
 }

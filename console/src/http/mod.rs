@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::header::{HOST, ORIGIN};
-use hyper::Method;
 use net::http::site::{Body, BodyError, Page, Visit};
 use net::limits::{Charge, MemoryBudget};
 use rt::Semaphore;
@@ -130,8 +129,8 @@ fn note_refusal(console: &Console, visit: &Visit) {
 
 async fn call(console: &Console, visit: Visit) -> Result<Reply> {
     let (broker, head) = (&console.broker, &visit.head);
-    let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
-    let (route, name) = routes::find(method, head.uri.path().strip_prefix(API).unwrap_or(""))?;
+    let path = head.uri.path().strip_prefix(API).unwrap_or("");
+    let (route, name) = routes::find(head.method.as_str(), path)?;
     let query = Query::parse(head.uri.query().unwrap_or_default(), route.parameters)?;
     let visitor = Visitor::of(broker, &visit);
     let identifying = broker.call(META_SHARD, async move |broker| {

@@ -5,8 +5,6 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use percent_encoding::percent_decode_str;
-
 use crate::error::{Error, Result};
 
 pub struct Query(BTreeMap<String, String>);
@@ -15,15 +13,13 @@ impl Query {
     /// `known` has the allowed names, with spaces between them.
     pub fn parse(text: &str, known: &str) -> Result<Query> {
         let mut all = BTreeMap::new();
-        for pair in text.replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let name = decoded(name)?;
+        for (name, value) in net::http::router::parameters(text).ok_or_else(not_utf8)? {
             if !known.split_whitespace().any(|it| it == name) {
                 let known = if known.is_empty() { "none".into() } else { known.replace(' ', ", ") };
                 let text = format!("The parameter {name:?} is unknown. This path takes {known}.");
                 return Err(Error::invalid(text));
             }
-            if all.insert(name.clone(), decoded(value)?).is_some() {
+            if all.insert(name.clone(), value.unwrap_or_default()).is_some() {
                 return Err(Error::invalid(format!("Give the parameter {name} only once.")));
             }
         }
@@ -53,7 +49,6 @@ impl Query {
     }
 }
 
-pub fn decoded(text: &str) -> Result<String> {
-    let text = percent_decode_str(text).decode_utf8();
-    text.map(String::from).map_err(|_| Error::invalid("Encode the address in UTF-8."))
+pub fn not_utf8() -> Error {
+    Error::invalid("Encode the address in UTF-8.")
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use hyper::header::{ACCEPT, AUTHORIZATION, LOCATION, USER_AGENT};
 use hyper::Uri;
+use percent_encoding::percent_decode_str;
 use security::Secret;
+use url::Url;
 
 use super::http_client::{ask, connect, Answer};
 use crate::tls::{Transport, Trust};
@@ -75,34 +77,16 @@ async fn follow(shard: &rt::Shard, url: &str, proxy: Option<&Proxy>) -> io::Resu
 fn without_login(url: &str) -> io::Result<(Uri, Option<String>)> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let at = rest[..rest.find(['/', '?']).unwrap_or(rest.len())].rfind('@');
-    let login =
-        at.map(|at| format!("Basic {}", data_encoding::BASE64.encode(&unescaped(&rest[..at]))));
+    let login = at.map(|at| Vec::from_iter(percent_decode_str(&rest[..at])));
+    let login = login.map(|login| format!("Basic {}", data_encoding::BASE64.encode(&login)));
     let uri = format!("{scheme}://{}", &rest[at.map_or(0, |at| at + 1)..]).parse();
     Ok((uri.map_err(|_| io::Error::other("the URL is malformed"))?, login))
 }
 
-fn unescaped(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        match part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => bytes.extend([&[byte], &part.as_bytes()[2..]].concat()),
-            None => bytes.extend([b"%", part.as_bytes()].concat()),
-        }
-    }
-    bytes
-}
-
 fn redirected(from: &Uri, location: &str) -> io::Result<Uri> {
-    let host = from.authority().map_or("", |it| it.as_str());
-    let folder = from.path().rsplit_once('/').map_or("", |(folder, _)| folder);
-    let url = match location.split(['/', '?']).next() {
-        Some(scheme) if scheme.ends_with(':') => location.to_owned(),
-        _ if location.starts_with("//") => format!("https:{location}"),
-        _ if location.starts_with('/') => format!("https://{host}{location}"),
-        _ => format!("https://{host}{folder}/{location}"),
-    };
-    let uri = Some(without_login(&url)?.0).filter(|uri| uri.scheme_str() == Some("https"));
+    let url = Url::parse(&from.to_string()).and_then(|from| from.join(location));
+    let url = url.map_err(|_| io::Error::other("it redirects to a malformed URL"))?;
+    let uri = Some(without_login(url.as_str())?.0).filter(|uri| uri.scheme_str() == Some("https"));
     uri.ok_or_else(|| io::Error::other("it redirects to a URL without https"))
 }
 
@@ -167,6 +151,7 @@ mod tests {
         for (location, expected) in [
             ("/new?to=https://x", "https://idp:8443/new?to=https://x"),
             ("new", "https://idp:8443/realm/new"),
+            ("../new", "https://idp:8443/new"),
             ("//cdn/keys", "https://cdn/keys"),
             ("https://cdn/keys", "https://cdn/keys"),
         ] {

@@ -6,6 +6,7 @@
 pub mod document;
 pub mod http_client;
 mod http_stream;
+pub mod router;
 pub mod site;
 
 use std::cell::{Cell, RefCell};
