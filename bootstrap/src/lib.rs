@@ -224,7 +224,7 @@ async fn start_in_steps(
         if let Some(room) = waiting_room {
             room.close().await;
         }
-        broker.call_all(|broker| async move { shards::backup::start(&broker) }).await;
+        broker.call_all(|broker| async move { broker.start_features() }).await;
         let admin_port = open_ports(&broker).await?;
         let cluster_id = broker.image().cluster_id();
         let unpinned = broker.nodes().membership().filter(|_| options.cluster_id.is_none());
@@ -368,7 +368,7 @@ async fn start_shard(
         founded: prepared.identity.founded,
         membership,
     };
-    let broker = lifecycle::start(start).await?;
+    let broker = lifecycle::start_with(start, vec![Rc::new(shards::backup::Backup)]).await?;
     broker.use_format_level(prepared.identity.format_level);
     Ok(broker)
 }

@@ -15,22 +15,19 @@ mod nodes;
 mod observe;
 mod pace;
 
-use std::any::Any;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use bytes::Bytes;
 use net::http::site::Site;
-use net::LocalFuture;
 use rt::Shard;
-use shards::shard::console::Hooks;
+use shards::shard::feature::{Call, Feature};
 use shards::{Broker, META_SHARD};
 
 pub use http::waiting::site as waiting_site;
 
 /// Switches the console on. To be called on shard 0, before the ports open.
 pub async fn install(broker: &Broker) {
-    let plug_in = |broker: &Broker| broker.set_console(Rc::new(State::default()));
+    let plug_in = |broker: &Broker| broker.plug_in(Rc::new(State::default()));
     // Shard 0 comes last: from then on, other nodes can ask it about all shards.
     let on_others = move |broker: Broker| async move {
         if broker.shard().id() != META_SHARD {
@@ -62,8 +59,7 @@ struct State {
 
 impl Console {
     fn of(broker: Broker) -> Console {
-        let hooks: Rc<dyn Any> = broker.console().expect("every shard has the console");
-        Console { state: hooks.downcast().expect("only this crate sets the hooks"), broker }
+        Console { state: broker.feature().expect("every shard has the console"), broker }
     }
 
     fn shard(&self) -> &Shard {
@@ -88,13 +84,16 @@ impl Deref for Console {
     }
 }
 
-impl Hooks for State {
+impl Feature for State {
     fn site(&self, broker: &Broker, path: &str) -> Option<Site> {
         let console = http::serves(path).then(|| Console::of(broker.clone()))?;
         Some(Box::new(move |visit| Box::pin(http::answer(console, visit))))
     }
 
-    fn call(&self, broker: Broker, question: Bytes) -> LocalFuture<Option<Bytes>> {
-        Box::pin(nodes::answer(Console::of(broker), question))
+    fn calls(&self) -> &'static [Call] {
+        shards::calls! { broker, question;
+            nodes::CALL, Meta => nodes::answer(Console::of(broker), question).await;
+            nodes::BULK_CALL, Meta => nodes::answer(Console::of(broker), question).await;
+        }
     }
 }

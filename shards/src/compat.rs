@@ -5,6 +5,7 @@
 //! released path.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 
 use kafka_protocol::messages::UnregisterBrokerRequest;
 use metadata::{Image, NodeId, ProducerIdBlock};
@@ -21,6 +22,8 @@ use crate::connections::limits::ConnectionCounts;
 use crate::partition::producers::ProducerStates;
 use crate::partition::PartitionRef;
 use crate::shard::broker::{absolute, Broker};
+use crate::shard::console::{Hooks, BULK_CALL, CALL};
+use crate::shard::feature::{Call, Feature};
 use crate::shard::partition_table::PartitionTable;
 use crate::shard::placement::{changes, Change};
 
@@ -58,11 +61,6 @@ pub mod root {
         }
     }
 
-    pub mod node {
-        pub use crate::lifecycle::{start, stop, Start, StartError};
-        pub use metadata::META_OWNER;
-    }
-
     pub mod placement {
         pub use crate::shard::partition_table::PartitionTable as Placement;
         pub use crate::shard::placement::{Change, FIRST_INDEX};
@@ -72,6 +70,52 @@ pub mod root {
     pub mod stats {
         pub use crate::partition::Traffic;
         pub use crate::shard::stats::Stats;
+    }
+}
+
+/// The former contents of `node`.
+pub mod node {
+    pub use crate::lifecycle::{start, stop, Start, StartError};
+    pub use metadata::META_OWNER;
+}
+
+/// The former modules of `shard`.
+pub mod shard {
+    pub use crate::cluster::healing;
+    pub use crate::cluster::membership::{draining, removal};
+    pub use crate::node::lifecycle;
+
+    /// The predecessor of [`crate::shard::feature`].
+    pub mod console {
+        use crate::Broker;
+        use bytes::Bytes;
+
+        /// The kinds of the console's calls between nodes: with short bodies, and with long ones.
+        pub const CALL: u16 = 16;
+        pub const BULK_CALL: u16 = 0x8006;
+
+        pub trait Hooks: std::any::Any {
+            /// None if the path is not one of the console's.
+            fn site(&self, broker: &Broker, path: &str) -> Option<net::http::site::Site>;
+
+            /// Answers a call of another node, on shard 0. None refuses it.
+            fn call(&self, broker: Broker, question: Bytes) -> net::LocalFuture<Option<Bytes>>;
+        }
+    }
+}
+
+struct Hooked(Rc<dyn Hooks>);
+
+impl Feature for Hooked {
+    fn calls(&self) -> &'static [Call] {
+        crate::calls! { broker, body;
+            CALL, Meta => broker.feature::<Hooked>()?.0.call(broker, body).await;
+            BULK_CALL, Meta => broker.feature::<Hooked>()?.0.call(broker, body).await;
+        }
+    }
+
+    fn site(&self, broker: &Broker, path: &str) -> Option<net::http::site::Site> {
+        self.0.site(broker, path)
     }
 }
 
@@ -201,6 +245,20 @@ pub fn check_batch_limit(name: &str, value: &str, batch_max_bytes: u64) -> Resul
 }
 
 impl Broker {
+    /// The first hooks stay, and so does a console that is installed already.
+    #[deprecated(note = "use `plug_in`")]
+    pub fn set_console(&self, hooks: Rc<dyn Hooks>) {
+        if self.features().call(CALL).is_none() {
+            self.plug_in(Rc::new(Hooked(hooks)));
+        }
+    }
+
+    /// What `set_console` was given.
+    #[deprecated(note = "use `feature`")]
+    pub fn console(&self) -> Option<Rc<dyn Hooks>> {
+        self.feature::<Hooked>().map(|hooked| hooked.0.clone())
+    }
+
     /// The absolute path of the first data directory.
     #[deprecated(note = "use `Options::data_dir` and `Options::more_data_dirs`")]
     pub fn data_folder(&self) -> String {

@@ -4,24 +4,27 @@
 
 pub mod api;
 pub mod backup;
+mod cluster;
 mod compat;
 pub mod config;
 pub mod connections;
 pub mod fetch;
 pub mod http;
 pub mod metrics;
+pub mod node;
 pub mod partition;
 pub mod repair;
 pub mod shard;
 
+pub use cluster::healing::replacement;
+pub use cluster::membership::removal;
 pub use compat::root::*;
+pub use node::lifecycle;
 pub use shard::controller::levels::Release;
 pub use shard::controller::offline;
 pub use shard::controller::{End, UNTRUSTED};
 pub use shard::disk_failure;
-pub use shard::healing::replacement;
-pub use shard::membership::removal;
 pub use shard::nodes::orders;
 pub use shard::replicas::storage;
-pub use shard::{lifecycle, nodes, Broker, META_SHARD};
+pub use shard::{nodes, Broker, META_SHARD};
 pub use {coordinators, log, metadata};

@@ -21,7 +21,6 @@ use replication::{CallError, Place};
 use rt::Semaphore;
 use shards::api::Admin;
 use shards::metadata::{GroupId, NodeId};
-use shards::shard::console::{BULK_CALL, CALL};
 use shards::{Broker, META_SHARD};
 
 use crate::access::AboutSession;
@@ -29,6 +28,10 @@ use crate::error::{Error, Result};
 use crate::observe::{groups::AboutGroup, positions::AboutOffsets};
 use crate::observe::{report::AboutNode, traffic::AboutTraffic};
 use crate::Console;
+
+/// The kinds of the calls: with short bodies, and with long ones.
+pub const CALL: u16 = 16;
+pub const BULK_CALL: u16 = 0x8006;
 
 /// Calls to one node at a time. Most slots of a link stay free for replicas and transactions.
 const CALLS_MAX: u64 = 64;

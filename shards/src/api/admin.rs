@@ -8,9 +8,9 @@ use std::time::Duration;
 use metadata::{Broker, Command, GroupId, Image, NodeId, Outcome};
 use net::ConnectionContext;
 
+use crate::cluster::healing::replacement::ReplaceError;
 use crate::config::Settings;
 pub use crate::shard::controller::quorum::{Quorum, Voter};
-use crate::shard::healing::replacement::ReplaceError;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 
 #[allow(deprecated)]

@@ -17,11 +17,11 @@ use wal::GroupId;
 use crate::api::groups::Groups;
 use crate::api::topics::packing::pack;
 use crate::api::{Admin, Host, Leadership, Quorum};
+use crate::cluster::healing::replacement::{self, ReplaceError};
+use crate::cluster::healing::revival;
 use crate::config::{LeaderRacks, Settings};
 use crate::partition::epoch_of;
 use crate::shard::controller::quorum;
-use crate::shard::healing::replacement::{self, ReplaceError};
-use crate::shard::healing::revival;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
 use crate::shard::{Broker, META_SHARD};
 

@@ -12,9 +12,9 @@ use coordinators::transactions::TRANSACTIONS_TOPIC;
 use metadata::{Image, NodeId, Partition, State, Topic, OWNERSHIP_LEVEL};
 use wal::GroupId;
 
-use crate::shard::bucket::calls::{self, NoUpload, Standings};
-use crate::shard::bucket::cut::Step;
-use crate::shard::bucket::upload::{self, Behind};
+use crate::backup::bucket::calls::{self, NoUpload, Standings};
+use crate::backup::bucket::cut::Step;
+use crate::backup::bucket::upload::{self, Behind};
 use crate::shard::Broker;
 
 /// The partitions that are looked at before other tasks run.

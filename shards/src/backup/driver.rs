@@ -11,9 +11,9 @@ use metadata::{Image, Restore, State, META_GROUP};
 use rt::{Instant, Task};
 
 use super::cycle;
-use crate::shard::bucket::ownership::{self, Mark, Ownership};
-use crate::shard::bucket::{calls, view, Bucket};
-use crate::shard::membership::decides;
+use crate::backup::bucket::ownership::{self, Mark, Ownership};
+use crate::backup::bucket::{calls, view, Bucket};
+use crate::cluster::membership::decides;
 use crate::shard::Broker;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);

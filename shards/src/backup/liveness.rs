@@ -8,9 +8,9 @@ use std::time::Duration;
 use backup::{heartbeat, Catalog};
 
 use super::order::Refusal;
-use crate::shard::bucket::ownership::Ownership;
-use crate::shard::bucket::Bucket;
-use crate::shard::membership::decides;
+use crate::backup::bucket::ownership::Ownership;
+use crate::backup::bucket::Bucket;
+use crate::cluster::membership::decides;
 use crate::shard::Broker;
 
 /// The limits of the time without a sign of life. It is 1.25 intervals.

@@ -1,19 +1,25 @@
 //! Backup and restore as work of the whole cluster. The leader of `__meta` drives both, on shard 0.
 //!
 //! `driver` writes a point for each `cycle`. `order` turns an operator's wish into a restore, and `restore` leads it to
-//! its end; `losses` says what it will lack. `reclaim` takes a prefix back. What each shard does for them is in `shard/bucket`.
+//! its end; `losses` says what it will lack. `reclaim` takes a prefix back. What each shard does for them is in `bucket`.
 
+mod bucket;
 mod cycle;
 mod driver;
+mod http;
 mod liveness;
 mod losses;
+mod metrics;
 pub(crate) mod order;
 pub(crate) mod reclaim;
 pub(crate) mod restore;
 
 use std::time::Duration;
 
-use crate::shard::bucket::{fill, scrub, tiering, view};
+use self::bucket::{fill, scrub, tiering, view, Bucket};
+use crate::shard::feature::{Archive, Call, Feature, Route};
+use crate::shard::health::{Kind, Problem};
+use crate::shard::samples::Samples;
 use crate::shard::{Broker, META_SHARD};
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -21,6 +27,46 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two lines in the log about a problem that lasts.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Backup, restore and tiered storage. Without an object store, it only has its paths and its metrics.
+pub struct Backup;
+
+impl Feature for Backup {
+    fn archive(&self, broker: &Broker) -> Option<Box<dyn Archive>> {
+        Some(Box::new(Bucket::new(broker.shard(), broker.options().bucket.clone()?)))
+    }
+
+    fn start(&self, broker: &Broker) {
+        start(broker);
+    }
+
+    fn calls(&self) -> &'static [Call] {
+        bucket::calls::CALLS
+    }
+
+    fn routes(&self) -> &'static [Route] {
+        http::ROUTES
+    }
+
+    fn metrics(&self, broker: &Broker, samples: &mut Samples) {
+        metrics::add(broker, samples);
+    }
+
+    fn problems(&self, broker: &Broker) -> Vec<Problem> {
+        let (own, problem) = (broker.node_id(), broker.bucket().and_then(|it| it.problem(broker)));
+        if broker.keeps_clients_out() {
+            let waits =
+                "the cluster serves no clients, because it waits for its bucket or a restore";
+            return vec![Problem::new(
+                Kind::AwaitingRestore,
+                None,
+                problem.unwrap_or(waits.into()),
+            )];
+        }
+        let texts = problem.into_iter().map(|problem| format!("backup on node {own}: {problem}"));
+        texts.map(|text| Problem::new(Kind::Backup, Some(own), text)).collect()
+    }
+}
 
 /// Starts the tasks of this shard, if the node has a bucket. The node must have opened its partitions.
 pub fn start(broker: &Broker) {

@@ -14,9 +14,9 @@ use super::liveness;
 use super::losses::{self, Forecast, Restored};
 use super::restore::Source;
 use crate::api::topics::create_topics::{check_new_name, new_topic_id};
+use crate::backup::bucket::ownership::Ownership;
+use crate::backup::bucket::{fill, view, Bucket};
 use crate::config::{BrokerView, TopicConfig};
-use crate::shard::bucket::ownership::Ownership;
-use crate::shard::bucket::{fill, view, Bucket};
 use crate::shard::controller::decided::serve_decided;
 use crate::shard::Broker;
 

@@ -10,8 +10,8 @@ use backup::Catalog;
 
 use super::order::{self, Refusal, Wish};
 use super::{driver, liveness};
-use crate::shard::bucket::ownership::{self, Ownership};
-use crate::shard::bucket::{view, Bucket};
+use crate::backup::bucket::ownership::{self, Ownership};
+use crate::backup::bucket::{view, Bucket};
 use crate::shard::Broker;
 
 /// What a reclaim has done.

@@ -18,9 +18,9 @@ use wal::GroupId;
 use crate::api::topics::create_topics::new_topic_id;
 use crate::api::topics::packing::pack;
 use crate::api::topics::replica_assignment::Placer;
-use crate::shard::bucket::ownership::Ownership;
-use crate::shard::bucket::{calls, Bucket};
-use crate::shard::membership::decides;
+use crate::backup::bucket::ownership::Ownership;
+use crate::backup::bucket::{calls, Bucket};
+use crate::cluster::membership::decides;
 use crate::shard::Broker;
 
 const PAUSE: Duration = Duration::from_millis(200);

@@ -48,7 +48,7 @@ impl net::Service for Service {
     }
 
     fn site(&self, path: &str) -> Option<net::http::site::Site> {
-        self.broker.console()?.site(&self.broker, path)
+        self.broker.features().all().iter().find_map(|feature| feature.site(&self.broker, path))
     }
 
     fn allows_move(&self, to: rt::ShardId) -> bool {
@@ -64,7 +64,8 @@ struct Produces {
 
 impl ProduceQueue for Produces {
     fn start(&self, request: &Request, body: &ProduceRequest, now: rt::Instant) -> Start {
-        if is_closed(&self.broker) || Quota::of(&self.broker, request, Rate::RequestTime).is_some()
+        if self.broker.keeps_clients_out()
+            || Quota::of(&self.broker, request, Rate::RequestTime).is_some()
         {
             return Start::Declined;
         }
@@ -78,7 +79,7 @@ impl ProduceQueue for Produces {
 
 /// Starts to handle a Kafka request of a connection, or of the console.
 pub fn answer(broker: &Broker, request: Request) -> LocalFuture<Answer> {
-    match is_closed(broker) {
+    match broker.keeps_clients_out() {
         false => api::answer(broker.clone(), request),
         true => Box::pin(when_open(broker.clone(), request)),
     }
@@ -89,20 +90,16 @@ pub fn answer_http(broker: &Broker, request: HttpRequest) -> LocalFuture<HttpAns
     Box::pin(crate::http::handle(broker.clone(), request))
 }
 
-fn is_closed(broker: &Broker) -> bool {
-    broker.bucket().is_some_and(|bucket| bucket.keeps_clients_out(broker))
-}
-
 /// Clients connect again after a closed connection.
 async fn when_open(broker: Broker, request: Request) -> Answer {
     let until = broker.shard().now() + OPENING_WAIT;
     // A later Produce request must not find the cluster open before this one does.
     request.context.delays_next_request.set(true);
-    while is_closed(&broker) && broker.shard().now() < until {
+    while broker.keeps_clients_out() && broker.shard().now() < until {
         broker.shard().sleep(OPENING_CHECK).await;
     }
     request.context.delays_next_request.set(false);
-    if is_closed(&broker) {
+    if broker.keeps_clients_out() {
         return Answer::Close {
             reason: "the cluster waits for its restore: see `chronik-server backup status`",
         };

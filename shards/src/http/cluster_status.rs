@@ -8,9 +8,9 @@ use serde_json::{json, Value};
 
 use super::leaving::Progress;
 use crate::api::Admin;
+use crate::cluster::membership::survival::{self, Links, RackLoss};
 use crate::config::leader_racks;
 use crate::shard::health::Health;
-use crate::shard::membership::survival::{self, Links, RackLoss};
 use crate::shard::nodes::distances;
 use crate::shard::Broker;
 

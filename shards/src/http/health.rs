@@ -23,7 +23,7 @@ pub(super) async fn ready(broker: &Broker) -> HttpAnswer {
     let health = Health::of(broker).await;
     let (code, first) = match () {
         _ if broker.is_stopping() => (503, "the broker is stopping"),
-        _ if awaits_restore(broker) => (
+        _ if broker.keeps_clients_out() => (
             503,
             "the cluster serves no clients before it is restored, or knows that it need not be",
         ),
@@ -54,7 +54,7 @@ pub(super) async fn health(broker: &Broker) -> HttpAnswer {
     problems.retain(|it| it.severity == Severity::Critical || health.problems.contains(it));
     let (code, status) = match () {
         _ if broker.is_stopping() => (503, "stopping"),
-        _ if awaits_restore(broker) => (503, "waiting"),
+        _ if broker.keeps_clients_out() => (503, "waiting"),
         _ if FAILING_KINDS.iter().any(|kind| health.has_own(broker, *kind)) => (503, "degraded"),
         _ if problems.is_empty() => (200, "ready"),
         _ => (200, "degraded"),
@@ -82,8 +82,4 @@ pub(super) async fn health(broker: &Broker) -> HttpAnswer {
 pub(super) fn add_problems(body: &mut Value, problems: &[Problem]) {
     body["problems"] = problems.iter().map(|problem| problem.text.as_str()).collect();
     body["problem_details"] = problems.iter().map(Problem::to_json).collect();
-}
-
-fn awaits_restore(broker: &Broker) -> bool {
-    broker.bucket().is_some_and(|bucket| bucket.keeps_clients_out(broker))
 }

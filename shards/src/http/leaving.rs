@@ -3,7 +3,7 @@
 use metadata::{AddressedPartition, NodeId, Partition};
 
 use crate::api::Admin;
-use crate::shard::membership::draining::{able, partitions_on};
+use crate::cluster::membership::draining::{able, partitions_on};
 use crate::shard::Broker;
 
 /// Reasons that are shown.

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::json;
 use super::parameters;
-use crate::shard::healing::replacement::{self, ReplaceError};
+use crate::cluster::healing::replacement::{self, ReplaceError};
 use crate::shard::Broker;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

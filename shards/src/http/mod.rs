@@ -10,7 +10,6 @@
 //! ACLs do not apply here. Changes need the admin token if there is one, if ACLs are enabled, or if
 //! a listener authenticates its clients.
 
-mod backup;
 mod cluster_status;
 mod health;
 mod leader_requests;
@@ -18,17 +17,19 @@ mod leaving;
 mod member_requests;
 mod moves;
 pub mod orders;
-mod parameters;
+pub(crate) mod parameters;
 mod rebalance;
 mod recovery;
 mod upgrade;
 
 use std::net::IpAddr;
 
+use net::http::router;
 use net::{HttpAnswer, HttpRequest};
 
 use crate::api::audit;
 use crate::config::{Options, SecurityOptions};
+use crate::shard::feature::Route;
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::warnings;
 use orders::Order;
@@ -38,16 +39,6 @@ const JSON: &str = "application/json";
 const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
-/// The paths that change something.
-const CHANGES: [&str; 7] = [
-    "/backup/restore",
-    "/backup/reclaim",
-    "/admin/transfer-leader",
-    "/admin/rebalance",
-    "/admin/recover-partition",
-    "/cluster/remove",
-    "/cluster/upgrade",
-];
 /// The paths that monitors read.
 const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
@@ -104,34 +95,32 @@ pub(super) fn settled(entry: Option<audit::Entry>, answer: HttpAnswer) -> HttpAn
     answer
 }
 
+const ROUTES: &[Route] = crate::routes! { broker, request;
+    GET "/metrics" => metrics(&broker).await;
+    GET "/health" => health::health(&broker).await;
+    GET "/health/live" => HttpAnswer::text(200, "live\n");
+    GET "/health/ready" => health::ready(&broker).await;
+    GET "/health/synced" => health::synced(&broker);
+    GET "/cluster/moves" => moves::moves(&broker, &request).await;
+    GET "/cluster/status" => json(200, &cluster_status::status(&broker).await);
+    POST "/cluster/init" => carry_out(&broker, &request).await;
+    POST "/cluster/join" => carry_out(&broker, &request).await;
+    POST "/cluster/remove" => member_requests::remove(&broker, &request).await;
+    POST "/cluster/upgrade" => upgrade::upgrade(&broker, &request).await;
+    POST "/admin/transfer-leader" => leader_requests::transfer(&broker, &request).await;
+    POST "/admin/rebalance" => rebalance::rebalance(&broker, &request).await;
+    POST "/admin/recover-partition" => recovery::recover(&broker, &request).await;
+};
+
 async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
-    match Order::parse(&request) {
-        Some(Ok(order)) => return carry_out(&broker, order).await,
-        Some(Err(mistake)) => return mistake,
-        None => {}
-    }
-    let is_change = CHANGES.contains(&request.path.as_str());
-    match (request.path.as_str(), request.method.as_str()) {
-        ("/admin/transfer-leader", "POST") => leader_requests::transfer(&broker, &request).await,
-        ("/admin/rebalance", "POST") => rebalance::rebalance(&broker, &request).await,
-        ("/admin/recover-partition", "POST") => recovery::recover(&broker, &request).await,
-        ("/cluster/remove", "POST") => member_requests::remove(&broker, &request).await,
-        ("/cluster/upgrade", "POST") => upgrade::upgrade(&broker, &request).await,
-        ("/backup/restore" | "/backup/reclaim", "POST") | ("/backup/restore" | "/backup/status" | "/backup/points", "GET" | "HEAD") => {
-            backup::handle(&broker, request).await
-        }
-        _ if is_change => HttpAnswer::text(405, "this is a change: use POST\n"),
-        (_, method) if !["GET", "HEAD"].contains(&method) => {
+    let of_features = broker.features().all().into_iter().flat_map(|feature| feature.routes());
+    match router::find(ROUTES.iter().chain(of_features), &request.method, &request.path) {
+        Ok((route, _)) => (route.handler)(broker, request).await,
+        Err(methods) if methods.contains(&"POST") => HttpAnswer::text(405, "this is a change: use POST\n"),
+        Err(_) if !["GET", "HEAD"].contains(&request.method.as_str()) => {
             HttpAnswer::text(405, "only GET is supported here\n")
         }
-        ("/metrics", _) => metrics(&broker).await,
-        ("/health/live", _) => HttpAnswer::text(200, "live\n"),
-        ("/health/ready", _) => health::ready(&broker).await,
-        ("/health/synced", _) => health::synced(&broker),
-        ("/health", _) => health::health(&broker).await,
-        ("/cluster/moves", _) => moves::moves(&broker, &request).await,
-        ("/cluster/status", _) => json(200, &cluster_status::status(&broker).await),
-        _ => HttpAnswer::text(
+        Err(_) => HttpAnswer::text(
             404,
             "try /metrics, /health, /health/live, /health/ready, /health/synced or /cluster/status\n",
         ),
@@ -139,7 +128,11 @@ async fn route(broker: Broker, request: HttpRequest) -> HttpAnswer {
 }
 
 /// Shard 0 takes the orders.
-async fn carry_out(broker: &Broker, order: Order) -> HttpAnswer {
+async fn carry_out(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+    let order = match Order::parse(request).expect("the route is that of an order") {
+        Ok(order) => order,
+        Err(mistake) => return mistake,
+    };
     let outcome = broker.call(META_SHARD, move |broker| async move {
         match broker.nodes().membership().and_then(|membership| membership.orders.clone()) {
             Some(orders) => order.carry_out(orders).await,

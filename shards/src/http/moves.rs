@@ -7,7 +7,7 @@ use net::{HttpAnswer, HttpRequest};
 use serde_json::{json, Value};
 
 use super::{json, parameters};
-use crate::shard::healing::survey::{Condition, Survey};
+use crate::shard::replicas::survey::{Condition, Survey};
 use crate::shard::Broker;
 
 /// The most moves that the answer lists. Waiting moves come first, and the totals include all moves.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use net::http::router;
 use net::HttpRequest;
 use serde_json::Value;
 
@@ -30,12 +31,11 @@ pub fn flag(name: &str, value: &str) -> Result<bool, String> {
     value.parse().map_err(|_| format!("`{name}` is true or false, not `{value}`"))
 }
 
-/// `a=1&b=2`. No legal value has a character that must be escaped.
+/// `a=1&b=2`.
 fn form(text: &str) -> Result<Vec<(String, String)>, String> {
-    let pairs = text.split('&').filter(|pair| !pair.is_empty());
-    let pair = |pair: &str| {
-        let (name, value) = pair.split_once('=').ok_or(format!("`{pair}` is not NAME=VALUE"))?;
-        Ok((name.to_owned(), value.to_owned()))
+    let pairs = router::parameters(text).ok_or("the parameters are not UTF-8")?;
+    let complete = |(name, value): (String, Option<String>)| {
+        value.ok_or(format!("`{name}` is not NAME=VALUE")).map(|value| (name, value))
     };
-    pairs.map(pair).collect()
+    pairs.into_iter().map(complete).collect()
 }

@@ -20,9 +20,9 @@ use serde_json::{json, Value};
 
 use super::{json, leader_requests, parameters};
 use crate::api::Admin;
-use crate::shard::healing::survey::Survey;
-use crate::shard::membership::balance::{self, Wish};
-use crate::shard::membership::{draining, pace, standing_by, MOVED_PARTITIONS_MAX};
+use crate::cluster::membership::balance::{self, Wish};
+use crate::cluster::membership::{draining, pace, standing_by, MOVED_PARTITIONS_MAX};
+use crate::shard::replicas::survey::Survey;
 use crate::shard::Broker;
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use net::{HttpAnswer, HttpRequest};
 use serde_json::{json, Value};
 
 use super::{json, parameters};
-use crate::shard::healing::revival::{self, Condition, Report, Stalled};
+use crate::cluster::healing::revival::{self, Condition, Report, Stalled};
 use crate::shard::Broker;
 
 #[derive(Default)]

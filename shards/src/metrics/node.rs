@@ -8,10 +8,10 @@ use std::time::Duration;
 use net::allowances::Allowance;
 use rt::{IoBackend, ProcessUsage, Space};
 
+use crate::cluster::membership::racks;
 use crate::config::Acknowledge;
 use crate::metrics::distances::Distances;
 use crate::metrics::{Kind, Labels, Samples};
-use crate::shard::membership::racks;
 use crate::shard::Broker;
 
 /// A disk that hangs must not fail the scrape.

@@ -52,7 +52,7 @@ async fn one_shard(broker: &Broker) -> Gathered {
     shard(broker, &mut samples);
     crate::metrics::io::io(broker, &mut samples);
     replication(broker, &mut samples);
-    super::backup::add(broker, &mut samples);
+    broker.features().all().iter().for_each(|feature| feature.metrics(broker, &mut samples));
     let mut partitions = Partitions::begin(broker, &mut samples);
     let mut ends = Ends::new();
     let (mut topics, mut oldest) = (BTreeMap::new(), None);

@@ -7,7 +7,7 @@
 //! The group of a partition determines its shard ([`wal::shard_of`]). `__meta` is group 0, so it
 //! belongs to shard 0.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
@@ -32,12 +32,11 @@ use crate::partition::backlog::Backlog;
 use crate::partition::failed_batches::FailedBatches;
 use crate::partition::validation::Workers;
 use crate::partition::PartitionRef;
-use crate::shard::bucket::Bucket;
-use crate::shard::console::Hooks;
 use crate::shard::controller::submission;
 use crate::shard::controller::Controller;
 use crate::shard::coordination::admission::Queues;
 use crate::shard::coordination::coordinator_log::ImageCatalog;
+use crate::shard::feature::Features;
 use crate::shard::key_refreshes::Refreshes;
 use crate::shard::nodes::Nodes;
 use crate::shard::replicas::partition_table::PartitionTable;
@@ -52,7 +51,7 @@ pub struct Broker {
     pub(super) inner: Rc<Inner>,
 }
 
-/// The parts of a broker; [`crate::shard::lifecycle`] creates them.
+/// The parts of a broker; [`crate::node::lifecycle`] creates them.
 pub struct Parts {
     pub shard: Shard,
     pub options: Arc<Options>,
@@ -82,13 +81,12 @@ pub(super) struct Inner {
     transactions: Transactions,
     pub(super) admissions: Queues,
     backlog: Backlog,
-    bucket: Option<Bucket>,
+    features: Features,
     key_refreshes: Refreshes,
     early_failures: RefCell<FailedBatches<u64>>,
     validation_workers: Workers,
     /// The Kafka port, once it is bound.
     port: Cell<u16>,
-    console: OnceCell<Rc<dyn Hooks>>,
     /// Set while the disk has too little space left for more records.
     allowances: Allowances,
     /// The sizes of the last image that was measured.
@@ -129,13 +127,12 @@ impl Broker {
             admissions: Queues::default(),
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
-            bucket: parts.options.bucket.clone().map(|options| Bucket::new(&parts.shard, options)),
+            features: Features::default(),
             early_failures: RefCell::default(),
             validation_workers: Workers::default(),
             key_refreshes: Refreshes::default(),
             config: Rc::new(RefCell::new(Rc::new(config))),
             port: Cell::new(0),
-            console: OnceCell::new(),
             disk_full: Cell::new(false),
             stopping: Cell::new(false),
             stopped: Notify::new(),
@@ -145,14 +142,8 @@ impl Broker {
         Broker { inner: Rc::new(inner) }
     }
 
-    /// The first hooks stay.
-    pub fn set_console(&self, hooks: Rc<dyn Hooks>) {
-        self.inner.console.get_or_init(|| hooks);
-    }
-
-    /// None while the node starts, and if the console is off.
-    pub fn console(&self) -> Option<Rc<dyn Hooks>> {
-        self.inner.console.get().cloned()
+    pub(crate) fn features(&self) -> &Features {
+        &self.inner.features
     }
 
     /// Waits until the format level of the cluster is above this one, and returns it.
@@ -199,11 +190,6 @@ impl Broker {
     /// Looks at it without touching the reference count, which all shards share.
     pub(crate) fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
         look(&self.inner.image.borrow())
-    }
-
-    /// None if the node has no object store.
-    pub(crate) fn bucket(&self) -> Option<&Bucket> {
-        self.inner.bucket.as_ref()
     }
 
     /// The current metadata if they have any quota. Otherwise the reference count, which all shards share, is not touched.
@@ -357,7 +343,7 @@ impl Broker {
     }
 
     /// The node that has a replica, as far as this shard knows.
-    pub(super) fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
+    pub(crate) fn node_of(&self, group: GroupId, replica: ReplicaId) -> Option<NodeId> {
         // While this node starts, it has applied metadata that no shard serves yet.
         let controller = self.inner.parts.controller.as_ref().filter(|_| group == META_GROUP);
         let image = controller.map_or_else(|| self.image(), Controller::image);

@@ -10,7 +10,7 @@ use net::ErrorCode;
 
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
-use crate::shard::healing::replacement::ReplaceError;
+use crate::cluster::healing::replacement::ReplaceError;
 
 #[allow(deprecated)]
 pub use crate::compat::replace_node as replace;

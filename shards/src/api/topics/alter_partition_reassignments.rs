@@ -1,5 +1,5 @@
 //! AlterPartitionReassignments (key 45), versions 0 and 1, and ListPartitionReassignments (key 46),
-//! version 0. KIP-455. The leaders of the partitions carry the moves out (`shard/membership/reassignments.rs`).
+//! version 0. KIP-455. The leaders of the partitions carry the moves out (`cluster/membership/reassignments.rs`).
 
 use std::collections::BTreeSet;
 

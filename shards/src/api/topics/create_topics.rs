@@ -334,7 +334,7 @@ fn default_topic<A: Admin>(
 ) -> Result<NewTopic, Refusal> {
     check_new_name(image, name)?;
     let (partitions, replicas, configs) = match config.internal_topic(name) {
-        // It gets the other replicas when more nodes have joined (`shard/membership/growth.rs`).
+        // It gets the other replicas when more nodes have joined (`cluster/membership/growth.rs`).
         Some((partitions, replicas)) => {
             (partitions, replicas.min(image.staying().count().max(1) as i16), internal_configs())
         }

@@ -12,7 +12,7 @@ use rt::ShardId;
 use wal::shard_of;
 
 use crate::api::errors::Refusal;
-use crate::shard::membership::spread::Spread;
+use crate::cluster::membership::spread::Spread;
 
 /// The placer counts leaders by shard for this number of the newest partitions. The limit bounds the cost of a request.
 pub(super) const RECENT_PARTITIONS: usize = 4096;

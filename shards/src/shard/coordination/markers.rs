@@ -116,8 +116,8 @@ pub async fn write(
     let mut append = || {
         let mut partition = partition.borrow_mut();
         let appended = partition.append_marker(decision, broker.shard().wall_ms());
-        if let Some(bucket) = broker.bucket().filter(|_| appended == Ok(true) && is_commit) {
-            bucket.note_commit_marker(&partition);
+        if let Some(archive) = broker.archive().filter(|_| appended == Ok(true) && is_commit) {
+            archive.note_commit_marker(&partition);
         }
         outcome = (appended != Err(MarkerError::Unavailable))
             .then(|| (appended, partition.wait_for_producers()));

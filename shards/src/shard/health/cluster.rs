@@ -10,7 +10,6 @@ use metadata::{GroupId, Image, NodeId, Partition, Topic};
 use net::text::counted;
 
 use super::{named, node, Kind, Problem, PARTITIONS_AT_ONCE};
-use crate::shard::membership::dead_nodes;
 use crate::shard::Broker;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,12 +75,6 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
         Problem::new(Kind::NodeUnreachable, Some(*node), format!("node {node} cannot be reached"))
     };
     let mut problems: Vec<Problem> = down.iter().map(unreachable).collect();
-    for node in down.iter().filter(|_| has_majority) {
-        if let Some(obstacle) = dead_nodes::obstacle(broker, image, *node) {
-            let text = format!("the replicas of node {node} are not reassigned: {obstacle}");
-            problems.push(Problem::new(Kind::ReassignmentBlocked, Some(*node), text));
-        }
-    }
     if !has_majority {
         let effect = match image
             .brokers()

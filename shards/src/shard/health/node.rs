@@ -59,7 +59,14 @@ pub(super) async fn check(broker: &Broker) -> Findings {
     all.report_requests(broker);
     all.report_security(broker);
     all.report_limits(broker);
-    all.report_backup(broker);
+    if all.lacks_bucket {
+        let text = format!(
+            "partitions have records that only a bucket has, but node {own} has no object store: \
+             set it again"
+        );
+        all.report(broker, Kind::Backup, text);
+    }
+    all.problems.extend(broker.features().all().iter().flat_map(|it| it.problems(broker)));
     all
 }
 
@@ -90,7 +97,7 @@ async fn check_shard(broker: Broker) -> Findings {
     for some in table.partitions().chunks(PARTITIONS_AT_ONCE) {
         for partition in some {
             let partition = partition.borrow();
-            found.lacks_bucket |= broker.bucket().is_none() && partition.remote().is_some();
+            found.lacks_bucket |= broker.archive().is_none() && partition.remote().is_some();
             if partition.is_leader() && partition.producers().is_full() {
                 found.blocked.insert(partition.identity().owner.group);
             }
@@ -183,31 +190,6 @@ impl Findings {
                 let text = format!("node {own} rejects new clients: it has reached {setting}");
                 self.report(broker, Kind::LimitReached, text);
             }
-        }
-    }
-
-    fn report_backup(&mut self, broker: &Broker) {
-        let own = broker.node_id();
-        match broker.bucket() {
-            Some(bucket) if bucket.keeps_clients_out(broker) => {
-                let waits =
-                    "the cluster serves no clients, because it waits for its bucket or a restore";
-                let text = bucket.problem(broker).unwrap_or_else(|| waits.to_owned());
-                self.problems.push(Problem::new(Kind::AwaitingRestore, None, text));
-            }
-            Some(bucket) => {
-                if let Some(problem) = bucket.problem(broker) {
-                    self.report(broker, Kind::Backup, format!("backup on node {own}: {problem}"));
-                }
-            }
-            None if self.lacks_bucket => {
-                let text = format!(
-                    "partitions have records that only a bucket has, but node {own} has no object \
-                     store: set it again"
-                );
-                self.report(broker, Kind::Backup, text);
-            }
-            None => {}
         }
     }
 }

@@ -17,9 +17,8 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use metadata::{NodeId, META_GROUP};
 use replication::{Place, CALL_MAX_BYTES};
-use wal::{FieldError, Fields};
+use wal::{FieldError, Fields, GroupId, Term};
 
-use crate::shard::node_requests::{encode_leaders, read_leaders, Led};
 use crate::shard::nodes::RemoteLeader;
 use crate::shard::{Broker, META_SHARD};
 
@@ -97,4 +96,26 @@ pub(crate) fn answer(broker: &Broker, question: &[u8]) -> Option<Bytes> {
         }
     }
     Some([&count.to_le_bytes(), &list[..]].concat().into())
+}
+
+/// A group that a node leads, its term, and the nodes with in-sync replicas.
+pub(crate) type Led = (GroupId, Term, Vec<NodeId>);
+
+pub(crate) fn encode_leaders(led: &[Led]) -> Bytes {
+    let mut out = BytesMut::with_capacity(4 + 32 * led.len());
+    out.put_u32_le(led.len() as u32);
+    for (group, term, in_sync) in led {
+        out.put_u64_le(group.0);
+        out.put_u64_le(term.0);
+        out.put_u32_le(in_sync.len() as u32);
+        in_sync.iter().for_each(|node| out.put_i32_le(node.0));
+    }
+    out.freeze()
+}
+
+pub(crate) fn read_leaders(fields: &mut Fields<'_>) -> Result<Vec<Led>, FieldError> {
+    fields.list(|fields| {
+        let (group, term) = (GroupId(fields.u64()?), Term(fields.u64()?));
+        Ok::<_, FieldError>((group, term, fields.list(|fields| fields.i32().map(NodeId))?))
+    })
 }

@@ -3,7 +3,7 @@
 //!
 //! Before a pass, each replica, leader or not, asks all others. It keeps the entries that a live
 //! one lacks, and sets delete horizons only where all of them are compacted, dead ones included. The bucket counts
-//! as one more (`bucket/sealing.rs`).
+//! as one more (`backup/bucket/sealing.rs`).
 //!
 //! ```text
 //! question: group u64, replica that is asked u64
@@ -21,8 +21,8 @@ use metadata::{NodeId, Replica};
 use replication::Place;
 use wal::{Fields, GroupId, Index, Owner, ReplicaId};
 
-use crate::partition::PartitionRef;
-use crate::shard::bucket::sealing::Compaction;
+use crate::partition::{Partition, PartitionRef};
+use crate::shard::feature::{Archive, CompactionBounds};
 use crate::shard::Broker;
 
 pub(crate) const PROGRESS: u16 = 8;
@@ -106,13 +106,13 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
     }
     let others = ask_all(broker, &log).await.ok_or(ReadError::Removed)?;
     let shards = u64::from(broker.shard().count());
-    let Some(pass) = Compaction::begin(broker, &partition.borrow()) else {
+    let Some(pass) = Pass::begin(broker, &partition.borrow()) else {
         return Ok(Outcome::default());
     };
     let limits = CompactionLimits {
-        stable: stable.min(pass.stable),
+        stable: stable.min(pass.bounds.stable),
         replicated: others.replicated,
-        clean_elsewhere: others.clean.min(pass.sealed),
+        clean_elsewhere: others.clean.min(pass.bounds.sealed),
         elsewhere_ms: others.wall_ms.unwrap_or(i64::MIN),
         key_map_bytes: broker.config().cleaner_key_map_bytes / shards,
         bytes_per_s: broker.config().cleaner_bytes_per_s / shards,
@@ -123,6 +123,39 @@ async fn compact(broker: &Broker, partition: &PartitionRef) -> Result<Outcome, R
     let has_run = log.compact(&config, &limits, &transactions).await?;
     let is_done = has_run && log.compacted().without_horizon == Compacted::NEVER.without_horizon;
     Ok(Outcome { has_run, waits_for: others.behind.filter(|_| !is_done) })
+}
+
+/// A pass of compaction on one partition, and how far the backup lets it go.
+struct Pass<'a> {
+    archive: Option<&'a dyn Archive>,
+    bounds: CompactionBounds,
+}
+
+impl Pass<'_> {
+    /// None while the partition is swept or restored.
+    fn begin<'a>(broker: &'a Broker, partition: &Partition) -> Option<Pass<'a>> {
+        if partition.config().is_restoring {
+            return None;
+        }
+        let is_copied = partition.config().is_backed_up
+            && &*partition.identity().topic != coordinators::transactions::TRANSACTIONS_TOPIC;
+        // The remote part is never compacted.
+        let (has_remote, all) = (partition.remote().is_some(), Offset(i64::MAX));
+        let archive = broker.archive().filter(|_| is_copied || has_remote);
+        let bounds = match archive {
+            Some(archive) => archive.begin_compaction(broker, partition)?,
+            None => {
+                CompactionBounds { stable: all, sealed: if has_remote { Offset(0) } else { all } }
+            }
+        };
+        Some(Pass { archive, bounds })
+    }
+}
+
+impl Drop for Pass<'_> {
+    fn drop(&mut self) {
+        self.archive.iter().for_each(|archive| archive.end_compaction());
+    }
 }
 
 /// How far the other replicas of a partition are.

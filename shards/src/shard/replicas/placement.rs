@@ -539,7 +539,7 @@ impl PartitionTable {
         let elections = is_clustered.then(|| inner.elections.clone());
         let mut partition =
             Partition::new(&inner.groups, identity, config, log, producers, alarm, elections);
-        partition.use_bucket(broker.bucket().map(|bucket| bucket.reader.clone()));
+        partition.use_bucket(broker.archive().map(|archive| archive.reader().clone()));
         let partition = Rc::new(RefCell::new(partition));
         let opened = partition.clone();
         let leads = partition.borrow_mut().wait_for_leadership();

@@ -1,16 +1,15 @@
 //! Decides whether enough other replicas hold a partition's records for one replica to be given up.
 //!
 //! A running replica may lag, and one that reports no corruption may not have read its files yet.
-//! So [`Copies`] compares each voter's log with the leader's, and `healing/source.rs` has replicas verify
+//! So [`Copies`] compares each voter's log with the leader's, and `source.rs` has replicas verify
 //! their segments. docs/internals/deletion.md lists the proof that each deletion needs. Any shard;
 //! changes nothing.
 
 use metadata::{Image, NodeId, Partition, Replica};
 use wal::GroupId;
 
-use crate::shard::healing::source;
-use crate::shard::healing::survey::{Condition, Report, Survey};
-use crate::shard::membership::draining::partitions_on;
+use crate::shard::replicas::source;
+use crate::shard::replicas::survey::{Condition, Report, Survey};
 use crate::shard::Broker;
 
 /// The most partitions of a shard that verify a replica at the same time.
@@ -58,6 +57,12 @@ impl Copies {
     pub fn is_majority(&self, group: GroupId, count: usize) -> bool {
         self.latest.leader(group).is_some_and(|(_, leader)| 2 * count > leader.voters)
     }
+}
+
+/// The partitions with a replica on a node.
+pub fn partitions_on(image: &Image, node: NodeId) -> impl Iterator<Item = &Partition> {
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    partitions.filter(move |partition| partition.is_on(node))
 }
 
 /// Describes the partitions for which a node may have records that too few others have.

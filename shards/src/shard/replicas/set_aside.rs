@@ -21,7 +21,7 @@ use wal::folders::TOPICS_FOLDER;
 use wal::GroupId;
 
 use super::proof::{Copies, VERIFICATIONS_MAX};
-use crate::shard::healing::source;
+use crate::shard::replicas::source;
 use crate::shard::Broker;
 
 /// `chronik-server repair` keeps files there too.

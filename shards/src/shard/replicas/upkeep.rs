@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use log::{Offset, ReadError, RetentionConfig};
+use log::{new_log_start, Offset, PartitionLog, ReadError, RetentionConfig};
 
 use crate::config::retention_config;
 use crate::partition::control::Control;
-use crate::partition::PartitionRef;
-use crate::shard::bucket::tiering;
+use crate::partition::{PartitionRef, Remote};
 use crate::shard::disks::{moves, slow, space};
 use crate::shard::{Broker, META_SHARD};
 
@@ -20,6 +19,8 @@ const PRODUCERS_CHECKS: i64 = 16;
 const CROWDED_EXPIRATION_MS: i64 = 600_000;
 /// The number of partitions that are checked before other tasks run.
 const PARTITIONS_AT_ONCE: usize = 256;
+/// The other partitions of the shard wait meanwhile.
+pub(crate) const MANIFEST_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Starts the tasks; they end with the shard.
 pub fn start(broker: &Broker) {
@@ -88,9 +89,44 @@ async fn expire_records(
     let wanted = match remote {
         None => log.retention(&config).await,
         Some(remote) if ends_tiering => Ok(Some(Offset(remote.offsets.end))),
-        Some(remote) => tiering::log_start(broker, (&log, remote), &config, reaches_bucket).await,
+        Some(remote) => tiered_log_start(broker, (&log, remote), &config, reaches_bucket).await,
     };
     move_start(partition, "log", Control::LogStart, wanted);
+}
+
+/// The new log start of a partition with a remote part. `is_reachable` becomes false when the bucket does not answer.
+async fn tiered_log_start(
+    broker: &Broker,
+    (log, remote): (&PartitionLog, Remote),
+    config: &RetentionConfig,
+    is_reachable: &mut bool,
+) -> Result<Option<Offset>, ReadError> {
+    if !config.delete || (config.retention_ms < 0 && config.retention_bytes < 0) {
+        return Ok(None);
+    }
+    let mut views = None;
+    if let Some(reader) = remote.reader().ok().filter(|_| *is_reachable) {
+        let read = broker
+            .shard()
+            .timeout(MANIFEST_PATIENCE, reader.views(remote.key, remote.offsets.clone()))
+            .await;
+        *is_reachable = read.is_ok();
+        views = read.ok().and_then(Result::ok);
+    }
+    let Some(mut views) = views else {
+        // The age of the remote part is unknown. But if the disk alone has too much, all of that part goes.
+        return log.retention(&RetentionConfig { retention_ms: -1, ..*config }).await;
+    };
+    let now_ms = broker.shard().wall_ms();
+    let mut local = log.checked_segment_views(config, now_ms).await?;
+    // The first local segment may begin in the remote part, and no byte must count twice.
+    if let Some(first) = local.first_mut().filter(|it| it.base_offset < log.log_start()) {
+        let shared = views.iter().filter(|view| view.next_offset > first.base_offset);
+        first.bytes = first.bytes.saturating_sub(shared.map(|view| view.bytes).sum()).max(1);
+    }
+    views.extend(local);
+    let start = new_log_start(config, &views, Offset(remote.offsets.start), now_ms);
+    Ok(start.map(|start| start.min(log.log_end())))
 }
 
 pub(crate) fn move_start(

@@ -17,11 +17,12 @@ use backup::history;
 use net::{HttpAnswer, HttpRequest};
 use serde_json::{json, Value};
 
-use super::{json, parameters};
+use crate::backup::bucket::ownership::Ownership;
+use crate::backup::bucket::{calls, Bucket};
 use crate::backup::order::{self, Plan, PlannedTopic, Refusal, Wish};
 use crate::backup::{reclaim, restore};
-use crate::shard::bucket::ownership::Ownership;
-use crate::shard::bucket::{calls, Bucket};
+use crate::http::{json, parameters};
+use crate::shard::feature::Route;
 use crate::shard::{Broker, META_SHARD};
 
 const NO_BUCKET: &str =
@@ -32,18 +33,25 @@ const POINTS_SHOWN_MAX: u64 = 200;
 /// A status and its text.
 type Mistake = (u16, String);
 
-pub async fn handle(broker: &Broker, request: HttpRequest) -> HttpAnswer {
+pub(super) const ROUTES: &[Route] = crate::routes! { broker, request;
+    GET "/backup/status" => with_bucket(&broker, request, async |broker, bucket, _| Ok(status(broker, bucket))).await;
+    GET "/backup/points" => with_bucket(&broker, request, async |_, bucket, it| points(bucket, it).await).await;
+    GET "/backup/restore" => with_bucket(&broker, request, progress).await;
+    POST "/backup/restore" => with_bucket(&broker, request, begin).await;
+    POST "/backup/reclaim" => with_bucket(&broker, request, take_back).await;
+};
+
+async fn with_bucket(
+    broker: &Broker,
+    request: HttpRequest,
+    respond: impl AsyncFnOnce(&Broker, &Bucket, Vec<(String, String)>) -> Result<Value, Mistake>
+        + Send
+        + 'static,
+) -> HttpAnswer {
     let answering = broker.call(META_SHARD, async move |broker| {
         let Some(bucket) = broker.bucket() else { return Ok(None) };
         let parameters = parameters::of(&request).map_err(|mistake| (400, mistake))?;
-        let answer = match (request.path.as_str(), request.method.as_str()) {
-            ("/backup/status", _) => status(&broker, bucket),
-            ("/backup/points", _) => points(bucket, parameters).await?,
-            ("/backup/reclaim", _) => take_back(&broker, bucket, parameters).await?,
-            (_, "POST") => begin(&broker, bucket, parameters).await?,
-            _ => progress(&broker, bucket, parameters).await?,
-        };
-        Ok::<_, Mistake>(Some(answer))
+        respond(&broker, bucket, parameters).await.map(Some)
     });
     match answering.await {
         Ok(Some(answer)) => json(200, &answer),

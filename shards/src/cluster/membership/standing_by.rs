@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metadata::{Command, NodeId, StandByStep, SubmitError};
 
-use crate::shard::healing::replacement::SILENCE;
+use crate::cluster::healing::replacement::SILENCE;
 use crate::shard::Broker;
 
 /// Between two looks at the image.

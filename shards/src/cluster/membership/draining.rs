@@ -11,6 +11,7 @@ use raft::eraftpb::ConfState;
 
 use super::spread::Spread;
 use crate::shard::controller::submission;
+pub use crate::shard::replicas::proof::partitions_on;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
@@ -75,12 +76,6 @@ fn needs_dead_node(broker: &Broker, image: &Image, group: GroupId, node: NodeId)
     let is_pair = |it: &Partition| it.replicas.len() == 2 && it.moving.is_none();
     !broker.nodes().is_heard_of(node)
         && image.partition_by_group(group).is_some_and(|it| is_pair(it.partition))
-}
-
-/// The partitions with a replica on a node.
-pub fn partitions_on(image: &Image, node: NodeId) -> impl Iterator<Item = &Partition> {
-    let partitions = image.topics().flat_map(|topic| &topic.partitions);
-    partitions.filter(move |partition| partition.is_on(node))
 }
 
 /// The nodes that can take replicas now.

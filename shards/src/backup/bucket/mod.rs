@@ -15,6 +15,7 @@ pub(crate) mod tiering;
 pub(crate) mod upload;
 pub(crate) mod view;
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +26,9 @@ use rt::{Instant, Semaphore, Shard};
 use wal::GroupId;
 
 use crate::config::BucketOptions;
+use crate::partition::Partition;
+use crate::shard::feature::{Archive, CompactionBounds};
+use crate::shard::Broker;
 
 const CACHE_BYTES_PER_SHARD: u64 = 64 << 20;
 
@@ -97,5 +101,34 @@ impl Bucket {
         if let Some(problem) = problem.filter(|_| before.is_none()) {
             tracing::warn!("the restore waits: {problem}");
         }
+    }
+}
+
+impl Archive for Bucket {
+    fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    fn keeps_clients_out(&self, broker: &Broker) -> bool {
+        Bucket::keeps_clients_out(self, broker)
+    }
+
+    fn note_commit_marker(&self, partition: &Partition) {
+        self.cut.borrow_mut().iter_mut().for_each(|cut| cut.note_records(partition));
+    }
+
+    fn begin_compaction(&self, broker: &Broker, partition: &Partition) -> Option<CompactionBounds> {
+        self.admit_compaction(broker, partition)
+    }
+
+    fn end_compaction(&self) {
+        self.compacting.set(None);
+    }
+}
+
+impl Broker {
+    /// None if the node has no object store.
+    pub(super) fn bucket(&self) -> Option<&Bucket> {
+        (self.archive()? as &dyn Any).downcast_ref()
     }
 }

@@ -1,5 +1,5 @@
-//! What nodes tell and ask each other beside Raft: who leads which partition, and changes of the
-//! metadata, which the leader of `__meta` orders.
+//! What nodes tell and ask each other beside Raft: who leads which partition, and how their disks
+//! are. `calls.rs` has the calls.
 //!
 //! ```text
 //! notice 1  leaders   list of { group u64, term u64, list of in-sync node i32 }: groups that the sender leads
@@ -7,30 +7,8 @@
 //!                     the longest record batch that it accepts, in bytes u64; u8: 1 if one of its disks is slow
 //! notice 3  hangs     a shard of the sender does not run: groups that rest must see for themselves who leads
 //! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
-//! call 1    propose   a metadata command; the answer comes when the leader's shards serve the outcome
-//!                     answer: 0, index u64, term u64 | 1 not the leader | 2 too large | 3, text | 4 not trusted, text
-//! call 2    decided   how far the log of `__meta` is decided, with the consent of a majority
-//!                     answer: index u64; none if this node does not lead `__meta`
-//! call 3, 4     for leaders that are to move (`leader_moves.rs`)
-//! call 5        for the leader of `__meta`, which is to reach the others (`reach.rs`)
-//! call 6, 7     for transactions (`leader_calls.rs`)
-//! call 8        how far a replica is, for the compaction of another one (`compaction.rs`)
-//! call 9        which release a node runs (`levels.rs`)
-//! call 10       what the replicas of a node have (`survey.rs`)
-//! call 11       whether a replica can read all its records (`source.rs`)
-//! call 12       how far the replicas of `__meta` are (`quorum.rs`)
-//! call 13, 14 and 0x8003 to 0x8005  for the backup (`bucket/calls.rs`)
-//! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
-//! call 16 and 0x8006  for the console (`console.rs`)
-//! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
-//! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
-//! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
-//! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
-//!                     answer: bytes from there on; none if this node has another snapshot by now
-//! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
 //! ```
-//! Numbers are little-endian. The outcome of a command is not sent: whoever asked applies the same
-//! entry and gets the same result.
+//! Numbers are little-endian.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,23 +18,12 @@ use metadata::{NodeId, META_GROUP};
 use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 
-use super::bucket;
-use super::console;
-use super::controller;
-use super::controller::decided::DECIDED;
-use super::controller::levels::{Release, RELEASE};
-use super::controller::quorum;
-use super::controller::rebuild;
-use super::controller::submission::{encode_placed, propose_here, PROPOSE};
-use super::coordination::leader_calls;
-use super::disks::log_starts;
-use super::healing::{source, survey};
-use super::health;
-use super::leaders::pulse::HANGS;
-use super::leaders::{hearsay, leader_moves, leaderships, reach};
-use super::nodes::RemoteLeader;
-use super::replicas::{compaction, producer_calls};
-use super::{Broker, META_SHARD};
+use crate::shard::feature::Responder;
+use crate::shard::leaders::hearsay::{encode_leaders, read_leaders, Led};
+use crate::shard::leaders::leaderships;
+use crate::shard::leaders::pulse::HANGS;
+use crate::shard::nodes::RemoteLeader;
+use crate::shard::{Broker, META_SHARD};
 
 const LEADERS: u16 = 1;
 const HEALTH: u16 = 2;
@@ -137,50 +104,11 @@ impl Handlers for NodeRequests {
     }
 
     fn call(&self, _: NodeId, kind: u16, body: Bytes) -> LocalFuture<Option<Bytes>> {
-        let broker = self.broker.clone();
-        Box::pin(async move {
-            match kind {
-                PROPOSE if broker.shard().id() == META_SHARD => {
-                    Some(encode_placed(propose_here(&broker, body).await))
-                }
-                leader_moves::HAND_OVER => leader_moves::answer_hand_over(&broker, &body).await,
-                leader_moves::KEEP => leader_moves::answer_keep(&broker, &body),
-                reach::REACH if broker.shard().id() == META_SHARD => {
-                    reach::answer(&broker, &body).await
-                }
-                producer_calls::PRODUCERS | producer_calls::BATCHES => {
-                    producer_calls::answer(&broker, kind, &body).await
-                }
-                leader_calls::ADMIT | leader_calls::MARK => {
-                    leader_calls::answer(&broker, kind, &body).await
-                }
-                _ if bucket::calls::KINDS.contains(&kind) => {
-                    bucket::calls::answer(&broker, kind, &body).await
-                }
-                console::CALL | console::BULK_CALL if broker.shard().id() == META_SHARD => {
-                    broker.console()?.call(broker, body).await
-                }
-                health::PROBLEMS => Some(health::respond(&broker).await),
-                hearsay::HEARSAY => hearsay::answer(&broker, &body),
-                survey::SURVEY => survey::answer(&broker, &body).await,
-                source::VERIFY => source::answer(&broker, &body),
-                log_starts::LOG_STARTS => log_starts::respond(&broker, &body),
-                RELEASE => Some(Release::own().encode()),
-                compaction::PROGRESS => compaction::answer(&broker, &body),
-                controller::PIECE if broker.shard().id() == META_SHARD => {
-                    broker.controller().snapshot_piece(&body)
-                }
-                rebuild::BARRIER if broker.shard().id() == META_SHARD => {
-                    rebuild::answer(&broker, &body).await
-                }
-                quorum::QUORUM if broker.shard().id() == META_SHARD => quorum::answer(&broker),
-                DECIDED if broker.shard().id() == META_SHARD => {
-                    let index = broker.groups().read_index(META_GROUP).await.ok()?;
-                    Some(Bytes::copy_from_slice(&index.0.to_le_bytes()))
-                }
-                _ => None,
-            }
-        })
+        let is_here = |shard| shard == Responder::Any || self.broker.shard().id() == META_SHARD;
+        match self.broker.features().call(kind).filter(|call| is_here(call.shard)) {
+            Some(call) => (call.respond)(self.broker.clone(), body),
+            None => Box::pin(std::future::ready(None)),
+        }
     }
 
     fn notice(&self, node: NodeId, kind: u16, body: &Bytes) {
@@ -231,30 +159,8 @@ impl Handlers for NodeRequests {
     }
 }
 
-/// A group that a node leads, its term, and the nodes with in-sync replicas.
-pub(super) type Led = (GroupId, Term, Vec<NodeId>);
-
-pub(super) fn encode_leaders(led: &[Led]) -> Bytes {
-    let mut out = BytesMut::with_capacity(4 + 32 * led.len());
-    out.put_u32_le(led.len() as u32);
-    for (group, term, in_sync) in led {
-        out.put_u64_le(group.0);
-        out.put_u64_le(term.0);
-        out.put_u32_le(in_sync.len() as u32);
-        in_sync.iter().for_each(|node| out.put_i32_le(node.0));
-    }
-    out.freeze()
-}
-
 fn decode_leaders(bytes: &[u8]) -> Result<Vec<Led>, FieldError> {
     read_leaders(&mut Fields::new(bytes))
-}
-
-pub(super) fn read_leaders(fields: &mut Fields<'_>) -> Result<Vec<Led>, FieldError> {
-    fields.list(|fields| {
-        let (group, term) = (GroupId(fields.u64()?), Term(fields.u64()?));
-        Ok::<_, FieldError>((group, term, fields.list(|fields| fields.i32().map(NodeId))?))
-    })
 }
 
 /// Tells all other nodes what this one leads, for as long as the shard lives. On shard 0 only.

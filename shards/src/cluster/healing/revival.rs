@@ -13,9 +13,9 @@ use metadata::{
 };
 use wal::{GroupId, Term};
 
-use super::survey::Survey;
-pub use super::survey::{Condition, Report};
-use crate::shard::membership::{draining, spread::Spread};
+use crate::cluster::membership::{draining, spread::Spread};
+use crate::shard::replicas::survey::Survey;
+pub use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::Broker;
 
 /// An election takes less time. Only a partition that has no majority for so long counts as stalled.

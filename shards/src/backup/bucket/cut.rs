@@ -119,7 +119,7 @@ impl Note {
 
 impl Cut {
     /// The first note counts. A leader that was elected during the cut may have a marker from its predecessor.
-    fn note_records(&mut self, partition: &Partition) {
+    pub(super) fn note_records(&mut self, partition: &Partition) {
         let has_led = self.offsets_noted.is_some_and(|time| partition.leads_since() < time);
         if let Some(note) =
             Note::of(partition).filter(|_| has_led && !partition.identity().is_internal())
@@ -153,11 +153,6 @@ pub(super) async fn standings(
 }
 
 impl Bucket {
-    /// A commit marker has just been appended to this partition, and is not committed yet.
-    pub fn note_commit_marker(&self, partition: &Partition) {
-        self.cut.borrow_mut().iter_mut().for_each(|cut| cut.note_records(partition));
-    }
-
     pub(super) fn note(&self, id: u64, group: GroupId) -> Option<Note> {
         self.cut.borrow().as_ref().filter(|cut| cut.id == id)?.notes.get(&group).copied()
     }

@@ -1,7 +1,6 @@
 //! Retention of partitions that have records only in the bucket, or are to have. On the leader's shard.
 //!
-//! The log start moves by the topic's retention, over the remote segments and then the local ones. The local start
-//! moves by the local retention, and never beyond the remote segments of the last two points, which are read back first.
+//! The local start moves by the local retention, and never beyond the remote segments of the last two points, which are read back first.
 
 use std::time::Duration;
 
@@ -9,56 +8,19 @@ use backup::format::{Manifest, PartitionState};
 use backup::replay::Depth;
 use backup::Error;
 use futures_util::{stream, StreamExt};
-use log::{new_log_start, Offset, PartitionLog, ReadError, RetentionConfig};
+use log::{Offset, ReadError, RetentionConfig};
 use rt::Mutation;
 
 use super::scrub::{self, Fault};
 use super::Bucket;
 use crate::partition::control::Control;
-use crate::partition::{PartitionRef, Remote};
-use crate::shard::replicas::upkeep::move_start;
+use crate::partition::PartitionRef;
+use crate::shard::replicas::upkeep::{move_start, MANIFEST_PATIENCE};
 use crate::shard::Broker;
 
-/// The other partitions of the shard wait meanwhile.
-const MANIFEST_PATIENCE: Duration = Duration::from_secs(5);
 /// One step of local retention reads back so many remote segments, and so many at the same time.
 const VERIFIED_PER_STEP: usize = 32;
 const VERIFIED_AT_ONCE: usize = 4;
-
-/// The new log start of a partition with a remote part. `is_reachable` becomes false when the bucket does not answer.
-pub(crate) async fn log_start(
-    broker: &Broker,
-    (log, remote): (&PartitionLog, Remote),
-    config: &RetentionConfig,
-    is_reachable: &mut bool,
-) -> Result<Option<Offset>, ReadError> {
-    if !config.delete || (config.retention_ms < 0 && config.retention_bytes < 0) {
-        return Ok(None);
-    }
-    let mut views = None;
-    if let Some(reader) = remote.reader().ok().filter(|_| *is_reachable) {
-        let read = broker
-            .shard()
-            .timeout(MANIFEST_PATIENCE, reader.views(remote.key, remote.offsets.clone()))
-            .await;
-        *is_reachable = read.is_ok();
-        views = read.ok().and_then(Result::ok);
-    }
-    let Some(mut views) = views else {
-        // The age of the remote part is unknown. But if the disk alone has too much, all of that part goes.
-        return log.retention(&RetentionConfig { retention_ms: -1, ..*config }).await;
-    };
-    let now_ms = broker.shard().wall_ms();
-    let mut local = log.checked_segment_views(config, now_ms).await?;
-    // The first local segment may begin in the remote part, and no byte must count twice.
-    if let Some(first) = local.first_mut().filter(|it| it.base_offset < log.log_start()) {
-        let shared = views.iter().filter(|view| view.next_offset > first.base_offset);
-        first.bytes = first.bytes.saturating_sub(shared.map(|view| view.bytes).sum()).max(1);
-    }
-    views.extend(local);
-    let start = new_log_start(config, &views, Offset(remote.offsets.start), now_ms);
-    Ok(start.map(|start| start.min(log.log_end())))
-}
 
 /// Applies local retention for as long as the shard lives. It waits for the bucket, so it runs apart from other retention.
 pub(crate) async fn follow(broker: Broker) {

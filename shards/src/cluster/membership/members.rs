@@ -21,7 +21,7 @@ use wal::{Index, ReplicaId};
 use super::draining;
 use super::spread::Racks;
 use super::voters::{self, Candidate, Standing, VOTERS_MAX};
-use crate::shard::healing::replacement::SILENCE;
+use crate::cluster::healing::replacement::SILENCE;
 use crate::shard::leaders::leaderships::hand_over;
 use crate::shard::Broker;
 

@@ -14,6 +14,7 @@ use super::draining::{able, partitions_on};
 use super::spread::{Racks, Spread};
 use crate::config::dead_nodes::delay;
 use crate::shard::controller::submission;
+use crate::shard::health::{Kind, Problem};
 use crate::shard::leaders::reach::reached_by;
 use crate::shard::Broker;
 
@@ -70,8 +71,20 @@ pub(crate) async fn follow(broker: Broker) {
     }
 }
 
+/// The reassignments that are due, but blocked.
+pub(crate) fn problems(broker: &Broker) -> Vec<Problem> {
+    let image = broker.image();
+    let (down, has_majority) = broker.nodes().unreachable(&image);
+    let blocked = |node: NodeId| {
+        let obstacle = obstacle(broker, &image, node)?;
+        let text = format!("the replicas of node {node} are not reassigned: {obstacle}");
+        Some(Problem::new(Kind::ReassignmentBlocked, Some(node), text))
+    };
+    down.into_iter().filter(|_| has_majority).filter_map(blocked).collect()
+}
+
 /// Why the replicas of an unreachable node are not reassigned although the delay has passed.
-pub(crate) fn obstacle(broker: &Broker, image: &Image, node: NodeId) -> Option<Obstacle> {
+fn obstacle(broker: &Broker, image: &Image, node: NodeId) -> Option<Obstacle> {
     let delay = delay(&broker.options().settings, image)?;
     if broker.nodes().silent_for(node, broker.shard().now()) < delay || !has_replicas(image, node) {
         return None;

@@ -17,22 +17,23 @@ use raft::{Groups, GroupsOptions};
 use rt::{Dir, Mesh, Shard};
 use wal::{Damage, Owner, RecoveredReplica, Wal};
 
+use crate::cluster::healing::{failed_reads, refill};
+use crate::cluster::membership::{
+    dead_nodes, draining, growth, members, pace, racks, reassignments, standing_by,
+};
 use crate::config::{Options, ReplicationOptions};
+use crate::node::node_requests::{tell_leaders, NodeRequests};
 use crate::shard::broker::Parts;
 use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{opening, rebuild, MetaArchive};
 use crate::shard::disks::log_starts;
-use crate::shard::healing::{failed_reads, refill, scan};
+use crate::shard::feature::Feature;
 use crate::shard::leaders::hand_over::hand_over;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
-use crate::shard::membership::{
-    dead_nodes, draining, growth, members, pace, racks, reassignments, standing_by,
-};
-use crate::shard::node_requests::{tell_leaders, NodeRequests};
 use crate::shard::nodes::{distances, Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
-use crate::shard::replicas::{synced, throttles};
+use crate::shard::replicas::{scan, synced, throttles};
 use crate::shard::router::{Message, Router};
 use crate::shard::{disk_failure, Broker, META_SHARD};
 
@@ -58,15 +59,24 @@ pub struct Start {
     pub membership: Option<Membership>,
 }
 
-/// Starts this shard's log, groups and partitions; on shard 0 also the metadata.
+/// As [`start_with`], with the backup as the only feature.
+pub fn start(start: Start) -> LocalFuture<Result<Broker, StartError>> {
+    start_with(start, vec![Rc::new(crate::backup::Backup)])
+}
+
+/// Starts this shard's log, groups and partitions; on shard 0 also the metadata. The features are plugged in
+/// before any partition opens.
 ///
 /// A future's code is compiled in the crate that boxes or spawns it. This box keeps the broker's
 /// tasks in this crate instead of in each caller.
-pub fn start(start: Start) -> LocalFuture<Result<Broker, StartError>> {
-    Box::pin(start_parts(start))
+pub fn start_with(
+    start: Start,
+    features: Vec<Rc<dyn Feature>>,
+) -> LocalFuture<Result<Broker, StartError>> {
+    Box::pin(start_parts(start, features))
 }
 
-async fn start_parts(start: Start) -> Result<Broker, StartError> {
+async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Broker, StartError> {
     let Start { shard, options, data, wal, mut recovered, lost, founded, membership } = start;
     let nodes = Nodes::new(options.settings.node(), membership);
     let groups = Groups::new(&shard, wal.clone(), groups_options(&options.replication));
@@ -98,6 +108,8 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
         nodes: nodes.clone(),
     };
     let broker = Broker::new(parts);
+    broker.plug_in(Rc::new(super::calls::Core));
+    features.into_iter().for_each(|feature| broker.plug_in(feature));
     connect(&broker);
     groups.start();
     shard.spawn(router.serve(port, broker.clone())).detach();
@@ -117,20 +129,26 @@ async fn start_parts(start: Start) -> Result<Broker, StartError> {
     shard.spawn(backlog.run(broker.wal().clone(), groups)).detach();
     shard.spawn(stop_on_failure(broker.clone())).detach();
     if nodes.network().is_some() {
-        shard.spawn(leaderships::follow(broker.clone())).detach();
-        shard.spawn(leaderships::watch_replicas(broker.clone())).detach();
-        shard.spawn(reassignments::follow(broker.clone())).detach();
-        shard.spawn(pulse::watch(broker.clone())).detach();
-        shard.spawn(log_starts::follow(broker.clone())).detach();
-        shard.spawn(throttles::follow(broker.clone())).detach();
-        shard.spawn(failed_reads::follow(broker.clone())).detach();
-        shard.spawn(refill::follow(broker.clone())).detach();
+        start_shard_tasks(&broker);
     }
     if broker.options().healing.scan_bytes_per_second > 0 {
         shard.spawn(scan::follow(broker.clone())).detach();
     }
     crate::shard::replicas::upkeep::start(&broker);
     Ok(broker)
+}
+
+/// What every shard does for a member of a cluster.
+fn start_shard_tasks(broker: &Broker) {
+    let shard = broker.shard();
+    shard.spawn(leaderships::follow(broker.clone())).detach();
+    shard.spawn(leaderships::watch_replicas(broker.clone())).detach();
+    shard.spawn(reassignments::follow(broker.clone())).detach();
+    shard.spawn(pulse::watch(broker.clone())).detach();
+    shard.spawn(log_starts::follow(broker.clone())).detach();
+    shard.spawn(throttles::follow(broker.clone())).detach();
+    shard.spawn(failed_reads::follow(broker.clone())).detach();
+    shard.spawn(refill::follow(broker.clone())).detach();
 }
 
 /// What shard 0 does for a member of a cluster.

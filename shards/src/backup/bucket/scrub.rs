@@ -13,8 +13,8 @@ use wal::GroupId;
 
 use super::tiering::read_back;
 use super::Bucket;
+use crate::cluster::membership::decides;
 use crate::partition::PartitionRef;
-use crate::shard::membership::decides;
 use crate::shard::{Broker, META_SHARD};
 
 /// In the reason of a point, this says that records are lost, which is reported without delay.

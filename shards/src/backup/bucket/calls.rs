@@ -31,7 +31,8 @@ use super::cut::{self, Standing, Step};
 use super::fill::Progress;
 use super::upload::{self, Behind, Report};
 use super::{view, Bucket};
-use crate::shard::membership::decides;
+use crate::cluster::membership::decides;
+use crate::shard::feature::Call;
 use crate::shard::{Broker, META_SHARD};
 
 const STEP: u16 = 13;
@@ -39,7 +40,13 @@ const FOLLOW: u16 = 14;
 const STANDINGS: u16 = 0x8003;
 const UPLOAD: u16 = 0x8004;
 const PROGRESS: u16 = 0x8005;
-pub(crate) const KINDS: [u16; 5] = [STEP, FOLLOW, STANDINGS, UPLOAD, PROGRESS];
+pub(crate) const CALLS: &[Call] = crate::calls! { broker, body;
+    STEP, Meta => answer(&broker, STEP, &body).await;
+    FOLLOW, Meta => answer(&broker, FOLLOW, &body).await;
+    STANDINGS, Meta => answer(&broker, STANDINGS, &body).await;
+    UPLOAD, Meta => answer(&broker, UPLOAD, &body).await;
+    PROGRESS, Meta => answer(&broker, PROGRESS, &body).await;
+};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 /// For the requests that an upload has begun when its time is over.
@@ -186,9 +193,8 @@ async fn ask(
     }
 }
 
-pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
-    let bucket =
-        broker.bucket().filter(|it| it.is_started.get() && broker.shard().id() == META_SHARD)?;
+async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
+    let bucket = broker.bucket().filter(|it| it.is_started.get())?;
     let (mut fields, mut out) = (Fields::new(question), Vec::new());
     if kind == FOLLOW {
         view::note_cycle(broker, fields.option(Fields::string).ok()?).await;

@@ -20,6 +20,7 @@ use wal::{GroupId, Term};
 use super::upload::{self, Failure, Job, Upload};
 use super::Bucket;
 use crate::partition::Partition;
+use crate::shard::feature::CompactionBounds;
 use crate::shard::Broker;
 
 /// A compacted partition is swept when the bucket has twice its size, and after this many times `seal_after` if the
@@ -300,62 +301,35 @@ impl Upload<'_> {
     }
 }
 
-/// A pass of compaction on one partition, and how far the backup lets it go.
-pub(crate) struct Compaction<'a> {
-    bucket: Option<&'a Bucket>,
-    /// Later records must not replace earlier ones, because the point that is under way does not have them.
-    pub stable: Offset,
-    /// Delete horizons are set only below this offset.
-    pub sealed: Offset,
-}
-
-impl Compaction<'_> {
-    /// None while the partition is swept or restored.
-    pub fn begin<'a>(broker: &'a Broker, partition: &Partition) -> Option<Compaction<'a>> {
+impl Bucket {
+    /// None while the partition is swept.
+    pub(super) fn admit_compaction(
+        &self,
+        broker: &Broker,
+        partition: &Partition,
+    ) -> Option<CompactionBounds> {
         let (group, all) = (partition.identity().owner.group, Offset(i64::MAX));
-        if partition.config().is_restoring {
+        self.sweeps.borrow_mut().retain(|_, sweep| broker.shard().now() < sweep.until);
+        if self.sweeps.borrow().contains_key(&group) {
             return None;
         }
-        let is_copied = partition.config().is_backed_up
-            && &*partition.identity().topic != coordinators::transactions::TRANSACTIONS_TOPIC;
-        // The remote part is never compacted.
-        let has_remote = partition.remote().is_some();
-        let Some(bucket) = broker.bucket().filter(|_| is_copied || has_remote) else {
-            return Some(Compaction {
-                bucket: None,
-                stable: all,
-                sealed: if has_remote { Offset(0) } else { all },
-            });
-        };
-        bucket.sweeps.borrow_mut().retain(|_, sweep| broker.shard().now() < sweep.until);
-        if bucket.sweeps.borrow().contains_key(&group) {
-            return None;
-        }
-        bucket.compacting.set(Some(group));
-        bucket.swept.borrow_mut().remove(&group);
+        self.compacting.set(Some(group));
+        self.swept.borrow_mut().remove(&group);
         // No upload follows a cut whose driver has gone.
-        let is_stale = |began: Instant| began + bucket.patience() < broker.shard().now();
-        bucket.cut.borrow_mut().take_if(|cut| !cut.is_uploading && is_stale(cut.began));
-        let noted = bucket
+        let is_stale = |began: Instant| began + self.patience() < broker.shard().now();
+        self.cut.borrow_mut().take_if(|cut| !cut.is_uploading && is_stale(cut.began));
+        let noted = self
             .cut
             .borrow()
             .as_ref()
             .and_then(|cut| cut.notes.get(&group).map(|note| Offset(note.stable)));
-        let sealed = match partition.in_bucket().filter(|_| !has_remote) {
+        let sealed = match partition.in_bucket().filter(|_| partition.remote().is_none()) {
             _ if broker.shard().broken(Mutation::TombstoneBeforeBackup) => all,
             state => Offset(state.map_or(0, |state| state.sealed)),
         };
-        Some(Compaction { bucket: Some(bucket), stable: noted.unwrap_or(all), sealed })
+        Some(CompactionBounds { stable: noted.unwrap_or(all), sealed })
     }
-}
 
-impl Drop for Compaction<'_> {
-    fn drop(&mut self) {
-        self.bucket.iter().for_each(|bucket| bucket.compacting.set(None));
-    }
-}
-
-impl Bucket {
     /// For how long compaction waits for a sweep or an upload that makes no progress.
     fn patience(&self) -> Duration {
         SWEEP_PATIENCE + 10 * self.options.interval

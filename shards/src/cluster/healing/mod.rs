@@ -6,6 +6,3 @@ pub(crate) mod failed_reads;
 pub(crate) mod refill;
 pub mod replacement;
 pub mod revival;
-pub(crate) mod scan;
-pub(crate) mod source;
-pub(crate) mod survey;

@@ -13,9 +13,9 @@ use rt::{Instant, Mutation};
 use wal::GroupId;
 
 use super::revival::{self, Stalled};
-use super::source;
-use super::survey::{Condition, Report};
 use crate::shard::leaders::leader_moves::LeaderMove;
+use crate::shard::replicas::source;
+use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::replicas::{proof::Copies, set_aside};
 use crate::shard::Broker;
 

@@ -10,9 +10,9 @@ use metadata::{Command, Image, MetaError, NodeId, SubmitError, HEALING_LEVEL};
 use thiserror::Error;
 
 use super::revival::{self, Stalled};
-use super::source;
-use crate::shard::membership::draining::partitions_on;
+use crate::cluster::membership::draining::partitions_on;
 use crate::shard::replicas::proof;
+use crate::shard::replicas::source;
 use crate::shard::Broker;
 
 /// For so long a member must have been silent before the cluster gives it up by itself.

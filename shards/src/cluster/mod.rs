@@ -1,0 +1,4 @@
+//! What keeps a cluster complete: changes of its membership, and the repair of damaged or lost replicas.
+
+pub mod healing;
+pub(crate) mod membership;

@@ -1,0 +1,82 @@
+//! The calls between nodes: the table of the broker's own, and the numbers of all.
+//!
+//! ```text
+//! call 1    propose   a metadata command; the answer comes when the leader's shards serve the outcome
+//!                     answer: 0, index u64, term u64 | 1 not the leader | 2 too large | 3, text | 4 not trusted, text
+//! call 2    decided   how far the log of `__meta` is decided, with the consent of a majority
+//!                     answer: index u64; none if this node does not lead `__meta`
+//! call 3, 4     for leaders that are to move (`leader_moves.rs`)
+//! call 5        for the leader of `__meta`, which is to reach the others (`reach.rs`)
+//! call 6, 7     for transactions (`leader_calls.rs`)
+//! call 8        how far a replica is, for the compaction of another one (`compaction.rs`)
+//! call 9        which release a node runs (`levels.rs`)
+//! call 10       what the replicas of a node have (`survey.rs`)
+//! call 11       whether a replica can read all its records (`source.rs`)
+//! call 12       how far the replicas of `__meta` are (`quorum.rs`)
+//! call 13, 14 and 0x8003 to 0x8005  for the backup (`backup/bucket/calls.rs`)
+//! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
+//! call 16 and 0x8006  for the console (its `nodes/mod.rs`)
+//! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
+//! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
+//! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
+//! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
+//!                     answer: bytes from there on; none if this node has another snapshot by now
+//! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
+//! ```
+//! Numbers are little-endian. The outcome of a command is not sent: whoever asked applies the same
+//! entry and gets the same result. A node does not start if two calls have the same number.
+
+use bytes::Bytes;
+use metadata::META_GROUP;
+
+use crate::cluster::membership::dead_nodes;
+use crate::shard::controller::decided::DECIDED;
+use crate::shard::controller::levels::{Release, RELEASE};
+use crate::shard::controller::submission::{encode_placed, propose_here, PROPOSE};
+use crate::shard::controller::{self, quorum, rebuild};
+use crate::shard::coordination::leader_calls::{self, ADMIT, MARK};
+use crate::shard::disks::log_starts;
+use crate::shard::feature::{Call, Feature};
+use crate::shard::health::{self, Problem};
+use crate::shard::leaders::{hearsay, leader_moves, reach};
+use crate::shard::replicas::producer_calls::{self, BATCHES, PRODUCERS};
+use crate::shard::replicas::{compaction, source, survey};
+use crate::shard::Broker;
+
+/// What every node has.
+pub(super) struct Core;
+
+impl Feature for Core {
+    fn calls(&self) -> &'static [Call] {
+        crate::calls! { broker, body;
+            PROPOSE, Meta => Some(encode_placed(propose_here(&broker, body).await));
+            DECIDED, Meta => decided(&broker).await;
+            leader_moves::HAND_OVER, Any => leader_moves::answer_hand_over(&broker, &body).await;
+            leader_moves::KEEP, Any => leader_moves::answer_keep(&broker, &body);
+            reach::REACH, Meta => reach::answer(&broker, &body).await;
+            ADMIT, Any => leader_calls::answer(&broker, ADMIT, &body).await;
+            MARK, Any => leader_calls::answer(&broker, MARK, &body).await;
+            compaction::PROGRESS, Any => compaction::answer(&broker, &body);
+            RELEASE, Any => Some(Release::own().encode());
+            survey::SURVEY, Any => survey::answer(&broker, &body).await;
+            source::VERIFY, Any => source::answer(&broker, &body);
+            quorum::QUORUM, Meta => quorum::answer(&broker);
+            hearsay::HEARSAY, Any => hearsay::answer(&broker, &body);
+            log_starts::LOG_STARTS, Any => log_starts::respond(&broker, &body);
+            rebuild::BARRIER, Meta => rebuild::answer(&broker, &body).await;
+            health::PROBLEMS, Any => Some(health::respond(&broker).await);
+            controller::PIECE, Meta => broker.controller().snapshot_piece(&body);
+            PRODUCERS, Any => producer_calls::answer(&broker, PRODUCERS, &body).await;
+            BATCHES, Any => producer_calls::answer(&broker, BATCHES, &body).await;
+        }
+    }
+
+    fn problems(&self, broker: &Broker) -> Vec<Problem> {
+        dead_nodes::problems(broker)
+    }
+}
+
+async fn decided(broker: &Broker) -> Option<Bytes> {
+    let index = broker.groups().read_index(META_GROUP).await.ok()?;
+    Some(Bytes::copy_from_slice(&index.0.to_le_bytes()))
+}

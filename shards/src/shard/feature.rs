@@ -1,0 +1,205 @@
+//! The interface through which a feature plugs into the broker, so that the broker need not know it.
+//!
+//! Each shard has its own instance of a [`Feature`], which holds the feature's state there. A feature's tasks end with the
+//! shard, and [`Broker::stopped`] tells them earlier. Produce and Fetch call no feature; they ask only the [`Archive`].
+
+use std::any::Any;
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use log::Offset;
+use net::http::site::Site;
+use net::{HttpAnswer, HttpRequest, LocalFuture};
+
+use super::health::Problem;
+use super::samples::Samples;
+use super::Broker;
+use crate::partition::Partition;
+
+pub trait Feature: Any {
+    /// Asked once, when the feature is plugged in. At most one feature has an archive.
+    fn archive(&self, _: &Broker) -> Option<Box<dyn Archive>> {
+        None
+    }
+
+    /// Starts the feature's tasks. The node has opened its partitions, but not yet its ports.
+    fn start(&self, _: &Broker) {}
+
+    /// The calls of other nodes to which it responds; see [`crate::calls`].
+    fn calls(&self) -> &'static [Call] {
+        &[]
+    }
+
+    /// Its paths for operators; see [`crate::routes`]. The broker checks the host and the admin token, and audits changes.
+    fn routes(&self) -> &'static [Route] {
+        &[]
+    }
+
+    /// Takes a path for which the feature makes those checks itself.
+    fn site(&self, _: &Broker, _path: &str) -> Option<Site> {
+        None
+    }
+
+    /// Adds the metrics of this shard.
+    fn metrics(&self, _: &Broker, _: &mut Samples) {}
+
+    /// What is wrong on this node. Only one shard is asked, and it must not wait.
+    fn problems(&self, _: &Broker) -> Vec<Problem> {
+        Vec::new()
+    }
+}
+
+/// A copy of the partitions outside the node's disks, with which their logs must stay in step.
+pub trait Archive: Any {
+    /// Reads the records that only the archive has.
+    fn reader(&self) -> &backup::Reader;
+
+    /// Whether the cluster serves no clients, because it is being restored or may have to be.
+    fn keeps_clients_out(&self, broker: &Broker) -> bool;
+
+    /// A commit marker has just been appended to this partition, and is not committed yet.
+    fn note_commit_marker(&self, partition: &Partition);
+
+    /// How far a pass of compaction may go. None if it must wait; otherwise [`Archive::end_compaction`] follows.
+    fn begin_compaction(&self, broker: &Broker, partition: &Partition) -> Option<CompactionBounds>;
+
+    fn end_compaction(&self);
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct CompactionBounds {
+    /// Later records must not replace earlier ones, because the restore point that is under way does not have them.
+    pub stable: Offset,
+    /// Delete horizons are set only below this offset.
+    pub sealed: Offset,
+}
+
+pub type Route = net::http::router::Route<fn(Broker, HttpRequest) -> LocalFuture<HttpAnswer>>;
+
+/// One kind of call between nodes. `node/calls.rs` lists the numbers that are taken.
+#[derive(Clone, Copy)]
+pub struct Call {
+    pub kind: u16,
+    pub shard: Responder,
+    /// None rejects the call.
+    pub respond: fn(Broker, Bytes) -> LocalFuture<Option<Bytes>>,
+}
+
+/// The shards that respond to a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Responder {
+    Any,
+    Meta,
+}
+
+/// A table of [`Call`]s: `calls! { broker, body; KIND, Meta => respond(&broker, &body).await; }`.
+#[macro_export]
+macro_rules! calls {
+    ($broker:ident, $body:ident; $($kind:expr, $shard:ident => $response:expr;)*) => {
+        const { &[$($crate::shard::feature::Call {
+            kind: $kind,
+            shard: $crate::shard::feature::Responder::$shard,
+            respond: |$broker, $body| Box::pin(async move {
+                let _ = (&$broker, &$body);
+                $response
+            }),
+        }),*] }
+    };
+}
+
+/// A table of [`Route`]s: `routes! { broker, request; GET "/path" => respond(&broker, &request).await; }`.
+#[macro_export]
+macro_rules! routes {
+    ($broker:ident, $request:ident; $($method:ident $path:literal => $response:expr;)*) => {
+        const { &[$($crate::shard::feature::Route {
+            method: stringify!($method),
+            path: $path,
+            handler: |$broker, $request| Box::pin(async move {
+                let _ = (&$broker, &$request);
+                $response
+            }),
+        }),*] }
+    };
+}
+
+/// The features of one shard.
+#[derive(Default)]
+pub(crate) struct Features {
+    all: RefCell<Vec<Rc<dyn Feature>>>,
+    calls: RefCell<BTreeMap<u16, Call>>,
+    archive: OnceCell<Box<dyn Archive>>,
+}
+
+impl Features {
+    pub fn all(&self) -> Vec<Rc<dyn Feature>> {
+        self.all.borrow().clone()
+    }
+
+    pub fn call(&self, kind: u16) -> Option<Call> {
+        self.calls.borrow().get(&kind).copied()
+    }
+
+    fn add(&self, feature: Rc<dyn Feature>) {
+        for call in feature.calls() {
+            let taken = self.calls.borrow_mut().insert(call.kind, *call);
+            assert!(taken.is_none(), "two calls between nodes have the number {}", call.kind);
+        }
+        self.all.borrow_mut().push(feature);
+    }
+}
+
+impl Broker {
+    /// Adds a feature to this shard.
+    ///
+    /// # Panics
+    /// If the number of one of its calls is taken, or if it brings a second archive.
+    pub fn plug_in(&self, feature: Rc<dyn Feature>) {
+        if let Some(archive) = feature.archive(self) {
+            assert!(self.features().archive.set(archive).is_ok(), "a node has one archive");
+        }
+        self.features().add(feature);
+    }
+
+    /// Starts the features that this shard has by now.
+    pub fn start_features(&self) {
+        self.features().all().iter().for_each(|feature| feature.start(self));
+    }
+
+    /// This shard's instance of a feature, if it is plugged in.
+    pub fn feature<F: Feature>(&self) -> Option<Rc<F>> {
+        let all = self.features().all.borrow();
+        all.iter().find_map(|feature| (Rc::clone(feature) as Rc<dyn Any>).downcast().ok())
+    }
+
+    pub(crate) fn archive(&self) -> Option<&dyn Archive> {
+        self.features().archive.get().map(Box::as_ref)
+    }
+
+    pub(crate) fn keeps_clients_out(&self) -> bool {
+        self.archive().is_some_and(|archive| archive.keeps_clients_out(self))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Echo;
+
+    impl Feature for Echo {
+        fn calls(&self) -> &'static [Call] {
+            calls! { broker, body; 7, Any => Some(body); }
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "have the number 7")]
+    fn a_call_number_is_taken_once() {
+        let features = Features::default();
+        features.add(Rc::new(Echo));
+        assert!(features.call(7).is_some() && features.call(8).is_none());
+        features.add(Rc::new(Echo));
+    }
+}
