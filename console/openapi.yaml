@@ -123,6 +123,20 @@ paths:
       responses:
         '204': {description: It is done.}
         default: {$ref: '#/components/responses/Error'}
+  /topics/{name}/preview:
+    post:
+      operationId: previewTopicChange
+      summary: Checks a change of a topic, and counts the records that it would delete. It changes nothing.
+      parameters:
+      - {$ref: '#/components/parameters/name'}
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/TopicChange'}}}
+      responses:
+        '200':
+          description: The answer.
+          content: {application/json: {schema: {$ref: '#/components/schemas/TopicPreview'}}}
+        default: {$ref: '#/components/responses/Error'}
   /topics/{name}/partitions:
     get:
       operationId: partitions
@@ -338,7 +352,7 @@ paths:
         default: {$ref: '#/components/responses/Error'}
     post:
       operationId: createAcl
-      summary: Creates an ACL.
+      summary: Creates an ACL, unless it could never apply.
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Acl'}}}
@@ -628,7 +642,20 @@ components:
       type: object
       properties:
         partitions: {type: integer, description: 'The new number, which must be higher.'}
-        settings: {type: object, additionalProperties: {type: [string, 'null']}, description: Null returns a setting to its default.}
+        settings: {type: object, additionalProperties: {type: [string, 'null']}, description: 'Times and sizes may have units, such as 7d or 10Gi. Null returns
+            a setting to its default.'}
+    TopicPreview:
+      type: object
+      required: [settings, deletes]
+      properties:
+        settings: {type: object, additionalProperties: {type: [string, 'null']}, description: The values without their units.}
+        deletes:
+          type: [object, 'null']
+          description: Null if the change deletes no record.
+          required: [records, text]
+          properties:
+            records: {type: integer}
+            text: {type: string, description: 'The count with its certainty: 12 records, about 12 records, up to 12 records, or an unknown number of records.'}
     Partition:
       type: object
       required: [partition, leader, replicas, in_sync, moving, start_offset, end_offset, size_bytes]
@@ -848,7 +875,8 @@ components:
       required: [to]
       properties:
         to: {type: string, enum: [earliest, latest, offset, time, shift]}
-        value: {type: integer, description: 'The offset, the time in milliseconds since 1970, or the shift, which may be negative.'}
+        value: {type: [integer, string], description: 'The offset, the shift, which may be negative, or the time: milliseconds or seconds since 1970, or text
+            such as 2026-03-01T14:30Z or 2h.'}
         topic: {type: string, description: By default all partitions in which the group has offsets.}
         partition: {type: integer, description: Needs a topic.}
     PlannedOffset:
@@ -962,4 +990,4 @@ components:
       required: [entity, values]
       properties:
         entity: {type: array, items: {$ref: '#/components/schemas/EntityPart'}}
-        values: {type: object, additionalProperties: {type: [number, 'null']}, description: Null removes a quota.}
+        values: {type: object, additionalProperties: {type: [number, string, 'null']}, description: 'Text may have a unit, such as 10MB. Null removes a quota.'}

@@ -46,12 +46,14 @@ pub struct Failure {
     pub hint: Option<String>,
     /// A connection was lost, or none could be made. Perhaps only one broker is down.
     pub is_disconnect: bool,
+    /// The error in a broker's response.
+    pub code: Option<net::ErrorCode>,
 }
 
 impl Failure {
     pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
         let (message, details) = (message.into(), Vec::new());
-        Failure { exit, message, details, hint: None, is_disconnect: false }
+        Failure { exit, message, details, hint: None, is_disconnect: false, code: None }
     }
 
     pub fn disconnect(mut self) -> Failure {

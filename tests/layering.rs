@@ -22,6 +22,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("raft", &["rt", "wal", "raft-proto"]),
     ("security", &["rt"]),
     ("net", &["rt", "security"]),
+    ("net/client", &["rt", "security", "net"]),
+    ("shards/admin", &["rt", "security", "net", "client", "metadata", "coordinators"]),
     ("shards/replication", &["rt", "security", "wal", "raft"]),
     ("shards/metadata", &["security", "wal", "raft", "log"]),
     ("shards/log", &["rt", "wal", "net"]),
@@ -42,7 +44,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "backup",
         ],
     ),
-    ("console", &["rt", "security", "net", "replication", "shards", "lines"]),
+    ("console", &["rt", "security", "net", "replication", "shards", "lines", "client", "admin"]),
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
     ("bootstrap/migration", &["rt", "wal", "raft", "shards"]),
@@ -81,6 +83,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "shards",
             "founding",
             "gossip",
+            "client",
+            "admin",
             "backup",
             "bootstrap",
         ],
@@ -98,6 +102,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "founding",
             "backup",
             "bootstrap",
+            "client",
+            "admin",
             "cloud",
             "lines",
         ],
@@ -258,13 +264,13 @@ const ROOMS: &[&str] = &[
     "fetch",
     "shard",
     "cluster",
-    "repair",
     "metrics",
     "api",
     "http",
     "connections",
     "backup",
     "node",
+    "repair",
     "compat.rs",
     "lib.rs",
 ];
@@ -282,6 +288,25 @@ fn the_folders_of_the_broker_import_downwards() {
         for above in &ROOMS[place + 1..] {
             for line in mentions(&code, &format!("crate::{above}")) {
                 problems.push(format!("{name}:{line}: `{above}` lies above `{folder}`"));
+            }
+        }
+    }
+    report(problems);
+}
+
+#[test]
+fn only_the_admin_crate_builds_administrative_requests() {
+    let of_records = ["Produce", "Fetch", "ApiVersions", "InitProducerId"];
+    let of_members =
+        ["JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup", "OffsetCommit", "OffsetFetch"];
+    let mut problems = Vec::new();
+    for (name, source) in sources(|it| it.starts_with("src/") || it.starts_with("console/src/")) {
+        let code = shipped(&source);
+        for (end, _) in code.match_indices("Request::default") {
+            let api = code[..end].rsplit(|it: char| !it.is_alphanumeric()).next().unwrap();
+            let is_member = name.starts_with("src/cli/consume/") && of_members.contains(&api);
+            if !is_member && !of_records.contains(&api) {
+                problems.push(format!("{name}:{}: {api}Request", line_of(&code, end)));
             }
         }
     }

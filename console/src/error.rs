@@ -123,6 +123,27 @@ impl From<ErrorCode> for Error {
     }
 }
 
+impl From<client::Error> for Error {
+    fn from(error: client::Error) -> Error {
+        let client::Error::Refused { code, message, .. } = error else {
+            return Error::malformed_answer();
+        };
+        checked(code, &message).err().unwrap_or_else(Error::malformed_answer)
+    }
+}
+
+impl client::ClusterError for Error {
+    fn is_retriable(&self) -> bool {
+        self.status == 503
+    }
+}
+
+impl From<admin::names::BadName> for Error {
+    fn from(error: admin::names::BadName) -> Error {
+        Error::invalid(format!("{error}: {}.", error.remedy().unwrap_or("correct it")))
+    }
+}
+
 impl From<rt::BlockingError> for Error {
     fn from(_: rt::BlockingError) -> Error {
         Error::unavailable("This node is stopping. Ask another one.")

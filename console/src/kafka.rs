@@ -5,11 +5,11 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
-use kafka_protocol::messages::*;
-use kafka_protocol::protocol::Request;
-use net::{ConnectionContext, ErrorCode, StrBytes};
+use client::{Cluster, Leaders, Sent};
+use net::{ApiKey, ConnectionContext, ErrorCode, RequestKind, ResponseKind};
 use shards::api::Caller;
 use shards::metadata::access::{Operation, Resource};
 use shards::metadata::{NodeId, Topic};
@@ -39,13 +39,9 @@ impl Client {
         Client { console, context, identity, caller }
     }
 
-    /// Sends a request that any node answers.
-    pub async fn send<R: Sent>(&self, request: R) -> Result<R::Response> {
-        self.send_to(self.console.broker.node_id(), request).await
-    }
-
     pub async fn send_to<R: Sent>(&self, node: NodeId, request: R) -> Result<R::Response> {
-        let response = Box::pin(self.exchange(node, R::API, R::VERSION, request.into())).await?;
+        let version = *R::SENT_VERSIONS.end();
+        let response = Box::pin(self.exchange(node, R::API, version, request.into())).await?;
         R::response(response).ok_or_else(Error::malformed_answer)
     }
 
@@ -66,7 +62,8 @@ impl Client {
             body: body.freeze(),
         };
         let mut answer = nodes::ask(&self.console, node, question).await?;
-        ResponseKind::decode(api, &mut answer, version).map_err(|_| Error::malformed_answer())
+        let decode = |api| net::schema::responses::decode(api, version, &mut answer).ok();
+        net::registry::api(api).and_then(decode).ok_or_else(Error::malformed_answer)
     }
 
     /// The coordinator of a name in an internal topic. None if that topic does not exist yet.
@@ -112,56 +109,22 @@ impl Client {
     }
 }
 
-/// Any of the string types of Kafka's messages.
-pub fn text<T: From<StrBytes>>(text: &str) -> T {
-    StrBytes::from_string(text.to_owned()).into()
-}
+impl Cluster for Client {
+    type Error = Error;
+    const TIMEOUT_MS: i32 = TIMEOUT_MS;
+    const RETRY_LIMIT: Duration = Duration::ZERO;
 
-/// A request that the console sends. It goes through the enums, whose codecs are compiled already.
-pub trait Sent: Request + Into<RequestKind> {
-    const API: ApiKey;
-    const VERSION: i16;
+    fn shard(&self) -> &rt::Shard {
+        self.console.shard()
+    }
 
-    fn response(response: ResponseKind) -> Option<Self::Response>;
-}
+    async fn request<R: Sent>(&self, broker: Option<i32>, request: R) -> Result<R::Response> {
+        self.send_to(broker.map_or(self.console.broker.node_id(), NodeId), request).await
+    }
 
-macro_rules! sent {
-    ($($api:ident $request:ident $version:literal;)*) => {$(
-        impl Sent for $request {
-            const API: ApiKey = ApiKey::$api;
-            const VERSION: i16 = $version;
-
-            fn response(response: ResponseKind) -> Option<Self::Response> {
-                let ResponseKind::$api(response) = response else { return None };
-                Some(response)
-            }
-        }
-    )*};
-}
-
-sent! {
-    Produce ProduceRequest 13;
-    Fetch FetchRequest 13;
-    ListOffsets ListOffsetsRequest 7;
-    CreateTopics CreateTopicsRequest 7;
-    DeleteTopics DeleteTopicsRequest 6;
-    CreatePartitions CreatePartitionsRequest 3;
-    DescribeConfigs DescribeConfigsRequest 4;
-    IncrementalAlterConfigs IncrementalAlterConfigsRequest 1;
-    FindCoordinator FindCoordinatorRequest 3;
-    DescribeGroups DescribeGroupsRequest 6;
-    ConsumerGroupDescribe ConsumerGroupDescribeRequest 1;
-    DeleteGroups DeleteGroupsRequest 2;
-    OffsetFetch OffsetFetchRequest 7;
-    OffsetCommit OffsetCommitRequest 9;
-    ListTransactions ListTransactionsRequest 0;
-    DescribeTransactions DescribeTransactionsRequest 0;
-    InitProducerId InitProducerIdRequest 4;
-    DescribeUserScramCredentials DescribeUserScramCredentialsRequest 0;
-    AlterUserScramCredentials AlterUserScramCredentialsRequest 0;
-    DescribeAcls DescribeAclsRequest 3;
-    CreateAcls CreateAclsRequest 3;
-    DeleteAcls DeleteAclsRequest 3;
-    DescribeClientQuotas DescribeClientQuotasRequest 1;
-    AlterClientQuotas AlterClientQuotasRequest 1;
+    async fn leaders(&self, topic: &str) -> Result<Leaders> {
+        let topic = self.topic(ApiKey::ListOffsets, topic)?;
+        let leader = |group| nodes::leader(&self.console.broker, group).map(|node| node.0);
+        Ok((0..).zip(topic.partitions.iter().map(|it| leader(it.group))).collect())
+    }
 }

@@ -2,22 +2,17 @@
 //!
 //! An abort does what a new instance of the producer would do: it takes the transactional id over.
 
+use admin::groups::{coordinator, Coordinated};
+use admin::transactions::{self, Described, ONGOING};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
-use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{
-    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
-};
 use net::ErrorCode;
 use serde_json::json;
 
-use super::client::connect::{checked, in_session, no_answer, text, with_bootstrap, Session};
-use super::client::coordinator::{coordinator, with_retries, Coordinated};
+use super::client::connect::{in_session, with_bootstrap, Session};
 use super::output::{format_flag, list, or_dash};
 use super::topic::results::{table, Format};
 use crate::failure::{Exit, Failure};
-
-const ONGOING: &str = "Ongoing";
 
 pub fn command() -> Command {
     let id = || {
@@ -59,17 +54,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Asks every broker, because each one knows only the ids that it coordinates.
-async fn list_ids(mut session: Session, format: Format) -> Result<(), Failure> {
+async fn list_ids(session: Session, format: Format) -> Result<(), Failure> {
     let mut rows = Vec::new();
     for node in
         session.metadata(Some(&[]), false).await?.brokers.iter().map(|broker| broker.node_id.0)
     {
-        let ask = async |session: &mut Session| {
-            session.at(node, &ListTransactionsRequest::default(), 0).await
-        };
-        let answer = with_retries(&mut session, ask, |answer| answer.error_code).await?;
-        checked(&format!("transactions of broker {node}"), answer.error_code, None)?;
-        rows.extend(answer.transaction_states.iter().map(|it| {
+        rows.extend(transactions::list(&session, node, &[]).await?.iter().map(|it| {
             json!({
                 "transactional_id": it.transactional_id.as_str(),
                 "state": it.transaction_state.as_str(),
@@ -90,32 +80,22 @@ async fn list_ids(mut session: Session, format: Format) -> Result<(), Failure> {
 }
 
 /// The coordinator of an id, and what it knows.
-async fn described(session: &mut Session, id: &str) -> Result<(i32, TransactionState), Failure> {
-    let what = format!("transactional id `{id}`");
-    let request =
-        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
-    let ask = async |session: &mut Session| {
+async fn described(session: &Session, id: &str) -> Result<(i32, Described), Failure> {
+    let attempt = async || {
         let node = coordinator(session, Coordinated::Transaction, id).await?;
-        Ok((
-            node,
-            session
-                .at(node, &request, 0)
-                .await?
-                .transaction_states
-                .pop()
-                .ok_or_else(|| no_answer(&what))?,
-        ))
+        Ok((node, transactions::describe(session, node, id).await?))
     };
-    let (node, found) = with_retries(session, ask, |(_, found)| found.error_code).await?;
-    if found.error_code == ErrorCode::TransactionalIdNotFound.code() {
-        return Err(Failure::new(Exit::Failed, format!("there is no {what}"))
-            .hint("`chronik-server transaction list` shows the ids"));
-    }
-    checked(&what, found.error_code, None).map(|()| (node, found))
+    client::with_retries(session, attempt).await.map_err(|failure| match failure.code {
+        Some(ErrorCode::TransactionalIdNotFound) => {
+            Failure::new(Exit::Failed, format!("there is no transactional id `{id}`"))
+                .hint("`chronik-server transaction list` shows the ids")
+        }
+        _ => failure,
+    })
 }
 
-async fn describe(mut session: Session, id: String, format: Format) -> Result<(), Failure> {
-    let (node, found) = described(&mut session, &id).await?;
+async fn describe(session: Session, id: String, format: Format) -> Result<(), Failure> {
+    let (node, found) = described(&session, &id).await?;
     let is_open = !found.topics.is_empty();
     let age_ms = (session.shard().wall_ms() - found.transaction_start_time_ms).max(0);
     let partitions = found
@@ -151,8 +131,8 @@ async fn describe(mut session: Session, id: String, format: Format) -> Result<()
     Ok(())
 }
 
-async fn abort(mut session: Session, id: String, format: Format) -> Result<(), Failure> {
-    let (node, found) = described(&mut session, &id).await?;
+async fn abort(session: Session, id: String, format: Format) -> Result<(), Failure> {
+    let (node, found) = described(&session, &id).await?;
     if found.transaction_state.as_str() != ONGOING {
         let state = found.transaction_state;
         return Err(Failure::new(
@@ -160,16 +140,7 @@ async fn abort(mut session: Session, id: String, format: Format) -> Result<(), F
             format!("`{id}` has no ongoing transaction: its state is {state}"),
         ));
     }
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(Some(text(&id).into()))
-        .with_transaction_timeout_ms(found.transaction_timeout_ms);
-    let answer = with_retries(
-        &mut session,
-        async |session| session.at(node, &request, 4).await,
-        |it| it.error_code,
-    )
-    .await?;
-    checked(&format!("transactional id `{id}`"), answer.error_code, None)?;
+    transactions::fence(&session, node, &found).await?;
     format.show(
         &format!(
             "transaction {id}: the producer is fenced, and what it had not committed is aborted\n"

@@ -3,9 +3,10 @@
 //! Each kind of input has one reader here, which every file, variable and flag of that kind goes through. Nothing here
 //! knows the name of a setting or a command.
 
-pub mod amounts;
 pub mod moment;
 pub mod path;
 pub mod properties;
 pub mod text;
 pub mod word;
+
+pub use admin::amounts;

@@ -65,6 +65,7 @@ routes! {
     GET "/topics/{name}" "" topics::describe;
     PATCH "/topics/{name}" "" topic_changes::change;
     DELETE "/topics/{name}" "confirm id" topic_changes::delete;
+    POST "/topics/{name}/preview" "" topic_changes::preview;
     GET "/topics/{name}/partitions" "page per_page" topics::partitions;
     GET "/topics/{name}/records" "from offset time_ms group partitions cursor limit wait_ms \
                                   search search_in isolation max_field_bytes" records::read;

@@ -4,31 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    IncrementalAlterConfigsRequest,
-};
-use net::ApiKey;
+use admin::configs::{self, Scope, Source};
+use admin::topics::{self, Shape};
+use net::{ApiKey, ErrorCode};
 use serde::Deserialize;
 use serde_json::json;
 use shards::metadata::is_internal;
 
-use super::topics::TOPIC_RESOURCE;
 use super::Call;
-use crate::error::{checked, only, Error, Result};
+use crate::error::{Error, Result};
 use crate::http::reply::Reply;
-use crate::kafka::{text, TIMEOUT_MS};
-
-/// Kafka's numbers for the broker's choice, and for operations on a setting.
-const BY_DEFAULT: i16 = -1;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -54,41 +39,32 @@ pub async fn create(call: Call) -> Result<Reply> {
         let text = "The cluster creates this topic itself, with the settings that it needs.";
         return Err(Error::invalid(text));
     }
-    let settings = new.settings.iter().map(|(name, value)| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(text(&new.name))
-        .with_num_partitions(new.partitions.unwrap_or(BY_DEFAULT.into()))
-        .with_replication_factor(new.replication_factor.unwrap_or(BY_DEFAULT))
-        .with_configs(settings.collect());
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let result = only(call.send(request).await?.topics)?;
-    checked(result.error_code, &result.error_message)?;
+    let settings = new.settings.iter().map(|(name, value)| Ok((name.clone(), plain(name, value)?)));
+    let NewTopic { partitions, replication_factor, .. } = new;
+    let shape =
+        Shape { partitions, replication_factor, settings: settings.collect::<Result<_>>()? };
+    let result = topics::single(
+        topics::create(&call.client, std::slice::from_ref(&new.name), &shape).await?,
+    )?;
     let created = json!({
         "name": new.name,
-        "partitions": result.num_partitions,
+        "partitions": result.partitions,
         "replication_factor": result.replication_factor,
     });
     Ok(Reply::json(&created).with_status(201))
 }
 
 pub async fn change(call: Call) -> Result<Reply> {
-    let Change { partitions, settings } = call.json().await?;
-    let policy = settings.get("cleanup.policy").map(Option::as_deref);
-    if is_internal(&call.name) && policy.is_some_and(|policy| policy != Some("compact")) {
-        let text = "This topic needs cleanup.policy=compact, or groups and transactions are lost.";
-        return Err(Error::invalid(text));
-    }
+    let (partitions, changes) = read(&call).await?;
+    let configure = || configs::alter(&call.client, Scope::Topic(&call.name), &changes, false);
+    let grow = |count, only_checks| topics::grow(&call.client, &call.name, count, only_checks);
     match partitions {
-        None if settings.is_empty() => return Err(Error::invalid("Give partitions or settings.")),
-        None => configure(&call, settings).await?,
-        Some(count) if settings.is_empty() => grow(&call, count, false).await?,
+        None => configure().await?,
+        Some(count) if changes.is_empty() => grow(count, false).await?,
         Some(count) => {
-            grow(&call, count, true).await?;
-            configure(&call, settings).await?;
-            grow(&call, count, false).await.map_err(|error| {
+            grow(count, true).await?;
+            configure().await?;
+            grow(count, false).await.map_err(|error| {
                 let text = format!("The settings are changed. The partitions: {}", error.message);
                 error.saying(text)
             })?;
@@ -97,33 +73,43 @@ pub async fn change(call: Call) -> Result<Reply> {
     Ok(Reply::done())
 }
 
-async fn configure(call: &Call, settings: BTreeMap<String, Option<String>>) -> Result<()> {
-    let changes = settings.iter().map(|(name, value)| {
-        AlterableConfig::default()
-            .with_name(text(name))
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.as_deref().map(text))
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(&call.name))
-        .with_configs(changes.collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let result = only(call.send(request).await?.responses)?;
-    checked(result.error_code, &result.error_message)
+/// Checks a change, and says how many records it would delete.
+pub async fn preview(call: Call) -> Result<Reply> {
+    let (partitions, changes) = read(&call).await?;
+    if let Some(count) = partitions {
+        topics::grow(&call.client, &call.name, count, true).await?;
+    }
+    if !changes.is_empty() {
+        configs::alter(&call.client, Scope::Topic(&call.name), &changes, true).await?;
+    }
+    let deletion =
+        admin::deletions::forecast(&call.client, &call.name, Source::Topic, &changes).await?;
+    let deletes = deletion.map(|it| json!({ "records": it.records, "text": it.to_string() }));
+    Ok(Reply::json(&json!({ "settings": BTreeMap::from_iter(changes), "deletes": deletes })))
 }
 
-async fn grow(call: &Call, count: i32, validate_only: bool) -> Result<()> {
-    let topic = CreatePartitionsTopic::default()
-        .with_name(text(&call.name))
-        .with_count(count)
-        .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_validate_only(validate_only);
-    let result = only(call.send(request).await?.results)?;
-    checked(result.error_code, &result.error_message)
+/// The partitions and the settings of a [`Change`].
+async fn read(call: &Call) -> Result<(Option<i32>, Vec<(String, Option<String>)>)> {
+    let Change { partitions, mut settings } = call.json().await?;
+    if partitions.is_none() && settings.is_empty() {
+        return Err(Error::invalid("Give partitions or settings."));
+    }
+    for (name, value) in &mut settings {
+        *value = value.as_deref().map(|value| plain(name, value)).transpose()?;
+    }
+    let policy = settings.get("cleanup.policy").map(Option::as_deref);
+    if is_internal(&call.name) && policy.is_some_and(|policy| policy != Some("compact")) {
+        let text = "This topic needs cleanup.policy=compact, or groups and transactions are lost.";
+        return Err(Error::invalid(text));
+    }
+    Ok((partitions, settings.into_iter().collect()))
+}
+
+fn plain(name: &str, value: &str) -> Result<String> {
+    admin::settings::for_broker(name, value.trim()).map_err(|error| {
+        Error::from(ErrorCode::InvalidConfig)
+            .saying(format!("{name:.255}: {:.500}.", error.to_string()))
+    })
 }
 
 pub async fn delete(call: Call) -> Result<Reply> {
@@ -133,19 +119,16 @@ pub async fn delete(call: Call) -> Result<Reply> {
             "This topic keeps all groups or transactions. Delete those instead.",
         ));
     }
-    let topic = match call.query.text("id") {
-        None => DeleteTopicState::default().with_name(Some(text(&call.name))),
+    let outcomes = match call.query.text("id") {
+        None => topics::delete(&call.client, std::slice::from_ref(&call.name)).await?,
         Some(id) => {
             let present = call.topic(ApiKey::Metadata, &call.name)?.id;
             if present.to_string() != id {
                 let text = "Another topic has this name by now. Look at it before you delete it.";
                 return Err(Error::new(409, "INCONSISTENT_TOPIC_ID", text));
             }
-            DeleteTopicState::default().with_name(None).with_topic_id(present.0)
+            topics::delete_by_id(&call.client, present.0).await?
         }
     };
-    let request =
-        DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let result = only(call.send(request).await?.responses)?;
-    checked(result.error_code, &result.error_message).map(|()| Reply::done())
+    Ok(topics::single(outcomes).map(|()| Reply::done())?)
 }

@@ -4,26 +4,18 @@
 
 use std::cmp::Reverse;
 
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use kafka_protocol::messages::DescribeConfigsRequest;
+use admin::configs::{self, Scope, Setting, Source};
 use net::{ApiKey, ErrorCode};
 use serde_json::{json, Value};
 use shards::metadata::access::{Operation, Resource};
 
 use super::paging::{page, Paging};
 use super::Call;
-use crate::error::{checked, only, Result};
+use crate::error::Result;
 use crate::http::reply::Reply;
-use crate::kafka::text;
 use crate::observe::survey::{missing, standing, Survey, TopicRow};
 use crate::observe::{positions, rounded};
 use crate::pace::Pace;
-
-/// Kafka's numbers for the type of a resource, and for two sources of a setting.
-pub const TOPIC_RESOURCE: i8 = 2;
-const SET_ON_TOPIC: i8 = 1;
-const DEFAULT: i8 = 5;
 
 pub async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
@@ -87,34 +79,25 @@ pub async fn describe(call: Call) -> Result<Reply> {
 }
 
 async fn settings(call: &Call) -> Result<Value> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(&call.name))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_include_documentation(true);
-    let mut result = only(call.send(request).await?.results)?;
-    checked(result.error_code, &result.error_message)?;
-    result.configs.sort_by(|a, b| a.name.cmp(&b.name));
+    let settings = configs::describe(&call.client, Scope::Topic(&call.name), true).await?;
     let (broker, image) = (&call.console.broker, call.console.broker.image());
     let view = shards::config::BrokerView::new(&broker.options().settings, &image);
     let defaults = shards::config::topic::describe(&Default::default(), &view);
-    let setting = |it: &DescribeConfigsResourceResult| {
-        let default = defaults.iter().find(|default| default.definition.name == it.name.as_str());
+    let setting = |(name, it): (&String, &Setting)| {
+        let default = defaults.iter().find(|default| default.definition.name == name);
         json!({
-            "name": it.name.as_str(),
+            "name": name,
             "value": it.value.as_deref(),
-            "source": match it.config_source {
-                SET_ON_TOPIC => "topic",
-                DEFAULT => "default",
+            "source": match it.source {
+                Source::Topic => "topic",
+                Source::Default => "default",
                 _ => "broker",
             },
             "default": default.map(|default| &default.value),
             "documentation": it.documentation.as_deref(),
         })
     };
-    Ok(result.configs.iter().map(setting).collect())
+    Ok(settings.iter().map(setting).collect())
 }
 
 pub async fn partitions(call: Call) -> Result<Reply> {

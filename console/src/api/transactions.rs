@@ -5,8 +5,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use admin::transactions::{self, Described, ONGOING};
 use net::{ApiKey, ErrorCode};
 use serde_json::{json, Value};
 use shards::coordinators::transactions::TRANSACTIONS_TOPIC;
@@ -15,14 +14,12 @@ use shards::metadata::{AddressedPartition, GroupId, NodeId};
 
 use super::paging::{page, Paging};
 use super::Call;
-use crate::error::{checked, only, Error, Result};
+use crate::error::{Error, Result};
 use crate::http::reply::Reply;
-use crate::kafka::text;
 use crate::nodes::{self, abort::Abort};
 use crate::observe::replicas::Held;
 use crate::observe::survey::Survey;
 
-const ONGOING: &str = "Ongoing";
 /// Of one node. The oldest are preferred.
 const DESCRIBED_MAX: usize = 2000;
 /// A coordinator needs a moment to end a transaction after its timeout.
@@ -32,7 +29,7 @@ const ABORT_LOOKS: usize = 30;
 const ABORT_PAUSE: Duration = Duration::from_millis(100);
 
 enum Row<'a> {
-    Known(NodeId, TransactionState),
+    Known(NodeId, Described),
     Orphan(AddressedPartition<'a>, &'a Held),
 }
 
@@ -78,25 +75,22 @@ async fn open_at(
     node: NodeId,
     paging: &Paging,
     survey: &Survey,
-) -> Result<(Vec<TransactionState>, bool)> {
-    let states = [ONGOING, "PrepareCommit", "PrepareAbort"].map(text);
-    let request = ListTransactionsRequest::default().with_state_filters(states.into());
-    let answer = call.send_to(node, request).await?;
-    checked(answer.error_code, &None)?;
-    let mut listed = answer.transaction_states;
+) -> Result<(Vec<Described>, bool)> {
+    let states = [ONGOING, "PrepareCommit", "PrepareAbort"];
+    let mut listed = transactions::list(&call.client, node.0, &states).await?;
     listed.retain(|it| paging.matches(&it.transactional_id));
     let ages = survey.reports.transaction_ages();
     listed.sort_by_key(|it| Reverse(ages.get(&it.producer_id.0)));
-    let ids = listed.iter().take(DESCRIBED_MAX).map(|it| it.transactional_id.clone());
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(ids.collect());
-    let mut open = call.send_to(node, request).await?.transaction_states;
+    let ids =
+        Vec::from_iter(listed.iter().take(DESCRIBED_MAX).map(|it| it.transactional_id.as_str()));
+    let mut open = transactions::describe_all(&call.client, node.0, &ids).await?;
     open.retain(|it| {
         it.transaction_state.as_str() == ONGOING || it.transaction_state.starts_with("Prepare")
     });
     Ok((open, listed.len() > DESCRIBED_MAX))
 }
 
-fn known(node: NodeId, it: &TransactionState, now_ms: i64) -> Value {
+fn known(node: NodeId, it: &Described, now_ms: i64) -> Value {
     let age_ms = (now_ms - it.transaction_start_time_ms).max(0);
     let hangs = is_overdue(age_ms, it.transaction_timeout_ms);
     let remedy = match it.transaction_state.as_str() {
@@ -153,11 +147,8 @@ pub async fn abort(call: Call) -> Result<Reply> {
     let (peer, principal) = (call.context.peer, call.context.principal());
     tracing::info!(target: "audit", %peer, principal, "the console asks to abort the transaction {:?}", call.name);
     nodes::ask(&call.console, node, Abort { id: call.name.clone(), started_ms }).await?;
-    let request =
-        DescribeTransactionsRequest::default().with_transactional_ids(vec![text(&call.name)]);
     for _ in 0..ABORT_LOOKS {
-        let found = only(call.send_to(node, request.clone()).await?.transaction_states)?;
-        checked(found.error_code, &None)?;
+        let found = transactions::describe(&call.client, node.0, &call.name).await?;
         if found.transaction_state.as_str() != "PrepareAbort" {
             return Ok(Reply::done());
         }

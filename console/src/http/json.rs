@@ -22,6 +22,14 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|error| Error::invalid(mistake(error)))
 }
 
+/// A number, or text as the command line takes it, such as `10MB`.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a number or text")]
+pub enum Given<T> {
+    Number(T),
+    Text(String),
+}
+
 /// A struct within a body, which must be written as an object.
 pub struct Object<T>(pub T);
 

@@ -65,9 +65,8 @@ pub struct Position {
 }
 
 impl Position {
-    /// Deleted records do not count, because nobody can read them.
     pub fn lag(&self, offset: i64) -> i64 {
-        (self.high_watermark - offset.max(self.start)).max(0)
+        shards::coordinators::consumer_groups::types::lag(offset, self.start..self.high_watermark)
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinators::consumer_groups::types::Committed;
+use coordinators::consumer_groups::types::{self, Committed};
 use replication::Snapshot;
 
 use crate::metrics::io::shard_labels;
@@ -23,11 +23,11 @@ struct Gathered {
     /// Offsets that groups have committed; at most as many as may be shown.
     committed: Vec<Committed>,
     committed_in_all: usize,
-    /// High watermarks of this shard's replicas, by topic and number. A follower's is a little behind.
+    /// Log start offsets and high watermarks of this shard's replicas, by topic and number. A follower's is a little behind.
     ends: Ends,
 }
 
-type Ends = BTreeMap<Arc<str>, BTreeMap<i32, i64>>;
+type Ends = BTreeMap<Arc<str>, BTreeMap<i32, (i64, i64)>>;
 
 /// The whole text of a scrape.
 pub async fn scrape(broker: &Broker) -> String {
@@ -64,7 +64,7 @@ async fn one_shard(broker: &Broker) -> Gathered {
             *topics.entry(partition.identity().topic.clone()).or_default() += traffic(&partition);
             let identity = partition.identity();
             let ends = ends.entry(identity.topic.clone()).or_default();
-            ends.insert(identity.partition, partition.high_watermark());
+            ends.insert(identity.partition, (partition.log_start(), partition.high_watermark()));
         }
         broker.shard().yield_now().await;
     }
@@ -186,7 +186,7 @@ fn one_topic(samples: &mut Samples, topic: &str, traffic: &Traffic) {
 fn lag(samples: &mut Samples, shards: &[Gathered], series_max: u32) {
     let mut ends = BTreeMap::new();
     for (topic, of_shard) in shards.iter().flat_map(|shard| &shard.ends) {
-        let of_topic: &mut BTreeMap<i32, i64> = ends.entry(topic.as_ref()).or_default();
+        let of_topic: &mut BTreeMap<i32, (i64, i64)> = ends.entry(topic.as_ref()).or_default();
         of_topic.extend(of_shard);
     }
     let shown = shards.iter().flat_map(|shard| &shard.committed).take(series_max as usize);
@@ -202,10 +202,10 @@ fn lag(samples: &mut Samples, shards: &[Gathered], series_max: u32) {
         let offset = committed.offset as f64;
         samples.gauge("chronik_consumer_committed_offset", help, &labels, offset);
         let end = ends.get(committed.topic.as_str()).and_then(|of| of.get(&committed.partition));
-        let Some(end) = end else { continue };
+        let Some(&(start, end)) = end else { continue };
         let help = "Consumer lag: the partition's high watermark minus the group's committed \
-                    offset. Reported only if the coordinator's node hosts a replica.";
-        let behind = (end - committed.offset).max(0);
+                    offset, or minus its log start offset if that is higher. Reported only if the coordinator's node hosts a replica.";
+        let behind = types::lag(committed.offset, start..end);
         samples.gauge("chronik_consumer_lag_records", help, &labels, behind as f64);
     }
     let all: usize = shards.iter().map(|shard| shard.committed_in_all).sum();

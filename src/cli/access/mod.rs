@@ -7,6 +7,7 @@ mod broker;
 mod quota;
 mod user;
 
+use admin::names::BadName;
 use clap::{ArgMatches, Command};
 
 use super::topic::flags::switch;
@@ -22,11 +23,6 @@ pub const COMMANDS: &[Entry] = &[
     (quota::command, quota::run),
     (broker::command, broker::run),
 ];
-
-const USER_PREFIX: &str = "User:";
-
-/// The longest name of a user, a client or a resource: a string of Kafka's protocol.
-const NAME_MAX_BYTES: usize = i16::MAX as usize;
 
 /// A command that talks to a broker, and whose subcommands do the work.
 fn family(name: &'static str, about: &'static str) -> Command {
@@ -45,38 +41,9 @@ fn values<T: Clone + Ord + Send + Sync + 'static>(matches: &ArgMatches, flag: &s
     values
 }
 
-/// Why a text cannot be a name.
-#[derive(Debug, thiserror::Error)]
-enum BadName {
-    #[error("the name is empty; is a variable of the shell not set?")]
-    Empty,
-    #[error("a name has at most {NAME_MAX_BYTES} bytes")]
-    Long,
-}
-
-fn name(text: &str) -> Result<String, BadName> {
-    match text.len() {
-        0 => Err(BadName::Empty),
-        1..=NAME_MAX_BYTES => Ok(text.to_owned()),
-        _ => Err(BadName::Long),
-    }
-}
-
-/// The name of a user, which may be written as a principal.
-fn user_name(text: &str) -> Result<String, BadName> {
-    match text.split_at_checked(USER_PREFIX.len()) {
-        Some((prefix, rest)) if prefix.eq_ignore_ascii_case(USER_PREFIX) => name(rest),
-        _ => name(text),
-    }
-}
-
-/// Refuses to create something for a name that no client would ever send, such as one from a file
-/// with Windows line ends. Lists and deletions take such names, because other tools may have stored them.
-fn check_new_name(name: &str) -> Result<(), Failure> {
-    match name.contains(char::is_control) || name.trim() != name {
-        true => Err(usage(format!("{name:?} has a control character, or a space at an end"))
-            .hint("remove it from the name")),
-        false => Ok(()),
+impl From<BadName> for Failure {
+    fn from(error: BadName) -> Failure {
+        Failure { hint: error.remedy().map(str::to_owned), ..usage(error.to_string()) }
     }
 }
 

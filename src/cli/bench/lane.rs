@@ -24,7 +24,7 @@ use rt::Shard;
 use super::plan::Plan;
 use super::scratch::{with_permissions, Layout};
 use crate::cli::client::connect::{
-    broken, checked, no_answer, topic_name, Session, CONNECT_LIMIT, REQUEST_TIMEOUT_MS,
+    broken, checked, no_answer, text, Session, CONNECT_LIMIT, REQUEST_TIMEOUT_MS,
 };
 use crate::cli::client::credentials;
 use crate::failure::{Exit, Failure};
@@ -55,12 +55,13 @@ pub async fn open(
         let address = format!("{host}:{}", peer.port());
         let count = ((connections * partitions.len() + all / 2) / all).max(1);
         for nth in 0..count {
-            let connecting = credentials::connect(&shard, host, peer);
+            let credentials = credentials::of_process();
+            let connecting = credentials.connect(&shard, host, peer);
             let mut lane = Lane {
                 client: limited(&shard, &address, CONNECT_LIMIT, connecting).await?,
                 shard: shard.clone(),
                 address: address.clone(),
-                topic: topic_name(topic),
+                topic: text(topic),
                 partitions: share(partitions, nth, count),
                 round_trip: Duration::MAX,
                 is_throttled: false,
@@ -177,7 +178,7 @@ impl Lane {
     }
 
     fn encode<R: Request>(&self, request: &R, version: i16) -> Result<Bytes, Failure> {
-        self.client.encode(request, version).map_err(|error| broken(&self.address, &error))
+        self.client.encode(request, version).map_err(|error| broken(&self.address, error))
     }
 
     async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, Failure> {
@@ -185,7 +186,7 @@ impl Lane {
         let mut frame = limited(&self.shard, &self.address, ANSWER_LIMIT, receiving).await?;
         ResponseHeader::decode(&mut frame, R::Response::header_version(version))
             .and_then(|_| R::Response::decode(&mut frame, version))
-            .map_err(|error| broken(&self.address, &ClientError::Decode(error.to_string())))
+            .map_err(|error| broken(&self.address, ClientError::Decode(error.to_string())))
     }
 }
 

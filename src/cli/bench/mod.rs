@@ -46,7 +46,7 @@ fn run(matches: &ArgMatches) -> Result<(), Failure> {
     in_session(move |mut session| async move {
         let mut topic = Scratch::new(name);
         // Signals wait meanwhile: a topic whose creation is under way could not be deleted.
-        let mut outcome = topic.create(&mut session, &plan).await;
+        let mut outcome = topic.create(&session, &plan).await;
         let mut report = None;
         if outcome.is_ok() {
             let measuring = measure(&mut session, &topic, plan, &mut report);
@@ -56,7 +56,7 @@ fn run(matches: &ArgMatches) -> Result<(), Failure> {
             };
         }
         progress::waiting("deleting the topic");
-        let deleted = topic.delete(&mut session).await;
+        let deleted = topic.delete(&session).await;
         progress::end();
         match report.filter(|report| report.latency.is_some()) {
             Some(report) if as_json => print_json(&report.json()),

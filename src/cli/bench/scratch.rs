@@ -6,18 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
-};
-use kafka_protocol::protocol::Request;
-use net::{ErrorCode, StrBytes};
+use admin::topics::{self, Shape};
+use client::ClusterError;
+use net::ErrorCode;
 
 use super::plan::Plan;
-use crate::cli::client::connect::{
-    checked, leaders, no_answer, refused, text, topic_name, Session, LATEST, REQUEST_TIMEOUT_MS,
-};
+use crate::cli::client::connect::{checked, no_answer, Session, LATEST};
 use crate::failure::{Exit, Failure};
 
 const PREFIX: &str = "chronik-bench-";
@@ -28,8 +22,6 @@ const DELETE_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 /// If the process is killed, the records expire this long after the end of the run.
 const KEPT: Duration = Duration::from_secs(3_600);
-/// The first version of DescribeLogDirs that has the free space (KIP-827, Kafka 3.3).
-const LOG_DIRS_VERSION: i16 = 4;
 
 pub fn unique_name() -> String {
     format!("{PREFIX}{:016x}", fastrand::u64(..))
@@ -51,53 +43,45 @@ pub struct Layout {
     pub replication_factor: usize,
 }
 
-/// The error code and the message that a broker gives for the topic.
-type Verdict = (i16, Option<StrBytes>);
-
 impl Scratch {
     pub fn new(name: String) -> Scratch {
         Scratch { name, may_exist: false }
     }
 
-    pub async fn create(&mut self, session: &mut Session, plan: &Plan) -> Result<(), Failure> {
+    pub async fn create(&mut self, session: &Session, plan: &Plan) -> Result<(), Failure> {
         self.check_deletable(session).await?;
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(&self.name))
-            .with_num_partitions(plan.partitions as i32)
-            .with_replication_factor(plan.replication_factor.unwrap_or(-1))
-            .with_configs(options(plan));
-        let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(REQUEST_TIMEOUT_MS);
+        let (partitions, replication_factor) =
+            (Some(plan.partitions as i32), plan.replication_factor);
+        let shape = Shape { partitions, replication_factor, settings: options(plan) };
         self.may_exist = true;
-        let (code, message) = at_controller(session, &request, 7, |answer| {
-            answer.topics.into_iter().next().map(|topic| (topic.error_code, topic.error_message))
-        })
-        .await?;
-        self.may_exist = code == 0 || is_retriable(code);
-        checked(&format!("topic `{}` was not created", self.name), code, message.as_ref())
-            .map_err(with_permissions)
+        let created = topics::single(
+            topics::create(session, std::slice::from_ref(&self.name), &shape).await?,
+        );
+        self.may_exist =
+            created.as_ref().err().is_none_or(|it| it.code().is_none_or(ErrorCode::is_retriable));
+        created.map(drop).map_err(|error| with_permissions(error.into()))
     }
 
     /// Brokers refuse a deletion that is not allowed before they look for the topic. So the request
     /// for a topic that does not exist shows whether it will succeed.
-    async fn check_deletable(&self, session: &mut Session) -> Result<(), Failure> {
+    async fn check_deletable(&self, session: &Session) -> Result<(), Failure> {
         let known = session.metadata(Some(std::slice::from_ref(&self.name)), false).await?;
         if known.topics.iter().any(|topic| topic.error_code == 0) {
             let message = format!("topic `{}` already exists", self.name);
             return Err(Failure::new(Exit::Failed, message)
                 .hint("run the command again: it takes a new name"));
         }
-        let (code, message) = self.ask_to_delete(session).await?;
-        let what = "`bench` could not delete its topic afterwards, so it does not start";
-        match is_gone(code) {
-            true => Ok(()),
-            false => Err(with_permissions(refused(what, code, message.as_ref()))),
-        }
+        self.ask_to_delete(session).await.map_err(|failure| match failure.code {
+            Some(code) => {
+                let what = "`bench` could not delete its topic afterwards, so it does not start";
+                with_permissions(Failure { message: format!("{what}: {}", code.name()), ..failure })
+            }
+            None => failure,
+        })
     }
 
     /// Waits until the leaders of all partitions answer.
-    pub async fn ready(&self, session: &mut Session, partitions: usize) -> Result<Layout, Failure> {
+    pub async fn ready(&self, session: &Session, partitions: usize) -> Result<Layout, Failure> {
         let shard = session.shard().clone();
         let deadline = shard.now() + READY_LIMIT;
         loop {
@@ -110,19 +94,22 @@ impl Scratch {
         }
     }
 
-    async fn layout(&self, session: &mut Session, partitions: usize) -> Result<Layout, Failure> {
+    async fn layout(&self, session: &Session, partitions: usize) -> Result<Layout, Failure> {
         let what = format!("topic `{}`", self.name);
         let answer = session.metadata(Some(std::slice::from_ref(&self.name)), false).await?;
         let topic = answer.topics.first().ok_or_else(|| no_answer(&what))?;
         checked(&what, topic.error_code, None)?;
-        if session.offsets(topic, None, LATEST).await?.len() != partitions {
+        let numbers = Vec::from_iter(0..partitions as i32);
+        admin::offsets::of(session, &self.name, &numbers, LATEST).await?;
+        let leaders = client::by_leader(&client::leaders_of(topic));
+        if leaders.values().map(Vec::len).sum::<usize>() != partitions {
             return Err(no_answer(&format!("a partition of {what}")));
         }
         let replicas = || topic.partitions.iter().map(|partition| &partition.replica_nodes);
         let used =
             answer.brokers.iter().filter(|it| replicas().any(|all| all.contains(&it.node_id)));
         Ok(Layout {
-            leaders: leaders(topic, None)?,
+            leaders,
             hosts: used.map(|broker| (broker.node_id.0, broker.host.to_string())).collect(),
             replication_factor: replicas().map(Vec::len).min().unwrap_or_default(),
         })
@@ -130,15 +117,15 @@ impl Scratch {
 
     /// The least free space of a disk, among the brokers that tell. Older ones do not, and the question
     /// needs the permission Describe for the cluster.
-    pub async fn free_bytes(&self, session: &mut Session, layout: &Layout) -> Option<u64> {
+    pub async fn free_bytes(&self, session: &Session, layout: &Layout) -> Option<u64> {
         let mut free = Vec::new();
         for broker in layout.hosts.keys() {
-            free.extend(free_bytes_of(session, *broker).await);
+            free.extend(admin::replicas::free_bytes(session, *broker).await);
         }
         free.into_iter().min()
     }
 
-    pub async fn delete(&self, session: &mut Session) -> Result<(), Failure> {
+    pub async fn delete(&self, session: &Session) -> Result<(), Failure> {
         if !self.may_exist {
             return Ok(());
         }
@@ -150,15 +137,10 @@ impl Scratch {
                 Ok(()) => self.ask_to_delete(session).await,
                 Err(failure) => Err(failure),
             };
-            let (reason, may_pass) = match verdict {
-                Ok((code, _)) if is_gone(code) => return Ok(()),
-                Ok((code, message)) => {
-                    (refused("deleting", code, message.as_ref()), is_retriable(code))
-                }
-                Err(failure) => (failure, true),
-            };
-            if !may_pass || shard.now() >= deadline {
-                let message = format!("topic `{}` was not deleted: {}", self.name, reason.message);
+            let Err(reason) = verdict else { return Ok(()) };
+            if (reason.code.is_some() && !reason.is_retriable()) || shard.now() >= deadline {
+                let why = reason.code.map_or(reason.message.as_str(), |code| code.name());
+                let message = format!("topic `{}` was not deleted: {why}", self.name);
                 let hint = format!("delete it with `chronik-server topic delete {}`", self.name);
                 return Err(Failure { message, ..reason }.hint(hint));
             }
@@ -166,20 +148,17 @@ impl Scratch {
         }
     }
 
-    async fn ask_to_delete(&self, session: &mut Session) -> Result<Verdict, Failure> {
-        let topic = DeleteTopicState::default().with_name(Some(topic_name(&self.name)));
-        let request = DeleteTopicsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(REQUEST_TIMEOUT_MS);
-        at_controller(session, &request, 6, |answer| {
-            answer.responses.into_iter().next().map(|topic| (topic.error_code, topic.error_message))
-        })
-        .await
+    /// Succeeds if the topic does not exist afterwards.
+    async fn ask_to_delete(&self, session: &Session) -> Result<(), Failure> {
+        match topics::single(topics::delete(session, std::slice::from_ref(&self.name)).await?) {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
+            deleted => Ok(deleted?),
+        }
     }
 }
 
 /// The defaults of a cluster could refuse records without a key, or remove them before they are read.
-fn options(plan: &Plan) -> Vec<CreatableTopicConfig> {
+fn options(plan: &Plan) -> Vec<(String, String)> {
     let retention_ms = (plan.duration + KEPT).as_millis().to_string();
     let mut options = BTreeMap::from([
         ("cleanup.policy", "delete"),
@@ -187,50 +166,15 @@ fn options(plan: &Plan) -> Vec<CreatableTopicConfig> {
         ("retention.ms", retention_ms.as_str()),
     ]);
     options.extend(plan.topic_options.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    let option = |(name, value)| {
-        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-    };
-    options.into_iter().map(option).collect()
-}
-
-/// Sends a request about the topic. Kafka with ZooKeeper takes it only at its controller.
-async fn at_controller<R: Request>(
-    session: &mut Session,
-    request: &R,
-    version: i16,
-    verdict: impl Fn(R::Response) -> Option<Verdict>,
-) -> Result<Verdict, Failure> {
-    let mut found = verdict(session.any(request, version).await?);
-    if found.as_ref().is_some_and(|(code, _)| *code == ErrorCode::NotController.code()) {
-        let controller = session.metadata(Some(&[]), false).await?.controller_id.0;
-        found = verdict(session.at(controller, request, version).await?);
-    }
-    found.ok_or_else(|| no_answer("the topic of the run"))
-}
-
-async fn free_bytes_of(session: &mut Session, broker: i32) -> Option<u64> {
-    let served = session.at(broker, &ApiVersionsRequest::default(), 0).await.ok()?.api_keys;
-    let api = served.iter().find(|api| api.api_key == DescribeLogDirsRequest::KEY)?;
-    (api.min_version..=api.max_version).contains(&LOG_DIRS_VERSION).then_some(())?;
-    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-    let folders = session.at(broker, &request, LOG_DIRS_VERSION).await.ok()?.results;
-    folders.iter().filter_map(|folder| u64::try_from(folder.usable_bytes).ok()).min()
+    options.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 
 /// Names what the command needs, if the failure is a missing permission.
 pub fn with_permissions(failure: Failure) -> Failure {
-    match failure.message.ends_with(ErrorCode::TopicAuthorizationFailed.name()) {
+    match failure.code == Some(ErrorCode::TopicAuthorizationFailed) {
         true => failure.hint(format!(
             "`bench` needs Create, Write, Read and Delete for topics with the prefix {PREFIX}"
         )),
         false => failure,
     }
-}
-
-fn is_gone(code: i16) -> bool {
-    code == 0 || code == ErrorCode::UnknownTopicOrPartition.code()
-}
-
-fn is_retriable(code: i16) -> bool {
-    ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable)
 }

@@ -2,13 +2,12 @@
 //!
 //! It is read once, before the command connects. It may name the brokers too; other properties are ignored.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use net::client::{Client, ClientError};
+use client::Credentials;
 use security::sasl::Mechanism;
-use security::tls::{explain, Authorities, Transport, Trust};
+use security::tls::{Authorities, Trust};
 use security::Secret;
 
 use crate::cli::output::note;
@@ -26,13 +25,9 @@ const OF_KCAT: [&str; 5] = [
     "ssl.key.location",
 ];
 
-static CREDENTIALS: OnceLock<Credentials> = OnceLock::new();
+const CLIENT_ID: &str = "chronik-cli";
 
-#[derive(Default)]
-struct Credentials {
-    tls: Option<Trust>,
-    sasl: Option<(Mechanism, String, Secret)>,
-}
+static CREDENTIALS: OnceLock<Arc<Credentials>> = OnceLock::new();
 
 /// The brokers of a file. The failure says why it may be meant to name some, and matters only if nothing else does.
 pub type Brokers = Result<Option<String>, Failure>;
@@ -44,28 +39,14 @@ pub fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
     let bytes = text::bytes(file).map_err(|error| wrong(error.to_string()))?;
     let set = Properties { all: properties::parse(&bytes), file, folder };
     let credentials = set.credentials().map_err(wrong)?;
-    CREDENTIALS.get_or_init(|| credentials);
+    CREDENTIALS.get_or_init(|| Arc::new(credentials));
     Ok(set.brokers().map_err(wrong))
 }
 
-/// Connects to `host` at one of its addresses, and logs in.
-pub async fn connect(
-    shard: &rt::Shard,
-    host: &str,
-    address: SocketAddr,
-) -> Result<Client, ClientError> {
-    let Credentials { tls, sasl } = CREDENTIALS.get_or_init(Credentials::default);
-    let stream = shard.connect(address).await?;
-    let failed = |error| ClientError::Login(format!("TLS with {address}: {}", explain(&error)));
-    let transport = match tls {
-        Some(trust) => Transport::connect(stream, host, trust).await.map_err(failed)?,
-        None => stream.into(),
-    };
-    let mut client = Client::over(transport, "chronik-cli");
-    if let Some((mechanism, user, password)) = sasl {
-        client.log_in(shard, *mechanism, user, password).await?;
-    }
-    Ok(client)
+/// Those of the file, or none.
+pub fn of_process() -> Arc<Credentials> {
+    let plain = || Arc::new(Credentials { client_id: CLIENT_ID, ..Credentials::default() });
+    CREDENTIALS.get_or_init(plain).clone()
 }
 
 struct Properties<'a> {
@@ -119,7 +100,7 @@ impl Properties<'_> {
                 ))
             }
         };
-        Ok(Credentials { tls, sasl })
+        Ok(Credentials { client_id: CLIENT_ID, tls, sasl })
     }
 
     fn tls(&self) -> Result<Trust, String> {

@@ -1,7 +1,6 @@
-//! How commands talk to a running broker: connections, credentials, coordinators and HTTP.
+//! How commands talk to a running broker: connections, credentials and HTTP.
 
 pub mod connect;
-pub mod coordinator;
 pub mod credentials;
 pub mod http;
 pub mod profiles;

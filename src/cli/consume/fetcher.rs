@@ -15,7 +15,7 @@ use net::ErrorCode;
 use rt::Shard;
 
 use super::{by_topic, named, Offsets, Partition, Places};
-use crate::cli::client::connect::{checked, no_answer, refused, topic_name, Session};
+use crate::cli::client::connect::{checked, no_answer, refused, text, Session};
 use crate::failure::{Exit, Failure};
 
 const FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -41,12 +41,18 @@ pub struct Fetcher {
     is_moved: bool,
     /// Whether a request for offsets waits for leaders. A command that has just started fails instead.
     is_patient: bool,
+    reads_committed: bool,
     /// Answers that records cannot be read.
     unreadable: u32,
 }
 
 impl Fetcher {
-    pub fn new(session: Session, names: Vec<String>, is_patient: bool) -> Fetcher {
+    pub fn new(
+        session: Session,
+        names: Vec<String>,
+        is_patient: bool,
+        reads_committed: bool,
+    ) -> Fetcher {
         let (topics, leaders) = Default::default();
         Fetcher {
             session,
@@ -56,6 +62,7 @@ impl Fetcher {
             turn: -1,
             is_moved: false,
             is_patient,
+            reads_committed,
             unreadable: 0,
         }
     }
@@ -123,13 +130,13 @@ impl Fetcher {
         };
         self.turn = leader;
         let topic = |(name, partitions)| {
-            FetchTopic::default().with_topic(topic_name(name)).with_partitions(partitions)
+            FetchTopic::default().with_topic(text(name)).with_partitions(partitions)
         };
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(wait.as_millis() as i32)
             .with_min_bytes(1)
-            .with_isolation_level(self.session.reads_committed.into())
+            .with_isolation_level(self.reads_committed.into())
             .with_max_bytes(FETCH_BYTES)
             .with_session_epoch(-1)
             .with_topics(by_topic(wanted).into_iter().map(topic).collect());
@@ -147,7 +154,7 @@ impl Fetcher {
         leader: i32,
         request: &FetchRequest,
     ) -> Result<Answers, Failure> {
-        let answer = self.session.at(leader, request, 12).await?;
+        let answer = self.session.exchange(Some(leader), request, 12).await?;
         checked("fetch", answer.error_code, None)?;
         let mut answers = Answers::new();
         for topic in answer.responses {
@@ -186,7 +193,15 @@ impl Fetcher {
             if wanted.peek().is_none() {
                 continue;
             }
-            let answers = self.session.each_offset(topic, timestamp).await?;
+            let leaders = client::leaders_of(topic);
+            let answers = admin::offsets::each(
+                &self.session,
+                name,
+                &leaders,
+                timestamp,
+                self.reads_committed,
+            )
+            .await?;
             for partition in wanted {
                 let what = || format!("partition {} of topic `{name}`", partition.1);
                 let answer =

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use admin::groups::{coordinator, Coordinated};
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::Request;
 use net::ErrorCode;
@@ -12,7 +13,6 @@ use rt::Shard;
 
 use super::assignor::Counts;
 use crate::cli::client::connect::{broken, refused, text, Session};
-use crate::cli::client::coordinator::{coordinator, Coordinated};
 use crate::failure::{Exit, Failure};
 
 /// Why a request to the coordinator has failed, by what the member must do.
@@ -70,7 +70,7 @@ impl Link {
             );
             return Err(Setback::Passing(Failure::new(Exit::Failed, message)));
         };
-        let answer = answer.map_err(|error| by_connection(broken(&broker.to_string(), &error)))?;
+        let answer = answer.map_err(|error| by_connection(broken(&broker.to_string(), error)))?;
         self.coordinator = Some(broker);
         Ok(answer)
     }
@@ -115,7 +115,12 @@ impl Link {
         if self.was_found {
             self.session.reconnect().await.map_err(Setback::Passing)?;
         }
-        let found = coordinator(&mut self.session, Coordinated::Group, &self.group).await;
+        let found = async {
+            // The coordinator may have a new address.
+            self.session.metadata(Some(&[]), false).await?;
+            coordinator(&self.session, Coordinated::Group, &self.group).await
+        };
+        let found = found.await;
         let broker =
             found.map_err(if self.was_found { Setback::Passing } else { Setback::Lasting })?;
         self.was_found = true;

@@ -25,7 +25,7 @@ use rt::Instant;
 use super::assignor::{self, Counts, PROTOCOL_TYPE, STRATEGIES};
 use super::link::{Link, Setback};
 use super::{by_topic, Offsets, Partition};
-use crate::cli::client::connect::{text, topic_name};
+use crate::cli::client::connect::text;
 use crate::cli::output;
 use crate::failure::{Exit, Failure};
 
@@ -306,9 +306,7 @@ impl Member {
     /// The offsets that the group has of these partitions.
     async fn committed(&mut self, partitions: &[Partition]) -> Result<Offsets, Setback> {
         let wanted = |(name, numbers)| {
-            OffsetFetchRequestTopic::default()
-                .with_name(topic_name(name))
-                .with_partition_indexes(numbers)
+            OffsetFetchRequestTopic::default().with_name(text(name)).with_partition_indexes(numbers)
         };
         let topics = by_topic(partitions.iter().map(|partition| (partition, partition.1)));
         let request = OffsetFetchRequest::default()
@@ -341,9 +339,7 @@ impl Member {
             (partition, entry.with_committed_offset(*offset))
         });
         let topic = |(name, partitions)| {
-            OffsetCommitRequestTopic::default()
-                .with_name(topic_name(name))
-                .with_partitions(partitions)
+            OffsetCommitRequestTopic::default().with_name(text(name)).with_partitions(partitions)
         };
         let request = OffsetCommitRequest::default()
             .with_group_id(self.link.group_id())

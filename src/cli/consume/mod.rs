@@ -24,7 +24,7 @@ use self::job::Job;
 use self::link::Link;
 use self::member::Member;
 use self::reader::Reader;
-use super::client::connect::{bootstrap, in_session, Session};
+use super::client::connect::{bootstrap, in_session, open};
 use crate::failure::{Exit, Failure};
 
 /// The name of a topic, and the number of one of its partitions.
@@ -36,17 +36,17 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let stop = stop_at_signals()?;
     let bootstrap = bootstrap();
-    in_session(move |mut session| async move {
-        session.reads_committed = job.reads_committed;
+    in_session(move |session| async move {
         let member = match &job.group {
             // With connections of its own, so that a heartbeat never waits behind a fetch.
             Some(group) => {
-                let session = Session::open(session.shard().clone(), &bootstrap).await?;
+                let session = open(session.shard().clone(), &bootstrap).await?;
                 Some(Member::new(Link::new(session, group), job.topics.clone()))
             }
             None => None,
         };
-        let fetcher = Fetcher::new(session, job.topics.clone(), member.is_some());
+        let fetcher =
+            Fetcher::new(session, job.topics.clone(), member.is_some(), job.reads_committed);
         Reader::new(job, fetcher, member)?.run(&stop).await
     })
 }

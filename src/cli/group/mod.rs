@@ -10,15 +10,11 @@ mod target;
 
 use std::collections::BTreeMap;
 
+use admin::groups::{self, coordinator, Coordinated};
 use clap::{Arg, ArgMatches, Command};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{
-    DeleteGroupsRequest, DescribeClusterRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
-};
 use serde_json::json;
 
-use super::client::connect::{checked, in_session, no_answer, text, with_bootstrap, Session};
-use super::client::coordinator::{coordinator, Coordinated};
+use super::client::connect::{in_session, with_bootstrap, Session};
 use super::output::format_flag;
 use super::topic::flags::many;
 use super::topic::results::{table, Format, Results};
@@ -76,21 +72,11 @@ fn names(matches: &ArgMatches) -> Vec<String> {
     many(matches, "group")
 }
 
-fn group_id(name: &str) -> GroupId {
-    GroupId(text(name))
-}
-
 /// Asks every broker, because each one knows only the groups that it coordinates.
-async fn list_groups(mut session: Session, format: Format) -> Result<(), Failure> {
-    // Metadata also lists the brokers that have just gone.
-    let brokers = session.any(&DescribeClusterRequest::default(), 0).await?.brokers;
-    session.metadata(Some(&[]), false).await?;
+async fn list_groups(session: Session, format: Format) -> Result<(), Failure> {
     let mut rows = BTreeMap::new();
-    for broker in brokers {
-        let node = broker.broker_id.0;
-        let answer = session.at(node, &ListGroupsRequest::default(), 5).await?;
-        checked(&format!("groups of broker {node}"), answer.error_code, None)?;
-        for group in answer.groups {
+    for broker in admin::replicas::brokers(&session, false).await?.brokers {
+        for group in groups::list(&session, broker.broker_id.0).await? {
             let row = json!({
                 "name": group.group_id.as_str(),
                 "state": group.group_state.as_str(),
@@ -108,10 +94,10 @@ async fn list_groups(mut session: Session, format: Format) -> Result<(), Failure
 }
 
 /// Stops at the first group that is refused.
-async fn delete(mut session: Session, groups: Vec<String>, format: Format) -> Result<(), Failure> {
+async fn delete(session: Session, groups: Vec<String>, format: Format) -> Result<(), Failure> {
     let mut results = Results::new(format);
     for group in groups {
-        if let Err(failure) = delete_one(&mut session, &group).await {
+        if let Err(failure) = delete_one(&session, &group).await {
             results.fail(failure);
             break;
         }
@@ -120,33 +106,7 @@ async fn delete(mut session: Session, groups: Vec<String>, format: Format) -> Re
     results.end("groups")
 }
 
-async fn delete_one(session: &mut Session, group: &str) -> Result<(), Failure> {
+async fn delete_one(session: &Session, group: &str) -> Result<(), Failure> {
     let node = coordinator(session, Coordinated::Group, group).await?;
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
-    let answer = session.at(node, &request, 2).await?;
-    let what = format!("group `{group}` was not deleted");
-    let result = answer.results.into_iter().next().ok_or_else(|| no_answer(&what))?;
-    checked(&what, result.error_code, None)
-}
-
-/// Committed offsets by topic and partition.
-type Offsets = BTreeMap<String, BTreeMap<i32, i64>>;
-
-async fn committed(session: &mut Session, node: i32, group: &str) -> Result<Offsets, Failure> {
-    let wanted =
-        OffsetFetchRequestGroup::default().with_group_id(group_id(group)).with_topics(None);
-    let request = OffsetFetchRequest::default().with_groups(vec![wanted]);
-    let answer = session.at(node, &request, 8).await?;
-    let what = format!("offsets of group `{group}`");
-    let answer = answer.groups.into_iter().next().ok_or_else(|| no_answer(&what))?;
-    checked(&what, answer.error_code, None)?;
-    let mut offsets = Offsets::new();
-    for topic in answer.topics {
-        let partitions = offsets.entry(topic.name.to_string()).or_default();
-        for partition in topic.partitions {
-            checked(&what, partition.error_code, None)?;
-            partitions.insert(partition.partition_index, partition.committed_offset);
-        }
-    }
-    Ok(offsets)
+    groups::delete(session, node, group).await
 }

@@ -2,21 +2,14 @@
 //!
 //! All new offsets are found first and then committed with one request, so a wrong topic or partition changes nothing.
 
-use std::collections::BTreeMap;
-
+use admin::groups::{self, coordinator, Committed, Coordinated};
+use admin::offsets::Offsets;
+use admin::reset::{self, Target};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::OffsetCommitRequest;
 use serde_json::json;
 
-use super::target::{self, Target};
-use super::{committed, group_id, names, one_group, Offsets};
-use crate::cli::client::connect::{
-    checked, in_session, text, topic_name, Session, EARLIEST, LATEST,
-};
-use crate::cli::client::coordinator::{coordinator, Coordinated};
+use super::{names, one_group, target};
+use crate::cli::client::connect::{in_session, Session};
 use crate::cli::output::{list, note};
 use crate::cli::topic::flags::{chosen, indexes, many, switch, within, WrongNumber, INDEXES};
 use crate::cli::topic::results::{table, Format};
@@ -64,7 +57,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         group: names(matches).remove(0),
         topics: many(matches, "topic"),
         partitions: many(matches, "partition"),
-        to: Target::read(matches),
+        to: target::read(matches),
         dry_run: matches.get_flag("dry-run"),
         format: Format::of(matches),
     };
@@ -86,10 +79,10 @@ fn topic_and_partitions(text: &str) -> Result<(String, Vec<i32>), WrongNumber> {
     Ok((topic.into(), numbers.split(',').map(within(INDEXES)).collect::<Result<_, _>>()?))
 }
 
-async fn reset_offsets(mut session: Session, reset: Reset) -> Result<(), Failure> {
+async fn reset_offsets(session: Session, reset: Reset) -> Result<(), Failure> {
     let group = &reset.group;
-    let node = coordinator(&mut session, Coordinated::Group, group).await?;
-    let before = committed(&mut session, node, group).await?;
+    let node = coordinator(&session, Coordinated::Group, group).await?;
+    let before = groups::committed(&session, node, group).await?;
     let topics = match reset.topics.is_empty() {
         true => before.keys().map(|name| (name.clone(), Vec::new())).collect(),
         false => reset.topics.clone(),
@@ -98,19 +91,22 @@ async fn reset_offsets(mut session: Session, reset: Reset) -> Result<(), Failure
         return Err(Failure::new(Exit::Failed, format!("group `{group}` has no offsets"))
             .hint("--topic names the topics to set offsets for"));
     }
-    let (mut after, mut rows, none) = (Offsets::new(), Vec::new(), BTreeMap::new());
+    let (mut after, mut rows, none) = (Committed::new(), Vec::new(), Offsets::new());
     for (name, own) in topics {
         let old = before.get(&name).unwrap_or(&none);
         let named = if own.is_empty() { &reset.partitions } else { &own };
-        for (number, offset) in new_offsets(&mut session, &name, named, old, reset.to).await? {
+        for (number, offset) in new_offsets(&session, &name, named, old, reset.to).await? {
             if after.entry(name.clone()).or_default().insert(number, offset).is_none() {
-                let old = old.get(&number).filter(|offset| **offset >= 0);
+                let old = old.get(&number);
                 rows.push(json!({ "topic": name, "partition": number, "offset": old, "new_offset": offset }));
             }
         }
     }
     if !reset.dry_run {
-        commit(&mut session, node, group, after).await?;
+        groups::commit(&session, node, group, &after)
+            .await?
+            .into_iter()
+            .try_for_each(|outcome| outcome)?;
     }
     let remark = if reset.dry_run { "dry run: no offsets were set\n" } else { "" };
     let document = json!({ "group": group, "dry_run": reset.dry_run, "partitions": rows });
@@ -120,27 +116,18 @@ async fn reset_offsets(mut session: Session, reset: Reset) -> Result<(), Failure
 
 /// The new offsets of the `named` partitions of a topic, or of all.
 async fn new_offsets(
-    session: &mut Session,
+    session: &Session,
     name: &str,
     named: &[i32],
-    old: &BTreeMap<i32, i64>,
+    old: &Offsets,
     to: Target,
-) -> Result<BTreeMap<i32, i64>, Failure> {
-    let mut topic = session.topic(name).await?;
-    let wanted = chosen(&topic, named)?;
-    topic.partitions.retain(|partition| wanted.contains(&partition.partition_index));
-    let first = session.offsets(&topic, None, EARLIEST).await?;
-    let next = session.offsets(&topic, None, LATEST).await?;
-    let known = match to {
-        Target::Timestamp(timestamp) => session.offsets(&topic, None, timestamp).await?,
-        _ => old.clone(),
-    };
-    let (mut new, mut unshifted) = (BTreeMap::new(), Vec::new());
-    for (number, next) in next {
-        let first = first.get(&number).copied().unwrap_or_default();
-        match to.resolve(first, next, known.get(&number).copied()) {
-            Some(offset) => drop(new.insert(number, offset)),
-            None => unshifted.push(number),
+) -> Result<Offsets, Failure> {
+    let wanted = Vec::from_iter(chosen(&session.topic(name).await?, named)?);
+    let (mut new, mut unshifted) = (Offsets::new(), Vec::new());
+    for planned in reset::plan(session, (name, &wanted), old, to).await? {
+        match planned.offset {
+            Some(offset) => drop(new.insert(planned.partition, offset)),
+            None => unshifted.push(planned.partition),
         }
     }
     if unshifted.is_empty() {
@@ -157,31 +144,4 @@ async fn new_offsets(
     }
     Err(Failure::new(Exit::Failed, lack)
         .hint("set one with --to earliest, --to latest or --to OFFSET"))
-}
-
-async fn commit(
-    session: &mut Session,
-    node: i32,
-    group: &str,
-    offsets: Offsets,
-) -> Result<(), Failure> {
-    let partition = |(number, offset): (i32, i64)| {
-        OffsetCommitRequestPartition::default()
-            .with_partition_index(number)
-            .with_committed_offset(offset)
-            .with_committed_metadata(Some(text("")))
-    };
-    let topics = offsets.into_iter().map(|(name, offsets)| {
-        OffsetCommitRequestTopic::default()
-            .with_name(topic_name(&name))
-            .with_partitions(offsets.into_iter().map(partition).collect())
-    });
-    let request = OffsetCommitRequest::default()
-        .with_group_id(group_id(group))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(topics.collect());
-    let answer = session.at(node, &request, 8).await?;
-    let what = format!("the offsets of group `{group}` were not set");
-    let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|partition| checked(&what, partition.error_code, None))
 }

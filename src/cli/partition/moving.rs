@@ -1,4 +1,4 @@
-//! Follows replicas that move: which are under way (ListPartitionReassignments), and how much is copied.
+//! Follows replicas that move: which are under way (KIP-455), and how much is copied.
 //!
 //! It only reads, so it repeats its requests at another broker when one fails.
 
@@ -6,14 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
+use admin::replicas::{self, under_way, Moves};
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{
-    BrokerId, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
-};
+use kafka_protocol::messages::BrokerId;
 
-use crate::cli::client::connect::{checked, topic_name, Session, REQUEST_TIMEOUT_MS};
+use crate::cli::client::connect::Session;
 use crate::cli::output::list;
 use crate::cli::progress;
 use crate::failure::{Exit, Failure};
@@ -25,45 +22,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long a broker may show the old replicas after a move has ended.
 const LAG_MAX: Duration = Duration::from_secs(5);
 
-/// The nodes of a partition before and after.
-pub struct Move {
-    pub from: Vec<i32>,
-    pub to: Vec<i32>,
-}
-
-/// By partition.
-pub type Moves = BTreeMap<i32, Move>;
-
-/// The moves of these partitions that have not ended.
-pub async fn under_way(
-    session: &mut Session,
-    topic: &str,
-    partitions: impl Iterator<Item = i32>,
-) -> Result<Moves, Failure> {
-    let asked = ListPartitionReassignmentsTopics::default()
-        .with_name(topic_name(topic))
-        .with_partition_indexes(partitions.collect());
-    let request = ListPartitionReassignmentsRequest::default()
-        .with_timeout_ms(REQUEST_TIMEOUT_MS)
-        .with_topics(Some(vec![asked]));
-    let answer = session.any(&request, 0).await?;
-    checked(
-        &format!("moves of topic `{topic}`"),
-        answer.error_code,
-        answer.error_message.as_ref(),
-    )?;
-    let moves = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|it| {
-        let without = |these: &[BrokerId]| {
-            it.replicas.iter().filter(|node| !these.contains(node)).map(|node| node.0).collect()
-        };
-        (
-            it.partition_index,
-            Move { from: without(&it.adding_replicas), to: without(&it.removing_replicas) },
-        )
-    });
-    Ok(moves.collect())
-}
-
 /// The nodes of each partition.
 pub fn replicas(topic: &MetadataResponseTopic) -> BTreeMap<i32, Vec<i32>> {
     let nodes = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect();
@@ -73,7 +31,7 @@ pub fn replicas(topic: &MetadataResponseTopic) -> BTreeMap<i32, Vec<i32>> {
 /// Waits until the moves have ended. If they are `exact`, it fails when one ends on other nodes. Otherwise it corrects
 /// their `to`, because brokers do not tell exactly where a cancelled move returns to.
 pub async fn wait(
-    session: &mut Session,
+    session: &Session,
     topic: &str,
     moves: &mut Moves,
     exact: bool,
@@ -125,7 +83,7 @@ pub async fn wait(
 
 /// How many of the moves are under way, and the nodes of each partition.
 async fn look(
-    session: &mut Session,
+    session: &Session,
     topic: &str,
     moves: &Moves,
 ) -> Result<(usize, BTreeMap<i32, Vec<i32>>), Failure> {
@@ -135,23 +93,17 @@ async fn look(
 
 /// Shows how much the new replicas have of what the largest replica of their partition has.
 async fn show_bytes(
-    session: &mut Session,
+    session: &Session,
     topic: &str,
     moves: &Moves,
     left: usize,
 ) -> Result<(), Failure> {
-    let asked = DescribableLogDirTopic::default()
-        .with_topic(topic_name(topic))
-        .with_partitions(moves.keys().copied().collect());
-    let request = DescribeLogDirsRequest::default().with_topics(Some(vec![asked]));
     let nodes: BTreeSet<i32> =
         moves.values().flat_map(|it| it.from.iter().chain(&it.to)).copied().collect();
     let mut sizes = BTreeMap::new();
     for node in nodes.iter().copied() {
-        let folders = session.at(node, &request, 2).await?.results;
-        for it in folders.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions) {
-            sizes.insert((it.partition_index, node), u64::try_from(it.partition_size).unwrap_or(0));
-        }
+        let found = replicas::sizes(session, node, topic, moves.keys().copied().collect()).await?;
+        sizes.extend(found.into_iter().map(|(number, size)| ((number, node), size)));
     }
     let (mut done, mut all) = (0_u64, 0_u64);
     for (number, it) in moves {

@@ -5,18 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use admin::replicas::{self, Move, Moves};
 use clap::{Arg, ArgGroup, ArgMatches, Command};
-use kafka_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest,
-};
-use net::ErrorCode;
 use serde_json::{json, Value};
 
-use super::moving::{self, Move, Moves};
-use crate::cli::client::connect::{checked, in_session, topic_name, Session, REQUEST_TIMEOUT_MS};
+use super::moving;
+use crate::cli::client::connect::{in_session, Session};
 use crate::cli::confirm;
 use crate::cli::output::{list, note};
 use crate::cli::topic::flags::{chosen, indexes, many, switch};
@@ -86,8 +80,8 @@ struct Job {
     format: Format,
 }
 
-async fn reassign(mut session: Session, job: Job) -> Result<(), Failure> {
-    let mut moves = plan(&mut session, &job).await?;
+async fn reassign(session: Session, job: Job) -> Result<(), Failure> {
+    let mut moves = plan(&session, &job).await?;
     if moves.is_empty() {
         job.format.show(
             "nothing to cancel: no such partition is moving\n",
@@ -96,21 +90,21 @@ async fn reassign(mut session: Session, job: Job) -> Result<(), Failure> {
         return Ok(());
     }
     if job.dry_run {
-        warn_of_absent(&mut session, &job.to).await?;
+        warn_of_absent(&session, &job.to).await?;
         let text = table(COLUMNS, &rows(&moves)) + "dry run: nothing has been changed\n";
         job.format.show(&text, &document(&job, &moves, false));
         return Ok(());
     }
     confirm_fewer(&job, &moves)?;
-    let begun = begin(&mut session, &job, &mut moves).await?;
+    let begun = begin(&session, &job, &mut moves).await?;
     if moves.is_empty() {
         return begun;
     }
     job.format.text(&table(COLUMNS, &rows(&moves)));
     let waits = job.waits && begun.is_ok();
-    let mut outcome = begun.and(warn_of_absent(&mut session, &job.to).await);
+    let mut outcome = begun.and(warn_of_absent(&session, &job.to).await);
     if waits && outcome.is_ok() {
-        outcome = moving::wait(&mut session, &job.topic, &mut moves, !job.cancels).await;
+        outcome = moving::wait(&session, &job.topic, &mut moves, !job.cancels).await;
     }
     let is_finished = waits && outcome.is_ok();
     let count = moves.len();
@@ -124,10 +118,10 @@ async fn reassign(mut session: Session, job: Job) -> Result<(), Failure> {
     outcome
 }
 
-async fn plan(session: &mut Session, job: &Job) -> Result<Moves, Failure> {
+async fn plan(session: &Session, job: &Job) -> Result<Moves, Failure> {
     let topic = session.topic(&job.topic).await?;
     let wanted = chosen(&topic, &job.partitions)?;
-    let under_way = moving::under_way(session, &job.topic, wanted.iter().copied()).await?;
+    let under_way = replicas::under_way(session, &job.topic, wanted.iter().copied()).await?;
     if job.cancels {
         let back = |(number, it): (i32, Move)| (number, Move { from: it.to, to: it.from });
         return Ok(under_way.into_iter().map(back).collect());
@@ -155,51 +149,25 @@ fn confirm_fewer(job: &Job, moves: &Moves) -> Result<(), Failure> {
 
 /// Sends the request, and leaves the accepted moves in `moves`. The inner result is the first refusal.
 async fn begin(
-    session: &mut Session,
+    session: &Session,
     job: &Job,
     moves: &mut Moves,
 ) -> Result<Result<(), Failure>, Failure> {
-    let replicas = (!job.cancels).then(|| job.to.iter().copied().map(BrokerId).collect::<Vec<_>>());
-    let partition = |number: &i32| {
-        ReassignablePartition::default()
-            .with_partition_index(*number)
-            .with_replicas(replicas.clone())
-    };
-    let topic = ReassignableTopic::default()
-        .with_name(topic_name(&job.topic))
-        .with_partitions(moves.keys().map(partition).collect());
-    let request = AlterPartitionReassignmentsRequest::default()
-        .with_timeout_ms(REQUEST_TIMEOUT_MS)
-        .with_topics(vec![topic]);
-    let answer = session.any(&request, 0).await?;
-    let what = format!("topic `{}` was not changed", job.topic);
-    checked(&what, answer.error_code, answer.error_message.as_ref())?;
-    let mut outcome = Ok(());
-    for result in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-        let (number, code) = (result.partition_index, result.error_code);
-        if code != 0 {
+    let (to, mut outcome) = ((!job.cancels).then_some(&job.to[..]), Ok(()));
+    for (number, begun) in
+        replicas::reassign(session, &job.topic, moves.keys().copied(), to).await?
+    {
+        if let Err(error) = begun {
             moves.remove(&number);
+            outcome = outcome.and(Err(error.into()));
         }
-        let what = format!("partition {number} of topic `{}` was not changed", job.topic);
-        outcome =
-            outcome.and(checked(&what, code, result.error_message.as_ref()).map_err(|failure| {
-                match ErrorCode::from_code(code) {
-                    Some(ErrorCode::InvalidReplicaAssignment) => {
-                        failure.hint("`chronik-server cluster status` shows the nodes")
-                    }
-                    Some(ErrorCode::NoReassignmentInProgress) => {
-                        failure.hint("its move has just ended; --to moves it back")
-                    }
-                    _ => failure,
-                }
-            }));
     }
     Ok(outcome)
 }
 
 /// Brokers accept a node that is down, and the move then waits for it.
-async fn warn_of_absent(session: &mut Session, nodes: &[i32]) -> Result<(), Failure> {
-    let running = session.any(&DescribeClusterRequest::default(), 0).await?.brokers;
+async fn warn_of_absent(session: &Session, nodes: &[i32]) -> Result<(), Failure> {
+    let running = replicas::brokers(session, false).await?.brokers;
     for node in nodes.iter().filter(|node| running.iter().all(|it| it.broker_id.0 != **node)) {
         note(&format!(
             "warning: no node {node} is running, and a new replica there must wait for it"

@@ -26,8 +26,8 @@ use crate::failure::{Exit, Failure};
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let topic = job.target.topic.clone();
-    let written = in_session(move |mut session| async move {
-        let needs_keys = needs_keys(&mut session, &job).await;
+    let written = in_session(move |session| async move {
+        let needs_keys = needs_keys(&session, &job).await;
         // This also reports problems with the topic before the first line is typed.
         let writer = Writer::open(session, job.target.clone()).await?;
         let resume = job.from.clone();
@@ -48,15 +48,12 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Whether the topic is compacted, and the input may mix lines with and without keys. If the broker does not tell,
 /// it still refuses such lines itself.
-async fn needs_keys(session: &mut Session, job: &Job) -> bool {
+async fn needs_keys(session: &Session, job: &Job) -> bool {
     if matches!(job.syntax, Syntax::Text { null_marker: None, .. }) {
         return false;
     }
-    let options = topic::describe::options(session, &job.target.topic).await.unwrap_or_default();
-    let policy = options.iter().find(|option| option.name.as_str() == "cleanup.policy");
-    policy
-        .and_then(|policy| policy.value.as_deref())
-        .is_some_and(|policy| policy.contains("compact"))
+    let policy = topic::describe::cleanup_policy(session, &job.target.topic).await;
+    policy.is_ok_and(|policy| policy.is_some_and(|it| it.contains("compact")))
 }
 
 struct Import {

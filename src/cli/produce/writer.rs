@@ -19,7 +19,7 @@ use net::ErrorCode;
 use rt::{Instant, Shard};
 
 use crate::cli::client::connect::{
-    broken, checked, no_answer, refused, topic_name, Session, REQUEST_TIMEOUT_MS,
+    broken, checked, no_answer, refused, text, Session, REQUEST_TIMEOUT_MS,
 };
 use crate::cli::output;
 use crate::failure::{Exit, Failure};
@@ -141,7 +141,7 @@ impl Writer {
             .with_producer_id(ProducerId(-1))
             .with_producer_epoch(-1);
         for attempt in 1.. {
-            let answer = self.session.any(&request, 4).await?;
+            let answer = self.session.exchange(None, &request, 4).await?;
             let code = answer.error_code;
             let is_retriable = ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable);
             if attempt < ATTEMPTS && is_retriable {
@@ -366,7 +366,7 @@ impl Writer {
     ) -> Result<Vec<Answer>, Failure> {
         let unanswered: Vec<_> = data.iter().map(|data| (data.index, 0, None)).collect();
         let topic = TopicProduceData::default()
-            .with_name(topic_name(&self.target.topic))
+            .with_name(text(&self.target.topic))
             .with_partition_data(data);
         let request = ProduceRequest::default()
             .with_acks(self.target.acks)
@@ -375,10 +375,10 @@ impl Writer {
         if self.target.acks == 0 {
             let client = self.session.client(leader).await?;
             let sent = client.send_unanswered(&request, 9).await;
-            sent.map_err(|error| broken(&format!("{leader}"), &error))?;
+            sent.map_err(|error| broken(&format!("{leader}"), error))?;
             return Ok(unanswered);
         }
-        let answer = self.session.at(leader, &request, 9).await?;
+        let answer = self.session.exchange(Some(leader), &request, 9).await?;
         let partitions = answer.responses.into_iter().flat_map(|topic| topic.partition_responses);
         Ok(partitions
             .map(|partition| (partition.index, partition.error_code, partition.error_message))

@@ -2,26 +2,22 @@
 //!
 //! Each of the two changes is one request. If the second fails, the first stays and is reported.
 
+use std::io::IsTerminal;
+
+use admin::configs::{self, Scope, Source};
+use admin::topics::grow;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest};
 use serde_json::json;
 
 use super::flags::{count, many};
 use super::results::Format;
-use super::settings::{self, with_nearest, TOPIC_RESOURCE};
+use super::settings::{self, with_nearest};
 use super::{names, one_topic};
-use crate::cli::client::connect::{
-    checked, in_session, no_answer, text, topic_name, Session, REQUEST_TIMEOUT_MS,
-};
+use crate::cli::client::connect::{in_session, Session};
+use crate::cli::confirm;
+use crate::cli::output::note;
 use crate::failure::{Exit, Failure};
 use crate::input::word::bare;
-
-const SET: i8 = 0;
-const UNSET: i8 = 1;
 
 pub fn command() -> Command {
     Command::new("alter")
@@ -36,6 +32,9 @@ pub fn command() -> Command {
                 .action(ArgAction::Append)
                 .help("Reset a topic configuration to the cluster's default; can be repeated"),
         )
+        .arg(confirm::flag(
+            "Make a change that deletes records without confirmation; only a terminal is prompted",
+        ))
 }
 
 pub fn add_partitions_command() -> Command {
@@ -60,11 +59,11 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 pub fn add_partitions(matches: &ArgMatches) -> Result<(), Failure> {
     let (name, format) = (names(matches).remove(0), Format::of(matches));
     let [more, total] = ["num", "total"].map(|flag| matches.get_one::<i32>(flag).copied());
-    in_session(move |mut session| async move {
+    in_session(move |session| async move {
         let before =
             i32::try_from(session.topic(&name).await?.partitions.len()).unwrap_or(i32::MAX);
         let total = total.unwrap_or(before.saturating_add(more.unwrap_or_default()));
-        grow(&mut session, &name, total).await?;
+        grow(&session, &name, total, false).await?;
         let added = total - before;
         format.show(
             &format!("topic {name}: {total} partitions, {added} added\n"),
@@ -81,6 +80,7 @@ struct Change {
     partitions: Option<i32>,
     set: Vec<(String, String)>,
     unset: Vec<String>,
+    is_confirmed: bool,
 }
 
 impl Change {
@@ -90,6 +90,7 @@ impl Change {
             partitions: matches.get_one("partitions").copied(),
             set: many(matches, "config"),
             unset: many::<String>(matches, "unset").iter().map(|name| bare(name).into()).collect(),
+            is_confirmed: confirm::is_given(matches),
         };
         if change.partitions.is_none() && change.set.is_empty() && change.unset.is_empty() {
             return Err(Failure::new(Exit::Usage, "nothing to change")
@@ -98,28 +99,22 @@ impl Change {
         Ok(change)
     }
 
-    fn configs(&self) -> Vec<AlterableConfig> {
-        let config = |name: &str, operation, value: Option<&str>| {
-            AlterableConfig::default()
-                .with_name(text(name))
-                .with_config_operation(operation)
-                .with_value(value.map(text))
-        };
-        let set = self.set.iter().map(|(name, value)| config(name, SET, Some(value)));
-        set.chain(self.unset.iter().map(|name| config(name, UNSET, None))).collect()
+    fn configs(&self) -> Vec<(String, Option<String>)> {
+        let set = self.set.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
+        set.chain(self.unset.iter().map(|name| (name.clone(), None))).collect()
     }
 }
 
 /// Changes the options first, because they are refused more often, and added partitions cannot be
 /// removed.
-async fn alter(mut session: Session, change: Change, format: Format) -> Result<(), Failure> {
+async fn alter(session: Session, change: Change, format: Format) -> Result<(), Failure> {
     let name = &change.topic;
     if !change.set.is_empty() || !change.unset.is_empty() {
-        configure(&mut session, &change).await?;
+        configure(&session, &change).await?;
         format.text(&format!("topic {name}: options changed\n"));
     }
     let grown = match change.partitions {
-        Some(count) => grow(&mut session, name, count).await,
+        Some(count) => grow(&session, name, count, false).await,
         None => Ok(()),
     };
     let count = change.partitions.filter(|_| grown.is_ok());
@@ -132,35 +127,28 @@ async fn alter(mut session: Session, change: Change, format: Format) -> Result<(
     grown
 }
 
-async fn configure(session: &mut Session, change: &Change) -> Result<(), Failure> {
-    let name = &change.topic;
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(name))
-        .with_configs(change.configs());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = session.any(&request, 1).await?;
-    let what = format!("topic `{name}` was not changed");
-    let result = answer.responses.into_iter().next().ok_or_else(|| no_answer(&what))?;
-    let checked = checked(&what, result.error_code, result.error_message.as_ref());
-    let options = change.set.iter().map(|(name, _)| name).chain(&change.unset);
-    let options: Vec<String> = options.cloned().collect();
-    checked.map_err(|failure| with_nearest(failure, &options))
-}
-
-/// Gives a topic `count` partitions in all.
-async fn grow(session: &mut Session, name: &str, count: i32) -> Result<(), Failure> {
-    let topic = CreatePartitionsTopic::default()
-        .with_name(topic_name(name))
-        .with_count(count)
-        .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(REQUEST_TIMEOUT_MS);
-    let answer = session.any(&request, 3).await?;
-    let what = format!("no partitions were added to topic `{name}`");
-    let result = answer.results.into_iter().next().ok_or_else(|| no_answer(&what))?;
-    checked(&what, result.error_code, result.error_message.as_ref())
+async fn configure(session: &Session, change: &Change) -> Result<(), Failure> {
+    let (name, changes) = (&change.topic, change.configs());
+    let options = Vec::from_iter(changes.iter().map(|(name, _)| name.clone()));
+    let alter = async |only_checks| {
+        let altered = configs::alter(session, Scope::Topic(name), &changes, only_checks).await;
+        altered.map_err(|failure| with_nearest(failure, &options))
+    };
+    alter(true).await?;
+    if let Some(deletion) =
+        admin::deletions::forecast(session, name, Source::Topic, &changes).await?
+    {
+        note(&format!("warning: this change deletes {deletion} of topic {name}"));
+        // Scripts have always made this change without `--yes`.
+        if !change.is_confirmed && std::io::stdin().is_terminal() {
+            let refusal = Failure::new(Exit::Failed, format!("topic `{name}` was not changed"));
+            confirm::ask(
+                "Make the change?",
+                refusal.hint("a time without a unit is in milliseconds: write 7d for days"),
+            )?;
+        }
+    }
+    alter(false).await
 }
 
 #[cfg(test)]
@@ -175,9 +163,10 @@ mod tests {
         for set in ["--config", "--set"] {
             let asked = ["alter", "a", set, "retention.ms=5", "--unset", "segment.ms"];
             let change = Change::read(&matches(&asked)).unwrap();
-            let configs = change.configs();
-            assert_eq!((configs[0].config_operation, configs[1].config_operation), (SET, UNSET));
-            assert_eq!(configs[1].value, None);
+            assert_eq!(
+                change.configs(),
+                [("retention.ms".into(), Some("5".into())), ("segment.ms".into(), None)]
+            );
         }
     }
 }

@@ -4,25 +4,19 @@
 
 use std::fmt::Write as _;
 
+use admin::configs::{self, Scope, Source};
+use admin::offsets;
 use clap::{ArgMatches, Command};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{BrokerId, DescribeConfigsRequest};
+use kafka_protocol::messages::BrokerId;
 use net::ErrorCode;
 use serde_json::{json, Value};
 
 use super::flags::switch;
 use super::results::{table, Format, Results};
-use super::settings::TOPIC_RESOURCE;
 use super::{names, topics};
-use crate::cli::client::connect::{
-    checked, in_session, no_answer, text, Session, EARLIEST, LATEST,
-};
+use crate::cli::client::connect::{checked, in_session, Session, EARLIEST, LATEST};
 use crate::failure::Failure;
-
-/// `config_source` of a value that was set on the topic itself.
-const SET_ON_TOPIC: i8 = 1;
 
 const COLUMNS: [(&str, &str); 7] = [
     ("PARTITION", "partition"),
@@ -43,7 +37,7 @@ pub fn command() -> Command {
 
 pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
     let mut results = Results::new(Format::of(matches));
-    for topic in in_session(|mut session| async move { sorted(&mut session, None).await })? {
+    for topic in in_session(|session| async move { sorted(&session, None).await })? {
         results.add(&format!("{}\n", name_of(&topic)), summary(&topic));
     }
     results.end("topics")
@@ -51,10 +45,10 @@ pub fn list(matches: &ArgMatches) -> Result<(), Failure> {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (names, all, format) = (names(matches), matches.get_flag("all"), Format::of(matches));
-    in_session(move |mut session| async move {
+    in_session(move |session| async move {
         let wanted = (!names.is_empty()).then_some(names.as_slice());
         let mut results = Results::new(format);
-        for (place, topic) in sorted(&mut session, wanted).await?.iter().enumerate() {
+        for (place, topic) in sorted(&session, wanted).await?.iter().enumerate() {
             if let Err(failure) =
                 checked(&format!("topic `{}`", name_of(topic)), topic.error_code, None)
             {
@@ -62,34 +56,20 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
                 continue;
             }
             format.text(if place > 0 { "\n" } else { "" });
-            let (text, item) = describe(&mut session, topic, all).await?;
+            let (text, item) = describe(&session, topic, all).await?;
             results.add(&text, item);
         }
         results.end("topics")
     })
 }
 
-/// All options of a topic, sorted by name.
-pub async fn options(
-    session: &mut Session,
-    name: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(name))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let answer = session.any(&request, 4).await?;
-    let what = format!("options of topic `{name}`");
-    let result = answer.results.into_iter().next().ok_or_else(|| no_answer(&what))?;
-    checked(&what, result.error_code, result.error_message.as_ref())?;
-    let mut options = result.configs;
-    options.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(options)
+pub async fn cleanup_policy(session: &Session, name: &str) -> Result<Option<String>, Failure> {
+    let mut settings = configs::describe(session, Scope::Topic(name), false).await?;
+    Ok(settings.remove("cleanup.policy").and_then(|it| it.value))
 }
 
 async fn sorted(
-    session: &mut Session,
+    session: &Session,
     names: Option<&[String]>,
 ) -> Result<Vec<MetadataResponseTopic>, Failure> {
     let mut topics = session.metadata(names, false).await?.topics;
@@ -113,7 +93,7 @@ fn summary(topic: &MetadataResponseTopic) -> Value {
 
 /// One topic as text and as JSON.
 async fn describe(
-    session: &mut Session,
+    session: &Session,
     topic: &MetadataResponseTopic,
     all: bool,
 ) -> Result<(String, Value), Failure> {
@@ -123,9 +103,8 @@ async fn describe(
         topic.topic_id, item["partition_count"], item["replication_factor"],
     );
     let mut configs = Vec::new();
-    for option in options(session, &name).await? {
-        let (name, value) = (option.name.as_str(), option.value.as_deref());
-        let is_set = option.config_source == SET_ON_TOPIC;
+    for (name, option) in configs::describe(session, Scope::Topic(&name), false).await? {
+        let (value, is_set) = (option.value.as_deref(), option.source == Source::Topic);
         if all || is_set {
             let _ = writeln!(out, "  {name} = {}", value.unwrap_or_default());
             configs.push(json!({ "name": name, "value": value, "set_on_topic": is_set }));
@@ -147,11 +126,12 @@ async fn describe(
 }
 
 async fn partitions(
-    session: &mut Session,
+    session: &Session,
     topic: &MetadataResponseTopic,
 ) -> Result<Vec<Value>, Failure> {
-    let first = session.each_offset(topic, EARLIEST).await?;
-    let next = session.each_offset(topic, LATEST).await?;
+    let (name, leaders) = (name_of(topic), client::leaders_of(topic));
+    let first = offsets::each(session, &name, &leaders, EARLIEST, false).await?;
+    let next = offsets::each(session, &name, &leaders, LATEST, false).await?;
     let nodes = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     let error = |code| ErrorCode::from_code(code).map_or("unknown error", ErrorCode::name);
     let mut partitions: Vec<_> = topic.partitions.iter().collect();

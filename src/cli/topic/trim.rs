@@ -5,22 +5,16 @@
 
 use std::collections::BTreeMap;
 
+use admin::offsets;
 use clap::{Arg, ArgGroup, ArgMatches, Command};
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::DeleteRecordsRequest;
+use client::Cluster;
 use serde_json::{json, Value};
 
-use super::describe::options;
+use super::describe::cleanup_policy;
 use super::flags::{chosen, indexes, many, switch, within, WrongNumber};
 use super::results::{table, Format};
 use super::{names, one_topic};
-use crate::cli::client::connect::{
-    checked, in_session, leaders, no_answer, topic_name, Session, EARLIEST, LATEST,
-    REQUEST_TIMEOUT_MS,
-};
+use crate::cli::client::connect::{checked, in_session, Session, EARLIEST, LATEST};
 use crate::cli::confirm;
 use crate::failure::{Exit, Failure};
 use crate::input::moment;
@@ -134,13 +128,11 @@ struct Cut {
 /// By partition.
 type Cuts = BTreeMap<i32, Cut>;
 
-async fn trim(mut session: Session, job: Trim) -> Result<(), Failure> {
+async fn trim(session: Session, job: Trim) -> Result<(), Failure> {
     let (name, format) = (&job.topic, job.format);
-    let mut topic = session.topic(name).await?;
-    let wanted = chosen(&topic, &job.partitions)?;
-    topic.partitions.retain(|partition| wanted.contains(&partition.partition_index));
-    check_policy(&mut session, name).await?;
-    let mut cuts = plan(&mut session, &topic, job.before).await?;
+    let wanted = Vec::from_iter(chosen(&session.topic(name).await?, &job.partitions)?);
+    check_policy(&session, name).await?;
+    let mut cuts = plan(&session, name, &wanted, job.before).await?;
     let (shown, planned) = (table(COLUMNS, &rows(&cuts)), records(&cuts));
     let deletes = planned > 0 && !job.dry_run;
     if deletes && !job.yes {
@@ -152,7 +144,7 @@ async fn trim(mut session: Session, job: Trim) -> Result<(), Failure> {
         format.text(&shown);
     }
     let outcome = match deletes {
-        true => delete(&mut session, &topic, &mut cuts).await,
+        true => delete(&session, name, &mut cuts).await,
         false => Ok(()),
     };
     let records = records(&cuts);
@@ -166,13 +158,12 @@ async fn trim(mut session: Session, job: Trim) -> Result<(), Failure> {
 }
 
 /// Refuses early what the broker would refuse. A user who may not read the options gets the broker's own refusal.
-async fn check_policy(session: &mut Session, name: &str) -> Result<(), Failure> {
-    let options = match options(session, name).await {
+async fn check_policy(session: &Session, name: &str) -> Result<(), Failure> {
+    let policy = match cleanup_policy(session, name).await {
         Err(failure) if failure.is_disconnect => return Err(failure),
-        options => options.unwrap_or_default(),
+        policy => policy.unwrap_or_default(),
     };
-    let policy = options.iter().find(|option| option.name.as_str() == "cleanup.policy");
-    match policy.and_then(|policy| policy.value.as_deref()) {
+    match policy {
         Some(policy) if !policy.contains("delete") => Err(Failure::new(
             Exit::Failed,
             format!("topic `{name}` cannot be trimmed: its cleanup.policy is `{policy}`"),
@@ -183,29 +174,27 @@ async fn check_policy(session: &mut Session, name: &str) -> Result<(), Failure> 
 }
 
 async fn plan(
-    session: &mut Session,
-    topic: &MetadataResponseTopic,
+    session: &Session,
+    topic: &str,
+    wanted: &[i32],
     before: Before,
 ) -> Result<Cuts, Failure> {
-    let firsts = session.offsets(topic, None, EARLIEST).await?;
+    let firsts = offsets::of(session, topic, wanted, EARLIEST).await?;
     // Before the search by time: if that finds nothing, all records up to here are older.
-    let nexts = session.offsets(topic, None, LATEST).await?;
+    let nexts = offsets::of(session, topic, wanted, LATEST).await?;
     let at_time = match before {
-        Before::Timestamp(timestamp) => session.offsets(topic, None, timestamp).await?,
+        Before::Timestamp(timestamp) => offsets::of(session, topic, wanted, timestamp).await?,
         _ => BTreeMap::new(),
     };
     let mut cuts = Cuts::new();
-    for number in topic.partitions.iter().map(|partition| partition.partition_index) {
-        let told = |offsets: &BTreeMap<i32, i64>| {
-            offsets.get(&number).copied().ok_or_else(|| no_answer(&format!("partition {number}")))
-        };
-        let (first, next) = (told(&firsts)?.max(0), told(&nexts)?.max(0));
+    for number in wanted.iter().copied() {
+        let (first, next) = (firsts[&number].max(0), nexts[&number].max(0));
         let offset = match before {
             Before::Offset(offset) if offset > next => {
                 return Err(beyond_end(number, offset, next))
             }
             Before::Offset(offset) => offset,
-            Before::Timestamp(_) => Some(told(&at_time)?).filter(|it| *it >= 0).unwrap_or(next),
+            Before::Timestamp(_) => Some(at_time[&number]).filter(|it| *it >= 0).unwrap_or(next),
             Before::End => next,
         };
         let first = first.min(next);
@@ -224,45 +213,28 @@ fn beyond_end(partition: i32, offset: i64, next: i64) -> Failure {
 }
 
 /// Leaves in `cuts` what the brokers have confirmed, also if it fails.
-async fn delete(
-    session: &mut Session,
-    topic: &MetadataResponseTopic,
-    cuts: &mut Cuts,
-) -> Result<(), Failure> {
-    let name = topic.name.clone().unwrap_or_default().to_string();
+async fn delete(session: &Session, name: &str, cuts: &mut Cuts) -> Result<(), Failure> {
     let mut pending = BTreeMap::new();
     for (number, cut) in cuts.iter_mut().filter(|(_, cut)| cut.new_first > cut.first) {
         pending.insert(*number, std::mem::replace(&mut cut.new_first, cut.first));
     }
     let mut outcome = Ok(());
-    for (leader, numbers) in leaders(topic, None)? {
-        let partition = |number: i32| {
-            let partition = DeleteRecordsPartition::default().with_partition_index(number);
-            Some(partition.with_offset(*pending.get(&number)?))
-        };
-        let partitions: Vec<_> = numbers.into_iter().filter_map(partition).collect();
-        if partitions.is_empty() {
-            continue;
-        }
-        let asked =
-            DeleteRecordsTopic::default().with_name(topic_name(&name)).with_partitions(partitions);
-        let request = DeleteRecordsRequest::default()
-            .with_topics(vec![asked])
-            .with_timeout_ms(REQUEST_TIMEOUT_MS);
-        let answer = session.at(leader, &request, 2).await?;
-        for result in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-            let number = result.partition_index;
-            match (result.error_code, cuts.get_mut(&number), pending.remove(&number)) {
-                (0, Some(cut), Some(offset)) => cut.new_first = offset,
-                (code, ..) => {
-                    let what = format!("partition {number} of topic `{name}` was not trimmed");
-                    outcome = outcome.and(checked(&what, code, None));
-                }
+    let mut leaders = session.leaders(name).await?;
+    leaders.retain(|number, _| pending.contains_key(number));
+    for (leader, numbers) in client::by_leader(&leaders) {
+        let offsets = numbers.into_iter().map(|number| (number, pending[&number])).collect();
+        for (number, trimmed) in admin::topics::trim(session, leader, name, &offsets).await? {
+            match (trimmed, cuts.get_mut(&number).zip(pending.remove(&number))) {
+                (Ok(()), Some((cut, offset))) => cut.new_first = offset,
+                (trimmed, _) => outcome = outcome.and(trimmed),
             }
         }
     }
     outcome?;
-    pending.keys().next().map_or(Ok(()), |number| Err(no_answer(&format!("partition {number}"))))
+    pending.keys().next().map_or(Ok(()), |number| {
+        let what = format!("partition {number} of topic `{name}` was not trimmed");
+        checked(&what, net::ErrorCode::LeaderNotAvailable.code(), None)
+    })
 }
 
 /// Counts offsets. Transaction markers and records that compaction has removed have offsets too.

@@ -47,6 +47,7 @@ mod secured;
 mod sites;
 mod successions;
 mod transactional;
+mod two_clusters;
 mod workers;
 
 use std::ops::Range;

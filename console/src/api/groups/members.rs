@@ -1,19 +1,14 @@
-//! The members of a group, in one form for both protocols.
-//!
-//! Each protocol has its own request, which does not find the groups of the other.
+//! The members of a group, as far as the caller may see their topics.
 
-use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use admin::groups::{self, Undescribed};
 use net::{ApiKey, ErrorCode};
 use serde::Serialize;
 use serde_json::json;
-use shards::coordinators::consumer_groups::subscription::assigned_partitions;
-use shards::metadata::NodeId;
 
 use crate::api::paging::{page, Paging};
 use crate::api::Call;
-use crate::error::{checked, only, Result};
+use crate::error::Result;
 use crate::http::reply::Reply;
-use crate::kafka::text;
 
 #[derive(Serialize)]
 pub struct Member {
@@ -38,54 +33,21 @@ pub async fn list(call: Call) -> Result<Reply> {
 
 pub async fn of(call: &Call) -> Result<Vec<Member>> {
     let node = super::coordinator(call, ApiKey::DescribeGroups, &call.name)?;
-    let mut members = match classic(call, node).await {
-        Err(error) if error.is(ErrorCode::GroupIdNotFound) => consumers(call, node).await?,
-        found => found?,
+    let group =
+        groups::describe(&call.client, node.0, &call.name).await?.map_err(|why| match why {
+            Undescribed::Unknown => ErrorCode::GroupIdNotFound,
+            Undescribed::Hidden => ErrorCode::TopicAuthorizationFailed,
+        })?;
+    let assigned = |(topic, mut partitions): (String, Vec<i32>)| {
+        partitions.sort_unstable();
+        call.sees_topic(&topic).then_some(Assigned { topic, partitions })
     };
-    for member in &mut members {
-        member.host = member.host.trim_start_matches('/').to_owned();
-        member.assignment.retain(|it| call.sees_topic(&it.topic));
-        member.assignment.iter_mut().for_each(|it| it.partitions.sort_unstable());
-    }
-    Ok(members)
-}
-
-async fn classic(call: &Call, node: NodeId) -> Result<Vec<Member>> {
-    let request = DescribeGroupsRequest::default().with_groups(vec![text(&call.name)]);
-    let group = only(call.send_to(node, request).await?.groups)?;
-    checked(group.error_code, &None)?;
-    let is_readable = group.protocol_type.as_str() == "consumer";
-    let members = group.members.iter().map(|it| {
-        let assigned = assigned_partitions(&it.member_assignment).ok().filter(|_| is_readable);
-        let assigned = assigned.into_iter().flatten();
-        Member {
-            member_id: it.member_id.to_string(),
-            instance_id: it.group_instance_id.as_deref().map(str::to_owned),
-            client_id: it.client_id.to_string(),
-            host: it.client_host.to_string(),
-            assignment: assigned
-                .map(|(topic, partitions)| Assigned { topic, partitions })
-                .collect(),
-        }
-    });
-    Ok(members.collect())
-}
-
-async fn consumers(call: &Call, node: NodeId) -> Result<Vec<Member>> {
-    let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(&call.name)]);
-    let group = only(call.send_to(node, request).await?.groups)?;
-    checked(group.error_code, &None)?;
-    let members = group.members.into_iter().map(|it| {
-        let topics = it.assignment.topic_partitions.into_iter();
-        let topics = topics
-            .map(|it| Assigned { topic: it.topic_name.to_string(), partitions: it.partitions });
-        Member {
-            member_id: it.member_id.to_string(),
-            instance_id: it.instance_id.as_deref().map(str::to_owned),
-            client_id: it.client_id.to_string(),
-            host: it.client_host.to_string(),
-            assignment: topics.collect(),
-        }
+    let members = group.members.into_iter().map(|it| Member {
+        member_id: it.member_id,
+        instance_id: it.instance_id,
+        client_id: it.client_id,
+        host: it.host.trim_start_matches('/').to_owned(),
+        assignment: it.assignment.into_iter().filter_map(assigned).collect(),
     });
     Ok(members.collect())
 }

@@ -8,7 +8,6 @@ pub mod reset;
 
 use std::cmp::Reverse;
 
-use kafka_protocol::messages::DeleteGroupsRequest;
 use net::{ApiKey, ErrorCode};
 use serde_json::{json, Value};
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
@@ -17,9 +16,8 @@ use shards::metadata::NodeId;
 
 use super::paging::{page, Paging};
 use super::Call;
-use crate::error::{checked, only, Error, Result};
+use crate::error::{Error, Result};
 use crate::http::reply::Reply;
-use crate::kafka::text;
 use crate::nodes;
 use crate::observe::groups::{total, AboutGroup, Summary, TopicLag};
 use crate::observe::survey::Survey;
@@ -106,8 +104,7 @@ pub async fn describe(call: Call) -> Result<Reply> {
 pub async fn delete(call: Call) -> Result<Reply> {
     call.confirm()?;
     let node = coordinator(&call, ApiKey::DeleteGroups, &call.name)?;
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(&call.name)]);
-    checked(only(call.send_to(node, request).await?.results)?.error_code, &None)?;
+    admin::groups::delete(&call.client, node.0, &call.name).await?;
     call.console.observed.outdate();
     Ok(Reply::done())
 }

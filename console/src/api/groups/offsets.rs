@@ -5,35 +5,23 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::OffsetFetchRequest;
+use admin::groups::Committed;
 use net::{ApiKey, ErrorCode};
 use serde_json::json;
 
 use super::members;
 use crate::api::paging::{page, Paging};
 use crate::api::Call;
-use crate::error::{checked, Result};
+use crate::error::Result;
 use crate::http::reply::Reply;
-use crate::kafka::text;
 use crate::observe::groups::about;
 use crate::observe::positions::{self, Asked};
 use crate::observe::survey::missing;
 
-/// By topic and partition.
-pub type Committed = BTreeMap<String, BTreeMap<i32, i64>>;
-
 pub async fn committed(call: &Call, group: &str) -> Result<Committed> {
     let node = super::or_empty(super::coordinator(call, ApiKey::OffsetFetch, group).map(Some))?;
     let Some(node) = node else { return Ok(Committed::new()) };
-    let request = OffsetFetchRequest::default().with_group_id(text(group)).with_topics(None);
-    let (answer, mut all) = (call.send_to(node, request).await?, Committed::new());
-    checked(answer.error_code, &None)?;
-    for topic in answer.topics {
-        topic.partitions.iter().try_for_each(|it| checked(it.error_code, &None))?;
-        let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
-        all.insert(topic.name.to_string(), offsets.filter(|(_, offset)| *offset >= 0).collect());
-    }
-    Ok(all)
+    admin::groups::committed(&call.client, node.0, group).await
 }
 
 pub async fn list(call: Call) -> Result<Reply> {

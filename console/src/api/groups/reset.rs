@@ -3,28 +3,23 @@
 //! So exactly what a person has seen takes effect. The coordinator refuses the commit while the
 //! group has members. Programs that consume over HTTP commit in the same way.
 
-use std::collections::BTreeMap;
-
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
+use admin::groups::{self, Committed, Coordinated};
+use admin::offsets::Offsets;
+use admin::{moment, reset};
 use net::text::counted;
 use net::{ApiKey, ErrorCode};
 use serde::Deserialize;
-use serde_json::{json, Value};
+use serde_json::json;
 use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::metadata::access::Resource;
-use shards::metadata::Topic;
 
-use super::offsets::{committed, Committed};
+use super::offsets::committed;
 use super::{members, or_empty};
-use crate::api::records::{check_partition, list_offsets, EARLIEST, LATEST};
+use crate::api::records::check_partition;
 use crate::api::Call;
-use crate::error::{checked, Error, Result};
-use crate::http::json::Object;
+use crate::error::{Error, Result};
+use crate::http::json::{Given, Object};
 use crate::http::reply::Reply;
-use crate::kafka::text;
 
 const OFFSETS_MAX: usize = 10_000;
 
@@ -32,7 +27,7 @@ const OFFSETS_MAX: usize = 10_000;
 #[serde(deny_unknown_fields)]
 struct Reset {
     to: Target,
-    value: Option<i64>,
+    value: Option<Given<i64>>,
     topic: Option<String>,
     partition: Option<i32>,
 }
@@ -63,23 +58,47 @@ struct NewOffset {
 
 pub async fn preview(call: Call) -> Result<Reply> {
     let reset: Reset = call.json().await?;
-    let value = match (reset.to, reset.value) {
-        (Target::Earliest | Target::Latest, None) => 0,
-        (Target::Shift, Some(value)) | (Target::Offset | Target::Time, Some(value @ 0..)) => value,
+    let target = match (reset.to, &reset.value) {
+        (Target::Earliest, None) => reset::Target::Earliest,
+        (Target::Latest, None) => reset::Target::Latest,
+        (Target::Shift, Some(Given::Number(by))) => reset::Target::Shift(*by),
+        (Target::Offset, Some(Given::Number(offset @ 0..))) => reset::Target::Offset(*offset),
+        (Target::Time, Some(Given::Number(time @ 0..))) => {
+            reset::Target::Timestamp(moment::of_number(*time))
+        }
+        (Target::Time, Some(Given::Text(time))) => {
+            let time_ms = moment::at(time, call.console.shard().wall_ms());
+            reset::Target::Timestamp(
+                time_ms.map_err(|error| Error::invalid(format!("{error:.500}.")))?,
+            )
+        }
         (_, None) => return Err(Error::invalid("Give a value for offset, time and shift.")),
         _ => {
-            let text =
-                "Only offset, time and shift take a value, and only a shift may be negative.";
+            let text = "Only offset, time and shift take a value. Only a shift may be negative, and only a time may be text.";
             return Err(Error::invalid(text));
         }
     };
-    let (current, none) = (committed(&call, &call.name).await?, BTreeMap::new());
+    let (current, none) = (committed(&call, &call.name).await?, Offsets::new());
     let mut offsets = Vec::new();
     for (name, numbers) in chosen(&call, &reset, &current)? {
-        let (topic, current) = (call.topic(ApiKey::ListOffsets, name)?, current.get(name));
-        offsets.extend(
-            plan(&call, &topic, &numbers, (reset.to, value), current.unwrap_or(&none)).await?,
-        );
+        let topic = call.topic(ApiKey::ListOffsets, name)?;
+        numbers.iter().try_for_each(|number| check_partition(&topic, *number).map(drop))?;
+        let current = current.get(name).unwrap_or(&none);
+        for it in reset::plan(&call.client, (name, &numbers), current, target).await? {
+            let unshifted = || {
+                Error::invalid(format!(
+                    "The group has no offset to shift in {name}-{}.",
+                    it.partition
+                ))
+            };
+            offsets.push(json!({
+                "topic": name,
+                "partition": it.partition,
+                "current": current.get(&it.partition),
+                "offset": it.offset.ok_or_else(unshifted)?,
+                "end_offset": it.end_offset,
+            }));
+        }
     }
     let members = match or_empty(members::of(&call).await) {
         Err(error) if error.is(ErrorCode::TopicAuthorizationFailed) => Some("members".into()),
@@ -114,75 +133,23 @@ fn chosen<'a>(
     }
 }
 
-async fn plan(
-    call: &Call,
-    topic: &Topic,
-    numbers: &[i32],
-    (target, value): (Target, i64),
-    current: &BTreeMap<i32, i64>,
-) -> Result<Vec<Value>> {
-    let starts = list_offsets(call, topic, numbers, EARLIEST).await?;
-    // The ends come before the times, so that a record between the two is not passed.
-    let ends = list_offsets(call, topic, numbers, LATEST).await?;
-    let timed = if target == Target::Time { numbers } else { &[] };
-    let timed = list_offsets(call, topic, timed, value).await?;
-    let row = |(at, number): (usize, &i32)| {
-        let (start, end) = starts[at].zip(ends[at]).ok_or(ErrorCode::LeaderNotAvailable)?;
-        let wanted = match (target, current.get(number)) {
-            (Target::Earliest, _) => start,
-            (Target::Latest, _) => end,
-            (Target::Offset, _) => value,
-            (Target::Time, _) => timed[at].unwrap_or(end),
-            (Target::Shift, Some(current)) => current.saturating_add(value),
-            (Target::Shift, None) => {
-                let name = &topic.name;
-                return Err(Error::invalid(format!(
-                    "The group has no offset to shift in {name}-{number}."
-                )));
-            }
-        };
-        Ok(json!({
-            "topic": &*topic.name,
-            "partition": number,
-            "current": current.get(number),
-            "offset": wanted.max(start).min(end),
-            "end_offset": end,
-        }))
-    };
-    numbers.iter().enumerate().map(row).collect()
-}
-
 pub async fn commit(call: Call) -> Result<Reply> {
     call.require(ApiKey::OffsetCommit, Resource::Group, &call.name)?;
-    let topics = checked_offsets(&call, call.json().await?)?.into_iter().map(|(name, offsets)| {
-        let partitions = offsets.into_iter().map(|(number, offset)| {
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(number)
-                .with_committed_offset(offset)
-        });
-        OffsetCommitRequestTopic::default()
-            .with_name(text(&name))
-            .with_partitions(partitions.collect())
-    });
-    if call.coordinator(OFFSETS_TOPIC, &call.name)?.is_none() {
-        // This creates the topic of the offsets.
-        call.send(FindCoordinatorRequest::default().with_key(text(&call.name))).await?;
-    }
-    let node = call.coordinator(OFFSETS_TOPIC, &call.name)?.ok_or(ErrorCode::NotCoordinator)?;
-    let request = OffsetCommitRequest::default()
-        .with_group_id(text(&call.name))
-        .with_topics(topics.collect());
-    let answer = call.send_to(node, request).await?;
-    let codes = answer.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code);
-    codes.clone().try_for_each(|code| checked(code, &None)).map_err(|error| {
-        let text = format!("Only some of the offsets are set. {}", error.message);
-        if codes.clone().any(|code| code == 0) {
-            error.saying(text)
-        } else {
-            error
+    let offsets = checked_offsets(&call, call.json().await?)?;
+    let node = match call.coordinator(OFFSETS_TOPIC, &call.name)? {
+        Some(node) => node.0,
+        None => groups::coordinator(&call.client, Coordinated::Group, &call.name).await?,
+    };
+    let outcomes = groups::commit(&call.client, node, &call.name, &offsets).await?;
+    let has_set_any = outcomes.iter().any(|it| it.is_ok());
+    match outcomes.into_iter().find_map(|it| it.err()).map(Error::from) {
+        None => Ok(Reply::done()),
+        Some(error) if has_set_any => {
+            let text = format!("Only some of the offsets are set. {}", error.message);
+            Err(error.saying(text))
         }
-    })?;
-    Ok(Reply::done())
+        Some(error) => Err(error),
+    }
 }
 
 /// The coordinator would set the good offsets of a request with bad ones.

@@ -2,9 +2,8 @@
 //!
 //! A deletion names every field, so it never removes more than one ACL.
 
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use admin::acls::{self, Acl, Useless, ALLOW, DENY, LITERAL, PREFIXED};
+use admin::names::{self, USER_PREFIX};
 use net::ErrorCode;
 use serde::Deserialize;
 use serde_json::json;
@@ -12,24 +11,20 @@ use shards::metadata::access::{Operation, Resource};
 
 use crate::api::paging::{page, Paging};
 use crate::api::Call;
-use crate::error::{checked, only, Error, Result};
+use crate::error::{only, Error, Result};
 use crate::http::reply::Reply;
-use crate::kafka::text;
-
-/// In each field of a filter.
-const ANY: i8 = 1;
 
 /// The name of each of Kafka's numbers in a field.
 type Names = fn(i8) -> Option<String>;
 
 const RESOURCES: Names = |code| Resource::from_code(code).map(|it| format!("{it:?}"));
 const OPERATIONS: Names = |code| Operation::from_code(code).map(|it| format!("{it:?}"));
-const PATTERNS: Names = |code| named(code, [(3, "Literal"), (4, "Prefixed")]);
-const PERMISSIONS: Names = |code| named(code, [(2, "Deny"), (3, "Allow")]);
+const PATTERNS: Names = |code| named(code, [(LITERAL, "Literal"), (PREFIXED, "Prefixed")]);
+const PERMISSIONS: Names = |code| named(code, [(DENY, "Deny"), (ALLOW, "Allow")]);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Acl {
+struct Written {
     principal: String,
     host: String,
     resource_type: String,
@@ -41,70 +36,84 @@ struct Acl {
 
 pub async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let answer = call.send(request).await?;
-    checked(answer.error_code, &answer.error_message)?;
-    let all = answer.resources.iter().flat_map(|on| on.acls.iter().map(move |acl| (on, acl)));
-    let wanted =
-        all.filter(|(on, acl)| paging.matches(&acl.principal) || paging.matches(&on.resource_name));
-    let rows = Vec::from_iter(wanted.enumerate().map(|(at, it)| ((&it.1.principal, at), it)));
-    let total = rows.len();
-    let items = paging.sorted(rows).map(|(on, acl)| {
+    let mut all = acls::list(&call.client).await?;
+    all.retain(|acl| paging.matches(&acl.principal) || paging.matches(&acl.name));
+    let items = paging.cut(&all).map(|acl| {
         json!({
-            "principal": acl.principal.as_str(),
-            "host": acl.host.as_str(),
-            "resource_type": RESOURCES(on.resource_type),
-            "resource_name": on.resource_name.as_str(),
-            "pattern": PATTERNS(on.pattern_type),
+            "principal": acl.principal,
+            "host": acl.host,
+            "resource_type": RESOURCES(acl.resource),
+            "resource_name": acl.name,
+            "pattern": PATTERNS(acl.pattern),
             "operation": OPERATIONS(acl.operation),
-            "permission": PERMISSIONS(acl.permission_type),
+            "permission": PERMISSIONS(acl.permission),
         })
     });
-    Ok(page(total, items, Vec::new()))
+    Ok(page(all.len(), items, Vec::new()))
 }
 
 pub async fn create(call: Call) -> Result<Reply> {
-    let request = CreateAclsRequest::default().with_creations(vec![read(&call).await?]);
-    let result = only(call.send(request).await?.results)?;
-    checked(result.error_code, &result.error_message).map(|()| Reply::done())
+    let acl = meant(read(&call).await?)?;
+    if !acl.principal.starts_with(USER_PREFIX) {
+        return Err(Error::invalid("This principal would match no client. Write User:NAME."));
+    }
+    acl.check_new(!acl.name.ends_with('*')).map_err(|useless| {
+        let remedy = match useless {
+            Useless::Name(error) => return error.into(),
+            Useless::Host(_) => {
+                "Write an address such as 10.0.0.7, a block such as 10.0.0.0/8, or *"
+            }
+            Useless::Star(_) => {
+                "Use the pattern Prefixed without a star, or a literal * alone for all names"
+            }
+            Useless::Operation(_) => "Choose one of them",
+        };
+        Error::invalid(format!(
+            "The ACL would never apply: {:.500}. {remedy}.",
+            useless.to_string()
+        ))
+    })?;
+    only(acls::create(&call.client, &[acl]).await?)??;
+    Ok(Reply::done())
 }
 
 pub async fn delete(call: Call) -> Result<Reply> {
-    let acl = read(&call).await?;
-    let filter = DeleteAclsFilter::default()
-        .with_principal_filter(Some(acl.principal))
-        .with_host_filter(Some(acl.host))
-        .with_resource_type_filter(acl.resource_type)
-        .with_resource_name_filter(Some(acl.resource_name))
-        .with_pattern_type_filter(acl.resource_pattern_type)
-        .with_operation(acl.operation)
-        .with_permission_type(acl.permission_type);
-    let answer = call.send(DeleteAclsRequest::default().with_filters(vec![filter])).await?;
-    let result = only(answer.filter_results)?;
-    checked(result.error_code, &result.error_message)?;
-    match result.matching_acls.is_empty() {
-        true => Err(Error::from(ErrorCode::ResourceNotFound).saying("There is no such ACL.")),
-        false => Ok(Reply::done()),
+    let written = read(&call).await?;
+    let corrected = meant(written.clone()).ok().filter(|it| *it != written);
+    for acl in [written].into_iter().chain(corrected) {
+        if only(acls::delete(&call.client, &[acl]).await?)?? {
+            return Ok(Reply::done());
+        }
     }
+    Err(Error::from(ErrorCode::ResourceNotFound).saying("There is no such ACL."))
 }
 
-async fn read(call: &Call) -> Result<AclCreation> {
-    let acl: Acl = call.json().await?;
-    Ok(AclCreation::default()
-        .with_principal(text(&acl.principal))
-        .with_host(text(&acl.host))
-        .with_resource_type(code("resource_type", &acl.resource_type, RESOURCES)?)
-        .with_resource_name(text(&acl.resource_name))
-        .with_resource_pattern_type(code("pattern", &acl.pattern, PATTERNS)?)
-        .with_operation(code("operation", &acl.operation, OPERATIONS)?)
-        .with_permission_type(code("permission", &acl.permission, PERMISSIONS)?))
+async fn read(call: &Call) -> Result<Acl> {
+    let acl: Written = call.json().await?;
+    Ok(Acl {
+        resource: code("resource_type", &acl.resource_type, RESOURCES)?,
+        pattern: code("pattern", &acl.pattern, PATTERNS)?,
+        operation: code("operation", &acl.operation, OPERATIONS)?,
+        permission: code("permission", &acl.permission, PERMISSIONS)?,
+        principal: acl.principal,
+        name: acl.resource_name,
+        host: acl.host,
+    })
+}
+
+/// Reads the names as `acl create` reads its flags.
+fn meant(acl: Acl) -> Result<Acl> {
+    let name = match Resource::from_code(acl.resource) {
+        Some(Resource::Topic) => names::name(acl.name.trim())?,
+        Some(Resource::User) => names::owner(&acl.name)?,
+        _ => names::name(&acl.name)?,
+    };
+    Ok(Acl {
+        principal: names::principal(&acl.principal)?,
+        name,
+        host: acl.host.trim().into(),
+        ..acl
+    })
 }
 
 fn code(field: &str, name: &str, names: Names) -> Result<i8> {

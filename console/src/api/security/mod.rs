@@ -5,3 +5,13 @@
 pub mod acls;
 pub mod quotas;
 pub mod users;
+
+use crate::error::{Error, Result};
+
+/// The command line drops a `User:` before a name. Here a later request must find the name as it was written.
+fn check_no_principal(user: &str) -> Result<()> {
+    match admin::names::user_name(user)? == user {
+        true => Ok(()),
+        false => Err(Error::invalid("Write the name of the user without `User:`.")),
+    }
+}

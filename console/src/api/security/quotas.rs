@@ -1,26 +1,23 @@
 //! `/quotas`: lists, sets and removes the quotas of users, client ids and addresses (KIP-546).
-//!
-//! The broker's handler checks all names and values.
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use admin::quotas::{self, Useless};
+use admin::rates::RATES;
 use serde::Deserialize;
 use serde_json::{json, Value};
 
 use crate::api::paging::{page, Paging};
 use crate::api::Call;
-use crate::error::{checked, only, Result};
-use crate::http::json::Object;
+use crate::error::{Error, Result};
+use crate::http::json::{Given, Object};
 use crate::http::reply::Reply;
-use crate::kafka::text;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Change {
     entity: Vec<Object<Part>>,
-    values: BTreeMap<String, Option<f64>>,
+    values: BTreeMap<String, Option<Given<f64>>>,
 }
 
 #[derive(Deserialize)]
@@ -34,38 +31,50 @@ struct Part {
 
 pub async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
-    let answer = call.send(DescribeClientQuotasRequest::default()).await?;
-    checked(answer.error_code, &answer.error_message)?;
-    let mut entries = answer.entries.unwrap_or_default();
-    entries.retain(|entry| {
-        entry.entity.iter().any(|it| paging.matches(it.entity_name.as_deref().unwrap_or("default")))
+    let mut entries = quotas::list(&call.client).await?;
+    entries.retain(|it| {
+        it.entity.iter().any(|(_, name)| paging.matches(name.as_deref().unwrap_or("default")))
     });
     let items = paging.cut(&entries).map(|entry| {
-        let parts = entry.entity.iter();
-        let parts = parts.map(
-            |it| json!({ "type": it.entity_type.as_str(), "name": it.entity_name.as_deref() }),
-        );
-        let values = entry.values.iter().map(|it| (it.key.as_str(), it.value));
-        json!({ "entity": parts.collect::<Value>(), "values": values.collect::<Value>() })
+        let parts = entry.entity.iter().map(|(kind, name)| json!({ "type": kind, "name": name }));
+        json!({ "entity": parts.collect::<Value>(), "values": entry.limits })
     });
     Ok(page(entries.len(), items, Vec::new()))
 }
 
 pub async fn change(call: Call) -> Result<Reply> {
     let Change { entity, values } = call.json().await?;
-    let parts = entity.iter().map(|Object(it)| {
-        EntityData::default()
-            .with_entity_type(text(&it.r#type))
-            .with_entity_name(it.name.as_deref().map(text))
-    });
-    let operations = values.iter().map(|(key, value)| {
-        OpData::default()
-            .with_key(text(key))
-            .with_value(value.unwrap_or(0.0))
-            .with_remove(value.is_none())
-    });
-    let entry = EntryData::default().with_entity(parts.collect()).with_ops(operations.collect());
-    let answer = call.send(AlterClientQuotasRequest::default().with_entries(vec![entry])).await?;
-    let result = only(answer.entries)?;
-    checked(result.error_code, &result.error_message).map(|()| Reply::done())
+    let entity = Vec::from_iter(entity.into_iter().map(|Object(it)| (it.r#type, it.name)));
+    let limits = values
+        .into_iter()
+        .map(|(key, given)| Ok((key.clone(), given.map(|it| limit(&key, it)).transpose()?)));
+    let limits = limits.collect::<Result<Vec<_>>>()?;
+    // Whatever exists can be removed.
+    if limits.iter().any(|(_, limit)| limit.is_some()) {
+        check_new(&entity)?;
+    }
+    quotas::alter(&call.client, &entity, &limits).await.map(|()| Reply::done())
+}
+
+fn limit(key: &str, given: Given<f64>) -> Result<f64> {
+    let text = match given {
+        Given::Number(limit) => return Ok(limit),
+        Given::Text(text) => text,
+    };
+    let rate = RATES.iter().find(|rate| rate.name == key);
+    let rate = rate.ok_or_else(|| Error::invalid(format!("There is no quota {key:.100}.")))?;
+    (rate.parse)(&text)
+        .map_err(|error| Error::invalid(format!("{key}: {:.500}.", error.to_string())))
+}
+
+fn check_new(entity: &quotas::Entity) -> Result<()> {
+    for (_, name) in entity.iter().filter(|(kind, _)| kind == "user") {
+        name.as_deref().map(super::check_no_principal).transpose()?;
+    }
+    quotas::check_new_entity(entity).map_err(|useless| match useless {
+        Useless::Name(error) => error.into(),
+        Useless::Wildcard(_) => {
+            Error::invalid(format!("{useless}: give no name to set the default for all."))
+        }
+    })
 }

@@ -1,18 +1,10 @@
 //! `/users`: those with a password (KIP-554).
 //!
-//! A request may change only one credential of a user, so each mechanism takes a request of its own.
 //! A new password replaces all of a user's credentials, or the old one would still work.
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::messages::alter_user_scram_credentials_request::{
-    ScramCredentialDeletion, ScramCredentialUpsertion,
-};
-use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
-use kafka_protocol::messages::describe_user_scram_credentials_response::CredentialInfo;
-use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
-};
+use admin::users::{self, mechanism_name, Credentials, Salted};
 use net::{ApiKey, ErrorCode};
 use security::sasl::{Hash, Mechanism, ITERATIONS};
 use security::Secret;
@@ -22,9 +14,8 @@ use shards::metadata::access::{Resource, CLUSTER_NAME};
 
 use crate::api::paging::{page, Paging};
 use crate::api::Call;
-use crate::error::{checked, only, Error, Result};
+use crate::error::{Error, Result};
 use crate::http::reply::Reply;
-use crate::kafka::text;
 
 /// A longer name or password would not fit into a login.
 const TEXT_MAX_BYTES: usize = 500;
@@ -37,19 +28,17 @@ struct Password {
 
 pub async fn list(call: Call) -> Result<Reply> {
     let paging = Paging::of(&call.query)?;
-    let mut answer = call.send(DescribeUserScramCredentialsRequest::default()).await?;
-    checked(answer.error_code, &answer.error_message)?;
-    answer.results.retain(|it| paging.matches(&it.user));
+    let mut all = users::describe(&call.client, &[]).await?;
+    all.retain(|name, _| paging.matches(name));
     let super_users = &call.console.broker.options().security.super_users;
-    let items = paging.cut(&answer.results).map(|it| {
-        let names = hashes(&it.credential_infos).map(|hash| Mechanism::Scram(hash).name());
+    let items = paging.cut(&all).map(|(name, credentials)| {
         json!({
-            "name": it.user.as_str(),
-            "mechanisms": names.collect::<Value>(),
-            "super_user": super_users.contains(&format!("User:{}", it.user)),
+            "name": name,
+            "mechanisms": credentials.keys().copied().map(mechanism_name).collect::<Value>(),
+            "super_user": super_users.contains(&format!("User:{name}")),
         })
     });
-    Ok(page(answer.results.len(), items, Vec::new()))
+    Ok(page(all.len(), items, Vec::new()))
 }
 
 pub async fn set_password(call: Call) -> Result<Reply> {
@@ -59,72 +48,54 @@ pub async fn set_password(call: Call) -> Result<Reply> {
         return Err(Error::invalid("A name and a password have from 1 to 500 bytes, and no NUL."));
     }
     let (broker, present) = (&call.console.broker, present(&call).await?);
+    if present.is_empty() {
+        super::check_no_principal(&call.name)?;
+        admin::names::check_new_user(&call.name)?;
+    }
     let enabled = &broker.options().security.mechanisms;
     let enabled = Hash::ALL.into_iter().filter(|hash| enabled.contains(&Mechanism::Scram(*hash)));
-    let mut wanted = BTreeSet::from_iter(hashes(&present).chain(enabled));
+    let mut wanted = BTreeSet::from_iter(present.keys().copied().chain(enabled));
     wanted.extend(wanted.is_empty().then_some(Hash::Sha512));
-    let iterations =
-        present.iter().map(|it| it.iterations as u32).max().unwrap_or(*ITERATIONS.start());
-    let mut requests = Vec::new();
+    let iterations = present.values().max().copied().unwrap_or(*ITERATIONS.start() as i32);
+    let mut all = Vec::new();
     for hash in wanted {
         let (password, salt) = (Secret::new(&password), broker.shard().entropy());
         let _turn = broker.network().password_checks.acquire(1).await;
-        let salted =
-            broker.shard().blocking(move || hash.salted_password(&password, &salt, iterations));
-        let credential = ScramCredentialUpsertion::default()
-            .with_name(text(&call.name))
-            .with_mechanism(hash as i8)
-            .with_iterations(iterations as i32)
-            .with_salt(salt.to_vec().into())
-            .with_salted_password(salted.await?.into());
-        requests
-            .push(AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]));
+        all.push(
+            broker.shard().blocking(move || Salted::new(&password, hash, iterations, salt)).await?,
+        );
     }
-    alter(&call, requests).await
-}
-
-pub async fn delete(call: Call) -> Result<Reply> {
-    call.confirm()?;
-    let requests = Vec::from_iter(present(&call).await?.iter().map(|it| {
-        let credential = ScramCredentialDeletion::default()
-            .with_name(text(&call.name))
-            .with_mechanism(it.mechanism);
-        AlterUserScramCredentialsRequest::default().with_deletions(vec![credential])
-    }));
-    if requests.is_empty() {
-        return Err(Error::from(ErrorCode::ResourceNotFound).saying("There is no such user."));
-    }
-    alter(&call, requests).await
-}
-
-/// The user's credentials before a change. An empty change makes this node catch up first.
-async fn present(call: &Call) -> Result<Vec<CredentialInfo>> {
-    call.require(ApiKey::AlterUserScramCredentials, Resource::Cluster, CLUSTER_NAME)?;
-    call.send(AlterUserScramCredentialsRequest::default()).await?;
-    let user = UserName::default().with_name(text(&call.name));
-    let answer = call
-        .send(DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user])))
-        .await?;
-    checked(answer.error_code, &answer.error_message)?;
-    Ok(only(answer.results)?.credential_infos)
-}
-
-async fn alter(call: &Call, requests: Vec<AlterUserScramCredentialsRequest>) -> Result<Reply> {
-    for (done, request) in requests.into_iter().enumerate() {
-        let result = call.send(request).await.and_then(|answer| only(answer.results));
-        result.and_then(|it| checked(it.error_code, &it.error_message)).map_err(|error| {
-            let text =
-                format!("Only one of two mechanisms is changed: try again. {}", error.message);
-            if done > 0 {
-                error.saying(text)
-            } else {
-                error
-            }
-        })?;
+    for (done, salted) in all.into_iter().enumerate() {
+        users::set(&call.client, &call.name, salted).await.map_err(|error| after(done, error))?;
     }
     Ok(Reply::done())
 }
 
-fn hashes(credentials: &[CredentialInfo]) -> impl Iterator<Item = Hash> + '_ {
-    credentials.iter().filter_map(|it| Hash::from_code(it.mechanism))
+pub async fn delete(call: Call) -> Result<Reply> {
+    call.confirm()?;
+    let present = present(&call).await?;
+    if present.is_empty() {
+        return Err(Error::from(ErrorCode::ResourceNotFound).saying("There is no such user."));
+    }
+    for (done, hash) in present.into_keys().enumerate() {
+        users::remove(&call.client, &call.name, hash).await.map_err(|error| after(done, error))?;
+    }
+    Ok(Reply::done())
+}
+
+/// The user's credentials before a change.
+async fn present(call: &Call) -> Result<Credentials> {
+    call.require(ApiKey::AlterUserScramCredentials, Resource::Cluster, CLUSTER_NAME)?;
+    let mut found = users::describe_newest(&call.client, std::slice::from_ref(&call.name)).await?;
+    Ok(found.remove(&call.name).unwrap_or_default())
+}
+
+/// The error of a mechanism, after `done` others were changed.
+fn after(done: usize, error: Error) -> Error {
+    let text = format!("Only one of two mechanisms is changed: try again. {}", error.message);
+    if done > 0 {
+        error.saying(text)
+    } else {
+        error
+    }
 }

@@ -229,6 +229,11 @@ pub struct FetchedTopic {
     pub unstable: Vec<i32>,
 }
 
+/// How many offsets of a log follow a committed one. Deleted records do not count, because nobody can read them.
+pub fn lag(committed: i64, log: std::ops::Range<i64>) -> i64 {
+    log.end.saturating_sub(committed.max(log.start)).max(0)
+}
+
 /// An offset that a group has committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {

@@ -1,25 +1,10 @@
-//! One ACL as Kafka's protocol carries it, and the words for its numbers.
-//!
-//! It keeps the numbers of the broker, so that an ACL of a kind that is unknown here can be listed and
-//! deleted too.
+//! The words for the numbers in an ACL, and ACLs as a table and as JSON.
 
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use admin::acls::{Acl, ALLOW, ANY, DENY, LITERAL, MATCH, PREFIXED};
 use serde_json::json;
 use shards::metadata::access::{Operation, Resource};
 
-use crate::cli::client::connect::text;
 use crate::cli::output::Table;
-
-/// In each field of a filter.
-pub const ANY: i8 = 1;
-/// Types of patterns. `MATCH` is a filter for all patterns that apply to a name.
-pub const MATCH: i8 = 2;
-pub const LITERAL: i8 = 3;
-pub const PREFIXED: i8 = 4;
-/// Types of permissions.
-pub const DENY: i8 = 2;
-pub const ALLOW: i8 = 3;
 
 /// Numbers of the protocol, each with the word of the flags and of the output.
 pub type Words = [(i8, &'static str)];
@@ -54,53 +39,16 @@ pub const OPERATIONS: &Words = &[
     (Operation::TwoPhaseCommit as i8, "two_phase_commit"),
 ];
 
-/// The fields are in the order by which lists are sorted.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Acl {
-    pub principal: String,
-    pub resource: i8,
-    pub name: String,
-    pub pattern: i8,
-    pub permission: i8,
-    pub operation: i8,
-    pub host: String,
-}
-
-impl Acl {
-    pub fn creation(&self) -> AclCreation {
-        AclCreation::default()
-            .with_resource_type(self.resource)
-            .with_resource_name(text(&self.name))
-            .with_resource_pattern_type(self.pattern)
-            .with_principal(text(&self.principal))
-            .with_host(text(&self.host))
-            .with_operation(self.operation)
-            .with_permission_type(self.permission)
-    }
-
-    /// The filter that matches this ACL and no other.
-    pub fn filter(&self) -> DeleteAclsFilter {
-        DeleteAclsFilter::default()
-            .with_resource_type_filter(self.resource)
-            .with_resource_name_filter(Some(text(&self.name)))
-            .with_pattern_type_filter(self.pattern)
-            .with_principal_filter(Some(text(&self.principal)))
-            .with_host_filter(Some(text(&self.host)))
-            .with_operation(self.operation)
-            .with_permission_type(self.permission)
-    }
-
-    fn cells(&self) -> [&str; 7] {
-        [
-            &self.principal,
-            word(PERMISSIONS, self.permission),
-            word(OPERATIONS, self.operation),
-            word(RESOURCES, self.resource),
-            &self.name,
-            word(PATTERNS, self.pattern),
-            &self.host,
-        ]
-    }
+fn cells(acl: &Acl) -> [&str; 7] {
+    [
+        &acl.principal,
+        word(PERMISSIONS, acl.permission),
+        word(OPERATIONS, acl.operation),
+        word(RESOURCES, acl.resource),
+        &acl.name,
+        word(PATTERNS, acl.pattern),
+        &acl.host,
+    ]
 }
 
 pub fn table(acls: &[Acl]) -> String {
@@ -113,12 +61,12 @@ pub fn table(acls: &[Acl]) -> String {
         "PATTERN",
         "HOST",
     ]);
-    acls.iter().for_each(|acl| table.row(acl.cells().map(str::to_owned)));
+    acls.iter().for_each(|acl| table.row(cells(acl).map(str::to_owned)));
     table.to_string()
 }
 
 pub fn document(acls: &[Acl]) -> serde_json::Value {
-    let each = acls.iter().map(Acl::cells).map(
+    let each = acls.iter().map(cells).map(
         |[principal, permission, operation, resource, name, pattern, host]| {
             json!({
                 "principal": principal, "permission": permission, "operation": operation,

@@ -2,41 +2,22 @@
 //!
 //! Names of principals, groups and transactional ids may contain commas, so those flags are repeated.
 
+use admin::names::{name, owner, principal};
 use clap::{Arg, ArgAction, Command};
-use shards::metadata::access::{Operation, Resource};
+use shards::metadata::access::Resource;
 
 use super::entry::{code, OPERATIONS, PATTERNS};
-use crate::cli::access::{name, switch, user_name, BadName, USER_PREFIX};
+use crate::cli::access::switch;
 
-/// The flag of each type of resource, and the operations besides `all` that a broker ever checks on it.
-pub const RESOURCE_FLAGS: [(&str, Resource, &[Operation]); 6] = {
-    use Operation::*;
-    [
-        (
-            "topic",
-            Resource::Topic,
-            &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
-        ),
-        ("group", Resource::Group, &[Read, Delete, Describe, DescribeConfigs, AlterConfigs]),
-        ("transactional-id", Resource::TransactionalId, &[Write, Describe, TwoPhaseCommit]),
-        (
-            "cluster",
-            Resource::Cluster,
-            &[
-                Create,
-                Delete,
-                Alter,
-                Describe,
-                ClusterAction,
-                DescribeConfigs,
-                AlterConfigs,
-                IdempotentWrite,
-            ],
-        ),
-        ("delegation-token", Resource::DelegationToken, &[Describe]),
-        ("user-principal", Resource::User, &[CreateTokens, DescribeTokens]),
-    ]
-};
+/// The flag of each type of resource.
+pub const RESOURCE_FLAGS: [(&str, Resource); 6] = [
+    ("topic", Resource::Topic),
+    ("group", Resource::Group),
+    ("transactional-id", Resource::TransactionalId),
+    ("cluster", Resource::Cluster),
+    ("delegation-token", Resource::DelegationToken),
+    ("user-principal", Resource::User),
+];
 
 /// `patterns` is the help of `--resource-pattern-type`, whose default differs between the commands.
 pub fn with_flags(command: Command, patterns: &'static str) -> Command {
@@ -120,47 +101,4 @@ fn operations() -> Vec<Arg> {
 
 fn repeated(flag: &'static str, value: &'static str, help: &'static str) -> Arg {
     Arg::new(flag).long(flag).value_name(value).action(ArgAction::Append).help(help)
-}
-
-/// A name alone is a user. Other brokers also know types such as `Group:`.
-fn principal(text: &str) -> Result<String, BadName> {
-    let user = user_name(text)?;
-    let is_type = |word: &str| {
-        word.starts_with(|it: char| it.is_ascii_uppercase())
-            && word.chars().all(|it| it.is_ascii_alphabetic())
-    };
-    match user == text && text.split_once(':').is_some_and(|(word, _)| is_type(word)) {
-        true => Ok(user),
-        false => name(&format!("{USER_PREFIX}{user}")),
-    }
-}
-
-/// The resource of a user is named like its principal, or `*`.
-fn owner(text: &str) -> Result<String, BadName> {
-    match text {
-        "*" => name(text),
-        _ => principal(text),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_principal_without_a_type_is_a_user() {
-        for (text, meant) in [
-            ("alice", "User:alice"),
-            ("user:alice", "User:alice"),
-            ("*", "User:*"),
-            ("CN=a:b,O=c", "User:CN=a:b,O=c"),
-            ("spiffe://a/b", "User:spiffe://a/b"),
-            ("User:Group:a", "User:Group:a"),
-            ("Group:ops", "Group:ops"),
-            ("ääää", "User:ääää"),
-        ] {
-            assert_eq!(principal(text).unwrap(), meant);
-        }
-        assert!(principal("").is_err() && principal("User:").is_err());
-    }
 }

@@ -7,21 +7,20 @@ mod entry;
 mod flags;
 mod selection;
 
+use admin::acls::{self, Acl, LITERAL, MATCH};
+use admin::names::USER_PREFIX;
 use clap::{ArgMatches, Command};
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use net::text::counted;
-use net::{ErrorCode, StrBytes};
 
-use self::entry::{document, table, Acl, ANY, LITERAL, MATCH};
+use self::entry::{document, table};
 use self::flags::with_flags;
 use self::selection::Selection;
-use super::{ask, family, report, switch, usage, USER_PREFIX};
-use crate::cli::client::connect::{checked, in_session, no_answer, Session};
+use super::{ask, family, report, switch, usage};
+use crate::cli::client::connect::{in_session, Session};
 use crate::cli::output::note;
 use crate::cli::{confirm, progress};
 use crate::failure::{Exit, Failure};
 
-const VERSION: i16 = 2;
 /// The broker compares each filter with each ACL, and refuses a request that needs twice as many steps.
 const COMPARISONS_MAX: usize = 10_000_000;
 
@@ -81,19 +80,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn create(mut session: Session, matches: ArgMatches, acls: Vec<Acl>) -> Result<(), Failure> {
-    let creations = acls.iter().map(Acl::creation).collect();
-    let request = CreateAclsRequest::default().with_creations(creations);
-    let results = session.any(&request, VERSION).await?.results;
-    let (mut created, mut outcome) = (Vec::new(), Ok(()));
-    for (place, acl) in acls.into_iter().enumerate() {
-        let what = format!("an ACL of `{}` on `{}` was not created", acl.principal, acl.name);
-        let result = results.get(place).ok_or_else(|| no_answer(&what));
-        match result.and_then(|it| explained(&what, it.error_code, it.error_message.as_ref())) {
-            Ok(()) => created.push(acl),
-            Err(failure) => outcome = outcome.and(Err(failure)),
-        }
-    }
+async fn create(session: Session, matches: ArgMatches, acls: Vec<Acl>) -> Result<(), Failure> {
+    let (mut created, results) = (Vec::new(), acls::create(&session, &acls).await?);
+    let outcome = keep_done(&acls, results, &mut created);
     if let Some(acl) = created.iter().find(|acl| !acl.principal.starts_with(USER_PREFIX)) {
         let principal = net::text::line(&acl.principal);
         note(&format!(
@@ -103,19 +92,15 @@ async fn create(mut session: Session, matches: ArgMatches, acls: Vec<Acl>) -> Re
     report_change(&matches, &created, "created", outcome)
 }
 
-async fn list(mut session: Session, matches: ArgMatches, filter: Selection) -> Result<(), Failure> {
-    let mut acls = describe(&mut session).await?;
+async fn list(session: Session, matches: ArgMatches, filter: Selection) -> Result<(), Failure> {
+    let mut acls = acls::list(&session).await?;
     acls.retain(|acl| filter.contains(acl));
     report(&matches, &table(&acls), &document(&acls));
     Ok(())
 }
 
-async fn delete(
-    mut session: Session,
-    matches: ArgMatches,
-    filter: Selection,
-) -> Result<(), Failure> {
-    let mut acls = describe(&mut session).await?;
+async fn delete(session: Session, matches: ArgMatches, filter: Selection) -> Result<(), Failure> {
+    let mut acls = acls::list(&session).await?;
     let per_request = (COMPARISONS_MAX / acls.len().max(1)).max(1);
     acls.retain(|acl| filter.contains(acl));
     if !acls.is_empty() {
@@ -128,7 +113,8 @@ async fn delete(
     let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
     for part in acls.chunks(per_request) {
         progress::count("ACLs", deleted.len() as u64, acls.len() as u64);
-        outcome = delete_part(&mut session, part, &mut deleted).await;
+        outcome =
+            acls::delete(&session, part).await.and_then(|it| keep_done(part, it, &mut deleted));
         if outcome.is_err() {
             break;
         }
@@ -136,25 +122,14 @@ async fn delete(
     report_change(&matches, &deleted, "deleted", outcome)
 }
 
-async fn delete_part(
-    session: &mut Session,
+/// Adds the ACLs that have succeeded to `done`, and returns the first failure.
+fn keep_done<T>(
     acls: &[Acl],
-    deleted: &mut Vec<Acl>,
+    results: Vec<Result<T, client::Error>>,
+    done: &mut Vec<Acl>,
 ) -> Result<(), Failure> {
-    let request = DeleteAclsRequest::default().with_filters(acls.iter().map(Acl::filter).collect());
-    let results = session.any(&request, VERSION).await?.filter_results;
-    let mut outcome = Ok(());
-    for (place, acl) in acls.iter().enumerate() {
-        let what = format!("an ACL of `{}` on `{}` was not deleted", acl.principal, acl.name);
-        let result = results.get(place).ok_or_else(|| no_answer(&what)).and_then(|result| {
-            explained(&what, result.error_code, result.error_message.as_ref())?;
-            let mut found = result.matching_acls.iter();
-            found.try_for_each(|it| explained(&what, it.error_code, it.error_message.as_ref()))
-        });
-        deleted.extend(result.is_ok().then(|| acl.clone()));
-        outcome = outcome.and(result);
-    }
-    outcome
+    done.extend(acls.iter().zip(&results).filter(|(_, it)| it.is_ok()).map(|(acl, _)| acl.clone()));
+    Ok(results.into_iter().try_for_each(|result| result.map(drop))?)
 }
 
 /// Prints what was changed, also if the rest has failed.
@@ -169,42 +144,4 @@ fn report_change(
         report(matches, &format!("{rows}{} {done}\n", counted(acls.len(), "ACL")), &document(acls));
     }
     outcome
-}
-
-/// All ACLs, sorted.
-async fn describe(session: &mut Session) -> Result<Vec<Acl>, Failure> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let answer = session.any(&request, VERSION).await?;
-    explained("the ACLs cannot be read", answer.error_code, answer.error_message.as_ref())?;
-    let mut acls = Vec::new();
-    for resource in &answer.resources {
-        acls.extend(resource.acls.iter().map(|grant| Acl {
-            principal: grant.principal.to_string(),
-            resource: resource.resource_type,
-            name: resource.resource_name.to_string(),
-            pattern: resource.pattern_type,
-            permission: grant.permission_type,
-            operation: grant.operation,
-            host: grant.host.to_string(),
-        }));
-    }
-    acls.sort();
-    Ok(acls)
-}
-
-fn explained(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
-    checked(what, code, message).map_err(|failure| match ErrorCode::from_code(code) {
-        Some(ErrorCode::SecurityDisabled) => failure.hint(
-            "this broker lets everybody do everything; ACLs apply once a listener authenticates its \
-             clients, or with `acls_enabled = true` and `super_users` (docs/security.md)",
-        ),
-        _ => failure,
-    })
 }

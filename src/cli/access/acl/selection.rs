@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use admin::acls::{Acl, Useless, ALLOW, ANY, DENY, LITERAL, MATCH, PREFIXED};
 use clap::ArgMatches;
-use shards::metadata::access::{Host, Operation, Resource, CLUSTER_NAME};
+use shards::metadata::access::{Operation, Resource, CLUSTER_NAME};
 
-use super::entry::{word, Acl, ALLOW, ANY, DENY, LITERAL, MATCH, OPERATIONS, PREFIXED};
+use super::entry::{word, OPERATIONS};
 use super::flags::RESOURCE_FLAGS;
-use crate::cli::access::{check_new_name, usage, values};
+use crate::cli::access::{usage, values};
 use crate::failure::Failure;
 
 /// Kafka takes no more in one request.
@@ -36,7 +37,6 @@ struct Target {
     resource: Resource,
     name: String,
     operations: Vec<i8>,
-    possible: &'static [Operation],
 }
 
 impl Selection {
@@ -47,20 +47,23 @@ impl Selection {
         let pattern = selection.pattern.unwrap_or(LITERAL);
         let mut acls = BTreeSet::new();
         for side in &selection.sides {
-            side.check()?;
             let hosts = if side.hosts.is_empty() { &["*".to_owned()] } else { &side.hosts[..] };
             for target in &selection.targets {
-                target.check(selection.pattern)?;
                 for (principal, host) in pairs(&side.principals, hosts) {
-                    acls.extend(target.operations.iter().map(|operation| Acl {
-                        principal: principal.clone(),
-                        resource: target.resource as i8,
-                        name: target.name.clone(),
-                        pattern: target.pattern(pattern),
-                        permission: side.permission,
-                        operation: *operation,
-                        host: host.clone(),
-                    }));
+                    for operation in target.operations.iter().copied() {
+                        let acl = Acl {
+                            principal: principal.clone(),
+                            resource: target.resource as i8,
+                            name: target.name.clone(),
+                            pattern: target.pattern(pattern),
+                            permission: side.permission,
+                            operation,
+                            host: host.clone(),
+                        };
+                        let checked = acl.check_new(selection.pattern == Some(LITERAL));
+                        checked.map_err(|useless| target.explain(useless, operation))?;
+                        acls.insert(acl);
+                    }
                     if acls.len() > CREATED_MAX {
                         return Err(usage(format!("these are more than {CREATED_MAX} ACLs"))
                             .hint("use --prefixed, or several commands"));
@@ -174,7 +177,7 @@ fn targets(matches: &ArgMatches) -> Result<Vec<Target>, Failure> {
             .hint("a consumer without a group needs only `--operation read` on its topics"));
     }
     let mut targets = Vec::new();
-    for (flag, resource, possible) in RESOURCE_FLAGS {
+    for (flag, resource) in RESOURCE_FLAGS {
         let names = match resource {
             Resource::Cluster if matches.get_flag(flag) || matches.get_flag("idempotent") => {
                 vec![CLUSTER_NAME.to_owned()]
@@ -190,8 +193,7 @@ fn targets(matches: &ArgMatches) -> Result<Vec<Target>, Failure> {
             return Err(usage(format!("the role has no operation on --{flag}"))
                 .hint("name that resource in another command, with --operation"));
         }
-        let target =
-            |name| Target { flag, resource, name, operations: operations.clone(), possible };
+        let target = |name| Target { flag, resource, name, operations: operations.clone() };
         targets.extend(names.into_iter().map(target));
     }
     Ok(targets)
@@ -211,43 +213,26 @@ fn of_roles(matches: &ArgMatches, resource: Resource) -> Vec<i8> {
     given.flat_map(|(.., operations)| operations.iter().map(|it| *it as i8)).collect()
 }
 
-impl Side {
-    fn check(&self) -> Result<(), Failure> {
-        for principal in &self.principals {
-            check_new_name(principal.split_once(':').map_or(principal, |(_, name)| name))?;
-        }
-        match self.hosts.iter().find(|host| Host::parse(host).is_none()) {
-            Some(host) => Err(usage(format!("`{host}` is not an IP address or a CIDR block"))
-                .hint(
-                    "the broker knows only the addresses of clients: write 10.0.0.7 or 10.0.0.0/8",
-                )),
-            None => Ok(()),
-        }
-    }
-}
-
 impl Target {
-    /// Refuses a new ACL that would never apply.
-    fn check(&self, pattern: Option<i8>) -> Result<(), Failure> {
+    /// Words the reason why a new ACL of this target would never apply.
+    fn explain(&self, useless: Useless, operation: i8) -> Failure {
         let Target { flag, name, .. } = self;
-        check_new_name(name)?;
-        let is_wildcard = name == "*" && pattern != Some(PREFIXED);
-        let is_meant = pattern == Some(LITERAL) && self.resource != Resource::Topic;
-        if name.contains('*') && !is_wildcard && !is_meant {
-            return Err(usage(format!("`*` in `--{flag} {name}` would match only a star")).hint(
-                format!(
+        match useless {
+            Useless::Name(error) => error.into(),
+            Useless::Host(_) => usage(useless.to_string()).hint(
+                "the broker knows only the addresses of clients: write 10.0.0.7 or 10.0.0.0/8",
+            ),
+            Useless::Star(_) => usage(format!("`*` in `--{flag} {name}` would match only a star"))
+                .hint(format!(
                     "write `--{flag} PREFIX --prefixed`, or `--{flag} '*'` alone for all names"
-                ),
-            ));
+                )),
+            Useless::Operation(possible) => {
+                let words = Vec::from_iter(possible.iter().map(|it| word(OPERATIONS, *it as i8)))
+                    .join(", ");
+                usage(format!("--{flag} has no operation `{}`", word(OPERATIONS, operation)))
+                    .hint(format!("it has {words}; use one command for each type of resource"))
+            }
         }
-        let possible = self.possible.iter().chain(&[Operation::All]).map(|it| *it as i8);
-        let possible = Vec::from_iter(possible);
-        let Some(wrong) = self.operations.iter().find(|it| !possible.contains(it)) else {
-            return Ok(());
-        };
-        let words = Vec::from_iter(possible.iter().map(|it| word(OPERATIONS, *it))).join(", ");
-        Err(usage(format!("--{flag} has no operation `{}`", word(OPERATIONS, *wrong)))
-            .hint(format!("it has {words}; use one command for each type of resource")))
     }
 
     fn contains(&self, acl: &Acl, pattern: i8) -> bool {

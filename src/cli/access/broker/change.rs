@@ -5,20 +5,18 @@
 
 use std::collections::BTreeMap;
 
+use admin::configs::{self, Scope, Settings, Source};
+use admin::deletions::{self, Deletion};
 use clap::ArgMatches;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use net::ErrorCode;
 use serde_json::json;
-use shards::config::alter::{DELETE, SET};
 use shards::config::broker;
 
-use super::described::{describe, resource_name, scope, Nodes, Settings, Source, BROKER_RESOURCE};
+use super::described::{describe, Nodes};
 use super::{names, risks};
 use crate::cli::access::{ask, report, usage, values};
-use crate::cli::client::connect::{checked, no_answer, text, Session};
+use crate::cli::client::connect::Session;
+use crate::cli::confirm;
 use crate::cli::output::{note, or_dash};
 use crate::failure::Failure;
 
@@ -69,23 +67,26 @@ impl Change {
         Ok(Change { node: matches.get_one("node").copied(), values })
     }
 
-    pub async fn carry_out(self, mut session: Session, matches: ArgMatches) -> Result<(), Failure> {
-        let nodes = Nodes::describe(&mut session, self.node).await?;
-        let before = describe(&mut session, self.node).await?;
+    pub async fn carry_out(self, session: Session, matches: ArgMatches) -> Result<(), Failure> {
+        let nodes = Nodes::describe(&session, self.node).await?;
+        let before = describe(&session, self.node).await?;
         self.check_names(&nodes, &before)?;
-        self.send(&mut session, true).await?;
-        let risks = self.risks(&nodes);
+        self.send(&session, true).await?;
+        let mut risks = self.risks(&nodes);
         if !risks.is_empty() {
-            ask(&matches, &risks.join("\n"), &format!("Change {}?", scope(self.node)))?;
+            if !confirm::is_given(&matches) {
+                risks.extend(self.deletion(&session).await.map(|it| format!("This deletes {it}.")));
+            }
+            ask(&matches, &risks.join("\n"), &format!("Change {}?", Scope::Broker(self.node)))?;
         }
-        self.send(&mut session, false).await?;
+        self.send(&session, false).await?;
         self.report(&matches, &before);
         self.remarks(&nodes).iter().for_each(|remark| note(remark));
         Ok(())
     }
 
     fn source(&self) -> Source {
-        self.node.map_or(Source::Cluster, |_| Source::Node)
+        Scope::Broker(self.node).source()
     }
 
     /// Kafka would keep a mistyped name, and every broker lets any name be removed.
@@ -104,35 +105,34 @@ impl Change {
         Ok(())
     }
 
-    async fn send(&self, session: &mut Session, only_checks: bool) -> Result<(), Failure> {
-        let config = |(name, value): (&String, &Option<String>)| {
-            AlterableConfig::default()
-                .with_name(text(name))
-                .with_config_operation(if value.is_some() { SET } else { DELETE })
-                .with_value(value.as_deref().map(text))
-        };
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(BROKER_RESOURCE)
-            .with_resource_name(text(&resource_name(self.node)))
-            .with_configs(self.values.iter().map(config).collect());
-        let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![resource])
-            .with_validate_only(only_checks);
-        let answer = match self.node {
-            Some(id) => session.at(id, &request, 1).await?,
-            None => session.any(&request, 1).await?,
-        };
-        let what = format!("the settings of {} were not changed", scope(self.node));
-        let result = answer.responses.first().ok_or_else(|| no_answer(&what))?;
-        let is_invalid = [ErrorCode::InvalidRequest, ErrorCode::InvalidConfig]
-            .iter()
-            .any(|code| code.code() == result.error_code);
-        checked(&what, result.error_code, result.error_message.as_ref()).map_err(|failure| {
-            match self.values.keys().find(|name| is_invalid && names::needs_restart(name)) {
-                Some(name) => names::only_at_start(name),
-                None => failure,
-            }
-        })
+    async fn send(&self, session: &Session, only_checks: bool) -> Result<(), Failure> {
+        let changes = Vec::from_iter(self.values.clone());
+        configs::alter(session, Scope::Broker(self.node), &changes, only_checks).await.map_err(
+            |failure| {
+                let is_invalid = matches!(
+                    failure.code,
+                    Some(ErrorCode::InvalidRequest | ErrorCode::InvalidConfig)
+                );
+                match self.values.keys().find(|name| is_invalid && names::needs_restart(name)) {
+                    Some(name) => names::only_at_start(name),
+                    None => failure,
+                }
+            },
+        )
+    }
+
+    /// What the change deletes in the topics that have no values of their own, as far as the caller may see them.
+    async fn deletion(&self, session: &Session) -> Option<Deletion> {
+        let of_topics = self.values.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix("log.")?.to_owned(), value.clone()))
+        });
+        let (changes, mut all) = (Vec::from_iter(of_topics), Vec::new());
+        for topic in session.metadata(None, false).await.ok()?.topics {
+            all.extend(
+                deletions::forecast(session, &topic.name?, self.source(), &changes).await.ok()?,
+            );
+        }
+        all.into_iter().reduce(Deletion::and)
     }
 
     /// A line for each setting whose change needs a confirmation.
@@ -152,7 +152,7 @@ impl Change {
     }
 
     fn report(&self, matches: &ArgMatches, before: &Settings) {
-        let (mut text, mut json, scope) = (String::new(), Vec::new(), scope(self.node));
+        let (mut text, mut json, scope) = (String::new(), Vec::new(), Scope::Broker(self.node));
         for (name, value) in &self.values {
             let old = before.get(name).filter(|setting| setting.source == self.source());
             let previous = old.and_then(|setting| setting.value.as_ref());

@@ -10,11 +10,12 @@ mod risks;
 
 use std::collections::BTreeMap;
 
+use admin::configs::Source;
 use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
 use self::change::Change;
-use self::described::{Nodes, Source};
+use self::described::Nodes;
 use super::{family, report, switch, values};
 use crate::cli::client::connect::{in_session, Session};
 use crate::cli::confirm;
@@ -86,8 +87,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Nodes that agree about a setting share its row. If a node does not answer, the others are shown and
 /// the command fails.
-async fn list_settings(mut session: Session, matches: ArgMatches) -> Result<(), Failure> {
-    let nodes = Nodes::describe(&mut session, matches.get_one("node").copied()).await?;
+async fn list_settings(session: Session, matches: ArgMatches) -> Result<(), Failure> {
+    let nodes = Nodes::describe(&session, matches.get_one("node").copied()).await?;
     if nodes.settings.is_empty() {
         return nodes.outcome();
     }

@@ -3,11 +3,11 @@
 //!
 //! Pure. The broker decides what it accepts; the tables of this binary only explain a refusal.
 
+use admin::settings::{for_broker, BadValue};
 use shards::config::{broker, topic, ConfigError, Effect, Type};
 use shards::metadata::Configs;
 
 use crate::cli::access::usage;
-use crate::cli::topic::settings::{for_broker, NoSetting};
 use crate::config::{nearest_of, Key, Target, KEYS};
 use crate::failure::Failure;
 use crate::input::{amounts, word};
@@ -22,7 +22,7 @@ pub fn of_kafka(written: &str) -> String {
 }
 
 /// The value as the broker takes it: without a unit.
-pub fn plain_value(name: &str, value: &str) -> Result<String, NoSetting> {
+pub fn plain_value(name: &str, value: &str) -> Result<String, BadValue> {
     let value = for_broker(name, word::bare(value))?;
     match broker::definition(name).map(|definition| definition.kind) {
         Some(Type::Short | Type::Int | Type::Long) => Ok(amounts::integer(&value)?.to_string()),

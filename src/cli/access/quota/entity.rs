@@ -3,14 +3,12 @@
 //! Each part is a name or the default, which gives every name without a quota one of its own.
 
 use std::collections::BTreeMap;
-use std::net::{AddrParseError, IpAddr};
 
+use admin::names::{name, user_name};
+use admin::quotas::address;
 use clap::{Arg, ArgGroup, ArgMatches, Command};
-use kafka_protocol::messages::alter_client_quotas_request::EntityData;
-use kafka_protocol::messages::describe_client_quotas_response::EntityData as Described;
 
-use crate::cli::access::{name, switch, user_name};
-use crate::cli::client::connect::text;
+use crate::cli::access::switch;
 
 /// The types of Kafka's protocol, which are also flags, each with the flag of its default.
 const PARTS: [(&str, &str); 3] =
@@ -51,12 +49,6 @@ pub fn with_flags(command: Command, is_required: bool) -> Command {
     command.args(flags.map(|flag| flag.help_heading("Who"))).group(group)
 }
 
-/// In the form in which the broker stores it.
-fn address(text: &str) -> Result<String, AddrParseError> {
-    let address: IpAddr = text.trim().trim_matches(['[', ']']).parse()?;
-    Ok(address.to_canonical().to_string())
-}
-
 impl Entity {
     pub fn read(matches: &ArgMatches) -> Entity {
         let part = |(kind, default): (&str, &str)| {
@@ -66,34 +58,16 @@ impl Entity {
         Entity(PARTS.into_iter().filter_map(part).collect())
     }
 
-    pub fn of_answer(parts: &[Described]) -> Entity {
-        let part = |part: &Described| {
-            let name = part.entity_name.as_ref().map(|name| name.to_string());
-            // Kafka may spell an IPv6 address in another way.
-            let name = name.map(|name| match part.entity_type.as_str() {
-                "ip" => address(&name).unwrap_or(name),
-                _ => name,
-            });
-            (part.entity_type.to_string(), name)
-        };
-        Entity(parts.iter().map(part).collect())
+    pub fn of_parts(parts: Vec<(String, Option<String>)>) -> Entity {
+        Entity(parts.into_iter().collect())
     }
 
-    pub fn for_request(&self) -> Vec<EntityData> {
-        let part = |(kind, name): (&String, &Option<String>)| {
-            EntityData::default()
-                .with_entity_type(text(kind))
-                .with_entity_name(name.as_deref().map(text))
-        };
-        self.0.iter().map(part).collect()
+    pub fn parts(&self) -> Vec<(String, Option<String>)> {
+        self.0.clone().into_iter().collect()
     }
 
     pub fn is_address(&self) -> bool {
         self.0.contains_key("ip")
-    }
-
-    pub fn names(&self) -> impl Iterator<Item = &String> {
-        self.0.values().flatten()
     }
 
     /// Whether it has all parts of the other one, and perhaps more.

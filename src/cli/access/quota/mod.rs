@@ -4,23 +4,19 @@
 //! entity that it names: the quotas of a user with a client id outlast those of the user alone.
 
 mod entity;
-mod rates;
 
+use admin::quotas::{self, Useless};
+use admin::rates::{Rate, OF_ADDRESSES, RATES};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
-use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use net::text::counted;
 use serde_json::{json, Value};
 
 use self::entity::{with_flags, Entity};
-use self::rates::{Rate, OF_ADDRESSES, RATES};
-use super::{ask, check_new_name, family, report, switch, usage};
-use crate::cli::client::connect::{checked, in_session, no_answer, text, Session};
+use super::{ask, family, report, switch, usage};
+use crate::cli::client::connect::{in_session, Session};
 use crate::cli::confirm;
 use crate::cli::output::Table;
 use crate::failure::{Exit, Failure};
-
-const VERSION: i16 = 1;
 
 /// One limit of one entity.
 struct Quota {
@@ -62,14 +58,14 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     match verb {
         "create" => {
             let quotas = new_quotas(matches, &entity)?;
-            in_session(move |mut session| async move {
-                alter(&mut session, &entity, &quotas, false).await?;
+            in_session(move |session| async move {
+                alter(&session, &entity, &quotas, false).await?;
                 report_change(&own, &quotas, "set");
                 Ok(())
             })
         }
-        "list" => in_session(move |mut session| async move {
-            let mut quotas = describe(&mut session).await?;
+        "list" => in_session(move |session| async move {
+            let mut quotas = describe(&session).await?;
             quotas.retain(|quota| quota.entity.includes(&entity));
             report(&own, &table(&quotas), &document(&quotas));
             Ok(())
@@ -80,13 +76,11 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn new_quotas(matches: &ArgMatches, entity: &Entity) -> Result<Vec<Quota>, Failure> {
-    for name in entity.names() {
-        check_new_name(name)?;
-        if ["*", "<default>"].contains(&name.as_str()) {
-            return Err(usage(format!("a quota of `{name}` would apply only to that very name"))
-                .hint("--default-user and --default-client-id apply to everybody"));
-        }
-    }
+    quotas::check_new_entity(&entity.parts()).map_err(|useless| match useless {
+        Useless::Name(error) => error.into(),
+        Useless::Wildcard(_) => usage(useless.to_string())
+            .hint("--default-user and --default-client-id apply to everybody"),
+    })?;
     let fits = |rate: &Rate| (rate.name == OF_ADDRESSES) == entity.is_address();
     let possible = RATES.iter().filter(|rate| fits(rate)).map(|rate| format!("--{}", rate.flag()));
     let hint = format!("use {}", Vec::from_iter(possible).join(", "));
@@ -105,13 +99,13 @@ fn new_quotas(matches: &ArgMatches, entity: &Entity) -> Result<Vec<Quota>, Failu
     }
 }
 
-async fn delete(mut session: Session, matches: ArgMatches, entity: Entity) -> Result<(), Failure> {
+async fn delete(session: Session, matches: ArgMatches, entity: Entity) -> Result<(), Failure> {
     let only = Vec::from_iter(RATES.iter().map(|it| it.name).filter(|it| matches.get_flag(it)));
-    let mut quotas = describe(&mut session).await?;
+    let mut quotas = describe(&session).await?;
     quotas.retain(|it| it.entity == entity && (only.is_empty() || only.contains(&&*it.rate)));
     if !quotas.is_empty() {
         ask(&matches, &table(&quotas), &format!("Delete {}?", counted(quotas.len(), "quota")))?;
-        alter(&mut session, &entity, &quotas, true).await?;
+        alter(&session, &entity, &quotas, true).await?;
     } else if !matches.get_flag("if-exists") {
         return Err(Failure::new(Exit::Failed, "there is no such quota, so none was deleted")
             .hint(
@@ -123,35 +117,24 @@ async fn delete(mut session: Session, matches: ArgMatches, entity: Entity) -> Re
 }
 
 async fn alter(
-    session: &mut Session,
+    session: &Session,
     entity: &Entity,
     quotas: &[Quota],
     removes: bool,
 ) -> Result<(), Failure> {
-    let operation = |quota: &Quota| {
-        OpData::default().with_key(text(&quota.rate)).with_value(quota.limit).with_remove(removes)
-    };
-    let entry = EntryData::default()
-        .with_entity(entity.for_request())
-        .with_ops(quotas.iter().map(operation).collect());
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let answer = session.any(&request, VERSION).await?;
-    let what = "the quota was not changed";
-    let result = answer.entries.first().ok_or_else(|| no_answer(what))?;
-    checked(what, result.error_code, result.error_message.as_ref())
+    let limits = quotas.iter().map(|it| (it.rate.clone(), Some(it.limit).filter(|_| !removes)));
+    quotas::alter(session, &entity.parts(), &Vec::from_iter(limits)).await
 }
 
 /// All quotas, sorted.
-async fn describe(session: &mut Session) -> Result<Vec<Quota>, Failure> {
-    let answer = session.any(&DescribeClientQuotasRequest::default(), VERSION).await?;
-    checked("the quotas cannot be read", answer.error_code, answer.error_message.as_ref())?;
+async fn describe(session: &Session) -> Result<Vec<Quota>, Failure> {
     let mut quotas = Vec::new();
-    for entry in answer.entries.unwrap_or_default() {
-        let entity = Entity::of_answer(&entry.entity);
-        quotas.extend(entry.values.iter().map(|value| Quota {
+    for entry in quotas::list(session).await? {
+        let entity = Entity::of_parts(entry.entity);
+        quotas.extend(entry.limits.into_iter().map(|(rate, limit)| Quota {
             entity: entity.clone(),
-            rate: value.key.to_string(),
-            limit: value.value,
+            rate,
+            limit,
         }));
     }
     quotas.sort_by_cached_key(|quota| (quota.entity.cells(), quota.rate.clone()));

@@ -3,17 +3,17 @@
 //! `create` never changes a user that exists. `alter` replaces every credential of a user, so that the
 //! old password works with no mechanism.
 
-mod credentials;
 mod password;
 
+use admin::names::{check_new_user, user_name};
+use admin::users::{self, mechanism_name, Credentials, Salted};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use net::text::counted;
 use security::sasl::{Hash, ITERATIONS};
 use security::Secret;
 use serde_json::json;
 
-use self::credentials::{mechanism_name, Credentials};
-use super::{ask, check_new_name, family, report, switch, usage, user_name, values};
+use super::{ask, family, report, switch, usage, values};
 use crate::cli::client::connect::{in_session, Session};
 use crate::cli::confirm;
 use crate::cli::output::{list, note, Table};
@@ -100,24 +100,20 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 fn new_name(matches: &ArgMatches) -> Result<String, Failure> {
     let name: String = values(matches, "user").remove(0);
-    check_new_name(&name)?;
+    check_new_user(&name)?;
     if name.len() > NEW_NAME_MAX_BYTES {
         return Err(usage(format!("the name of a user has at most {NEW_NAME_MAX_BYTES} bytes")));
-    }
-    if ["*", "ANONYMOUS"].contains(&name.as_str()) {
-        return Err(usage(format!("`User:{name}` stands for other clients in ACLs"))
-            .hint("choose another name"));
     }
     Ok(name)
 }
 
 async fn create(
-    mut session: Session,
+    session: Session,
     matches: ArgMatches,
     user: String,
     given: Option<Secret>,
 ) -> Result<(), Failure> {
-    let mut found = credentials::describe_newest(&mut session, std::slice::from_ref(&user)).await?;
+    let mut found = users::describe_newest(&session, std::slice::from_ref(&user)).await?;
     match found.remove(&user) {
         Some(old) if matches.get_flag("if-not-exists") => {
             report_user(&matches, &user, "exists", &old, None);
@@ -131,12 +127,12 @@ async fn create(
 }
 
 async fn alter(
-    mut session: Session,
+    session: Session,
     matches: ArgMatches,
     user: String,
     given: Option<Secret>,
 ) -> Result<(), Failure> {
-    let mut found = credentials::describe_newest(&mut session, std::slice::from_ref(&user)).await?;
+    let mut found = users::describe_newest(&session, std::slice::from_ref(&user)).await?;
     let old = found.remove(&user).ok_or_else(|| unknown(&user))?;
     if given.is_none() {
         let stake = format!("No flag gives a password, so user {user} gets a generated one.");
@@ -147,7 +143,7 @@ async fn alter(
 
 /// Sets the credentials that the user has, and those that the flags name.
 async fn set_password(
-    mut session: Session,
+    session: Session,
     matches: &ArgMatches,
     user: &str,
     mut all: Credentials,
@@ -162,8 +158,8 @@ async fn set_password(
     let password = given.unwrap_or_else(|| Secret::new(password::random_text(session.shard())));
     for (done, (hash, before)) in all.iter().enumerate() {
         let iterations = matches.get_one("iterations").copied().unwrap_or(*before);
-        let set = credentials::set(&mut session, user, *hash, iterations, &password).await;
-        set.map_err(|failure| match done {
+        let salted = Salted::new(&password, *hash, iterations, session.shard().entropy());
+        users::set(&session, user, salted).await.map_err(|failure| match done {
             0 => failure,
             _ => failure.detail("the other mechanism has the new password already").hint(format!(
                 "set both with `user alter {user} --mechanism {}`",
@@ -197,9 +193,9 @@ fn report_user(
     }
 }
 
-async fn list_users(mut session: Session, matches: ArgMatches) -> Result<(), Failure> {
+async fn list_users(session: Session, matches: ArgMatches) -> Result<(), Failure> {
     let names: Vec<String> = values(&matches, "user");
-    let users = credentials::describe(&mut session, &names).await?;
+    let users = users::describe(&session, &names).await?;
     if let Some(name) = names.iter().find(|name| !users.contains_key(*name)) {
         return Err(unknown(name));
     }
@@ -216,10 +212,10 @@ async fn list_users(mut session: Session, matches: ArgMatches) -> Result<(), Fai
     Ok(())
 }
 
-async fn delete(mut session: Session, matches: ArgMatches) -> Result<(), Failure> {
+async fn delete(session: Session, matches: ArgMatches) -> Result<(), Failure> {
     let (names, only): (Vec<String>, Vec<Hash>) =
         (values(&matches, "user"), values(&matches, "mechanism"));
-    let users = credentials::describe_newest(&mut session, &names).await?;
+    let users = users::describe_newest(&session, &names).await?;
     let (mut doomed, mut table) = (Vec::new(), Table::new(&["USER", "MECHANISM"]));
     for name in &names {
         let all = users.get(name).into_iter().flat_map(Credentials::keys).copied();
@@ -243,7 +239,7 @@ async fn delete(mut session: Session, matches: ArgMatches) -> Result<(), Failure
         let mut gone = Vec::new();
         for hash in &hashes {
             if outcome.is_ok() {
-                outcome = credentials::remove(&mut session, name, *hash).await;
+                outcome = users::remove(&session, name, *hash).await;
                 gone.extend(outcome.is_ok().then_some(mechanism_name(*hash)));
             }
         }

@@ -10,19 +10,17 @@ mod text;
 use clap::{ArgMatches, Command};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, MetadataResponse};
+use kafka_protocol::messages::{DescribeClusterResponse, MetadataResponse};
 use rt::Shard;
 use serde_json::Value;
 
 use super::progress;
-use crate::cli::client::connect::{bootstrap, checked, on_shard, Session};
+use crate::cli::client::connect::{bootstrap, on_shard, open};
 use crate::cli::client::http;
 use crate::cli::output::note;
 use crate::cli::report::{items, Format};
 use crate::failure::{Exit, Failure};
 
-/// `endpoint_type` of brokers.
-const BROKERS: i8 = 1;
 const NO_RELEASES: &str = "note: to see health problems, versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
                            name its admin port too: -b HOST:PORT,HOST:ADMIN_PORT";
 
@@ -267,12 +265,8 @@ async fn ask(
     shard: &Shard,
     place: &str,
 ) -> Result<(DescribeClusterResponse, MetadataResponse), Failure> {
-    let mut session = Session::open(shard.clone(), place).await?;
-    let request = DescribeClusterRequest::default()
-        .with_endpoint_type(BROKERS)
-        .with_include_fenced_brokers(true);
-    let cluster = session.any(&request, 2).await?;
-    checked("the cluster", cluster.error_code, cluster.error_message.as_ref())?;
+    let session = open(shard.clone(), place).await?;
+    let cluster = admin::replicas::brokers(&session, true).await?;
     Ok((cluster, session.metadata(None, false).await?))
 }
 

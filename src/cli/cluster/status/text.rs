@@ -157,7 +157,7 @@ fn named(found: &[&Partition]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::client::connect::{text as protocol_text, topic_name};
+    use crate::cli::client::connect::text as protocol_text;
     use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
     use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
     use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -200,7 +200,7 @@ mod tests {
         };
         let of = |partitions| {
             let topic = MetadataResponseTopic::default()
-                .with_name(Some(topic_name("t")))
+                .with_name(Some(protocol_text("t")))
                 .with_partitions(partitions);
             MetadataResponse::default().with_topics(vec![topic])
         };

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use client::{checked, text, Cluster};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -15,30 +16,44 @@ use net::ErrorCode;
 use security::sasl::{Hash, Mechanism};
 use security::Secret;
 
-use super::password::random_text;
-use crate::cli::client::connect::{checked, no_answer, text, Session};
-use crate::failure::Failure;
+use crate::only;
 
 /// The iterations of each credential of a user.
 pub type Credentials = BTreeMap<Hash, i32>;
+
+/// What a broker stores in place of a password.
+pub struct Salted(ScramCredentialUpsertion, Hash);
+
+impl Salted {
+    /// Takes some milliseconds. The salt must be random.
+    pub fn new(password: &Secret, hash: Hash, iterations: i32, salt: [u8; 16]) -> Salted {
+        let salted = hash.salted_password(password, &salt, iterations.unsigned_abs());
+        let credential = ScramCredentialUpsertion::default()
+            .with_mechanism(hash as i8)
+            .with_iterations(iterations)
+            .with_salt(salt.to_vec().into())
+            .with_salted_password(salted.into());
+        Salted(credential, hash)
+    }
+}
 
 pub fn mechanism_name(hash: Hash) -> &'static str {
     Mechanism::Scram(hash).name()
 }
 
 /// Those of the named users that exist, or all users if none is named.
-pub async fn describe(
-    session: &mut Session,
+pub async fn describe<C: Cluster>(
+    cluster: &C,
     names: &[String],
-) -> Result<BTreeMap<String, Credentials>, Failure> {
+) -> Result<BTreeMap<String, Credentials>, C::Error> {
     let named = names.iter().map(|name| UserName::default().with_name(text(name)));
     let request = DescribeUserScramCredentialsRequest::default()
         .with_users((!names.is_empty()).then(|| named.collect()));
-    let answer = session.any(&request, 0).await?;
+    let response = cluster.request(None, request).await?;
     let what = "the users cannot be read";
-    checked(what, answer.error_code, answer.error_message.as_ref())?;
+    checked(what, response.error_code, response.error_message.as_ref())?;
     let mut users = BTreeMap::new();
-    for user in answer.results {
+    for user in response.results {
         if user.error_code == ErrorCode::ResourceNotFound.code() {
             continue;
         }
@@ -52,48 +67,38 @@ pub async fn describe(
 
 /// The same before a change. A node that lags behind would not know a new user, whose password
 /// `create` would then replace; an empty change makes the node catch up.
-pub async fn describe_newest(
-    session: &mut Session,
+pub async fn describe_newest<C: Cluster>(
+    cluster: &C,
     names: &[String],
-) -> Result<BTreeMap<String, Credentials>, Failure> {
-    session.any(&AlterUserScramCredentialsRequest::default(), 0).await?;
-    describe(session, names).await
+) -> Result<BTreeMap<String, Credentials>, C::Error> {
+    cluster.request(None, AlterUserScramCredentialsRequest::default()).await?;
+    describe(cluster, names).await
 }
 
-pub async fn set(
-    session: &mut Session,
+pub async fn set<C: Cluster>(
+    cluster: &C,
     user: &str,
-    hash: Hash,
-    iterations: i32,
-    password: &Secret,
-) -> Result<(), Failure> {
-    let salt = random_text(session.shard()).into_bytes();
-    let salted = hash.salted_password(password, &salt, iterations.unsigned_abs());
-    let credential = ScramCredentialUpsertion::default()
-        .with_name(text(user))
-        .with_mechanism(hash as i8)
-        .with_iterations(iterations)
-        .with_salt(salt.into())
-        .with_salted_password(salted.into());
-    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
+    Salted(credential, hash): Salted,
+) -> Result<(), C::Error> {
+    let request = AlterUserScramCredentialsRequest::default()
+        .with_upsertions(vec![credential.with_name(text(user))]);
     let what = format!("the password of user `{user}` for {} was not set", mechanism_name(hash));
-    alter(session, &request, &what).await
+    alter(cluster, request, &what).await
 }
 
-pub async fn remove(session: &mut Session, user: &str, hash: Hash) -> Result<(), Failure> {
+pub async fn remove<C: Cluster>(cluster: &C, user: &str, hash: Hash) -> Result<(), C::Error> {
     let credential =
         ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(hash as i8);
     let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![credential]);
     let what = format!("{} of user `{user}` was not deleted", mechanism_name(hash));
-    alter(session, &request, &what).await
+    alter(cluster, request, &what).await
 }
 
-async fn alter(
-    session: &mut Session,
-    request: &AlterUserScramCredentialsRequest,
+async fn alter<C: Cluster>(
+    cluster: &C,
+    request: AlterUserScramCredentialsRequest,
     what: &str,
-) -> Result<(), Failure> {
-    let answer = session.any(request, 0).await?;
-    let result = answer.results.first().ok_or_else(|| no_answer(what))?;
-    checked(what, result.error_code, result.error_message.as_ref())
+) -> Result<(), C::Error> {
+    let result = only(what, cluster.request(None, request).await?.results)?;
+    Ok(checked(what, result.error_code, result.error_message.as_ref())?)
 }

@@ -2,7 +2,7 @@
 //!
 //! The flag of a rate is Kafka's name for it, with dashes. Pure.
 
-use crate::input::amounts::{self, Unreadable};
+use crate::amounts::{self, Unreadable};
 
 /// The protocol carries a limit as a double, which is exact up to here.
 const BYTES_MAX: i64 = 1 << 53;

@@ -1,0 +1,74 @@
+//! The Kafka client of the command line, the console and features: routing, retries and versions.
+//!
+//! [`Cluster`] is what an operation needs to reach brokers. [`Session`] provides it over sockets, and the console
+//! within the broker. Nothing here is global, so one process can use several clusters. A client belongs to one shard.
+
+mod credentials;
+mod error;
+mod requests;
+mod session;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::time::Duration;
+
+use net::StrBytes;
+
+pub use credentials::Credentials;
+pub use error::{checked, ClusterError, Error, FailedAttempt};
+pub use requests::Sent;
+pub use session::{leaders_of, Session, CONNECT_LIMIT};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The leader of each partition of a topic, if it has one.
+pub type Leaders = BTreeMap<i32, Option<i32>>;
+
+pub trait Cluster {
+    type Error: ClusterError;
+    /// The time that a broker gets for a change. The client waits longer, so that it gets the broker's error.
+    const TIMEOUT_MS: i32;
+    /// For how long [`with_retries`] goes on.
+    const RETRY_LIMIT: Duration;
+
+    fn shard(&self) -> &rt::Shard;
+
+    /// Sends a request once, to this broker or to any, in the highest version that both sides know.
+    fn request<R: Sent>(
+        &self,
+        broker: Option<i32>,
+        request: R,
+    ) -> impl Future<Output = Result<R::Response, Self::Error>>;
+
+    /// The current leaders of a topic, which must exist.
+    fn leaders(&self, topic: &str) -> impl Future<Output = Result<Leaders, Self::Error>>;
+}
+
+/// Repeats an attempt while it fails for a reason that may pass. It must be safe to repeat, and find its broker anew.
+pub async fn with_retries<C: Cluster, T>(
+    cluster: &C,
+    attempt: impl AsyncFn() -> Result<T, C::Error>,
+) -> Result<T, C::Error> {
+    let (shard, deadline) = (cluster.shard(), cluster.shard().now() + C::RETRY_LIMIT);
+    loop {
+        match attempt().await {
+            Err(error) if error.is_retriable() && shard.now() < deadline => {}
+            outcome => return outcome,
+        }
+        shard.sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The partitions of each broker that leads any.
+pub fn by_leader(leaders: &Leaders) -> BTreeMap<i32, Vec<i32>> {
+    let mut led = BTreeMap::<i32, Vec<i32>>::new();
+    for (partition, leader) in leaders {
+        leader.iter().for_each(|leader| led.entry(*leader).or_default().push(*partition));
+    }
+    led
+}
+
+/// Any of the string types of Kafka's messages.
+pub fn text<T: From<StrBytes>>(text: &str) -> T {
+    StrBytes::from_string(text.to_owned()).into()
+}

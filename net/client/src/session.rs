@@ -1,0 +1,227 @@
+//! Connections to the brokers of one cluster, which are opened when they are needed.
+//!
+//! A request takes its connection, and returns it with the response. So a connection whose request has failed or was
+//! dropped is closed, and the next request opens another. A session never repeats a request.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
+use kafka_protocol::protocol::Request;
+use net::client::{Client, ClientError};
+use rt::Shard;
+
+use crate::{
+    checked, text, Cluster, ClusterError, Credentials, Error, FailedAttempt, Leaders, Sent,
+};
+
+pub const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(40);
+
+/// A host and a port.
+type Address = (String, u16);
+
+/// Its methods fail with `E`.
+pub struct Session<E = Error> {
+    shard: Shard,
+    credentials: Arc<Credentials>,
+    bootstrap: Vec<Address>,
+    /// The brokers in the last Metadata response.
+    brokers: RefCell<BTreeMap<i32, Address>>,
+    /// The one without a broker is for the requests that any broker takes.
+    connections: RefCell<BTreeMap<Option<i32>, Connection>>,
+    error: PhantomData<E>,
+}
+
+struct Connection {
+    client: Client,
+    address: String,
+    /// Empty until a request needs them.
+    versions: Vec<ApiVersion>,
+}
+
+impl<E: ClusterError> Session<E> {
+    /// Connects to the first of the bootstrap brokers that can be reached.
+    pub async fn open(
+        shard: Shard,
+        bootstrap: Vec<Address>,
+        credentials: Arc<Credentials>,
+    ) -> Result<Self, E> {
+        let (brokers, connections, error) = Default::default();
+        let session = Session { shard, credentials, bootstrap, brokers, connections, error };
+        session.reconnect().await.map(|()| session)
+    }
+
+    /// Replaces all connections. Any broker will do that is known by now.
+    pub async fn reconnect(&self) -> Result<(), E> {
+        self.connections.borrow_mut().clear();
+        let connection = self.take(None).await?;
+        self.connections.borrow_mut().insert(None, connection);
+        Ok(())
+    }
+
+    pub fn shard(&self) -> &Shard {
+        &self.shard
+    }
+
+    /// Sends a request in exactly this version. A broker must be in the last Metadata response.
+    pub async fn exchange<R: Request>(
+        &self,
+        broker: Option<i32>,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, E> {
+        let mut connection = self.take(broker).await?;
+        let response = connection.call(&self.shard, request, version).await?;
+        self.connections.borrow_mut().insert(broker, connection);
+        Ok(response)
+    }
+
+    /// The connection to one broker, for pipelining. After a failure, the caller must reconnect.
+    pub async fn client(&mut self, broker: i32) -> Result<&mut Client, E> {
+        let connection = self.take(Some(broker)).await?;
+        Ok(&mut self.connections.get_mut().entry(Some(broker)).or_insert(connection).client)
+    }
+
+    /// Metadata of the named topics, or of all.
+    pub async fn metadata(
+        &self,
+        topics: Option<&[String]>,
+        create: bool,
+    ) -> Result<MetadataResponse, E> {
+        let named = |name: &String| MetadataRequestTopic::default().with_name(Some(text(name)));
+        let topics = topics.map(|names| names.iter().map(named).collect());
+        let request =
+            MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(create);
+        let response = self.request(None, request).await?;
+        let brokers = response.brokers.iter().filter_map(|broker| {
+            Some((broker.node_id.0, (broker.host.to_string(), u16::try_from(broker.port).ok()?)))
+        });
+        self.brokers.replace(brokers.collect());
+        Ok(response)
+    }
+
+    /// Metadata of one topic that must exist.
+    pub async fn topic(&self, name: &str) -> Result<MetadataResponseTopic, E> {
+        let (what, mut response) =
+            (format!("topic `{name}`"), self.metadata(Some(&[name.to_owned()]), false).await?);
+        let topic = response.topics.pop().ok_or_else(|| Error::Missing(what.clone()))?;
+        Ok(checked(&what, topic.error_code, None).map(|()| topic)?)
+    }
+
+    async fn take(&self, broker: Option<i32>) -> Result<Connection, Error> {
+        if let Some(connection) = self.connections.borrow_mut().remove(&broker) {
+            return Ok(connection);
+        }
+        let addresses = match broker {
+            Some(id) => {
+                vec![self.brokers.borrow().get(&id).cloned().ok_or(Error::UnknownBroker(id))?]
+            }
+            None => self.bootstrap.iter().chain(self.brokers.borrow().values()).cloned().collect(),
+        };
+        let mut attempts = Vec::new();
+        for (host, port) in addresses {
+            match self.connect(&host, port).await {
+                Ok(client) => {
+                    return Ok(Connection {
+                        client,
+                        address: format!("{host}:{port}"),
+                        versions: Vec::new(),
+                    })
+                }
+                Err(attempt) => attempts.push(attempt),
+            }
+        }
+        Err(Error::Unreachable { broker, attempts })
+    }
+
+    /// Connects to the first address of the host that responds.
+    async fn connect(&self, host: &str, port: u16) -> Result<Client, FailedAttempt> {
+        let failed = |reason| FailedAttempt { reason, is_login: false };
+        let addresses = self.shard.resolve(host, port).await;
+        let mut reason = format!("{host}:{port}: the name has no address");
+        for address in addresses.map_err(|error| failed(format!("{host}:{port}: {error}")))? {
+            let opened = self.credentials.connect(&self.shard, host, address);
+            reason = match self.shard.timeout(CONNECT_LIMIT, opened).await {
+                Ok(Ok(client)) => return Ok(client),
+                Ok(Err(error @ ClientError::Login(_))) => {
+                    return Err(FailedAttempt {
+                        reason: format!("{host}:{port}: {error}"),
+                        is_login: true,
+                    })
+                }
+                // The error names the address.
+                Ok(Err(error)) if host.parse() == Ok(address.ip()) => error.to_string(),
+                Ok(Err(error)) => format!("{host}:{port}: {error}"),
+                Err(_) => {
+                    let seconds = CONNECT_LIMIT.as_secs();
+                    format!("{host}:{port}: {address} does not answer within {seconds} s")
+                }
+            };
+        }
+        Err(failed(reason))
+    }
+}
+
+impl<E: ClusterError> Cluster for Session<E> {
+    type Error = E;
+    const TIMEOUT_MS: i32 = 30_000;
+    const RETRY_LIMIT: Duration = Duration::from_secs(5);
+
+    fn shard(&self) -> &Shard {
+        &self.shard
+    }
+
+    async fn request<R: Sent>(&self, broker: Option<i32>, request: R) -> Result<R::Response, E> {
+        if broker.is_some_and(|id| !self.brokers.borrow().contains_key(&id)) {
+            Box::pin(self.metadata(Some(&[]), false)).await?;
+        }
+        let mut connection = self.take(broker).await?;
+        let version = connection.version::<R>(&self.shard).await?;
+        self.connections.borrow_mut().insert(broker, connection);
+        self.exchange(broker, &request, version).await
+    }
+
+    async fn leaders(&self, topic: &str) -> Result<Leaders, E> {
+        self.topic(topic).await.map(|topic| leaders_of(&topic))
+    }
+}
+
+impl Connection {
+    async fn version<R: Sent>(&mut self, shard: &Shard) -> Result<i16, Error> {
+        if self.versions.is_empty() {
+            self.versions = self.call(shard, &ApiVersionsRequest::default(), 0).await?.api_keys;
+        }
+        let served = self.versions.iter().find(|api| api.api_key == R::KEY);
+        let is_served = |version: &i16| {
+            served.is_some_and(|api| (api.min_version..=api.max_version).contains(version))
+        };
+        let unsupported = || Error::Unsupported { address: self.address.clone(), api: R::API };
+        R::SENT_VERSIONS.rev().find(is_served).ok_or_else(unsupported)
+    }
+
+    async fn call<R: Request>(
+        &mut self,
+        shard: &Shard,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, Error> {
+        match shard.timeout(RESPONSE_LIMIT, self.client.call(request, version)).await {
+            Ok(response) => {
+                response.map_err(|error| Error::Connection { address: self.address.clone(), error })
+            }
+            Err(_) => Err(Error::Timeout { address: self.address.clone(), limit: RESPONSE_LIMIT }),
+        }
+    }
+}
+
+pub fn leaders_of(topic: &MetadataResponseTopic) -> Leaders {
+    let partitions = topic.partitions.iter();
+    partitions.map(|it| (it.partition_index, Some(it.leader_id.0).filter(|id| *id >= 0))).collect()
+}

@@ -1,0 +1,177 @@
+//! Lists, creates and deletes ACLs (KIP-140, KIP-290), and refuses new ones that would never apply.
+//!
+//! An [`Acl`] keeps the numbers of the broker, so that one of a kind that is unknown here can be listed and deleted too.
+
+use client::{checked, text, Cluster, Error};
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use metadata::access::{Host, Operation, Resource};
+
+use crate::names::{check_new, BadName};
+
+/// In each field of a filter.
+pub const ANY: i8 = 1;
+/// Types of patterns. `MATCH` is a filter for all patterns that apply to a name.
+pub const MATCH: i8 = 2;
+pub const LITERAL: i8 = 3;
+pub const PREFIXED: i8 = 4;
+/// Types of permissions.
+pub const DENY: i8 = 2;
+pub const ALLOW: i8 = 3;
+
+/// Why a new ACL would never apply.
+#[derive(Debug, thiserror::Error)]
+pub enum Useless {
+    #[error(transparent)]
+    Name(#[from] BadName),
+    #[error("`{0}` is not an IP address or a CIDR block")]
+    Host(String),
+    #[error("`*` in `{0}` would match only a star")]
+    Star(String),
+    /// With the operations that the type of its resource has.
+    #[error("this type of resource has only the operations {0:?}")]
+    Operation(Vec<Operation>),
+}
+
+/// The fields are in the order by which lists are sorted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Acl {
+    pub principal: String,
+    pub resource: i8,
+    pub name: String,
+    pub pattern: i8,
+    pub permission: i8,
+    pub operation: i8,
+    pub host: String,
+}
+
+impl Acl {
+    /// `means_star` says that a `*` within a literal name is no wildcard by mistake. No topic has one.
+    pub fn check_new(&self, means_star: bool) -> Result<(), Useless> {
+        check_new(self.principal.split_once(':').map_or(&self.principal, |(_, name)| name))?;
+        if Host::parse(&self.host).is_none() {
+            return Err(Useless::Host(self.host.clone()));
+        }
+        check_new(&self.name)?;
+        let is_meant = self.name == "*" || (means_star && self.resource != Resource::Topic as i8);
+        if self.name.contains('*') && !(is_meant && self.pattern == LITERAL) {
+            return Err(Useless::Star(self.name.clone()));
+        }
+        let possible = Resource::from_code(self.resource).map_or(&[][..], operations_on);
+        match possible.iter().any(|it| *it as i8 == self.operation) {
+            true => Ok(()),
+            false => Err(Useless::Operation(possible.to_vec())),
+        }
+    }
+
+    fn creation(&self) -> AclCreation {
+        AclCreation::default()
+            .with_resource_type(self.resource)
+            .with_resource_name(text(&self.name))
+            .with_resource_pattern_type(self.pattern)
+            .with_principal(text(&self.principal))
+            .with_host(text(&self.host))
+            .with_operation(self.operation)
+            .with_permission_type(self.permission)
+    }
+
+    /// The filter that matches this ACL and no other.
+    fn filter(&self) -> DeleteAclsFilter {
+        DeleteAclsFilter::default()
+            .with_resource_type_filter(self.resource)
+            .with_resource_name_filter(Some(text(&self.name)))
+            .with_pattern_type_filter(self.pattern)
+            .with_principal_filter(Some(text(&self.principal)))
+            .with_host_filter(Some(text(&self.host)))
+            .with_operation(self.operation)
+            .with_permission_type(self.permission)
+    }
+}
+
+/// The operations that a broker ever checks on a type of resource.
+fn operations_on(resource: Resource) -> &'static [Operation] {
+    use Operation::*;
+    match resource {
+        Resource::Topic => {
+            &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, All]
+        }
+        Resource::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs, All],
+        Resource::TransactionalId => &[Write, Describe, TwoPhaseCommit, All],
+        Resource::Cluster => &[
+            Create,
+            Delete,
+            Alter,
+            Describe,
+            ClusterAction,
+            DescribeConfigs,
+            AlterConfigs,
+            IdempotentWrite,
+            All,
+        ],
+        Resource::DelegationToken => &[Describe, All],
+        Resource::User => &[CreateTokens, DescribeTokens, All],
+    }
+}
+
+/// All ACLs, sorted.
+pub async fn list<C: Cluster>(cluster: &C) -> Result<Vec<Acl>, C::Error> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY);
+    let response = cluster.request(None, request).await?;
+    checked("the ACLs cannot be read", response.error_code, response.error_message.as_ref())?;
+    let mut acls = Vec::new();
+    for resource in &response.resources {
+        acls.extend(resource.acls.iter().map(|grant| Acl {
+            principal: grant.principal.to_string(),
+            resource: resource.resource_type,
+            name: resource.resource_name.to_string(),
+            pattern: resource.pattern_type,
+            permission: grant.permission_type,
+            operation: grant.operation,
+            host: grant.host.to_string(),
+        }));
+    }
+    acls.sort();
+    Ok(acls)
+}
+
+/// Returns the outcome for each ACL.
+pub async fn create<C: Cluster>(
+    cluster: &C,
+    acls: &[Acl],
+) -> Result<Vec<Result<(), Error>>, C::Error> {
+    let request =
+        CreateAclsRequest::default().with_creations(acls.iter().map(Acl::creation).collect());
+    let mut results = cluster.request(None, request).await?.results.into_iter();
+    let outcome = |acl: &Acl| {
+        let what = format!("an ACL of `{}` on `{}` was not created", acl.principal, acl.name);
+        let result = results.next().ok_or_else(|| Error::Missing(what.clone()))?;
+        checked(&what, result.error_code, result.error_message.as_ref())
+    };
+    Ok(acls.iter().map(outcome).collect())
+}
+
+/// Deletes exactly these ACLs, and returns for each whether it has existed.
+pub async fn delete<C: Cluster>(
+    cluster: &C,
+    acls: &[Acl],
+) -> Result<Vec<Result<bool, Error>>, C::Error> {
+    let request = DeleteAclsRequest::default().with_filters(acls.iter().map(Acl::filter).collect());
+    let mut results = cluster.request(None, request).await?.filter_results.into_iter();
+    let outcome = |acl: &Acl| {
+        let what = format!("an ACL of `{}` on `{}` was not deleted", acl.principal, acl.name);
+        let result = results.next().ok_or_else(|| Error::Missing(what.clone()))?;
+        checked(&what, result.error_code, result.error_message.as_ref())?;
+        let found = &result.matching_acls;
+        found.iter().try_for_each(|it| checked(&what, it.error_code, it.error_message.as_ref()))?;
+        Ok(!found.is_empty())
+    };
+    Ok(acls.iter().map(outcome).collect())
+}

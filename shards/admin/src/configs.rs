@@ -1,0 +1,202 @@
+//! Reads and changes the configurations of topics and brokers.
+//!
+//! A broker describes only itself, and what was set for the whole cluster.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use client::{checked, text, Cluster};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsSynonym,
+};
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+
+use crate::amounts::MINUTE_MS;
+use crate::only;
+
+/// Kafka's numbers for operations on a setting.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+#[derive(Clone, Copy)]
+pub enum Scope<'a> {
+    Topic(&'a str),
+    /// None for all brokers.
+    Broker(Option<i32>),
+}
+
+/// Where a value comes from. The first one wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    Topic,
+    Node,
+    Cluster,
+    /// The file, the environment or a flag.
+    Start,
+    Default,
+}
+
+pub struct Setting {
+    /// None if it has none, or is a secret.
+    pub value: Option<String>,
+    pub source: Source,
+    pub is_read_only: bool,
+    pub documentation: Option<String>,
+    is_secret: bool,
+    /// Every value that it has, the one that applies first.
+    layers: Vec<(Source, String)>,
+}
+
+pub type Settings = BTreeMap<String, Setting>;
+
+/// New values by name. None removes a value.
+pub type Changes = [(String, Option<String>)];
+
+pub async fn describe<C: Cluster>(
+    cluster: &C,
+    scope: Scope<'_>,
+    with_documentation: bool,
+) -> Result<Settings, C::Error> {
+    let (kind, name, broker) = scope.resource();
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(&name))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_include_synonyms(true)
+        .with_include_documentation(with_documentation);
+    let what = match scope {
+        Scope::Topic(_) => format!("options of {scope}"),
+        Scope::Broker(_) => format!("the settings of {scope} cannot be read"),
+    };
+    let result = only(&what, cluster.request(broker, request).await?.results)?;
+    checked(&what, result.error_code, result.error_message.as_ref())?;
+    Ok(result.configs.iter().map(|it| (it.name.to_string(), Setting::of(it))).collect())
+}
+
+/// Makes all changes, or none.
+pub async fn alter<C: Cluster>(
+    cluster: &C,
+    scope: Scope<'_>,
+    changes: &Changes,
+    only_checks: bool,
+) -> Result<(), C::Error> {
+    let config = |(name, value): &(String, Option<String>)| {
+        AlterableConfig::default()
+            .with_name(text(name))
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.as_deref().map(text))
+    };
+    let (kind, name, broker) = scope.resource();
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(&name))
+        .with_configs(changes.iter().map(config).collect());
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![resource])
+        .with_validate_only(only_checks);
+    let what = match scope {
+        Scope::Topic(_) => format!("{scope} was not changed"),
+        Scope::Broker(_) => format!("the settings of {scope} were not changed"),
+    };
+    let result = only(&what, cluster.request(broker, request).await?.responses)?;
+    Ok(checked(&what, result.error_code, result.error_message.as_ref())?)
+}
+
+impl Scope<'_> {
+    /// The source of the values that are set in it.
+    pub fn source(self) -> Source {
+        match self {
+            Scope::Topic(_) => Source::Topic,
+            Scope::Broker(node) => node.map_or(Source::Cluster, |_| Source::Node),
+        }
+    }
+
+    /// Kafka's number for its type, its name, and the broker that must be asked.
+    fn resource(self) -> (i8, String, Option<i32>) {
+        match self {
+            Scope::Topic(name) => (2, name.to_owned(), None),
+            Scope::Broker(node) => (4, node.map(|id| id.to_string()).unwrap_or_default(), node),
+        }
+    }
+}
+
+impl fmt::Display for Scope<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Scope::Topic(name) => write!(out, "topic `{name}`"),
+            Scope::Broker(Some(id)) => write!(out, "node {id}"),
+            Scope::Broker(None) => out.write_str("the cluster"),
+        }
+    }
+}
+
+impl Source {
+    fn of_code(code: i8) -> Source {
+        match code {
+            1 => Source::Topic,
+            2 => Source::Node,
+            3 => Source::Cluster,
+            4 => Source::Start,
+            _ => Source::Default,
+        }
+    }
+
+    pub fn word(self) -> &'static str {
+        match self {
+            Source::Topic => "topic",
+            Source::Node => "node",
+            Source::Cluster => "cluster",
+            Source::Start => "start",
+            Source::Default => "default",
+        }
+    }
+}
+
+impl Setting {
+    fn of(entry: &DescribeConfigsResourceResult) -> Setting {
+        let layer = |it: &DescribeConfigsSynonym| {
+            Some((Source::of_code(it.source), converted(&entry.name, it)?))
+        };
+        Setting {
+            value: entry.value.as_deref().map(str::to_owned),
+            source: Source::of_code(entry.config_source),
+            is_read_only: entry.read_only,
+            documentation: entry.documentation.as_deref().map(str::to_owned),
+            is_secret: entry.is_sensitive,
+            layers: entry.synonyms.iter().filter_map(layer).collect(),
+        }
+    }
+
+    /// Kafka describes `log.retention.ms` and the like as null while a synonym or their default applies.
+    pub fn complete(&mut self, default: Option<&str>) {
+        self.layers.extend(default.map(|value| (Source::Default, value.to_owned())));
+        let fallback = self.layers.first().filter(|_| !self.is_secret).map(|it| it.1.clone());
+        self.value = self.value.take().or(fallback);
+    }
+
+    /// The value that applies if the one of this source is replaced, or removed.
+    pub fn value_with<'a>(&'a self, source: Source, new: Option<&'a str>) -> Option<&'a str> {
+        let others = self.layers.iter().filter(|(other, _)| *other != source);
+        let layers = others.map(|(source, value)| (*source, value.as_str()));
+        let all = layers.chain(new.map(|value| (source, value)));
+        all.min_by_key(|(source, _)| *source).map(|(_, value)| value)
+    }
+}
+
+/// The value of a synonym in the unit of the setting: `log.retention.ms` falls back to hours.
+fn converted(name: &str, synonym: &DescribeConfigsSynonym) -> Option<String> {
+    let value = synonym.value.as_deref()?;
+    let factor = match synonym.name.rsplit('.').next() {
+        Some("hours") if name.ends_with(".ms") => 60 * MINUTE_MS,
+        Some("minutes") if name.ends_with(".ms") => MINUTE_MS,
+        unit if unit == name.rsplit('.').next() => return Some(value.to_owned()),
+        _ => return None,
+    };
+    Some(value.parse::<i64>().ok()?.saturating_mul(factor).max(-1).to_string())
+}

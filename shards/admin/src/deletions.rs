@@ -1,0 +1,184 @@
+//! Counts the records that a change of configurations would delete, so that a person can be asked first.
+//!
+//! It counts offsets, which transaction markers and compacted records have too. Retention deletes whole
+//! segments, so some of the records may stay a little longer. It changes nothing.
+
+use std::fmt;
+
+use client::{by_leader, Cluster, Leaders};
+use net::text::counted;
+
+use crate::configs::{self, Changes, Scope, Settings, Source};
+use crate::offsets::{self, Offsets, EARLIEST, EARLIEST_LOCAL, LATEST};
+use crate::replicas;
+
+/// The configurations of a topic that can delete records, each with Kafka's default.
+const RULES: [(&str, &str); 5] = [
+    ("retention.ms", "604800000"),
+    ("retention.bytes", "-1"),
+    ("cleanup.policy", "delete"),
+    ("remote.storage.enable", "false"),
+    ("remote.log.delete.on.disable", "false"),
+];
+
+/// From the most certain to the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Certainty {
+    Exact,
+    /// A limit in bytes: the records count as equally long.
+    Estimate,
+    /// Compaction: only those go whose key has a later record.
+    AtMost,
+    /// A partition does not respond, or the caller may not ask.
+    Unknown,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deletion {
+    pub records: u64,
+    pub certainty: Certainty,
+}
+
+/// What a topic's configurations let a broker delete.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Rules {
+    age_max_ms: Option<u64>,
+    size_max_bytes: Option<u64>,
+    compacts: bool,
+    drops_remote_records: bool,
+}
+
+/// What changes of a topic's configurations, or of the brokers' defaults for them, would delete in it. `source` says which.
+/// None if that is nothing. The names are those of a topic's configurations, and the values have no units.
+pub async fn forecast<C: Cluster>(
+    cluster: &C,
+    topic: &str,
+    source: Source,
+    changes: &Changes,
+) -> Result<Option<Deletion>, C::Error> {
+    if !changes.iter().any(|(name, _)| RULES.iter().any(|(rule, _)| rule == name)) {
+        return Ok(None);
+    }
+    let settings = configs::describe(cluster, Scope::Topic(topic), false).await?;
+    let rules = Rules::of(&settings, source, changes).beyond(Rules::of(&settings, source, &[]));
+    if rules == Rules::default() {
+        return Ok(None);
+    }
+    let deletion = count(cluster, topic, rules)
+        .await
+        .unwrap_or(Deletion { records: 0, certainty: Certainty::Unknown });
+    Ok(Some(deletion).filter(|it| it.records > 0 || it.certainty == Certainty::Unknown))
+}
+
+async fn count<C: Cluster>(cluster: &C, topic: &str, rules: Rules) -> Option<Deletion> {
+    let leaders = cluster.leaders(topic).await.ok()?;
+    let at = async |timestamp| all_offsets(cluster, topic, &leaders, timestamp).await;
+    let (firsts, ends) = (at(EARLIEST).await?, at(LATEST).await?);
+    let (mut kept, mut certainty) = (firsts.clone(), Certainty::Exact);
+    let mut raise = |partition: i32, offset: i64, how: Certainty| {
+        if let Some(kept) = kept.get_mut(&partition).filter(|kept| offset > **kept) {
+            (*kept, certainty) = (offset, certainty.max(how));
+        }
+    };
+    if let Some(age_ms) = rules.age_max_ms {
+        let since_ms = cluster.shard().wall_ms().saturating_sub_unsigned(age_ms).max(0);
+        for (partition, offset) in at(since_ms).await? {
+            raise(partition, if offset < 0 { ends[&partition] } else { offset }, Certainty::Exact);
+        }
+    }
+    if rules.drops_remote_records {
+        at(EARLIEST_LOCAL)
+            .await?
+            .into_iter()
+            .for_each(|(partition, offset)| raise(partition, offset, Certainty::Exact));
+    }
+    if let Some(size_max) = rules.size_max_bytes {
+        // A broker tells only the size of what its disks have.
+        let locals = at(EARLIEST_LOCAL).await.unwrap_or_else(|| firsts.clone());
+        for (leader, partitions) in by_leader(&leaders) {
+            let sizes = replicas::sizes(cluster, leader, topic, partitions.clone()).await.ok()?;
+            for partition in partitions {
+                let (size, end) = (*sizes.get(&partition)?, ends[&partition]);
+                let fitting =
+                    end.saturating_sub(locals[&partition]) as f64 * size_max as f64 / size as f64;
+                if size > 0 {
+                    raise(partition, end.saturating_sub(fitting as i64), Certainty::Estimate);
+                }
+            }
+        }
+    }
+    if rules.compacts {
+        ends.iter().for_each(|(partition, end)| {
+            raise(*partition, end.saturating_sub(1), Certainty::AtMost)
+        });
+    }
+    let records = kept.iter().map(|(partition, kept)| kept.abs_diff(firsts[partition]));
+    Some(Deletion { records: records.fold(0, u64::saturating_add), certainty })
+}
+
+/// None unless every partition has one.
+async fn all_offsets<C: Cluster>(
+    cluster: &C,
+    topic: &str,
+    leaders: &Leaders,
+    timestamp: i64,
+) -> Option<Offsets> {
+    let found = offsets::each(cluster, topic, leaders, timestamp, false).await.ok()?;
+    leaders.keys().map(|partition| Some((*partition, (*found.get(partition)?).ok()?))).collect()
+}
+
+impl Rules {
+    fn of(settings: &Settings, source: Source, changes: &Changes) -> Rules {
+        let [age, size, policy, is_tiered, deletes_remote] = RULES.map(|(name, default)| {
+            let value = settings.get(name).and_then(|it| {
+                match changes.iter().find(|(changed, _)| changed == name) {
+                    Some((_, new)) => it.value_with(source, new.as_deref()),
+                    None => it.value.as_deref(),
+                }
+            });
+            value.unwrap_or(default).trim().to_ascii_lowercase()
+        });
+        // A negative limit is none.
+        let limit = |value: &str| value.parse().ok().filter(|_| policy.contains("delete"));
+        Rules {
+            age_max_ms: limit(&age),
+            size_max_bytes: limit(&size),
+            compacts: policy.contains("compact"),
+            drops_remote_records: is_tiered == "false" && deletes_remote == "true",
+        }
+    }
+
+    /// Those that are stricter than they were.
+    fn beyond(self, before: Rules) -> Rules {
+        let stricter =
+            |new: Option<u64>, old: Option<u64>| new.filter(|new| old.is_none_or(|old| *new < old));
+        Rules {
+            age_max_ms: stricter(self.age_max_ms, before.age_max_ms),
+            size_max_bytes: stricter(self.size_max_bytes, before.size_max_bytes),
+            compacts: self.compacts && !before.compacts,
+            drops_remote_records: self.drops_remote_records && !before.drops_remote_records,
+        }
+    }
+}
+
+impl Deletion {
+    pub fn and(self, other: Deletion) -> Deletion {
+        Deletion {
+            records: self.records.saturating_add(other.records),
+            certainty: self.certainty.max(other.certainty),
+        }
+    }
+}
+
+/// `about 12 records`
+impl fmt::Display for Deletion {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let records = counted(self.records as usize, "record");
+        match self.certainty {
+            Certainty::Exact => write!(out, "{records}"),
+            Certainty::Estimate => write!(out, "about {records}"),
+            Certainty::AtMost => write!(out, "up to {records}"),
+            Certainty::Unknown => write!(out, "an unknown number of records"),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Consumer groups of both protocols, and their committed offsets.
+//!
+//! Each function takes the broker that coordinates the group. Offsets are committed as by a consumer that is not a
+//! member, which the coordinator allows while the group has none.
+
+use std::collections::BTreeMap;
+
+use client::{checked, text, with_retries, Cluster, Error};
+use coordinators::consumer_groups::subscription::assigned_partitions;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest,
+    FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
+use net::ErrorCode;
+
+use crate::offsets::Offsets;
+use crate::only;
+
+/// The key types of FindCoordinator.
+#[derive(Clone, Copy)]
+pub enum Coordinated {
+    Group = 0,
+    Transaction = 1,
+}
+
+/// By topic.
+pub type Committed = BTreeMap<String, Offsets>;
+
+pub struct Group {
+    pub state: String,
+    /// Empty if there is none.
+    pub assignor: String,
+    pub members: Vec<Member>,
+}
+
+pub struct Member {
+    pub member_id: String,
+    pub instance_id: Option<String>,
+    pub client_id: String,
+    pub host: String,
+    /// Topics and partitions. Other protocols than the consumer's, such as that of Connect, assign none.
+    pub assignment: Vec<(String, Vec<i32>)>,
+}
+
+/// Why a group has no description.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Undescribed {
+    Unknown,
+    /// A member has a topic that the caller may not see.
+    Hidden,
+}
+
+/// The first call creates the topic of the coordinators.
+pub async fn coordinator<C: Cluster>(
+    cluster: &C,
+    kind: Coordinated,
+    key: &str,
+) -> Result<i32, C::Error> {
+    let what = match kind {
+        Coordinated::Group => format!("coordinator of group `{key}`"),
+        Coordinated::Transaction => format!("coordinator of transactional id `{key}`"),
+    };
+    let attempt = async || {
+        let request =
+            FindCoordinatorRequest::default().with_key(text(key)).with_key_type(kind as i8);
+        let response = cluster.request(None, request).await?;
+        checked(&what, response.error_code, response.error_message.as_ref())?;
+        Ok(response.node_id.0)
+    };
+    with_retries(cluster, attempt).await
+}
+
+/// The groups that one broker coordinates.
+pub async fn list<C: Cluster>(cluster: &C, broker: i32) -> Result<Vec<ListedGroup>, C::Error> {
+    let response = cluster.request(Some(broker), ListGroupsRequest::default()).await?;
+    checked(&format!("groups of broker {broker}"), response.error_code, None)?;
+    Ok(response.groups)
+}
+
+/// Each protocol has its own request, which does not find the groups of the other.
+pub async fn describe<C: Cluster>(
+    cluster: &C,
+    broker: i32,
+    group: &str,
+) -> Result<Result<Group, Undescribed>, C::Error> {
+    let what = format!("group `{group}`");
+    let request = DescribeGroupsRequest::default().with_groups(vec![text(group)]);
+    let found = only(&what, cluster.request(Some(broker), request).await?.groups)?;
+    // Before version 6, an unknown group is a dead one.
+    if found.error_code == ErrorCode::GroupIdNotFound.code()
+        || (found.error_code == 0 && found.group_state.as_str() == "Dead")
+    {
+        return describe_consumers(cluster, broker, group).await;
+    }
+    checked(&what, found.error_code, found.error_message.as_ref())?;
+    let is_readable = found.protocol_type.as_str() == "consumer";
+    let members = found.members.iter().map(|it| Member {
+        member_id: it.member_id.to_string(),
+        instance_id: it.group_instance_id.as_deref().map(str::to_owned),
+        client_id: it.client_id.to_string(),
+        host: it.client_host.to_string(),
+        assignment: assigned_partitions(&it.member_assignment)
+            .into_iter()
+            .flatten()
+            .filter(|_| is_readable)
+            .collect(),
+    });
+    let (state, assignor) = (found.group_state.to_string(), found.protocol_data.to_string());
+    Ok(Ok(Group { state, assignor, members: members.collect() }))
+}
+
+async fn describe_consumers<C: Cluster>(
+    cluster: &C,
+    broker: i32,
+    group: &str,
+) -> Result<Result<Group, Undescribed>, C::Error> {
+    let what = format!("group `{group}`");
+    let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(group)]);
+    let found = only(&what, cluster.request(Some(broker), request).await?.groups)?;
+    match ErrorCode::from_code(found.error_code) {
+        Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => {
+            return Ok(Err(Undescribed::Unknown))
+        }
+        Some(ErrorCode::TopicAuthorizationFailed) => return Ok(Err(Undescribed::Hidden)),
+        _ => checked(&what, found.error_code, found.error_message.as_ref())?,
+    }
+    let members = found.members.into_iter().map(|it| Member {
+        member_id: it.member_id.to_string(),
+        instance_id: it.instance_id.as_deref().map(str::to_owned),
+        client_id: it.client_id.to_string(),
+        host: it.client_host.to_string(),
+        assignment: Vec::from_iter(
+            it.assignment
+                .topic_partitions
+                .into_iter()
+                .map(|it| (it.topic_name.to_string(), it.partitions)),
+        ),
+    });
+    let (state, assignor) = (found.group_state.to_string(), found.assignor_name.to_string());
+    Ok(Ok(Group { state, assignor, members: members.collect() }))
+}
+
+pub async fn delete<C: Cluster>(cluster: &C, broker: i32, group: &str) -> Result<(), C::Error> {
+    let what = format!("group `{group}` was not deleted");
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(group)]);
+    let result = only(&what, cluster.request(Some(broker), request).await?.results)?;
+    Ok(checked(&what, result.error_code, None)?)
+}
+
+pub async fn committed<C: Cluster>(
+    cluster: &C,
+    broker: i32,
+    group: &str,
+) -> Result<Committed, C::Error> {
+    let what = format!("offsets of group `{group}`");
+    let request = OffsetFetchRequest::default().with_group_id(text(group)).with_topics(None);
+    let (response, mut all) = (cluster.request(Some(broker), request).await?, Committed::new());
+    checked(&what, response.error_code, None)?;
+    for topic in response.topics {
+        topic.partitions.iter().try_for_each(|it| checked(&what, it.error_code, None))?;
+        let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
+        all.insert(topic.name.to_string(), offsets.filter(|(_, offset)| *offset >= 0).collect());
+    }
+    Ok(all)
+}
+
+/// Returns the outcome of each partition.
+pub async fn commit<C: Cluster>(
+    cluster: &C,
+    broker: i32,
+    group: &str,
+    offsets: &Committed,
+) -> Result<Vec<Result<(), Error>>, C::Error> {
+    let partition = |(number, offset): (&i32, &i64)| {
+        OffsetCommitRequestPartition::default()
+            .with_partition_index(*number)
+            .with_committed_offset(*offset)
+    };
+    let topics = offsets.iter().map(|(name, offsets)| {
+        OffsetCommitRequestTopic::default()
+            .with_name(text(name))
+            .with_partitions(offsets.iter().map(partition).collect())
+    });
+    let request = OffsetCommitRequest::default()
+        .with_group_id(text(group))
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(topics.collect());
+    let topics = cluster.request(Some(broker), request).await?.topics;
+    let what = format!("the offsets of group `{group}` were not set");
+    Ok(topics
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .map(|it| checked(&what, it.error_code, None))
+        .collect())
+}
