@@ -4,6 +4,7 @@ mod access;
 mod cluster;
 mod groups;
 mod records;
+mod rules;
 mod transactions;
 
 use std::process::Command;

@@ -46,7 +46,7 @@ export function topics({ tab, test, get }) {
     await tab.inspect("topic-settings");
     const retention = tab.rows(/^retention\.ms/);
     await tab.begin("Change", retention);
-    await tab.submit("Save", { Value: "10800000" });
+    await tab.submit("Save", { Value: "3h" });
     await tab.sees("3 h", retention);
     await tab.begin("Change", retention);
     await tab.field("Use").selectOption("default");

@@ -2,7 +2,6 @@
 import { request } from "../../api/client";
 import type { EntityPart, Quota } from "../../api/types";
 import { byteRate } from "../../lib/format";
-import { optionalNumber } from "../../lib/parse";
 import { Confirm } from "../../ui/Confirm";
 import { FormDialog } from "../../ui/Dialog";
 import { Input, Select, useFields } from "../../ui/form";
@@ -61,7 +60,7 @@ export function SetQuota({ quota }: { quota?: Quota }) {
   const changed = limits.filter(({ name }) => typed[name] !== initial[name]);
   async function save() {
     const values = Object.fromEntries(
-      changed.map(({ name }) => [name, optionalNumber(typed[name] ?? "") ?? null]),
+      changed.map(({ name }) => [name, typed[name]?.trim() || null]),
     );
     await request("patch", "/quotas", { body: { entity, values } });
     return `Set the quota of ${entityName(entity)}.`;
@@ -93,9 +92,7 @@ export function SetQuota({ quota }: { quota?: Quota }) {
         <Input
           key={name}
           label={`${title} (${unit})`}
-          type="number"
-          min={0}
-          step="any"
+          hint={unit === "bytes/s" ? "Such as 10MB or 512Ki." : undefined}
           placeholder="Not set"
           {...field(name)}
         />

@@ -1,4 +1,5 @@
 // The settings of a topic. Those that differ from the default come first.
+import { useState } from "preact/hooks";
 import { request } from "../../api/client";
 import { denial } from "../../api/session";
 import type { Setting, Topic } from "../../api/types";
@@ -92,14 +93,36 @@ function source(setting: Setting) {
 
 function ChangeSetting({ topic, setting }: { topic: string; setting: Setting }) {
   const { name } = setting;
-  const [{ use, value }, field] = useFields({ use: "own", value: setting.value ?? "" });
+  const [{ use, value, typed }, field] = useFields({
+    use: "own",
+    value: setting.value ?? "",
+    typed: "",
+  });
+  const wanted = use === "own" ? value : null;
+  // The last value that was found to delete records.
+  const [risky, setRisky] = useState<string | null>();
+  const deletes = risky === wanted;
   async function save() {
-    const settings = { [name]: use === "own" ? value : null };
-    await request("patch", "/topics/{name}", { name: topic, body: { settings } });
+    const change = { name: topic, body: { settings: { [name]: wanted } } };
+    const preview = deletes ? null : await request("post", "/topics/{name}/preview", change);
+    if (preview?.deletes) {
+      setRisky(wanted);
+      const meant = meaning(name, preview.settings[name] ?? null) ?? "This value";
+      throw new Error(
+        `${meant} deletes ${preview.deletes.text} of ${topic}. Nothing is changed yet.`,
+      );
+    }
+    await request("patch", "/topics/{name}", change);
     return `Changed ${name}.`;
   }
   return (
-    <FormDialog title={`Change ${name}`} submit="Save" action={save}>
+    <FormDialog
+      title={`Change ${name}`}
+      submit={deletes ? "Save and delete records" : "Save"}
+      danger={deletes}
+      disabled={deletes && typed !== topic}
+      action={save}
+    >
       {setting.documentation && <p class="muted">{setting.documentation}</p>}
       {setting.source === "topic" && (
         <Select
@@ -111,15 +134,24 @@ function ChangeSetting({ topic, setting }: { topic: string; setting: Setting }) 
           {...field("use")}
         />
       )}
-      {use === "own" && <Input label="Value" hint={meaning(name, value)} {...field("value")} />}
+      {use === "own" && (
+        <Input label="Value" hint={meaning(name, value) ?? unitsOf(name)} {...field("value")} />
+      )}
+      {deletes && <Input label="Type the name of the topic to confirm" {...field("typed")} />}
     </FormDialog>
   );
 }
 
-/** A large number of milliseconds or bytes in a handier unit. */
+function unitsOf(name: string): string | undefined {
+  if (name.endsWith(".ms")) return "Such as 90s, 12h or 7d.";
+  return name.endsWith(".bytes") ? "Such as 512Mi or 10GB." : undefined;
+}
+
+/** A number of milliseconds or bytes in a handier unit. */
 function meaning(name: string, value: string | null): string | undefined {
   const number = Number(value);
-  if (!Number.isSafeInteger(number) || number < 1000) return undefined;
+  if (!Number.isSafeInteger(number) || number < 1) return undefined;
+  if (number < 1000) return name.endsWith(".ms") ? `${number} ms` : undefined;
   return name.endsWith(".ms")
     ? duration(number)
     : name.endsWith(".bytes")
