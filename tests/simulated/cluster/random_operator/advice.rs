@@ -28,9 +28,9 @@ impl Operator {
                     }
                 }
             } else if said.contains("no room for a log file")
-                && self.kinds.contains(&Kind::FailedDisk)
+                && [Kind::FailedDisk, Kind::ChangeShards].iter().any(|it| self.kinds.contains(it))
             {
-                // A disk that fails or returns needs new logs, for which the operator makes space.
+                // A disk that fails or returns needs new logs, and so do more shards. The operator makes space.
                 self.heal();
             } else if !said.contains("is a member of the cluster already")
                 && !said.contains("knows this node")
