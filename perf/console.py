@@ -16,6 +16,7 @@ import os
 import random
 import statistics
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -23,6 +24,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+from launcher import broker  # type: ignore[import-not-found]
 
 TOPICS, PARTITIONS, GROUPS = 1000, 10, 1000
 POLL_SECONDS = 3
@@ -132,11 +136,9 @@ def cluster(server: str, ports: list[int], folder: str, has_console: bool = True
     with contextlib.ExitStack() as stack:
         processes = []
         for node in range(1, len(ports) + 1):
-            command = [server, "standalone", "--peers", peers, "--node-id", str(node), "--bind-addr", "127.0.0.1"]
-            command += ["--data-dir", f"{folder}/{node}", "--log-filter", "error", "--console", str(has_console).lower()]
-            process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
-            stack.callback(process.kill)
-            processes.append(process.pid)
+            flags = ["--peers", peers, "--node-id", str(node), "--bind-addr", "127.0.0.1"]
+            flags += ["--data-dir", f"{folder}/{node}", "--log-filter", "error", "--console", str(has_console).lower()]
+            processes.append(stack.enter_context(broker(server, *flags, stdout=subprocess.DEVNULL)).pid)
         for port in ports:
             patiently(port, "GET", "/health", base="")
         yield processes

@@ -28,7 +28,7 @@ class Process(subprocess.Popen[bytes]):
         self.wait()
 
     def must_run(self) -> None:
-        assert self.poll() is None, f"the process of {self.log} has exited with {self.returncode}"
+        assert self.poll() is None, f"{self.args!r} has exited with {self.returncode}: {self.log.read_text()[-2000:]}"
 
     def says(self, pattern: str) -> bool:
         return re.search(pattern, self.log.read_text()) is not None

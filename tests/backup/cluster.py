@@ -4,16 +4,7 @@ import json
 import re
 import shutil
 
-from harness import (
-    Process,
-    contains,
-    equal,
-    free_port,
-    now_ms,
-    request,
-    require,
-    wait_until,
-)
+from harness import contains, equal, free_port, now_ms, request, require, wait_until
 
 # The default prefix.
 PREFIX = "chronik"
@@ -32,10 +23,10 @@ class Node:
         return {**SMALL, **place, "CHRONIK_DATA_DIR": str(self.data), **self.variables}
 
     def start(self):
-        self.process = Process(self.world, self.name, [self.world.binary, "standalone"], self.world.environment(self.environment()))
+        self.process = self.world.start_broker(self.name, self.environment())
 
     def kill(self):
-        self.process.kill()
+        self.process.stop()
 
     def destroy(self):
         self.kill()

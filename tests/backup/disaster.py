@@ -12,7 +12,6 @@ from confluent_kafka import Producer, TopicCollection, admin
 from harness import (
     HERE,
     LIMIT_SECONDS,
-    Process,
     contains,
     equal,
     free_port,
@@ -67,7 +66,7 @@ class Load:
     def __init__(self, world, name, cluster):
         self.journal = world.folder / f"{name}.json"
         self.journal.touch()
-        self.process = Process(world, name, [sys.executable, "-B", HERE / "load.py", cluster.address, self.journal], {})
+        self.process = world.start(name, [sys.executable, "-B", HERE / "load.py", cluster.address, self.journal], {})
 
     def noted(self, kind, before_ms=float("inf")):
         lines = map(json.loads, self.journal.read_text().split("\n")[:-1])
@@ -183,9 +182,9 @@ def disaster(world):
     load = Load(world, "load", old)
     last = await_moment(old, load)
     for node in old.nodes:
-        node.process.child.kill()
+        node.process.kill()
     killed_ms = now_ms()
-    load.process.kill()
+    load.process.stop()
     for node in old.nodes:
         node.destroy()
     equal(last["interval_ms"], 5000, "the default interval")
@@ -214,7 +213,7 @@ def disaster(world):
 
     load = Load(world, "load-again", new)
     load.await_work()
-    load.process.kill()
+    load.process.stop()
     end_transactions(new)
     check_events(new, load, now_ms())
     require(check_ledger(new, load, orders, now_ms()) > count, "no transfer was added")

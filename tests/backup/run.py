@@ -47,7 +47,7 @@ def passes(name, scenario, binary):
             scenario(world)
             harness.equal(world.metadata.requests, [], "requests for the credentials of the machine")
         except Exception:  # noqa: BLE001 - the other scenarios still run
-            world.show_logs()
+            harness.show_logs(world.folder)
             traceback.print_exc(file=sys.stdout)
             print(f"FAIL  {name}", flush=True)
             return False

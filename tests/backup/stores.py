@@ -15,7 +15,7 @@ import urllib.parse
 from xml.etree import ElementTree
 
 import stubs
-from harness import Process, equal, free_port, installed, request, wait_until
+from harness import equal, free_port, installed, request, wait_until
 
 BUCKET = "backup"
 KEY, SECRET = "dummy-key", "dummy-secret"
@@ -48,7 +48,7 @@ class Seaweed:
         # It makes these sockets in /tmp whatever it is told, and leaves them there when it is killed.
         for part in ("master", "volume", "filer", "s3"):
             world.callback(pathlib.Path(f"/tmp/seaweedfs-{part}-grpc-{ports[f'{part}.port.grpc']}.sock").unlink, missing_ok=True)
-        process = Process(world, "weed", command, {"HOME": str(world.folder)})
+        process = world.start("weed", command, {"HOME": str(world.folder)})
         self.port = ports["s3.port"]
         self.variables = s3_variables(f"http://127.0.0.1:{self.port}")
         wait_until("SeaweedFS creates a bucket", lambda: process.must_run() or self.ask("PUT", f"/{BUCKET}")[0] in (200, 409))
@@ -86,7 +86,7 @@ class Azurite:
         self.port, key = free_port(), base64.b64encode(SECRET.encode()).decode()
         flags = f"--blobHost 127.0.0.1 --blobPort {self.port} --disableTelemetry --inMemoryPersistence --silent"
         variables = {"PATH": os.environ["PATH"], "HOME": str(world.folder), "AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{key}"}
-        process = Process(world, "azurite", [installed("azurite"), *flags.split(), "--skipApiVersionCheck"], variables)
+        process = world.start("azurite", [installed("azurite"), *flags.split(), "--skipApiVersionCheck"], variables)
         self.variables = {
             "OBJECT_STORE_BACKEND": "azure",
             "AZURE_CONTAINER": BUCKET,

@@ -9,6 +9,7 @@
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
+. "$here/../launcher.sh"
 binary=${1:?usage: exactly-once.sh BINARY [PART…]}
 shift
 [ $# -gt 0 ] || set -- copier transactions streams connect groups
@@ -23,7 +24,6 @@ nodes=([1]=127.0.0.1:$((base + 2)) 127.0.0.1:$((base + 4)) 127.0.0.1:$((base + 6
 brokers=${nodes[1]},${nodes[2]},${nodes[3]}
 worker=http://127.0.0.1:$base
 export CHRONIK_BOOTSTRAP_SERVER=$brokers
-declare -A pids=()
 
 java=(java -Xmx384M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData "-Djava.io.tmpdir=$folder" -cp "$kafka_lib/*")
 tools=org.apache.kafka.tools
@@ -37,7 +37,7 @@ main() {
         declare -F "part_$part" >/dev/null || { echo "error: there is no part \`$part\`" && exit 2; }
     done
     check "three brokers form a cluster"
-    for node in 1 2 3; do start_broker $node; done
+    for node in 1 2 3; do start_node $node; done
     for node in 1 2 3; do eventually is_ready $node; done
     for part in "$@"; do
         finish_check
@@ -59,10 +59,10 @@ part_copier() {
     for node in 1 2 3; do
         start_copier 5
         eventually copier_passed 5
-        stop broker$node KILL
+        stop KILL broker$node
         eventually copier_passed $(($(copier_rounds) + 10))
-        stop copier KILL
-        start_broker $node
+        stop KILL copier
+        start_node $node
         eventually is_ready $node
     done
     start_copier 500
@@ -99,7 +99,7 @@ part_transactions() {
         eventually shows '^[A-Z]{10}$' records held -p $partition -c 1 -X isolation.level=read_uncommitted
         run "$binary" produce held --partition $partition <<<"later$partition"
     done
-    stop producer KILL
+    stop KILL producer
     eventually is "" records held
 
     check "kafka-transactions list, describe, describe-producers and find-hanging"
@@ -155,13 +155,13 @@ END
     eventually shows '^chronik_compaction_passes_total\S* [1-9]' curl -fsS -m 30 "http://${nodes[1]}/metrics"
 
     check "after kill -9, WordCountDemo restores its deleted state from the compacted changelog"
-    stop streams KILL
+    stop KILL streams
     rm -r "$folder/state"
     run "$binary" produce streams-plaintext-input < <(printf 'red blue\n%.0s' {1..100})
     start streams "${demo[@]}"
     eventually is "$(seq 300)" counts streams-wordcount-output red
     eventually is "$(seq 300)" counts streams-wordcount-output blue
-    stop streams KILL
+    stop KILL streams
 }
 
 counts() { records "$1" -s 'value=>q' -f '%k %s\n' | sed -n "s/^$2 //p"; } # counts TOPIC WORD
@@ -204,12 +204,12 @@ END
     eventually cmp "$folder/Source" "$folder/Sink"
     # The sink would write again what it has not committed. Only the last marker may remain as lag.
     eventually shows '^lines +0 +[0-9]+ +[0-9]+ +[01] ' chronik group describe connect-Sink
-    stop connect TERM
+    stop TERM connect
     seq 101 200 >>"$folder/Source"
     start connect "${connect[@]}"
     eventually cmp "$folder/Source" "$folder/Sink"
     eventually is "$(cat "$folder/Source")" records lines
-    stop connect KILL
+    stop KILL connect
 }
 
 put_connector() { # put_connector Source|Sink NAME_OF_THE_TOPIC_OPTION
@@ -240,18 +240,18 @@ part_groups() {
     prints ' new +2 .* true *$'
 
     check "the group becomes classic again when that member leaves"
-    stop new TERM
+    stop TERM new
     group_consumes 3 "old old old old"
     group_has_type Classic
 
     check "the migration ends without a classic member, and each record was read once"
     start_member last consumer
     group_consumes 4 "last last old old"
-    stop old TERM
+    stop TERM old
     group_consumes 5 "last last last last"
     run "${kafka_consumer_groups[@]}" --describe --group moving --state
     prints ' uniform +Stable +1 *$'
-    stop last TERM
+    stop TERM last
     eventually is "$(printf '%s\n' {1..5}{0..3})" sorted grep -hE '^[0-9]+$' "$folder"/{old,new,last}.log
 
     check "kafka-consumer-groups resets and deletes a group of the consumer protocol"
@@ -283,11 +283,10 @@ group_has_type() {
     prints "^moving +$1"
 }
 
-start_broker() {
-    start "broker$1" "$binary" standalone --peers "1@${nodes[1]},2@${nodes[2]},3@${nodes[3]}" --node-id "$1" \
-        --data-dir "$folder/data$1" --bind-addr 127.0.0.1 --shards 1 --wal-budget-bytes 64MiB --disk-reserve-bytes 0 \
-        --log-cleaner-backoff-ms 200 --offsets-topic-num-partitions 3 --transaction-state-log-num-partitions 3 \
-        --group-initial-rebalance-delay-ms 0 \
+start_node() {
+    start_broker "broker$1" --peers "1@${nodes[1]},2@${nodes[2]},3@${nodes[3]}" --node-id "$1" \
+        --bind-addr 127.0.0.1 --shards 1 --wal-budget-bytes 64MiB --log-cleaner-backoff-ms 200 \
+        --offsets-topic-num-partitions 3 --transaction-state-log-num-partitions 3 --group-initial-rebalance-delay-ms 0 \
         --group-consumer-min-heartbeat-interval-ms 500 --group-consumer-heartbeat-interval-ms 500
 }
 
@@ -296,21 +295,6 @@ chronik() { timeout 60 "$binary" "$@"; }
 
 # records TOPIC [KCAT_OPTION…]: all committed records. kcat starts much faster than a Java machine.
 records() { timeout 60 kcat -b "$brokers" -C -e -q -X isolation.level=read_committed -X fetch.wait.max.ms=20 -t "$@"; }
-
-start() { # start NAME COMMAND…
-    : >"$folder/$1.log"
-    "${@:2}" >>"$folder/$1.log" 2>&1 &
-    pids[$1]=$!
-    # Otherwise bash reports each kill.
-    disown
-}
-
-stop() { # stop NAME SIGNAL
-    kill "-$2" "${pids[$1]}" 2>/dev/null
-    eventually has_ended "$1"
-}
-
-has_ended() { ! kill -0 "${pids[$1]}" && unset "pids[$1]"; }
 
 # eventually COMMAND…: repeats a command or function until it succeeds. Later steps depend on it, so a failure is final.
 eventually() {
@@ -333,9 +317,8 @@ shows() { "${@:2}" >"$folder/found" && cat "$folder/found" && grep -Eq -- "$1" "
 sorted() { "$@" | sort -n; }
 
 clean() {
-    local name
     [ "$failed" = 0 ] || tail -n 25 "$folder"/*.log
-    for name in "${!pids[@]}"; do stop "$name" KILL; done
+    stop KILL
     rm -rf "$folder" "$out"
 }
 trap clean EXIT

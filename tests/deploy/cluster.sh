@@ -8,6 +8,7 @@
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../clients/lib.sh"
+. "$here/../launcher.sh"
 binary=$(realpath "${1:?usage: cluster.sh BINARY}")
 need prometheus prometheus
 need curl curl
@@ -22,27 +23,8 @@ prometheus=http://127.0.0.1:$base
 peers=1@${nodes[0]},2@${nodes[1]},3@${nodes[2]}
 export CHRONIK_BOOTSTRAP_SERVER=${nodes[0]},${nodes[1]},${nodes[2]}
 
-begin() { # begin ID
-    setsid "$binary" standalone --peers "$peers" --node-id "$1" --data-dir "$folder/$1" --shards 1 \
-        --wal-budget-bytes 67108864 --disk-reserve-bytes 0 >>"$folder/$1.log" 2>&1 &
-    echo $! >"$folder/$1.pid"
-}
-
-end() { # end ID SIGNAL: returns when the process has ended
-    local pid
-    pid=$(cat "$folder/$1.pid")
-    kill "-$2" "$pid"
-    while kill -0 "$pid" 2>/dev/null; do sleep 0.05; done
-}
-
-clean() {
-    local file
-    touch "$folder/enough"
-    for file in "$folder"/*.pid; do kill -KILL "$(cat "$file")" 2>/dev/null; done
-    wait 2>/dev/null
-    rm -rf "$folder"
-}
-trap clean EXIT
+begin() { start_broker "$1" --peers "$peers" --node-id "$1" --shards 1 --wal-budget-bytes 67108864; }
+trap 'touch "$folder/enough"; stop KILL; wait 2>/dev/null; rm -rf "$folder"' EXIT
 
 # within SECONDS COMMAND…: must succeed by then, and is repeated until it does. Like `run`, also for functions.
 within() {
@@ -83,9 +65,8 @@ for id in 1 2 3; do begin "$id"; done
 sed -e "s/node1.example.com:9092/${nodes[0]}/; s/node2.example.com:9092/${nodes[1]}/; s/node3.example.com:9092/${nodes[2]}/" \
     -e 's/_interval: 15s/_interval: 1s/' "$here/../../deploy/prometheus/prometheus.yml" >"$folder/prometheus.yml"
 cp "$here/../../deploy/prometheus/chronik.rules.yml" "$folder"
-prometheus --config.file="$folder/prometheus.yml" --storage.tsdb.path="$folder/prometheus" \
-    --web.listen-address="${prometheus#http://}" >"$folder/prometheus.log" 2>&1 &
-echo $! >"$folder/prometheus.pid"
+start prometheus prometheus --config.file="$folder/prometheus.yml" --storage.tsdb.path="$folder/prometheus" \
+    --web.listen-address="${prometheus#http://}"
 within 120 "$binary" topic create orders --partitions 6
 within 120 shows 'sum(up) == 3'
 if [ "$current_ok" = 0 ]; then
@@ -112,9 +93,9 @@ fails "$binary" topic describe absent
 check "every broker is restarted while clients write and read"
 restart() {
     local id
-    for id in 1 2 3; do [[ $peers != *"$id@localhost:$1"* ]] || { end "$id" TERM && begin "$id"; }; done
+    for id in 1 2 3; do [[ $peers != *"$id@localhost:$1"* ]] || { stop TERM "$id"; begin "$id"; }; done
 }
-export -f restart begin end
+export -f restart begin start start_broker stop
 PATIENCE=240 run "$here/../../deploy/rolling-restart" 'restart $PORT' "${nodes[@]}"
 prints '^restarted 3 brokers; all replicas are in sync$'
 prints_count 3 '^restarting localhost:'
@@ -129,7 +110,7 @@ within 120 "$here/dashboards.py" healthy "$prometheus"
 within 120 none_raised
 
 check "dashboards and alerts show that a node is down"
-end 3 KILL
+stop KILL 3
 within 120 "$here/dashboards.py" degraded "$prometheus"
 within 120 raised ChronikNodeDown ChronikPartitionsUnderReplicated
 

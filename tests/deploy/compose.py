@@ -10,13 +10,14 @@ import json
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 from typing import Any
 
 import seccomp  # type: ignore[import-not-found]
 
-LIMIT_SECONDS = 120
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher import LIMIT_SECONDS, broker, wait_until
+
 BINARY, PROFILE, NAMES = sys.argv[1], Path(sys.argv[2]), sys.argv[3].split()
 SERVICES = json.load(sys.stdin)["services"]
 
@@ -82,13 +83,13 @@ def client(command: str, records: str = "", **place: Any) -> str:
 
 def main(folder: Path) -> None:
     connect(folder)
-    brokers = [subprocess.Popen([BINARY, "standalone"], **inside(folder, name)) for name in NAMES]
-    until = time.monotonic() + LIMIT_SECONDS
-    for name in NAMES:
-        while subprocess.run([BINARY, "doctor", "--ready"], capture_output=True, check=False, **inside(folder, name)).returncode:
-            ended = [broker.poll() for broker in brokers]
-            assert time.monotonic() < until and ended == [None] * len(NAMES), f"{name} is not healthy: {ended}"
-            time.sleep(0.2)
+    nodes = [broker(BINARY, **inside(folder, name)) for name in NAMES]
+
+    def is_ready(name: str) -> bool:
+        assert [node.poll() for node in nodes] == [None] * len(nodes), "a broker has exited"
+        return not subprocess.run([BINARY, "doctor", "--ready"], capture_output=True, check=False, **inside(folder, name)).returncode
+
+    wait_until("all services are healthy", lambda: all(map(is_ready, NAMES)))
 
     # Each node leads a partition, so the clients need the advertised address of each.
     published = f"-b localhost:{SERVICES[NAMES[0]]['ports'][0]['published']}"
@@ -98,9 +99,9 @@ def main(folder: Path) -> None:
     consume = "consume orders --from-beginning --until-end"
     for read in [client(f"{consume} {published}"), client(f"{consume} -b {NAMES[0]}:9094", **inside(folder, NAMES[-1]))]:
         assert sorted(read.split()) == [str(number) for number in range(len(NAMES))], read
-    for broker in brokers:
-        broker.terminate()
-        assert broker.wait(LIMIT_SECONDS) == 0
+    for node in nodes:
+        node.terminate()
+        assert node.wait(LIMIT_SECONDS) == 0
     print("every client has read the records")
 
 

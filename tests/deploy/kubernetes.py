@@ -6,20 +6,22 @@
 There are no machines, so no container runs: this program reports the states of the pods, as a kubelet would.
 """
 
-import glob
+import contextlib
 import json
+import os
 import re
 import ssl
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.error
 import urllib.request
 
 import yaml
 
-LIMIT_SECONDS = 240
+sys.path.append(os.path.join(os.path.dirname(__file__), ".."))
+from launcher import Process, show_logs, wait_until
+
 BINARIES, MANIFEST, PORT = sys.argv[1], sys.argv[2], int(sys.argv[3])
 ETCD, API = f"http://127.0.0.1:{PORT}", f"https://127.0.0.1:{PORT + 1}"
 CORE = "/api/v1/namespaces/default"
@@ -43,26 +45,15 @@ def call(method, path, body=None, kind="application/json", read=json.load):
 
 
 def wait_for(what, look):
-    """Repeats `look` until it gives something, and returns that."""
-    until = time.monotonic() + LIMIT_SECONDS
-    while time.monotonic() < until:
-        try:
-            found = look()
-        except OSError:
-            found = None
-        if found:
-            return found
-        time.sleep(0.1)
-    sys.exit(f"{what}: not within {LIMIT_SECONDS} s")
+    return wait_until(what, look, OSError)
 
 
 def begin_servers(folder):
     """The processes of a control plane without machines."""
 
     def begin(name, *arguments):
-        log = open(f"{folder}/{name}.log", "w")
         program = name if name == "etcd" else f"{BINARIES}/{name}"
-        return subprocess.Popen([program, *arguments], cwd=folder, stdout=log, stderr=log)
+        return Process([program, *arguments], f"{folder}/{name}.log", cwd=folder)
 
     subprocess.run(["openssl", "genrsa", "-out", f"{folder}/key", "2048"], check=True, capture_output=True)
     with open(f"{folder}/tokens", "w") as tokens:
@@ -178,21 +169,14 @@ def check_manifest():
 
 
 def main():
-    with tempfile.TemporaryDirectory() as folder:
-        processes = []
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as processes:
         try:
             for process in begin_servers(folder):
-                processes.append(process)
+                processes.enter_context(process)
             check_manifest()
         except BaseException:
-            for log in glob.glob(f"{folder}/*.log"):
-                with open(log) as file:
-                    print(f"---- {log}", *file.readlines()[-15:], sep="\n")
+            show_logs(folder)
             raise
-        finally:
-            for process in reversed(processes):
-                process.kill()
-                process.wait()
 
 
 main()

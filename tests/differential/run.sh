@@ -17,6 +17,7 @@ shift 2
 here=$here/../clients
 KAFKA_VERSION=4.4.0
 . "$here/lib.sh"
+. "$here/../launcher.sh"
 fetch_kafka
 
 # Both brokers get these, so that no case has to wait long or needs many members.
@@ -33,7 +34,7 @@ settings=(
 )
 options=("${settings[@]//./-}")
 
-kafka() { java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" "$@"; }
+kafka=(java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*")
 ready() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
 # start_node ID COUNT: one node of Kafka and one of this broker. Each has two ports, for clients and for its peers.
@@ -64,13 +65,9 @@ P
         # As for Kafka above. With the defaults, the internal topics would get more replicas than the test gives them.
         place+=(--offsets-topic-replication-factor 1 --transaction-state-log-replication-factor 1)
     fi
-    kafka kafka.tools.StorageTool format -t 4L6g3nShT-eMCtK--X86sw -c "$folder/$id.properties" >"$folder/kafka-$id.log" 2>&1
-    # Not by the function above: its process would be a shell, and Java would survive it.
-    java -Xmx512M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*" kafka.Kafka "$folder/$id.properties" >>"$folder/kafka-$id.log" 2>&1 &
-    kafkas+=($!)
-    "$binary" standalone --data-dir "$folder/here-$id" --node-id "$id" --bind-addr 127.0.0.1 "${place[@]}" \
-        --disk-reserve-bytes 0 "${options[@]/#/--}" >/dev/null 2>"$folder/here-$id.log" &
-    ours+=($!)
+    "${kafka[@]}" kafka.tools.StorageTool format -t 4L6g3nShT-eMCtK--X86sw -c "$folder/$id.properties" >"$folder/kafka-$id-format.log" 2>&1
+    start "kafka-$id" "${kafka[@]}" kafka.Kafka "$folder/$id.properties"
+    start_broker "here-$id" --node-id "$id" --bind-addr 127.0.0.1 "${place[@]}" "${options[@]/#/--}"
 }
 
 # compare COUNT [SECTION…]: with new brokers, in a process of its own. Status 2 says that a second run cannot excuse the failure.
@@ -78,24 +75,19 @@ compare() (
     count=$1
     shift
     folder=$(mktemp -d)
-    kafkas=() ours=()
-    stop() {
-        for pid in "${kafkas[@]}" "${ours[@]}"; do { kill -9 "$pid" && wait "$pid"; } 2>/dev/null || true; done
-        rm -rf "$folder"
-    }
-    trap stop EXIT
+    trap 'stop KILL || true; rm -rf "$folder"' EXIT
 
     kafka_port=$(free_ports 12)
     our_port=$((kafka_port + 6))
     for id in $(seq "$count"); do start_node "$id" "$count"; done
     until=$((SECONDS + 240))
     for id in $(seq "$count"); do
-        until grep -q 'Chronik server ready' "$folder/here-$id.log" && ready $((kafka_port + 2 * id - 2)); do
+        await_ready "here-$id" || exit 2
+        until ready $((kafka_port + 2 * id - 2)); do
             sleep 0.1
             [ $SECONDS -ge $until ] || continue
-            tail -20 "$folder/here-$id.log" "$folder/kafka-$id.log"
-            echo "error: one of the brokers was not ready within four minutes"
-            grep -q 'Chronik server ready' "$folder/here-$id.log" || exit 2
+            tail -n 20 "$folder/kafka-$id"*.log
+            echo "error: Apache Kafka was not ready within four minutes"
             exit 1
         done
     done
@@ -106,8 +98,8 @@ compare() (
         timeout 300 "$binary" bench -b "127.0.0.1:$kafka_port" --duration 2s --max-bytes 16MiB --partitions 3 \
             --replication-factor "$count" || { echo "error: bench has failed against Apache Kafka"; status=1; }
     fi
-    for pid in "${ours[@]}"; do
-        kill -0 "$pid" 2>/dev/null && continue
+    for id in $(seq "$count"); do
+        signal 0 "here-$id" && continue
         tail -20 "$folder"/here-*.log
         echo "error: our broker ended"
         exit 2

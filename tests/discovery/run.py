@@ -17,7 +17,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import socket
 import subprocess
 import sys
@@ -27,12 +26,13 @@ import urllib.request
 
 import servers
 
+sys.path.append(os.path.join(os.path.dirname(__file__), ".."))
+from launcher import LIMIT_SECONDS, broker, show_logs, wait_until
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 DEPLOY = os.path.join(HERE, "../../deploy")
 MANIFESTS = os.path.join(DEPLOY, "kubernetes/*.yaml")
 SUITES = ["pods", "records", "examples", "gossip", "aws", "k8s", "enrolment", "orders"]
-# Far more than anything takes, also on a slow machine.
-LIMIT_SECONDS = 240
 # How long the resolver keeps what it has heard, also that there is no record.
 TTL_SECONDS = 4
 # The networks on the bridge, and where this process is in them. All nodes reach the resolver in the last one.
@@ -57,14 +57,10 @@ def has_yaml():
     return subprocess.run([sys.executable, "-c", "import yaml"], stderr=subprocess.DEVNULL).returncode == 0
 
 
-def wait_until(what, condition, seconds=LIMIT_SECONDS):
-    """Returns after how many seconds the condition held."""
+def seconds_until(what, condition):
     begun = time.monotonic()
-    while time.monotonic() - begun < seconds:
-        if condition():
-            return time.monotonic() - begun
-        time.sleep(0.05)
-    fail(f"{what}: not within {seconds} s")
+    wait_until(what, condition)
+    return time.monotonic() - begun
 
 
 # An IPv6 address can be used at once if nobody is asked whether it is taken.
@@ -129,19 +125,15 @@ class Node:
         ip("-n", self.space, "route", "replace", "default", "via", Dns.RESOLVER)
         small = {"CHRONIK_SHARDS": "1", "CHRONIK_WAL_BUDGET_BYTES": "64MiB"}
         kept = {name: os.environ[name] for name in ("PATH", "RUST_LOG") if name in os.environ}
-        self.log = open(os.path.join(self.folder, "log"), "a+")
         environment = {**kept, **self.environment, **small, "CHRONIK_DATA_DIR": os.path.join(self.folder, "data")}
         there = ["nsenter", f"--net=/run/netns/{self.space}", "unshare", "--uts"]
         named = [*there, "sh", "-c", 'hostname "$0" && exec "$@"', self.host]
-        self.process = subprocess.Popen(
-            named + [BINARY, "standalone"], env=environment, stdin=subprocess.PIPE, stdout=self.log,
-            stderr=subprocess.STDOUT, text=True)
-        self.process.stdin.write(typed)
+        self.process = broker(BINARY, prefix=named, log=f"{self.folder}/log", env=environment, stdin=subprocess.PIPE)
+        self.process.stdin.write(typed.encode())
         self.process.stdin.close()
 
     def kill(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
+        self.process.stop()
 
     @classmethod
     def remove_all(cls):
@@ -156,17 +148,14 @@ class Node:
         wait_until("the bridge forgets its neighbours", lambda: subprocess.run(flush).returncode == 0)
 
     def text(self):
-        with open(os.path.join(self.folder, "log")) as log:
-            return log.read()
+        return self.process.log.read_text()
 
     def says(self, pattern):
-        return re.search(pattern, self.text()) is not None
+        return self.process.says(pattern)
 
     def status(self):
         """The cluster as this node sees it; nothing while it does not serve."""
-        if self.process.poll() is not None:
-            print(self.text())
-            fail(f"{self.host} has ended")
+        self.process.must_run()
         host = f"[{self.address}]" if ":" in self.address else self.address
         try:
             with urllib.request.urlopen(f"http://{host}:9092/cluster/status", timeout=2) as answer:
@@ -196,7 +185,7 @@ class Cluster:
             and status["partitions"]["without_leader"] == 0 for status in found)
 
     def await_all(self, what, nodes):
-        seconds = wait_until(what, lambda: self.serves(nodes))
+        seconds = seconds_until(what, lambda: self.serves(nodes))
         print(f"ok    {what}: after {seconds:.1f} s", flush=True)
 
 
@@ -446,7 +435,7 @@ def gossip(folder, _):
     client(["topic", "create", "orders", "--partitions", "3"], nodes[0])
     nodes[1].kill()
     noticed = "Node 2 at 10.53.0.2 does not answer gossip any more"
-    seconds = wait_until("a dead node is noticed", lambda: all(node.says(noticed) for node in nodes[::2]))
+    seconds = seconds_until("a dead node is noticed", lambda: all(node.says(noticed) for node in nodes[::2]))
     print(f"ok    a dead node is noticed: after {seconds:.1f} s", flush=True)
     nodes[1].start()
     added = machine(folder, 5, common)
@@ -591,8 +580,7 @@ def inside(suites):
             suite(place, dns)
             Node.remove_all()
     except BaseException:
-        for path in glob.glob(os.path.join(folder, "*/*/log")):
-            print(f"---- {path}\n" + "".join(open(path).readlines()[-25:]))
+        show_logs(folder, "*/*/log")
         raise
     finally:
         shutil.rmtree(folder, ignore_errors=True)

@@ -20,6 +20,9 @@ import unittest
 import urllib.error
 import urllib.request
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from launcher import broker
+
 BINARY = os.path.realpath(sys.argv.pop(1))
 
 
@@ -92,15 +95,8 @@ class Issuer(unittest.TestCase):
             --disk-reserve-bytes 0 --wal-budget-bytes 128MiB --sasl-enabled-mechanisms OAUTHBEARER {more}
             --sasl-oauthbearer-jwks-endpoint-url https://{login}127.0.0.1:{self.issuer.server_port}{path}
             --sasl-oauthbearer-expected-issuer idp --sasl-oauthbearer-expected-audience kafka""".split()
-        with open("log", "w") as log:
-            variables["SSL_CERT_FILE"] = "ca.crt"
-            broker = subprocess.Popen([BINARY, "standalone", *self.flags], stdout=log, stderr=log, env=variables)
-        self.addCleanup(broker.wait)
-        self.addCleanup(broker.kill)
-        until = time.monotonic() + 60
-        while "server ready" not in (log := pathlib.Path("log").read_text()):
-            self.assertTrue(broker.poll() is None and time.monotonic() < until, log)
-            time.sleep(0.1)
+        variables["SSL_CERT_FILE"] = "ca.crt"
+        self.enterContext(broker(BINARY, *self.flags, log="log", env=variables)).await_ready()
 
     def ask(self, path, headers=None, body=None):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -10,6 +10,7 @@ own=$(cd "$(dirname "$0")" && pwd)
 here=$own/../clients
 COMMAND_SECONDS=${COMMAND_SECONDS:-90}
 . "$here/lib.sh"
+. "$here/../launcher.sh"
 binary=$(realpath "${1:?usage: run.sh BINARY}")
 for program in kcat curl openssl; do need $program $program; done
 fetch_kafka
@@ -17,35 +18,27 @@ need_go
 need_kafkajs
 need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"
 
-work=$(mktemp -d)
-nodes=() others=()
-trap '{ kill -9 "${nodes[@]}" "${others[@]}"; wait; } 2>/dev/null; rm -rf "$work" "$out"' EXIT
-(cd "$here/go" && tries go build -o "$work/go-logins" ./logins) || exit 1
-cd "$work" || exit 1
+folder=$(mktemp -d)
+trap 'stop KILL; rm -rf "$folder" "$out"' EXIT
+(cd "$here/go" && tries go build -o "$folder/go-logins" ./logins) || exit 1
+cd "$folder" || exit 1
 umask 077
 
 # Node N has four ports from base + 4N on: SASL_SSL, Raft, SSL and HTTP. The OAuth issuer has the base.
 base=$(free_ports 16)
 sasl=localhost:$((base + 4)) raft=localhost:$((base + 5)) ssl=localhost:$((base + 6)) http=localhost:$((base + 7))
 
-# logs REGEX [NODE]: waits for such a line in the log of node 1, or of that node.
-logs() {
-    for _ in $(seq $((COMMAND_SECONDS * 5))); do
-        grep -Eqs -- "$1" "log-${2:-1}" && return
-        sleep 0.2
-    done
-    wrong "expected a log line like: $1"
-    return 1
-}
+logs() { await_log node1 "$1" || wrong "expected a log line like: $1"; }
 
-start() {
+# Kills the nodes that run, and starts all three.
+restart() {
+    stop KILL 'node?'
     for node in 1 2 3; do
         port=$((base + 4 * node))
-        SSL_CERT_FILE=certs/ca.pem "$binary" standalone --config chronik.toml --node-id $node --data-dir data-$node \
-            --listeners "SASL_SSL://127.0.0.1:$port,SSL://127.0.0.1:$((port + 2))" --admin-port $((port + 3)) >log-$node 2>&1 &
-        nodes[node]=$!
+        SSL_CERT_FILE=certs/ca.pem start_broker node$node --config chronik.toml --node-id $node \
+            --listeners "SASL_SSL://127.0.0.1:$port,SSL://127.0.0.1:$((port + 2))" --admin-port $((port + 3))
     done
-    for node in 1 2 3; do logs 'server ready' $node || { cat log-$node && exit 1; }; done
+    for node in 1 2 3; do await_ready node$node || exit 1; done
 }
 
 # client FILE MECHANISM USER PASSWORD [JAAS OPTION]: writes FILE.java and FILE.kcat.
@@ -69,7 +62,7 @@ jwt() {
 }
 
 java=(java -Xmx256M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$kafka_lib/*"
-    "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:$work/jwt")
+    "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:$folder/jwt")
 tools=org.apache.kafka.tools
 configs=("${java[@]}" kafka.admin.ConfigCommand --bootstrap-server "$sasl" --command-config admin.java)
 acls=("${java[@]}" "$tools.AclCommand" --bootstrap-server "$sasl" --command-config admin.java)
@@ -84,12 +77,10 @@ for secret in password admin-token delegation-key; do echo "$secret-is-confident
 run openssl genrsa -out issuer.key 2048
 modulus=$(openssl rsa -in issuer.key -noout -modulus | cut -d= -f2 | basenc -d --base16 | base64url)
 echo "{\"keys\":[{\"kty\":\"RSA\",\"kid\":\"k\",\"n\":\"$modulus\",\"e\":\"AQAB\"}]}" >keys.json
-openssl s_server -quiet -WWW -accept "127.0.0.1:$base" -cert certs/server.pem >/dev/null 2>&1 &
-others+=($!)
+start issuer openssl s_server -quiet -WWW -accept "127.0.0.1:$base" -cert certs/server.pem
 cat >chronik.toml <<END
 peers = "1@localhost:$((base + 4)),2@localhost:$((base + 8)),3@localhost:$((base + 12))"
 shards = 2
-disk_reserve_bytes = 0
 wal_budget_bytes = "128MiB"
 offsets_topic_num_partitions = 3
 ssl_keystore_location = "certs/server.pem"
@@ -108,7 +99,7 @@ delegation_token_secret_key_file = "delegation-key"
 raft.ssl_keystore_location = "certs/node.pem"
 raft.ssl_truststore_location = "certs/ca.pem"
 END
-start
+restart
 logs 'access +clients must authenticate; ACLs apply to all but User:admin$'
 
 check "our own commands log in with the properties of Java and of kcat"
@@ -152,7 +143,7 @@ jwt kafka >jwt
 oauth=org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin
 client oauth OAUTHBEARER alice "$(jwt another)"
 printf '%s\n' "sasl.jaas.config=${oauth}Module required;" "sasl.login.callback.handler.class=${oauth}CallbackHandler" \
-    "sasl.oauthbearer.token.endpoint.url=file:$work/jwt" >>oauth.java
+    "sasl.oauthbearer.token.endpoint.url=file:$folder/jwt" >>oauth.java
 run "${topics[@]}" oauth.java
 prints shop-orders
 fails "$binary" topic list -b "$sasl" --command-config oauth.kcat
@@ -207,21 +198,20 @@ prints '^chronik_certificate_expiry_time_seconds '
 prints '^chronik_login_failures_total.* [1-9]'
 
 check "under load, certificates are replaced and sessions are renewed without a lost connection"
-"${produce[@]}" --producer.config alice.java --num-records 1000 --throughput 65 --record-size 20000 >load 2>&1 &
-others[1]=$!
+start load "${produce[@]}" --producer.config alice.java --num-records 1000 --throughput 65 --record-size 20000
 # Waits for the first record, without SASL: older versions of librdkafka cannot renew a session.
 run kcat -b "$ssl" -F certificate.kcat -C -t shop-load -c 1 -f '%S\n'
 echo broken >certs/server.pem
-kill -HUP "${nodes[@]}"
+for node in 1 2 3; do signal HUP node$node; done
 logs 'the previous file stays in use'
 run kcat -b "$sasl" -F alice.kcat -L -m 30
 rm certs/{server,node}.pem
 run "$binary" certs init --host renewed.example
-kill -HUP "${nodes[@]}"
+for node in 1 2 3; do signal HUP node$node; done
 logs 'reloaded certs/node.pem'
 run openssl s_client -connect "$sasl" -tls1_2 -CAfile certs/ca.pem -verify_hostname renewed.example -verify_return_error </dev/null
-run tail -n +1 -f --pid "${others[1]}" load
-unset 'others[1]'
+run tail -n +1 -f --pid "$(<load.pid)" load.log
+rm load.pid
 prints '^1000 records sent'
 prints 'connection-close-total.* 0\.000'
 prints 'successful-reauthentication-total.* [1-9]'
@@ -233,15 +223,13 @@ run "${produce[@]/shop-load/shop-slow}" --producer.config alice.java --num-recor
 prints 'produce-throttle-time-max.* 2[0-9]{3}\.'
 
 check "no secret is in a log or a data folder"
-run ls -d log-{1..3} data-{1..3}
+run ls -d node{1..3}{,.log}
 # grep also fails if it finds a secret and a node removes some file meanwhile.
-fails grep -rlsF -e confidential -e "$hmac" log-? data-?
+fails grep -rlsF -e confidential -e "$hmac" node{1..3}{,.log}
 lacks .
 
 check "users, ACLs and quotas survive kill -9 of all nodes, and can be removed"
-{ kill -9 "${nodes[@]}" && wait "${nodes[@]}"; } 2>/dev/null
-rm log-?
-start
+restart
 run "${configs[@]}" --describe --user alice
 prints 'producer_byte_rate=50000'
 prints 'SCRAM-SHA-512=iterations=4096'
@@ -256,19 +244,14 @@ fails "$binary" topic list -b "$sasl" --command-config alice.kcat
 check "the first user is created once, unless a setting asks for it again"
 run "${configs[@]}" --alter --user alice --delete-config SCRAM-SHA-256
 sed -i 's/^super_users = .*/super_users = "User:admin;User:alice"/' chronik.toml
-again() {
-    { kill -9 "${nodes[@]}" && wait "${nodes[@]}"; } 2>/dev/null
-    rm log-?
-    start
-}
-again
+restart
 for bits in 256 512; do
     run "${configs[@]/admin.java/oauth.java}" --alter --user admin --delete-config SCRAM-SHA-$bits
 done
-again
+restart
 logs 'is created only once'
 fails "$binary" topic list -b "$sasl" --command-config admin.kcat
-CHRONIK_INITIAL_USER_AGAIN=true again
+CHRONIK_INITIAL_USER_AGAIN=true restart
 run "$binary" topic list -b "$sasl" --command-config admin.kcat
 
-summary security || { tail -n 15 log-? && false; }
+summary security || { tail -n 15 node?.log && false; }

@@ -10,36 +10,24 @@ here=$own/../clients
 COMMAND_SECONDS=${COMMAND_SECONDS:-60}
 # shellcheck source=tests/clients/lib.sh
 . "$here/lib.sh"
+# shellcheck source=tests/launcher.sh
+. "$here/../launcher.sh"
 binary=$(realpath "${1:?usage: stores.sh BINARY}")
 for program in curl openssl; do need $program $program; done
 fetch_kafka
 
-work=$(mktemp -d)
-node=
-trap '{ stop; } 2>/dev/null; rm -rf "$work" "$out"' EXIT
-cd "$work" || exit 1
+folder=$(mktemp -d)
+trap 'stop TERM; rm -rf "$folder" "$out"' EXIT
+cd "$folder" || exit 1
 umask 077
 port=$(free_ports 2)
-broker=(--listeners "SSL://127.0.0.1:$port" --advertised-addr localhost --shards 1 --disk-reserve-bytes 0 --wal-budget-bytes 64MiB)
+broker=(--listeners "SSL://127.0.0.1:$port" --advertised-addr localhost --shards 1 --wal-budget-bytes 64MiB)
 
-stop() {
-    [ -z "$node" ] || { kill "$node" && wait "$node"; }
-    node=
-}
+logs() { await_log node "$1" || wrong "expected a log line like: $1"; }
 
-logs() {
-    for _ in $(seq $((COMMAND_SECONDS * 10))); do
-        grep -Eqs -- "$1" log && return
-        sleep 0.1
-    done
-    wrong "expected a log line like: $1; the log ends with: $(tail -n 3 log)"
-}
-
-start() {
-    stop
-    rm -f log
-    "$binary" standalone "${broker[@]}" "$@" >log 2>&1 &
-    node=$!
+restart() {
+    stop TERM
+    start_broker node "${broker[@]}" "$@"
     logs 'server ready'
 }
 
@@ -75,7 +63,7 @@ run openssl pkcs8 -topk8 -v2 des3 -in tls.key -passout file:password -out des3.k
 run openssl pkcs8 -topk8 -nocrypt -in tls.key -outform DER -out der.key
 lists ssl.ca.location=ca.crt
 while read -ra flags; do
-    start --ssl-keystore-location "${flags[@]}" </dev/null
+    restart --ssl-keystore-location "${flags[@]}" </dev/null
     run "${list[@]}" </dev/null
 done <<END
 all.pem
@@ -96,7 +84,7 @@ for curve in secp256r1 secp384r1; do
     java_store=(-keystore "$curve.p12" -storepass confidential)
     run keytool -genkeypair -keyalg EC -groupname $curve -dname CN=localhost "${java_store[@]}"
     run keytool -exportcert -rfc -file $curve.crt "${java_store[@]}"
-    start --ssl-keystore-location $curve.p12 --ssl-keystore-password-file password
+    restart --ssl-keystore-location $curve.p12 --ssl-keystore-password-file password
     lists ssl.ca.location=$curve.crt
     run "${list[@]}"
 done
@@ -118,7 +106,7 @@ END
 check "clients show certificates of version 1, and self-signed ones of the truststore"
 for name in bob eve; do run openssl req -x509 -newkey rsa:2048 -nodes -keyout $name.key -out $name.crt -subj /CN=bob; done
 for name in ca bob; do run keytool -importcert -noprompt -alias $name -file $name.crt -keystore trust.p12 -storepass confidential; done
-start --ssl-keystore-location all.pem --ssl-client-auth required --ssl-truststore-location trust.p12 \
+restart --ssl-keystore-location all.pem --ssl-client-auth required --ssl-truststore-location trust.p12 \
     --ssl-truststore-password-file password --acls-enabled=false
 for name in alice bob; do
     lists ssl.truststore.{location=trust.p12,password=confidential} ssl.{certificate.location=$name.crt,key.location=$name.key}
@@ -146,7 +134,7 @@ mkdir pinned && cd pinned || exit 1
 run openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt -subj /CN=carol -addext basicConstraints=CA:FALSE
 signed admin admin
 cd .. || exit 1
-start --ssl-keystore-location all.pem --ssl-client-auth required --ssl-truststore-location pinned/ca.crt --acls-enabled=false
+restart --ssl-keystore-location all.pem --ssl-client-auth required --ssl-truststore-location pinned/ca.crt --acls-enabled=false
 lists ssl.ca.location=ca.crt ssl.{certificate.location=pinned/ca.crt,key.location=pinned/ca.key}
 run "${list[@]}"
 lists ssl.ca.location=ca.crt ssl.{certificate.location=pinned/admin.crt,key.location=pinned/admin.key}
@@ -155,13 +143,13 @@ logs 'from an unknown authority'
 
 check "the admin port has its own address and TLS"
 echo admin-token-is-confidential >token
-start --ssl-keystore-location all.pem --admin-addr 127.0.0.2 --admin-port $((port + 1)) --admin-token-file token \
+restart --ssl-keystore-location all.pem --admin-addr 127.0.0.2 --admin-port $((port + 1)) --admin-token-file token \
     --admin-ssl-keystore-location secret --acls-enabled=true
 logs "metrics +https://127.0.0.2:$((port + 1))/metrics .anybody may read"
 run curl -sf --cacert ca.crt --resolve "localhost:$((port + 1)):127.0.0.2" "https://localhost:$((port + 1))/health/ready"
 fails curl -sfk "https://127.0.0.1:$((port + 1))/health/ready"
 fails curl -sf "http://127.0.0.2:$((port + 1))/health/ready"
-start --ssl-keystore-location all.pem --admin-port $((port + 1)) --admin-ssl-keystore-location tls.crt --admin-ssl-key-location tls.key
+restart --ssl-keystore-location all.pem --admin-port $((port + 1)) --admin-ssl-keystore-location tls.crt --admin-ssl-key-location tls.key
 run env SSL_CERT_FILE=ca.crt "$binary" cluster rebalance -b "https://localhost:$((port + 1))"
 fails env SSL_CERT_FILE=bob.crt "$binary" cluster rebalance -b "https://localhost:$((port + 1))"
 prints 'SSL_CERT_FILE'
