@@ -54,6 +54,7 @@ struct State {
     sessions: access::Sessions,
     throttles: nodes::execute::Throttles,
     slots: nodes::Slots,
+    polls: observe::polls::Polls,
     observed: observe::Observed,
 }
 

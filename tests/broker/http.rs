@@ -1,12 +1,8 @@
 //! Health on the Kafka port, and requests that are not answered there.
 
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
-use std::time::Duration;
-
 use crate::support::http::{get, request, request_with};
 use crate::support::wire::Wire;
-use crate::support::{eventually, Broker, PATIENCE};
+use crate::support::{eventually, Broker};
 
 #[test]
 fn health_is_answered_on_the_kafka_port() {
@@ -71,26 +67,4 @@ fn unknown_host_names_are_refused_and_pages_can_only_read() {
     assert_eq!(status("GET", "Host: evil.example:9092\r\n"), 421);
     let page = "Host: localhost\r\nOrigin: http://evil.example\r\n";
     assert_eq!((status("GET", page), status("POST", page)), (200, 403));
-}
-
-#[test]
-fn the_admin_port_limits_its_connections() {
-    const MAX: usize = 64;
-    let broker = Broker::start_with(&["--admin-port", "0"]);
-    let admin = admin_port(&broker);
-    let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).unwrap();
-    let mut open: Vec<TcpStream> = (0..=MAX).map(|_| connect()).collect();
-    open[0].set_read_timeout(Some(PATIENCE)).unwrap();
-    assert!(matches!(open[0].read(&mut [0]), Ok(0)), "one more closes the oldest at once");
-    broker.wait_for_line("the admin port already has 64 connections");
-    assert_eq!(get(broker.port(), "/health/live").status, 200, "the Kafka port has its own limit");
-    drop(open);
-    let answered = || {
-        let (mut stream, mut answer) = (connect(), String::new());
-        let asked = stream.write_all(b"GET /health/live HTTP/1.1\r\nConnection: close\r\n\r\n");
-        std::thread::sleep(Duration::from_millis(1));
-        asked.and_then(|()| stream.read_to_string(&mut answer)).is_ok()
-            && answer.starts_with("HTTP/1.1 200")
-    };
-    eventually("there is room again", answered);
 }

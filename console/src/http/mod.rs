@@ -37,7 +37,10 @@ const BODIES_BYTES: usize = 16 << 20;
 const ANSWERS_BYTES: usize = 48 << 20;
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 /// Requests of a shard's connections that are being answered.
-const REQUESTS_MAX: usize = 256;
+const REQUESTS_MAX: usize = 2048;
+/// A request with a longer body counts as several, which bounds the memory of bodies below `SMALL_BYTES`.
+const LIGHT_BODY_BYTES: usize = 8 << 10;
+const HEAVY_REQUEST: usize = SMALL_BYTES / LIGHT_BODY_BYTES;
 /// Requests of a node that hold records in memory. Further ones wait.
 const READS_MAX: u64 = 4;
 const THREADS_MAX: u64 = 2;
@@ -74,16 +77,18 @@ pub async fn answer(console: Console, visit: Visit) -> Page {
         return reply.page(None);
     }
     let Budgets { answers, requests, .. } = &console.budgets;
-    if requests.get() >= REQUESTS_MAX {
+    let is_light = visit.body.length().is_some_and(|bytes| bytes <= LIGHT_BODY_BYTES);
+    let weight = if is_light { 1 } else { HEAVY_REQUEST };
+    if requests.get() + weight > REQUESTS_MAX {
         return Reply::from(Error::busy()).page(None);
     }
-    requests.update(|count| count + 1);
+    requests.update(|count| count + weight);
     let (only_reads, own) = (visit.head.method.is_safe(), console.clone());
     // A request runs to its end, and counts until then, even if its client goes away.
     let (sender, receiver) = rt::oneshot();
     let answering = async move {
         let _ = sender.send(call(&own, visit).await);
-        own.budgets.requests.update(|count| count - 1);
+        own.budgets.requests.update(|count| count - weight);
     };
     console.shard().spawn(answering).detach();
     let reply = receiver.await.unwrap_or_else(|_| Err(Error::busy())).unwrap_or_else(Reply::from);

@@ -5,6 +5,7 @@
 //! that a console asks collects the reports of all nodes into a survey. On shard 0.
 
 pub mod groups;
+pub mod polls;
 pub mod positions;
 mod rebalances;
 pub mod replicas;

@@ -221,6 +221,8 @@ pub struct Options {
     pub admin_port: Option<u16>,
     /// None: `bind_addr`.
     pub admin_addr: Option<IpAddr>,
+    /// The connections of the admin port, without its reserve for probes.
+    pub admin_connections_max: usize,
     /// Whether metrics and health are answered on the Kafka port too.
     pub http_on_kafka_port: bool,
     /// Whether the ports that answer HTTP serve the console and `/api/v1`.
@@ -325,6 +327,7 @@ impl Options {
             kafka_port: 9092,
             admin_port: None,
             admin_addr: None,
+            admin_connections_max: 64,
             http_on_kafka_port: true,
             console: false,
             http_hosts: vec!["localhost".to_owned()],

@@ -6,33 +6,27 @@
 //! whether a connection is allowed. Later a connection may move again, to the shard of its
 //! partitions ([`net::Moving`]).
 
-use std::collections::VecDeque;
-use std::fmt::Display;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rt::{AcceptedStream, Instant, ListenOptions, Listener, Task};
+use rt::{AcceptedStream, ListenOptions, Listener};
 
 use crate::api::quotas;
 use crate::config::ConnectionRefusal;
 use crate::config::ListenerOptions;
 use crate::connections::dispatch::Service;
+use crate::connections::http_port::HttpPort;
 use crate::connections::limits::{Admitted, ConnectionCounts};
+use crate::connections::refusal_log::RefusalLog;
 use crate::connections::users;
 use crate::shard::health::{Failures, Operation};
 use crate::shard::Broker;
 
 /// The pause after a failed accept, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Refused connections are logged at most once in this time, because refused clients try again.
-const REFUSAL_LINE_EVERY: Duration = Duration::from_secs(10);
-/// The most connections of the admin port at once. They do not count towards `max.connections`, so
-/// that a broker at that limit can still be observed. One more closes the oldest, so that silent
-/// connections cannot keep the liveness probe out.
-const ADMIN_CONNECTIONS_MAX: usize = 64;
 
 fn listen_options(addr: SocketAddr, reuse_port: bool) -> ListenOptions {
     ListenOptions { reuse_port, ..ListenOptions::new(addr) }
@@ -80,29 +74,22 @@ async fn next_accepted(broker: &Broker, listener: &Listener) -> Option<AcceptedS
     None
 }
 
-/// The connections end with this task, when the broker stops.
+/// The connections end with this task, when the broker stops. They do not count towards
+/// `max.connections`, so that a broker at that limit can still be observed.
 async fn accept_http(broker: Broker, listener: Listener, demands: Rc<net::listener::Listener>) {
-    let mut served: VecDeque<(IpAddr, Task<()>)> = VecDeque::new();
-    let mut told = RefusalLog::default();
+    let connections_max = broker.options().admin_connections_max;
+    let mut port = HttpPort::new(broker.shard(), demands.name.clone(), connections_max);
+    let service = Rc::new(Service::new(broker.clone()));
     while let Some(accepted) = next_accepted(&broker, &listener).await {
-        served.retain(|(_, task)| !task.is_finished());
-        let is_full = served.len() >= ADMIN_CONNECTIONS_MAX;
-        if let Some((peer, _oldest)) = is_full.then(|| served.pop_front()).flatten() {
-            let refusal = format!(
-                "the admin port already has {ADMIN_CONNECTIONS_MAX} connections, and this one is \
-                 the oldest"
-            );
-            told.refused(peer, refusal, broker.shard().now());
-        }
-        let (serving, peer) = (broker.clone(), accepted.peer_addr().ip());
-        let demands = demands.clone();
-        let serve = async move {
-            let shard = serving.shard();
-            let stream = shard.adopt(accepted);
-            let service = Rc::new(Service::new(serving.clone()));
-            net::http::serve_on_listener(&demands, shard, stream, serving.network(), service).await;
+        let (broker, demands, peer) = (broker.clone(), demands.clone(), accepted.peer_addr().ip());
+        let serve = |service| -> net::LocalFuture<()> {
+            Box::pin(async move {
+                let (shard, network) = (broker.shard(), broker.network());
+                let stream = shard.adopt(accepted);
+                net::http::serve_on_listener(&demands, shard, stream, network, service).await;
+            })
         };
-        served.push_back((peer, broker.shard().spawn(serve)));
+        port.admit(peer, service.clone(), serve).await;
     }
 }
 
@@ -141,30 +128,6 @@ async fn accept(broker: Broker, listener: Listener, options: Arc<ListenerOptions
             }
         };
         serve_on_its_shard(&broker, options.clone(), Arrival::Accepted(accepted), admitted);
-    }
-}
-
-/// Logs refused connections.
-#[derive(Default)]
-struct RefusalLog {
-    at: Option<Instant>,
-    unsaid: u64,
-}
-
-impl RefusalLog {
-    fn refused(&mut self, peer: IpAddr, refusal: impl Display, now: Instant) {
-        let since = self.at.map(|at| now.saturating_since(at));
-        if since.is_some_and(|since| since < REFUSAL_LINE_EVERY) {
-            self.unsaid += 1;
-            return;
-        }
-        let unsaid = std::mem::take(&mut self.unsaid);
-        self.at = Some(now);
-        match unsaid {
-            0 => tracing::warn!(%peer, "connection refused: {refusal}"),
-            _ => tracing::warn!(%peer, "connection refused: {refusal}; {unsaid} earlier ones were \
-                                        not logged"),
-        }
     }
 }
 

@@ -1,10 +1,12 @@
 //! Client connections: accepts and limits them, and passes their requests to the handlers in `api`.
 
 pub(crate) mod dispatch;
+mod http_port;
 pub(crate) mod keys;
 pub mod limits;
 pub mod listener;
 mod reason;
+mod refusal_log;
 pub mod users;
 pub mod waiting;
 

@@ -5,7 +5,6 @@
 //! disconnected, so that they try another node.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -16,13 +15,14 @@ use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
 use rt::{ListenOptions, Listener, Notify, Shard, Task};
 use serde_json::json;
 
+use super::http_port::HttpPort;
 pub use super::reason::{Findings, Method, Reason, Sought};
 use crate::config::Options;
 use crate::http;
 use crate::http::orders::{self, Order};
 use crate::shard::nodes::orders::Orders;
 
-/// Of each port. One more closes the oldest.
+/// Of each port. No request waits here, so few are enough.
 const CONNECTIONS_MAX: usize = 64;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -94,29 +94,31 @@ impl WaitingRoom {
 type Admin = Option<Rc<net::listener::Listener>>;
 
 async fn accept(shard: Shard, listener: Listener, admin: Admin, answers: Rc<Answers>) {
-    let mut served: VecDeque<Task<()>> = VecDeque::new();
+    let name = admin.as_ref().map_or("the Kafka port".into(), |admin| admin.name.clone());
+    let mut port = HttpPort::new(&shard, name, CONNECTIONS_MAX);
     loop {
         let Ok(accepted) = listener.accept().await else {
             shard.sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        served.retain(|task| !task.is_finished());
-        if served.len() >= CONNECTIONS_MAX {
-            served.pop_front();
-        }
-        served.push_back(shard.spawn(serve(shard.adopt(accepted), admin.clone(), answers.clone())));
+        let (peer, stream) = (accepted.peer_addr().ip(), shard.adopt(accepted));
+        let serve = |service| -> LocalFuture<()> {
+            Box::pin(serve(stream, admin.clone(), answers.clone(), service))
+        };
+        port.admit(peer, answers.clone(), serve).await;
     }
 }
 
-async fn serve(stream: rt::Stream, admin: Admin, answers: Rc<Answers>) {
+async fn serve(
+    stream: rt::Stream,
+    admin: Admin,
+    answers: Rc<Answers>,
+    service: Rc<dyn net::Service>,
+) {
     let Answers { shard, network, .. } = &*answers;
     match &admin {
-        Some(admin) => {
-            net::http::serve_on_listener(admin, shard, stream, network, answers.clone()).await
-        }
-        None => {
-            net::serve_connection(shard.clone(), stream, network.clone(), answers.clone()).await
-        }
+        Some(admin) => net::http::serve_on_listener(admin, shard, stream, network, service).await,
+        None => net::serve_connection(shard.clone(), stream, network.clone(), service).await,
     }
 }
 

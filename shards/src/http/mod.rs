@@ -40,7 +40,7 @@ const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that monitors read.
-const MONITORED: [&str; 5] =
+pub(crate) const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {

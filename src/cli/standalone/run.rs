@@ -43,8 +43,9 @@ const ECHO: Duration = Duration::from_secs(1);
 /// The assumed limit of open files if the system does not provide it.
 const OPEN_FILES_USUAL: u64 = 1024;
 /// Descriptors that are not client connections: standard streams, rings, listeners, folders, and the
-/// connections of the admin port.
+/// admin port's reserve for probes.
 const FILES_OF_PROCESS: u64 = 128;
+const ADMIN_CONNECTIONS_MAX: u32 = 2048;
 /// Descriptors of a shard besides its segments: log files and a reserve.
 const FILES_PER_SHARD: u64 = 128;
 /// The minimum and maximum number of segments that a shard keeps open. If more partitions than this
@@ -100,7 +101,8 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let mut attempt = Attempt { config, sizing, backend };
     loop {
         let launch = uring::Options { shards: attempt.config.shards, ..uring::Options::default() };
-        let descriptors = Descriptors::share(open_files, launch.shard_count());
+        let descriptors =
+            Descriptors::share(open_files, launch.shard_count()).with_http_ports(&attempt.config);
         let options = broker_options(&attempt, security.clone(), bound, descriptors)?;
         let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
@@ -152,6 +154,7 @@ fn screen(
         dual_stack: config.bind_addr.is_unspecified() && bound.is_ipv6(),
         advertised: advertised(options, bound.port()),
         connections_max: options.connections_ceiling,
+        admin_connections_max: options.admin_connections_max,
         http_on_kafka_port: config.http_on_kafka_port,
         console: config.console,
         raft_port: config.own_peer().map(|peer| peer.raft_port),
@@ -393,8 +396,9 @@ fn reload_filter(logging: &Logging, sources: &Sources) {
 struct Descriptors {
     /// The open segments of each shard.
     segments: u64,
-    /// The client connections: all other descriptors, at least half of the limit.
+    /// The connections of the Kafka listeners. With those of HTTP ports, at least half of the limit.
     connections: u32,
+    admin_connections: u32,
 }
 
 impl Descriptors {
@@ -404,7 +408,17 @@ impl Descriptors {
         let segments = (open_files / 4 / shards).clamp(fewest, most);
         let files = FILES_OF_PROCESS + (FILES_PER_SHARD + segments) * shards;
         let left = open_files - files.min(open_files / 2);
-        Descriptors { segments, connections: u32::try_from(left).unwrap_or(u32::MAX) }
+        let connections = u32::try_from(left).unwrap_or(u32::MAX);
+        Descriptors { segments, connections, admin_connections: 0 }
+    }
+
+    /// Gives the admin port, if there is one, up to a quarter of the connections.
+    fn with_http_ports(mut self, config: &Config) -> Descriptors {
+        if config.admin_port.is_some() {
+            self.admin_connections = (self.connections / 4).min(ADMIN_CONNECTIONS_MAX);
+            self.connections -= self.admin_connections;
+        }
+        self
     }
 }
 
@@ -467,6 +481,7 @@ fn broker_options(
         kafka_port: bound.port(),
         admin_port: config.admin_port,
         admin_addr: config.admin_addr,
+        admin_connections_max: descriptors.admin_connections as usize,
         http_on_kafka_port: config.http_on_kafka_port,
         console: config.console,
         http_hosts: http_hosts(config),
@@ -613,7 +628,7 @@ mod tests {
     #[test]
     fn connections_get_the_remaining_descriptors_and_at_least_half() {
         let share = |open_files, shards| {
-            let Descriptors { segments, connections } = Descriptors::share(open_files, shards);
+            let Descriptors { segments, connections, .. } = Descriptors::share(open_files, shards);
             (segments, u64::from(connections))
         };
         assert_eq!(share(1024, 2), (512, 512));

@@ -29,6 +29,7 @@ pub struct Screen {
     pub advertised: Option<String>,
     /// The maximum number of connections that the limit of open files allows.
     pub connections_max: u32,
+    pub admin_connections_max: usize,
     pub relaxed: bool,
     /// `None`: there is no object store.
     pub backup: Option<String>,
@@ -96,7 +97,11 @@ impl Screen {
         let told = self.advertised.clone();
         line("advertised", told.unwrap_or("the address to which each client connected".into()));
         line("access", self.access.clone());
-        line("connections", format!("at most {} (limit of open files)", self.connections_max));
+        let mut limits = format!("at most {} (limit of open files)", self.connections_max);
+        if ready.admin_port.is_some() {
+            limits += &format!(", and {} on the admin port", self.admin_connections_max);
+        }
+        line("connections", limits);
         let open = " (anybody may read it and the status, which name topics and groups)";
         let open = if self.is_restricted { open } else { "" };
         line("metrics", self.address(ready, &format!("/metrics{open}")));

@@ -2,6 +2,7 @@
 
 mod access;
 mod cluster;
+mod connections;
 mod groups;
 mod records;
 mod rules;

@@ -22,12 +22,12 @@ use super::{check_partition, leader_of, LATEST};
 use crate::api::Call;
 use crate::error::{checked, Error, Result};
 use crate::http::reply::Reply;
+use crate::observe::polls;
 use crate::observe::positions::{self, Asked, Position};
 
 const LIMIT: i64 = 50;
 const LIMIT_MAX: i64 = 1000;
 const WAIT_MAX_MS: i64 = 10_000;
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// No round begins after this time. The newest records get more, because no request continues them.
 const READING_TIME: Duration = Duration::from_secs(1);
 const NEWEST_TIME: Duration = Duration::from_secs(5);
@@ -91,8 +91,8 @@ impl Reading {
             (call.console.shard(), Vec::from_iter(self.start.offsets.keys().copied()));
         let asked = numbers.iter().map(|number| check_partition(topic, *number).map(Asked::from));
         let (asked, until) = (asked.collect::<Result<Vec<_>>>()?, shard.now() + patience);
+        let (mut found, mut failures) = positions::at_leaders(&call.console, &asked).await;
         loop {
-            let (found, failures) = positions::at_leaders(&call.console, &asked).await;
             let opened = numbers
                 .iter()
                 .zip(&found)
@@ -108,7 +108,7 @@ impl Reading {
             if !self.is_hungry() && !lacks_end && shard.now() < until {
                 // All records from now on are new, however many they are.
                 (self.start.is_newest, self.start.is_progress) = (false, true);
-                shard.sleep_until(until.min(shard.now() + LOOK_INTERVAL)).await;
+                (found, failures) = polls::next(&call.console, &asked, until).await;
                 continue;
             }
             self.note_beyond(&found);
