@@ -418,7 +418,7 @@ components:
             one.'}
     Session:
       type: object
-      required: [state, node_id, cluster_id, version, sign_in, principal, acls, operations]
+      required: [state, node_id, cluster_id, version, sign_in, principal, acls, operations, read_only]
       properties:
         state: {type: string, enum: [serving, waiting], description: 'While a node waits, it answers only /session and /waiting.'}
         node_id: {type: integer}
@@ -430,6 +430,7 @@ components:
         acls: {type: boolean, description: Whether ACLs are enabled.}
         operations: {type: array, items: {type: string}, description: 'What the caller may do with the cluster, of Create, Describe, Alter, DescribeConfigs
             and AlterConfigs.'}
+        read_only: {type: boolean, description: 'Whether this node rejects every change with 403 and the error READ_ONLY, whatever the ACLs allow.'}
     SignIn:
       type: object
       properties:

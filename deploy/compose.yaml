@@ -3,7 +3,7 @@
 #   docker compose -f deploy/compose.yaml up --wait                      clients use localhost:9092
 #   docker compose -f deploy/compose.yaml up --wait node1 node2 node3    clients use localhost:19092
 #   docker compose -f deploy/compose.yaml --profile cluster down         add --volumes to delete the records
-# Clients in other containers of this file use chronik:9094, or node1:9094.
+# Clients in other containers of this file use chronik:9094, or node1:9094, and Prometheus uses port 9404.
 #
 # The brokers have no authentication, so their ports are published on this machine only.
 # Docker's default seccomp profile forbids io_uring, so they run on epoll. To get io_uring, remove the `#` before security_opt.
@@ -24,6 +24,7 @@ x-listeners: &listeners
   # Clients on this machine and clients in containers reach a broker under different names.
   CHRONIK_LISTENERS: CONTAINERS://:9094,HOST://:9092
   CHRONIK_LISTENER_SECURITY_PROTOCOL_MAP: CONTAINERS:PLAINTEXT,HOST:PLAINTEXT
+  CHRONIK_METRICS_PORT: "9404"
 
 x-member: &member
   <<: *listeners

@@ -68,7 +68,7 @@ pub use migration::{is_needed as needs_migration, MigrationError};
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often it looks which ones are missing.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// For how long the admin port may still be in use.
+/// For how long an HTTP port may still be in use.
 const PORT_PATIENCE: Duration = Duration::from_secs(2);
 /// Between two attempts to change the metadata.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -101,6 +101,8 @@ pub enum StartError {
     Port(io::Error),
     #[error("admin_port {port} cannot be bound: {error}; choose another port")]
     AdminPort { port: u16, error: io::Error },
+    #[error("metrics_port {port} cannot be bound: {error}; choose another port")]
+    MetricsPort { port: u16, error: io::Error },
 }
 
 impl StartError {
@@ -130,6 +132,7 @@ pub struct Ready {
     pub cluster_id: String,
     pub kafka_port: u16,
     pub admin_port: Option<u16>,
+    pub metrics_port: Option<u16>,
     pub flush: Flush,
     /// The result of the probe of the disk, as text.
     pub flush_cost: String,
@@ -225,7 +228,7 @@ async fn start_in_steps(
             room.close().await;
         }
         broker.call_all(|broker| async move { broker.start_features() }).await;
-        let admin_port = open_ports(&broker).await?;
+        let (admin_port, metrics_port) = open_ports(&broker).await?;
         let cluster_id = broker.image().cluster_id();
         let unpinned = broker.nodes().membership().filter(|_| options.cluster_id.is_none());
         on_ready(Ready {
@@ -233,6 +236,7 @@ async fn start_in_steps(
             cluster_id,
             kafka_port: broker.port(),
             admin_port,
+            metrics_port,
             flush: prepared.flush,
             flush_cost,
             newly_founded,
@@ -573,14 +577,24 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
     }
 }
 
-/// Opens the Kafka port on every shard, and the admin port on this one, if it is configured, and
-/// returns its number. This node leads all of its partitions by now.
-async fn open_ports(broker: &Broker) -> Result<Option<u16>, StartError> {
+/// Opens the Kafka port on every shard, and the admin and metrics ports on this one, if they are
+/// configured, and returns their numbers. This node leads all of its partitions by now.
+async fn open_ports(broker: &Broker) -> Result<(Option<u16>, Option<u16>), StartError> {
     if broker.options().console {
         console::install(broker).await;
     }
     let admin_port = match broker.options().admin_port {
-        Some(port) => Some(open_admin_port(broker, port).await?),
+        Some(port) => {
+            let opened = when_free(broker, || listener::open_admin(broker, port)).await;
+            Some(opened.map_err(|error| StartError::AdminPort { port, error })?)
+        }
+        None => None,
+    };
+    let metrics_port = match broker.options().metrics_port {
+        Some(port) => {
+            let opened = when_free(broker, || listener::open_metrics(broker, port)).await;
+            Some(opened.map_err(|error| StartError::MetricsPort { port, error })?)
+        }
         None => None,
     };
     let opened = broker.call_all(move |broker| async move { listener::open(&broker) }).await;
@@ -588,20 +602,20 @@ async fn open_ports(broker: &Broker) -> Result<Option<u16>, StartError> {
         one.map_err(StartError::Port)?;
     }
     tracing::info!("Bootstrap complete for node {}", broker.node_id());
-    Ok(admin_port)
+    Ok((admin_port, metrics_port))
 }
 
 /// The waiting room may have had this port, and io_uring releases a socket a moment after it is closed.
-async fn open_admin_port(broker: &Broker, port: u16) -> Result<u16, StartError> {
+async fn when_free(broker: &Broker, open: impl Fn() -> io::Result<u16>) -> io::Result<u16> {
     let until = broker.shard().now() + PORT_PATIENCE;
     loop {
-        match listener::open_admin(broker, port) {
+        match open() {
             Err(error)
                 if error.kind() == io::ErrorKind::AddrInUse && broker.shard().now() < until =>
             {
                 broker.shard().sleep(PORT_PATIENCE / 100).await
             }
-            bound => return bound.map_err(|error| StartError::AdminPort { port, error }),
+            bound => return bound,
         }
     }
 }

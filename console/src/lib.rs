@@ -52,6 +52,7 @@ struct State {
     budgets: http::Budgets,
     times: observe::positions::Times,
     sessions: access::Sessions,
+    attempts: access::Attempts,
     throttles: nodes::execute::Throttles,
     slots: nodes::Slots,
     polls: observe::polls::Polls,
@@ -87,7 +88,7 @@ impl Deref for Console {
 
 impl Feature for State {
     fn site(&self, broker: &Broker, path: &str) -> Option<Site> {
-        let console = http::serves(path).then(|| Console::of(broker.clone()))?;
+        let console = http::serves(broker.options(), path).then(|| Console::of(broker.clone()))?;
         Some(Box::new(move |visit| Box::pin(http::answer(console, visit))))
     }
 

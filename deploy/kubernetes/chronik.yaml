@@ -18,6 +18,8 @@ spec:
     - {name: kafka, port: 9092}
     # The name of this port becomes that of the service records in which the brokers look for each other.
     - {name: chronik-raft, port: 9093}
+    # Only metrics and health checks. Allow Prometheus this port, and not `kafka`, which also serves the console.
+    - {name: metrics, port: 9404}
 ---
 # Work on the machines, such as an upgrade of Kubernetes, takes away one broker at a time.
 apiVersion: policy/v1
@@ -90,6 +92,7 @@ spec:
             - {name: CHRONIK_DISCOVERY_SRV, value: chronik.$(POD_NAMESPACE).svc}
             - {name: CHRONIK_BOOTSTRAP_EXPECT, value: "3"}
             - {name: CHRONIK_DATA_DIR, value: /data}
+            - {name: CHRONIK_METRICS_PORT, value: "9404"}
             # The name under which Prometheus asks for metrics.
             - {name: CHRONIK_HTTP_HOSTS, value: $(POD_NAME).chronik.$(POD_NAMESPACE).svc.cluster.local}
             # One shard for each processor that is requested below.
@@ -98,9 +101,10 @@ spec:
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: chronik-raft, containerPort: 9093}
+            - {name: metrics, containerPort: 9404}
           # Both are answered from the start on, also while the broker reads its log or waits for the others.
           livenessProbe:
-            httpGet: {path: /health/live, port: kafka}
+            httpGet: {path: /health/live, port: metrics}
             initialDelaySeconds: 10
             periodSeconds: 10
             timeoutSeconds: 5
@@ -108,7 +112,7 @@ spec:
             failureThreshold: 12
           readinessProbe:
             # Fails until the replicas of a restarted broker have caught up, so the next one stays up.
-            httpGet: {path: /health/synced, port: kafka}
+            httpGet: {path: /health/synced, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

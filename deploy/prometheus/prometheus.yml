@@ -10,13 +10,13 @@ rule_files:
 scrape_configs:
   - job_name: chronik
     static_configs:
-      # The Kafka port of each broker. If `http_hosts` is set, it must list these names.
+      # Each broker, with `metrics_port = 9404`. If `http_hosts` is set, it must list these names.
       - targets:
-          - node1.example.com:9092
-          - node2.example.com:9092
-          - node3.example.com:9092
+          - node1.example.com:9404
+          - node2.example.com:9404
+          - node3.example.com:9404
 
   # In Kubernetes, instead of the list above: every pod behind the service `chronik` in the namespace `kafka`.
   # - job_name: chronik
   #   dns_sd_configs:
-  #     - names: [_kafka._tcp.chronik.kafka.svc.cluster.local]
+  #     - names: [_metrics._tcp.chronik.kafka.svc.cluster.local]

@@ -124,6 +124,23 @@ const BROKER: &[Key] = &[
     ),
     key(
         Section::Node,
+        "metrics_port",
+        Kind::Integer { min: 0, max: 65_535 },
+        Default::Unset("no metrics listener"),
+        "The port of an HTTP listener that serves only metrics and health checks. Use it for \
+         Prometheus and probes. 0 selects a free port and prints it.",
+        |config, value| config.metrics_port = Some(value.number()),
+    ),
+    key(
+        Section::Node,
+        "metrics_addr",
+        Kind::Address,
+        Default::Unset("the bind address of the Kafka listener"),
+        "The IP address that the metrics listener binds.",
+        |config, value| config.metrics_addr = Some(value.address()),
+    ),
+    key(
+        Section::Node,
         "http_on_kafka_port",
         Kind::Bool,
         Default::Is("true"),
@@ -142,12 +159,32 @@ const BROKER: &[Key] = &[
     ),
     key(
         Section::Node,
+        "console_read_only",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether this node's web console and JSON API reject every change, including produced \
+         records. The cluster administration endpoints then require admin_token_file. Kafka \
+         clients are not affected.",
+        |config, value| config.console_read_only = value.flag(),
+    ),
+    key(
+        Section::Node,
+        "console_url",
+        Kind::Text,
+        Default::Unset("no reverse proxy"),
+        "The URL under which a reverse proxy publishes the web console, such as \
+         https://ops.example.com/kafka/. The node accepts its host name and origin, and serves \
+         the console and its JSON API under its path as well.",
+        |config, value| config.console_url = Some(value.text()),
+    ),
+    key(
+        Section::Node,
         "http_hosts",
         Kind::Hosts,
         Default::Unset("no additional host names"),
         "Additional host names to accept in the Host header of HTTP requests. IP addresses, this \
-         machine's host name, localhost and advertised_addr are always accepted. Other names are \
-         rejected to prevent DNS rebinding attacks. The metrics and health endpoints accept any \
+         machine's host name, localhost, advertised names and the host of console_url are always \
+         accepted. Other names are rejected to prevent DNS rebinding attacks. The metrics and health endpoints accept any \
          name unless this is set.",
         |config, value| {
             config.http_hosts = value.text().split(',').map(|host| host.trim().into()).collect();

@@ -4,10 +4,12 @@
 //! Every mistake is collected, so that one start names them all. Runs on the main thread before any
 //! shard exists; the result is immutable.
 
+mod access;
 mod cluster;
 pub mod data_dir;
 mod declare;
 mod file;
+mod http;
 mod kafka;
 mod keys;
 mod listeners;
@@ -70,11 +72,16 @@ pub struct Config {
     /// 0 takes a free port.
     pub kafka_port: u16,
     pub bind_addr: IpAddr,
-    /// `None`: metrics and health have no listener of their own.
+    /// `None`: HTTP has no listener of its own.
     pub admin_port: Option<u16>,
     pub admin_addr: Option<IpAddr>,
+    /// `None`: metrics and health have no listener of their own.
+    pub metrics_port: Option<u16>,
+    pub metrics_addr: Option<IpAddr>,
     pub http_on_kafka_port: bool,
     pub console: bool,
+    pub console_read_only: bool,
+    pub console_url: Option<String>,
     /// Host names that HTTP requests may use, besides those that the broker knows.
     pub http_hosts: Vec<String>,
     /// `None`: whether there are peers decides.
@@ -405,6 +412,7 @@ impl Resolver {
         }
         self.warnings.extend(cluster::warnings(&config));
         self.warnings.extend(security::warnings(&config));
+        self.warnings.extend(access::warnings(&config));
         self.warnings.extend(object_store::warnings(&config));
         let doubts = self.doubts.into_values().collect();
         Ok(Resolved {
@@ -452,6 +460,7 @@ fn contradictions(config: &Config, values: &[(&str, Option<Value>, Origin)]) -> 
                 .into(),
         );
     }
+    found.extend(http::contradictions(config));
     found.extend(cluster::invalid_id(config));
     found.extend(cluster::contradictions(config));
     found.into_iter().map(Mistake::Contradiction).collect()
@@ -505,8 +514,12 @@ impl Config {
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             admin_port: None,
             admin_addr: None,
+            metrics_port: None,
+            metrics_addr: None,
             http_on_kafka_port: false,
             console: false,
+            console_read_only: false,
+            console_url: None,
             http_hosts: Vec::new(),
             enabled: None,
             cluster_name: String::new(),

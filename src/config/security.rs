@@ -3,7 +3,7 @@
 //!
 //! `crate::secrets` reads the files that the settings name.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use security::sasl::Mechanism;
@@ -69,11 +69,11 @@ impl Security {
     }
 
     /// Whether it matters who a client is. Then no other port may be open to everybody.
-    fn is_restricted(&self) -> bool {
+    pub(super) fn is_restricted(&self) -> bool {
         self.has_acls() || self.authenticates()
     }
 
-    fn authenticates(&self) -> bool {
+    pub(super) fn authenticates(&self) -> bool {
         self.has_sasl() || self.client_auth != "none"
     }
 
@@ -81,7 +81,7 @@ impl Security {
         self.listeners.iter().any(Listener::has_sasl)
     }
 
-    fn admits_anonymous(&self, listener: &Listener) -> bool {
+    pub(super) fn admits_anonymous(&self, listener: &Listener) -> bool {
         !(listener.has_sasl() || listener.has_tls() && self.client_auth == "required")
     }
 }
@@ -153,6 +153,7 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (option("ssl_key_location"), option("ssl_keystore_location")),
         (option("raft.ssl_key_location"), option("raft.ssl_keystore_location")),
         (option("admin_addr"), option("admin_port")),
+        (option("metrics_addr"), option("metrics_port")),
         (option("admin_ssl_keystore_location"), option("admin_port")),
         (option("admin_ssl_key_location"), option("admin_ssl_keystore_location")),
         (option("initial_password_file"), sasl),
@@ -210,41 +211,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
 }
 
 impl Config {
-    /// Who can do what, in one line.
-    pub fn access(&self) -> String {
-        let set = &self.security;
-        let anonymous = set.listeners.iter().filter(|it| set.admits_anonymous(it));
-        let mut open: Vec<_> = anonymous.map(|it| it.bind.ip()).collect();
-        open.extend(set.listeners.is_empty().then_some(self.bind_addr));
-        let is_unlimited =
-            !set.has_acls() || set.super_users.iter().any(|it| it == "User:ANONYMOUS");
-        if is_unlimited && open.iter().any(|address| !address.is_loopback()) {
-            return "OPEN: anybody on the network may do everything (README, \"Secure it\")".into();
-        }
-        let who = match open.is_empty() {
-            true => "clients must authenticate",
-            false if is_unlimited => "anybody on this machine may do everything",
-            false => "anonymous clients may connect",
-        };
-        let mut parts = vec![who.to_owned()];
-        match set.has_acls() {
-            true if set.super_users.is_empty() => parts.push("ACLs apply to all".into()),
-            true => parts.push(format!("ACLs apply to all but {}", set.super_users.join(", "))),
-            false if set.listeners.is_empty() => {}
-            false => parts.push("there are no ACLs".into()),
-        }
-        let is_lenient = set.has_acls() && set.allows_without_acl;
-        parts.extend(is_lenient.then(|| "what has no ACL is open to all".into()));
-        parts.extend(self.has_open_raft_port().then(|| "the Raft port is OPEN".into()));
-        parts.join("; ")
-    }
-
-    /// Where the admin port listens.
-    pub fn admin_ip(&self) -> IpAddr {
-        self.admin_addr.unwrap_or(self.bind_addr)
-    }
-
-    fn has_open_raft_port(&self) -> bool {
+    pub(super) fn has_open_raft_port(&self) -> bool {
         self.security.is_restricted()
             && self.cluster().is_some()
             && self.security.node_keystore.is_none()
@@ -252,10 +219,10 @@ impl Config {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use crate::config::{resolve, Config, Sources};
 
-    fn with(settings: &str) -> Result<Config, String> {
+    pub fn with(settings: &str) -> Result<Config, String> {
         let flags = settings.split(' ').filter_map(|setting| setting.split_once('='));
         let flags = flags.map(|(name, text)| (name.into(), text.into())).collect();
         let resolved = resolve(&Sources { flags, host: "one".into(), ..Sources::default() });
@@ -277,6 +244,11 @@ mod tests {
             ("sasl_enabled_mechanisms=OAUTHBEARER", "needs sasl_oauthbearer_jwks_endpoint_url"),
             ("sasl_enabled_mechanisms=GSSAPI", "choose from PLAIN"),
             ("admin_addr=::1", "needs admin_port"),
+            ("metrics_addr=::1", "needs metrics_port"),
+            ("metrics_port=9092", "and so is kafka_port"),
+            ("metrics_port=9093 bootstrap=true", "raft_port"),
+            ("console_url=/kafka", "write it like https://"),
+            ("console_url=http://a/health/", "choose another path"),
             ("raft.ssl_keystore_location=a", "needs raft.ssl_truststore_location"),
         ] {
             let mistake = with(settings).unwrap_err();
@@ -292,21 +264,6 @@ mod tests {
         for (clients, count) in [("", 0), ("listeners=SASL_PLAINTEXT://:1", 2), (certificates, 2)] {
             let warnings = super::warnings(&with(&format!("{member} {clients}")).unwrap());
             assert_eq!(warnings.len(), count, "{clients}: {warnings:?}");
-        }
-    }
-
-    #[test]
-    fn one_line_says_who_can_do_what() {
-        for (settings, expected) in [
-            ("", "OPEN: anybody"),
-            ("bind_addr=::1", "anybody on this machine"),
-            ("listeners=SSL://:1 ssl_keystore_location=a", "OPEN: anybody"),
-            ("listeners=SASL_PLAINTEXT://:1", "must authenticate; ACLs apply to all"),
-            ("listeners=SASL_PLAINTEXT://:1 bootstrap=true", "the Raft port is OPEN"),
-            ("acls_enabled=true super_users=User:ANONYMOUS", "OPEN: anybody"),
-        ] {
-            let line = with(settings).unwrap().access();
-            assert!(line.contains(expected), "{settings}: {line}");
         }
     }
 }

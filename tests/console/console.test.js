@@ -8,6 +8,7 @@ import { access, restrictedUser } from "./suites/access.js";
 import { firstPage, lostNode, startingCluster } from "./suites/cluster.js";
 import { groups, transactions } from "./suites/groups.js";
 import { keyboard } from "./suites/keyboard.js";
+import { behindNginx } from "./suites/proxy.js";
 import { records } from "./suites/records.js";
 import { adminToken, signingIn } from "./suites/session.js";
 import { rareStates } from "./suites/states.js";
@@ -33,6 +34,8 @@ describe("a secured cluster", () => {
   access(secured);
   restrictedUser(secured);
 });
+
+describe("a cluster behind nginx", behindNginx);
 
 describe("the OpenAPI file", () => {
   it("has no operation without a successful answer", () => {

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# The web console in headless Chromium, against three real nodes under load, open and secured.
+# The web console in headless Chromium, against three real nodes under load, open and secured, and behind nginx.
 # Every request and answer is also held against console/openapi.yaml.
 #
 #   tests/console/run.sh BINARY [--screenshots FOLDER]
 #
 # With CONSOLE_ASSETS=console/web/dist, the browser gets the script and the styles from that folder instead of the binary.
 # CONSOLE_LIMIT_MS shortens the two minutes for which a step waits before it fails.
-# Installs, when missing: Chromium, Node and npm from Debian, the packages of package-lock.json, and the Python clients of tests/clients.
+# Installs, when missing: Chromium, nginx, Node and npm from Debian, the packages of package-lock.json, and the Python clients of tests/clients.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=../clients/install.sh
@@ -20,6 +20,7 @@ binary=$(realpath -e "$1")
 need node nodejs
 need npm npm
 need chromium chromium
+need nginx nginx
 need setpriv util-linux
 requirements=$here/../clients/python/requirements.txt
 need_python "python-$(cksum <"$requirements" | cut -d' ' -f1)" -r "$requirements"

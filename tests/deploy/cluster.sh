@@ -62,7 +62,7 @@ shows() { asked query --data-urlencode "query=$1" | grep -q '"value"'; }
 
 check "three nodes and a Prometheus that scrapes them"
 for id in 1 2 3; do begin "$id"; done
-sed -e "s/node1.example.com:9092/${nodes[0]}/; s/node2.example.com:9092/${nodes[1]}/; s/node3.example.com:9092/${nodes[2]}/" \
+sed -e "s/node1.example.com:9404/${nodes[0]}/; s/node2.example.com:9404/${nodes[1]}/; s/node3.example.com:9404/${nodes[2]}/" \
     -e 's/_interval: 15s/_interval: 1s/' "$here/../../deploy/prometheus/prometheus.yml" >"$folder/prometheus.yml"
 cp "$here/../../deploy/prometheus/chronik.rules.yml" "$folder"
 start prometheus prometheus --config.file="$folder/prometheus.yml" --storage.tsdb.path="$folder/prometheus" \

@@ -157,7 +157,7 @@ def check_manifest():
     ends, ports = wait_for("the addresses of three pods", published)
     assert all(end["conditions"]["ready"] for end in ends), ends
     assert sorted(end["hostname"] for end in ends) == ["chronik-0", "chronik-1", "chronik-2"], ends
-    assert ports == {"kafka": 9092, "chronik-raft": 9093}, ports
+    assert ports == {"kafka": 9092, "chronik-raft": 9093, "metrics": 9404}, ports
 
     # One broker at a time may be taken away.
     for number, pod in enumerate(made):

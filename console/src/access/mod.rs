@@ -4,6 +4,7 @@
 //! password or token. Otherwise the caller is anonymous, as on the Kafka port. The admin port may
 //! be open to more people than that one, so it demands the admin token if there is one.
 
+mod attempts;
 mod sessions;
 
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ use shards::Broker;
 
 use crate::error::{Error, Result};
 use crate::Console;
+pub use attempts::Attempts;
 pub use sessions::{cookie, sign_out, AboutSession, Sessions};
 
 const PASSWORD: &str = "password";
@@ -31,6 +33,8 @@ pub struct Visitor {
     pub is_https: bool,
     /// How it may sign in. Empty if it need not.
     pub ways: Vec<&'static str>,
+    /// The path for its cookie.
+    api_path: String,
     authorization: Option<Secret>,
     session: Option<Secret>,
 }
@@ -70,6 +74,7 @@ impl Visitor {
             is_https: visit.is_admin_port && broker.options().security.admin_tls.is_some()
                 || origin.is_some_and(|origin| origin.starts_with("https://")),
             ways: ways(broker, visit.is_admin_port),
+            api_path: crate::http::proxy::api_path(broker.options(), visit),
             authorization: visit.header(AUTHORIZATION.as_str()).map(Secret::new),
             session: session.map(Secret::new),
         }
@@ -114,7 +119,12 @@ fn proof_in(header: &str) -> Option<Proof> {
     Some(Proof::Password(user.to_owned(), Secret::new(password)))
 }
 
+/// Checks a proof, within the rate of failed logins.
 pub async fn verify(console: &Console, visitor: &Visitor, proof: Proof) -> Result<Login> {
+    attempts::limited(console, visitor.peer.ip(), check(console, visitor, proof)).await
+}
+
+async fn check(console: &Console, visitor: &Visitor, proof: Proof) -> Result<Login> {
     let (broker, offers) = (&console.broker, |way| visitor.ways.contains(&way));
     let (mechanism, message, credential) = match proof {
         Proof::Token(token) if offers(ADMIN_TOKEN) => {

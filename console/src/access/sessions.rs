@@ -92,7 +92,8 @@ pub(super) fn cookie_name(broker: &Broker) -> String {
 pub fn cookie(broker: &Broker, visitor: &Visitor, token: Option<&Secret>) -> String {
     let value = token.map_or("; Max-Age=0", Secret::reveal);
     let secure = if visitor.is_https { "; Secure" } else { "" };
-    format!("{}={value}; Path=/api/v1; HttpOnly; SameSite=Strict{secure}", cookie_name(broker))
+    let (name, path) = (cookie_name(broker), &visitor.api_path);
+    format!("{name}={value}; Path={path}; HttpOnly; SameSite=Strict{secure}")
 }
 
 #[derive(Clone, prost::Message)]

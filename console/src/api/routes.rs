@@ -18,6 +18,8 @@ type Route = router::Route<Operation>;
 pub struct Operation {
     /// With spaces between them.
     pub parameters: &'static str,
+    /// Whether a read-only console rejects it.
+    pub changes: bool,
     handler: Handler,
 }
 
@@ -36,6 +38,7 @@ macro_rules! routes {
                 path: $open,
                 handler: Operation {
                     parameters: "",
+                    changes: false,
                     handler: Handler::Public(|console, input| Box::pin($greeter(console, input))),
                 },
             },)*
@@ -44,6 +47,7 @@ macro_rules! routes {
                 path: $path,
                 handler: Operation {
                     parameters: $parameters,
+                    changes: changes(stringify!($method), $path),
                     handler: Handler::Private(|call| Box::pin($handler(call))),
                 },
             },)*
@@ -87,6 +91,12 @@ routes! {
     POST "/acls/delete" "" acls::delete;
     GET "/quotas" "page per_page filter" quotas::list;
     PATCH "/quotas" "" quotas::change;
+}
+
+/// Every method but GET counts as a change, except in a preview. So a new route is covered too.
+const fn changes(method: &str, path: &str) -> bool {
+    !matches!(method.as_bytes(), b"GET")
+        && !matches!(path.as_bytes().last_chunk(), Some(b"/preview"))
 }
 
 /// The operation of a path below `/api/v1`, and the name in that path.

@@ -40,6 +40,7 @@ pub async fn describe(console: Console, input: Input) -> Result<Reply> {
         "principal": client.as_ref().map(|it| it.context.principal()),
         "acls": broker.options().security.has_acls,
         "operations": allowed.unwrap_or_default(),
+        "read_only": broker.options().console_read_only,
     })))
 }
 

@@ -6,6 +6,7 @@
 
 mod files;
 pub mod json;
+pub mod proxy;
 pub mod query;
 pub mod reply;
 pub mod waiting;
@@ -65,8 +66,13 @@ impl Default for Budgets {
     }
 }
 
-pub fn serves(path: &str) -> bool {
-    path.starts_with("/api/") || files::serves(path)
+pub fn serves(options: &Options, path: &str) -> bool {
+    proxy::own_path(options, path).is_some()
+}
+
+/// The path of a request that the console [`serves`], without a proxy's prefix.
+fn path_of<'v>(options: &Options, visit: &'v Visit) -> &'v str {
+    proxy::own_path(options, visit.head.uri.path()).unwrap_or_default()
 }
 
 pub async fn answer(console: Console, visit: Visit) -> Page {
@@ -104,11 +110,12 @@ fn without_broker(options: &Options, visit: &Visit) -> Option<Reply> {
     if let Some(text) = shards::http::unknown_host(options, visit.host.as_deref()) {
         return Some(Error::new(421, "UNKNOWN_HOST", text.trim_end()).into());
     }
-    if files::serves(visit.head.uri.path()) {
-        return Some(files::answer(visit));
+    if files::serves(path_of(options, visit)) {
+        return Some(files::answer(options, visit));
     }
-    let text = "Only the console's own pages may call this. A proxy must pass the Host header on.";
+    let text = "Only the console's own pages may call this. Behind a proxy, set console_url.";
     let (origin, host) = (visit.header(ORIGIN.as_str()), visit.header(HOST.as_str()));
+    let origin = origin.filter(|_| !proxy::has_proxy_origin(options, visit));
     is_foreign(origin, host, visit.header("sec-fetch-site"))
         .then(|| Error::new(403, "FOREIGN_ORIGIN", text).into())
 }
@@ -134,7 +141,7 @@ fn note_refusal(console: &Console, visit: &Visit) {
 
 async fn call(console: &Console, visit: Visit) -> Result<Reply> {
     let (broker, head) = (&console.broker, &visit.head);
-    let path = head.uri.path().strip_prefix(API).unwrap_or("");
+    let path = path_of(broker.options(), &visit).strip_prefix(API).unwrap_or("");
     let (route, name) = routes::find(head.method.as_str(), path)?;
     let query = Query::parse(head.uri.query().unwrap_or_default(), route.parameters)?;
     let visitor = Visitor::of(broker, &visit);
@@ -142,7 +149,16 @@ async fn call(console: &Console, visit: Visit) -> Result<Reply> {
         (access::identify(&Console::of(broker), &visitor).await, visitor)
     });
     let (identity, visitor) = identifying.await;
-    let identity = if route.is_public() { identity.ok() } else { Some(identity?) };
+    let identity = match identity {
+        // An unchecked credential must not be reported as a wrong one.
+        Err(error) if error.status == 429 && head.method.is_safe() => return Err(error),
+        Err(_) if route.is_public() => None,
+        identity => Some(identity?),
+    };
+    if broker.options().console_read_only && route.changes {
+        let text = "This console is read-only. Use a Kafka client, or unset console_read_only.";
+        return Err(Error::new(403, "READ_ONLY", text));
+    }
     let max_bytes = if route.is_public() { SMALL_BYTES } else { BODY_MAX_BYTES };
     let (body, _charge) = read(console, visit.body, max_bytes).await?;
     let input = api::Input { visitor, identity, name, query, body };

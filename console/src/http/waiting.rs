@@ -13,7 +13,8 @@ use crate::error::Error;
 
 /// The console's part of the waiting room.
 pub fn site(options: &Options, reason: &Reason, path: &str) -> Option<Site> {
-    let (options, reason) = super::serves(path).then(|| (options.clone(), reason.clone()))?;
+    let (options, reason) =
+        super::serves(options, path).then(|| (options.clone(), reason.clone()))?;
     Some(Box::new(move |visit| {
         let reply = super::without_broker(&options, &visit);
         let reply = reply.unwrap_or_else(|| answer(&options, &reason, &visit));
@@ -22,7 +23,8 @@ pub fn site(options: &Options, reason: &Reason, path: &str) -> Option<Site> {
 }
 
 fn answer(options: &Options, reason: &Reason, visit: &Visit) -> Reply {
-    match visit.head.uri.path().strip_prefix(super::API).filter(|_| visit.head.method.is_safe()) {
+    let path = super::path_of(options, visit).strip_prefix(super::API);
+    match path.filter(|_| visit.head.method.is_safe()) {
         Some("/session") => Reply::json(&json!({
             "state": "waiting",
             "node_id": options.settings.node().0,
@@ -32,6 +34,7 @@ fn answer(options: &Options, reason: &Reason, visit: &Visit) -> Reply {
             "principal": null,
             "acls": options.security.has_acls,
             "operations": [],
+            "read_only": options.console_read_only,
         })),
         Some("/waiting") => Reply::json(&described(reason)),
         _ => {

@@ -162,18 +162,25 @@ pub fn charge(broker: &Broker, request: &Request, rate: Rate, bytes: usize) -> i
 
 /// Whether an address may open one more connection now. Refused ones do not count.
 pub fn admits_connection(broker: &Broker, address: IpAddr) -> bool {
-    let Some(image) = broker.image_with_quotas() else { return true };
-    let key_of = |ip| (QuotaEntity { ip, ..QuotaEntity::default() }, Rate::Connections);
-    let (key, quotas) = (key_of(Exact(address.to_canonical().to_string())), &image.access().quotas);
-    let Some(limit) = quotas.get(&key).or(quotas.get(&key_of(QuotaName::Default))) else {
-        return true;
-    };
-    let quota = Quota { broker: broker.clone(), key, per_second: limit.per_second() };
+    let Some(quota) = of_address(broker, address) else { return true };
     let is_admitted = quota.add(1.0) == 0;
     if !is_admitted {
         quota.add(-1.0);
     }
     is_admitted
+}
+
+/// The `connection_creation_rate` of an address, per second.
+pub(crate) fn connection_rate(broker: &Broker, address: IpAddr) -> Option<f64> {
+    of_address(broker, address).map(|quota| quota.per_second)
+}
+
+fn of_address(broker: &Broker, address: IpAddr) -> Option<Quota> {
+    let image = broker.image_with_quotas()?;
+    let key_of = |ip| (QuotaEntity { ip, ..QuotaEntity::default() }, Rate::Connections);
+    let (key, quotas) = (key_of(Exact(address.to_canonical().to_string())), &image.access().quotas);
+    let limit = quotas.get(&key).or(quotas.get(&key_of(QuotaName::Default)))?;
+    Some(Quota { broker: broker.clone(), key, per_second: limit.per_second() })
 }
 
 /// Has `handle` start a request, and charges the time for which that runs on this shard.

@@ -14,6 +14,7 @@ pub mod broker;
 mod broker_table;
 mod bucket;
 pub mod client_metrics;
+mod console_url;
 pub mod dead_nodes;
 mod definition;
 mod derived;
@@ -32,6 +33,7 @@ mod topic_table;
 pub use self::security::{ListenerOptions, SecurityOptions};
 pub use broker::{BrokerConfig, Settings};
 pub use bucket::{BucketOptions, ObjectSizes, Tiering};
+pub use console_url::ConsoleUrl;
 pub use definition::{Definition, Effect, Rule, Type};
 pub use derived::{
     groups_config, retention_config, segment_config, ConnectionLimits, ConnectionRefusal,

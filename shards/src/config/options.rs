@@ -12,7 +12,9 @@ use std::time::Duration;
 use metadata::NodeId;
 use wal::{Flush, WalOptions};
 
-use crate::config::{timings, BucketOptions, KeptLimits, SecurityOptions, Settings, Timings};
+use crate::config::{
+    timings, BucketOptions, ConsoleUrl, KeptLimits, SecurityOptions, Settings, Timings,
+};
 
 /// How the write-ahead log makes a frame durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,16 +219,24 @@ pub struct Options {
     pub partitions_per_shard: usize,
     pub bind_addr: IpAddr,
     pub kafka_port: u16,
-    /// A separate port for metrics and health.
+    /// A separate port for all of HTTP.
     pub admin_port: Option<u16>,
     /// None: `bind_addr`.
     pub admin_addr: Option<IpAddr>,
     /// The connections of the admin port, without its reserve for probes.
     pub admin_connections_max: usize,
+    /// A port for metrics and health checks only.
+    pub metrics_port: Option<u16>,
+    /// None: `bind_addr`.
+    pub metrics_addr: Option<IpAddr>,
     /// Whether metrics and health are answered on the Kafka port too.
     pub http_on_kafka_port: bool,
     /// Whether the ports that answer HTTP serve the console and `/api/v1`.
     pub console: bool,
+    /// The console changes nothing, and the operators' changes need the admin token.
+    pub console_read_only: bool,
+    /// Where a reverse proxy publishes the console.
+    pub console_url: Option<ConsoleUrl>,
     /// Host names that HTTP requests may use; IP addresses are always allowed.
     pub http_hosts: Vec<String>,
     /// Whether metrics and health need one of these names too.
@@ -328,8 +338,12 @@ impl Options {
             admin_port: None,
             admin_addr: None,
             admin_connections_max: 64,
+            metrics_port: None,
+            metrics_addr: None,
             http_on_kafka_port: true,
             console: false,
+            console_read_only: false,
+            console_url: None,
             http_hosts: vec!["localhost".to_owned()],
             http_hosts_apply_to_all: false,
             advertised_addr: None,

@@ -96,6 +96,13 @@ impl Options {
         (SocketAddr::new(self.admin_addr.unwrap_or(self.bind_addr), port), demands)
     }
 
+    /// The same for the metrics port, which has no TLS.
+    pub(crate) fn metrics_listener(&self, port: u16) -> (SocketAddr, net::listener::Listener) {
+        let name = "the metrics port".into();
+        let demands = net::listener::Listener { name, ..net::listener::Listener::plaintext() };
+        (SocketAddr::new(self.metrics_addr.unwrap_or(self.bind_addr), port), demands)
+    }
+
     /// There is at least one.
     pub fn listeners(&self) -> Vec<ListenerOptions> {
         if !self.security.listeners.is_empty() {

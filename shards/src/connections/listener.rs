@@ -20,6 +20,7 @@ use crate::config::ListenerOptions;
 use crate::connections::dispatch::Service;
 use crate::connections::http_port::HttpPort;
 use crate::connections::limits::{Admitted, ConnectionCounts};
+use crate::connections::metrics_port::{self, MetricsOnly};
 use crate::connections::refusal_log::RefusalLog;
 use crate::connections::users;
 use crate::shard::health::{Failures, Operation};
@@ -50,12 +51,30 @@ pub(crate) fn bind(broker: &Broker, kafka_port: u16) -> io::Result<()> {
     Ok(())
 }
 
-/// Binds the listener for HTTP only, on this shard, and returns its port.
+/// Binds the admin port, on this shard, and returns its number.
 pub fn open_admin(broker: &Broker, port: u16) -> io::Result<u16> {
-    let (addr, demands) = broker.options().admin_listener(port);
+    let (options, service) = (broker.options(), Rc::new(Service::new(broker.clone())));
+    open_http(broker, options.admin_listener(port), options.admin_connections_max, service)
+}
+
+/// The same for the metrics port.
+pub fn open_metrics(broker: &Broker, port: u16) -> io::Result<u16> {
+    let service = Rc::new(MetricsOnly(Rc::new(Service::new(broker.clone()))));
+    let listener = broker.options().metrics_listener(port);
+    open_http(broker, listener, metrics_port::CONNECTIONS_MAX, service)
+}
+
+fn open_http(
+    broker: &Broker,
+    (addr, demands): (SocketAddr, net::listener::Listener),
+    connections_max: usize,
+    service: Rc<dyn net::Service>,
+) -> io::Result<u16> {
     let listener = broker.shard().listen(listen_options(addr, false))?;
     let bound = listener.local_addr().port();
-    broker.shard().spawn(accept_http(broker.clone(), listener, Rc::new(demands))).detach();
+    let port = HttpPort::new(broker.shard(), demands.name.clone(), connections_max);
+    let accepting = accept_http(broker.clone(), listener, Rc::new(demands), port, service);
+    broker.shard().spawn(accepting).detach();
     Ok(bound)
 }
 
@@ -76,10 +95,13 @@ async fn next_accepted(broker: &Broker, listener: &Listener) -> Option<AcceptedS
 
 /// The connections end with this task, when the broker stops. They do not count towards
 /// `max.connections`, so that a broker at that limit can still be observed.
-async fn accept_http(broker: Broker, listener: Listener, demands: Rc<net::listener::Listener>) {
-    let connections_max = broker.options().admin_connections_max;
-    let mut port = HttpPort::new(broker.shard(), demands.name.clone(), connections_max);
-    let service = Rc::new(Service::new(broker.clone()));
+async fn accept_http(
+    broker: Broker,
+    listener: Listener,
+    demands: Rc<net::listener::Listener>,
+    mut port: HttpPort,
+    service: Rc<dyn net::Service>,
+) {
     while let Some(accepted) = next_accepted(&broker, &listener).await {
         let (broker, demands, peer) = (broker.clone(), demands.clone(), accepted.peer_addr().ip());
         let serve = |service| -> net::LocalFuture<()> {

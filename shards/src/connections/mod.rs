@@ -5,6 +5,7 @@ mod http_port;
 pub(crate) mod keys;
 pub mod limits;
 pub mod listener;
+mod metrics_port;
 mod reason;
 mod refusal_log;
 pub mod users;

@@ -1,7 +1,7 @@
 //! What a node answers before it serves clients: that it lives, and what it waits for. On shard 0.
 //!
-//! A member of a cluster waits for a majority of the nodes, however long that takes. Meanwhile its Kafka port
-//! and its admin port answer HTTP requests, as far as they do so later. Kafka clients are
+//! A member of a cluster waits for a majority of the nodes, however long that takes. Meanwhile its Kafka port,
+//! admin port and metrics port answer HTTP requests, as far as they do so later. Kafka clients are
 //! disconnected, so that they try another node.
 
 use std::cell::Cell;
@@ -16,9 +16,11 @@ use rt::{ListenOptions, Listener, Notify, Shard, Task};
 use serde_json::json;
 
 use super::http_port::HttpPort;
+use super::metrics_port::MetricsOnly;
 pub use super::reason::{Findings, Method, Reason, Sought};
 use crate::config::Options;
 use crate::http;
+use crate::http::login_rate::LoginRate;
 use crate::http::orders::{self, Order};
 use crate::shard::nodes::orders::Orders;
 
@@ -48,11 +50,15 @@ impl WaitingRoom {
         if options.http_on_kafka_port && options.kafka_port > 0 {
             let addr = SocketAddr::new(options.bind_addr, options.kafka_port);
             let shared = ListenOptions { reuse_port: true, ..ListenOptions::new(addr) };
-            ports.push((shard.listen(shared)?, None));
+            ports.push((shard.listen(shared)?, None, false));
         }
         if let Some(port) = options.admin_port.filter(|port| *port > 0) {
             let (addr, demands) = options.admin_listener(port);
-            ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands))));
+            ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands)), false));
+        }
+        if let Some(port) = options.metrics_port.filter(|port| *port > 0) {
+            let (addr, demands) = options.metrics_listener(port);
+            ports.push((shard.listen(ListenOptions::new(addr))?, Some(Rc::new(demands)), true));
         }
         if ports.is_empty() {
             return Ok(None);
@@ -69,7 +75,13 @@ impl WaitingRoom {
             sites: Cell::new(None),
         });
         let closing = Notify::new();
-        let accept = |(listener, admin)| accept(shard.clone(), listener, admin, answers.clone());
+        let accept = |(listener, demands, is_metrics_port)| {
+            let service: Rc<dyn net::Service> = match is_metrics_port {
+                true => Rc::new(MetricsOnly(answers.clone())),
+                false => answers.clone(),
+            };
+            accept(listener, demands, answers.clone(), service)
+        };
         let accepting = rt::join_all(Vec::from_iter(ports.into_iter().map(accept)));
         let (closed, closing) = (closing.clone(), closing);
         let accepting = async move {
@@ -90,12 +102,18 @@ impl WaitingRoom {
     }
 }
 
-/// What the admin port demands of its clients. None on the Kafka port.
-type Admin = Option<Rc<net::listener::Listener>>;
+/// What an HTTP port demands of its clients. None on the Kafka port.
+type Demands = Option<Rc<net::listener::Listener>>;
 
-async fn accept(shard: Shard, listener: Listener, admin: Admin, answers: Rc<Answers>) {
-    let name = admin.as_ref().map_or("the Kafka port".into(), |admin| admin.name.clone());
-    let mut port = HttpPort::new(&shard, name, CONNECTIONS_MAX);
+async fn accept(
+    listener: Listener,
+    demands: Demands,
+    answers: Rc<Answers>,
+    service: Rc<dyn net::Service>,
+) {
+    let shard = &answers.shard;
+    let name = demands.as_ref().map_or("the Kafka port".into(), |it| it.name.clone());
+    let mut port = HttpPort::new(shard, name, CONNECTIONS_MAX);
     loop {
         let Ok(accepted) = listener.accept().await else {
             shard.sleep(ACCEPT_PAUSE).await;
@@ -103,21 +121,23 @@ async fn accept(shard: Shard, listener: Listener, admin: Admin, answers: Rc<Answ
         };
         let (peer, stream) = (accepted.peer_addr().ip(), shard.adopt(accepted));
         let serve = |service| -> LocalFuture<()> {
-            Box::pin(serve(stream, admin.clone(), answers.clone(), service))
+            Box::pin(serve(stream, demands.clone(), answers.clone(), service))
         };
-        port.admit(peer, answers.clone(), serve).await;
+        port.admit(peer, service.clone(), serve).await;
     }
 }
 
 async fn serve(
     stream: rt::Stream,
-    admin: Admin,
+    demands: Demands,
     answers: Rc<Answers>,
     service: Rc<dyn net::Service>,
 ) {
     let Answers { shard, network, .. } = &*answers;
-    match &admin {
-        Some(admin) => net::http::serve_on_listener(admin, shard, stream, network, service).await,
+    match &demands {
+        Some(demands) => {
+            net::http::serve_on_listener(demands, shard, stream, network, service).await
+        }
         None => net::serve_connection(shard.clone(), stream, network.clone(), service).await,
     }
 }
@@ -133,10 +153,7 @@ struct Answers {
 
 impl Answers {
     fn answer(&self, request: &HttpRequest) -> HttpAnswer {
-        let (hosts, node) = (http::Hosts::of(&self.options), self.options.settings.node().0);
-        if let Some(refusal) = http::refusal(request, hosts, &self.options.security) {
-            return refusal;
-        }
+        let node = self.options.settings.node().0;
         let reason = self.reason.text();
         match request.path.as_str() {
             "/health/live" => HttpAnswer::text(200, "live\n"),
@@ -160,8 +177,8 @@ impl net::Service for Answers {
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
-        let refusal =
-            http::refusal(&request, http::Hosts::of(&self.options), &self.options.security);
+        let logins = || LoginRate::without_quota(&self.shard, request.peer.ip());
+        let refusal = http::refusal(&request, &self.options, logins);
         let entry = http::audited(
             &self.shard,
             &self.network,
@@ -169,7 +186,10 @@ impl net::Service for Answers {
             &request,
             refusal.as_ref(),
         );
-        let answering: LocalFuture<_> = match Order::parse(&request).filter(|_| refusal.is_none()) {
+        if let Some(refusal) = refusal {
+            return Box::pin(std::future::ready(refusal));
+        }
+        let answering: LocalFuture<_> = match Order::parse(&request) {
             None => Box::pin(std::future::ready(self.answer(&request))),
             Some(Err(mistake)) => Box::pin(std::future::ready(mistake)),
             Some(Ok(order)) => {

@@ -7,13 +7,14 @@
 //! also sends a POST to any other host before it checks whether the page may: so a request that
 //! would change something is refused if it has an `Origin` header.
 //!
-//! ACLs do not apply here. Changes need the admin token if there is one, if ACLs are enabled, or if
-//! a listener authenticates its clients.
+//! ACLs do not apply here. Changes need the admin token if there is one, if ACLs are enabled, if
+//! a listener authenticates its clients, or if the console is read-only.
 
 mod cluster_status;
 mod health;
 mod leader_requests;
 mod leaving;
+pub mod login_rate;
 mod member_requests;
 mod moves;
 pub mod orders;
@@ -26,12 +27,14 @@ use std::net::IpAddr;
 
 use net::http::router;
 use net::{HttpAnswer, HttpRequest};
+use security::Secret;
 
 use crate::api::audit;
 use crate::config::{Options, SecurityOptions};
 use crate::shard::feature::Route;
 use crate::shard::{Broker, META_SHARD};
 pub use cluster_status::warnings;
+use login_rate::LoginRate;
 use orders::Order;
 
 const METRICS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -40,12 +43,12 @@ const TOKEN_MISSING: &str =
     "changes need the admin token: send `Authorization: Bearer TOKEN`, or set \
                              CHRONIK_ADMIN_TOKEN_FILE for chronik-server's commands\n";
 /// The paths that monitors read.
-pub(crate) const MONITORED: [&str; 5] =
+pub const MONITORED: [&str; 5] =
     ["/metrics", "/health", "/health/live", "/health/ready", "/health/synced"];
 
 pub async fn handle(broker: Broker, request: HttpRequest) -> HttpAnswer {
     let options = broker.options();
-    let refusal = refusal(&request, Hosts::of(options), &options.security);
+    let refusal = refusal(&request, options, || LoginRate::of(&broker, request.peer.ip()));
     let entry =
         audited(broker.shard(), broker.network(), &options.security, &request, refusal.as_ref());
     match refusal {
@@ -145,53 +148,48 @@ async fn carry_out(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     orders::answer(outcome.await)
 }
 
-/// The host names that requests may use, besides addresses.
-#[derive(Clone, Copy)]
-pub(super) struct Hosts<'a> {
-    names: &'a [String],
-    /// They hold for the [`MONITORED`] paths too.
-    apply_to_all: bool,
-}
-
-impl Hosts<'_> {
-    pub(super) fn of(options: &Options) -> Hosts<'_> {
-        Hosts { names: &options.http_hosts, apply_to_all: options.http_hosts_apply_to_all }
-    }
-
-    fn refusal(self, host: Option<&str>) -> Option<String> {
-        let host = host.filter(|host| !is_known(host, self.names))?;
-        Some(format!(
-            "this broker does not know the host name `{host}`: use its IP address, or add the name \
-             to http_hosts\n"
-        ))
-    }
-}
-
 /// Why requests must not use this host name, if that is so.
 pub fn unknown_host(options: &Options, host: Option<&str>) -> Option<String> {
-    Hosts::of(options).refusal(host)
+    let host = host.filter(|host| !is_known(host, &options.http_hosts))?;
+    Some(format!(
+        "this broker does not know the host name `{host}`: use its IP address, or add the name to \
+         http_hosts\n"
+    ))
 }
 
+/// Counts a wrong admin token as a failed login.
 pub(super) fn refusal(
     request: &HttpRequest,
-    hosts: Hosts<'_>,
-    security: &SecurityOptions,
+    options: &Options,
+    login_rate: impl FnOnce() -> LoginRate,
 ) -> Option<HttpAnswer> {
-    let is_checked = hosts.apply_to_all || !MONITORED.contains(&request.path.as_str());
-    if let Some(text) = hosts.refusal(request.host.as_deref()).filter(|_| is_checked) {
+    let is_checked = options.http_hosts_apply_to_all || !MONITORED.contains(&request.path.as_str());
+    if let Some(text) = unknown_host(options, request.host.as_deref()).filter(|_| is_checked) {
         return Some(HttpAnswer::text(421, text));
     }
     let reads = ["GET", "HEAD"].contains(&request.method.as_str());
-    let (status, text) = match &security.admin_token {
+    let (status, text) = match (&options.security.admin_token, &request.token) {
         _ if reads => return None,
         _ if request.has_origin => (403, "requests with an Origin header can only read\n"),
-        Some(token) if request.token.as_ref() != Some(token) => (401, TOKEN_MISSING),
-        None if security.is_restricted() => {
+        (Some(token), Some(sent)) => return check_token(token, sent, login_rate()),
+        (Some(_), None) => (401, TOKEN_MISSING),
+        (None, _) if options.security.is_restricted() || options.console_read_only => {
             (403, "changes need an admin token: set admin_token_file\n")
         }
-        _ => return None,
+        (None, _) => return None,
     };
     Some(HttpAnswer::text(status, text))
+}
+
+fn check_token(token: &Secret, sent: &Secret, rate: LoginRate) -> Option<HttpAnswer> {
+    if let Some(seconds) = rate.delay_seconds() {
+        let text = format!("too many failed logins from this address: try again in {seconds} s\n");
+        return Some(HttpAnswer::text(429, text));
+    }
+    (token != sent).then(|| {
+        rate.note_failure();
+        HttpAnswer::text(401, TOKEN_MISSING)
+    })
 }
 
 /// An IP address is safe: a page with that host was loaded from that address.
@@ -215,7 +213,11 @@ mod tests {
 
     #[test]
     fn unknown_hosts_are_refused_and_pages_can_only_read() {
-        let names = ["localhost".to_owned(), "kafka.example.com".to_owned()];
+        let options = Options {
+            http_hosts: vec!["localhost".to_owned(), "kafka.example.com".to_owned()],
+            http_hosts_apply_to_all: true,
+            ..Options::new(metadata::NodeId(1), Default::default())
+        };
         let status = |method: &str, host: Option<&str>, has_origin| {
             let request = HttpRequest {
                 method: method.into(),
@@ -227,12 +229,8 @@ mod tests {
                 has_origin,
                 token: None,
             };
-            refusal(
-                &request,
-                Hosts { names: &names, apply_to_all: true },
-                &SecurityOptions::default(),
-            )
-            .map(|answer| answer.status)
+            refusal(&request, &options, || unreachable!("there is no token"))
+                .map(|answer| answer.status)
         };
         for host in ["127.0.0.1", "::1", "localhost", "LocalHost", "Kafka.example.com."] {
             assert_eq!(status("GET", Some(host), true), None, "{host}");

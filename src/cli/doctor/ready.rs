@@ -81,7 +81,8 @@ pub fn http_address(config: &Config) -> Option<SocketAddr> {
     let admin = config.admin_port.filter(|_| config.security.admin_keystore.is_none());
     let admin = admin.map(|port| local(config.admin_ip(), port));
     let kafka = config.http_on_kafka_port.then(|| local(config.bind_addr, config.kafka_port));
-    admin.into_iter().chain(kafka).find(|address| address.port() > 0)
+    let metrics = config.metrics_port.map(|port| local(config.metrics_ip(), port));
+    metrics.into_iter().chain(admin).chain(kafka).find(|address| address.port() > 0)
 }
 
 /// `GET /health/ready`.
@@ -92,14 +93,12 @@ pub fn ask(address: SocketAddr) -> Result<Answer, Failure> {
     })
 }
 
-/// With TLS or SASL and no admin port, an open Kafka port is all that can be seen without a login.
+/// With TLS or SASL and no HTTP port, an open Kafka port is all that can be seen without a login.
 fn connect(address: SocketAddr) -> Result<String, Failure> {
     on_shard(move |shard| async move {
         answered(address, shard.timeout(ANSWER_LIMIT, shard.connect(address)).await).map(drop)
     })?;
-    Ok(format!(
-        "{address} accepts connections; set admin_port, without TLS, to check more than that\n"
-    ))
+    Ok(format!("{address} accepts connections; set metrics_port to check more than that\n"))
 }
 
 fn answered<T>(

@@ -24,6 +24,7 @@ pub enum Use {
     Kafka,
     Raft,
     Admin,
+    Metrics,
 }
 
 impl Use {
@@ -31,6 +32,7 @@ impl Use {
         match self {
             Use::Kafka => "choose another port with --kafka-port, or in listeners",
             Use::Admin => "choose another admin_port",
+            Use::Metrics => "choose another metrics_port",
             Use::Raft => {
                 "choose another raft_port for this node in [[peers]], on every node; without such a \
                  list, the Raft port follows --kafka-port, so change that instead"

@@ -46,6 +46,8 @@ const OPEN_FILES_USUAL: u64 = 1024;
 /// admin port's reserve for probes.
 const FILES_OF_PROCESS: u64 = 128;
 const ADMIN_CONNECTIONS_MAX: u32 = 2048;
+/// The connections of the metrics port, with its reserve.
+const FILES_OF_METRICS_PORT: u32 = 128;
 /// Descriptors of a shard besides its segments: log files and a reserve.
 const FILES_PER_SHARD: u64 = 128;
 /// The minimum and maximum number of segments that a shard keeps open. If more partitions than this
@@ -87,6 +89,9 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     if let Some(port) = config.admin_port {
         // Only one shard listens there. A start that would fail must not migrate the folder first.
         drop(PortClaim::new(config.admin_ip(), port, Use::Admin)?);
+    }
+    if let Some(port) = config.metrics_port {
+        drop(PortClaim::new(config.metrics_ip(), port, Use::Metrics)?);
     }
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
@@ -155,14 +160,10 @@ fn screen(
         advertised: advertised(options, bound.port()),
         connections_max: options.connections_ceiling,
         admin_connections_max: options.admin_connections_max,
-        http_on_kafka_port: config.http_on_kafka_port,
-        console: config.console,
         raft_port: config.own_peer().map(|peer| peer.raft_port),
         counts_records: config.counts_records(),
         listeners: bound_listeners(config, &options.security.listeners),
-        access: config.access(),
-        admin_ip: config.admin_ip(),
-        has_admin_tls: options.security.admin_tls.is_some(),
+        config: with_bound_ports(config, &options.security.listeners, bound),
         is_restricted: options.security.is_restricted(),
         backup: options
             .bucket
@@ -170,6 +171,15 @@ fn screen(
             .map(|it| format!("{}, every {:?}", it.objects.url(), it.interval)),
         relaxed: options.acknowledge == Acknowledge::Relaxed,
     }
+}
+
+/// The configuration with the Kafka ports that were bound in place of 0.
+fn with_bound_ports(config: &Config, listeners: &[ListenerOptions], first: SocketAddr) -> Config {
+    let mut config = Config { kafka_port: first.port(), ..config.clone() };
+    for (set, bound) in config.security.listeners.iter_mut().zip(listeners) {
+        set.bind.set_port(bound.bind.port());
+    }
+    config
 }
 
 /// Reserves the ports of the listeners after the first one, and gives all their bound addresses.
@@ -412,8 +422,11 @@ impl Descriptors {
         Descriptors { segments, connections, admin_connections: 0 }
     }
 
-    /// Gives the admin port, if there is one, up to a quarter of the connections.
+    /// Sets aside the connections of the HTTP ports. The admin port gets up to a quarter.
     fn with_http_ports(mut self, config: &Config) -> Descriptors {
+        if config.metrics_port.is_some() {
+            self.connections -= FILES_OF_METRICS_PORT.min(self.connections / 2);
+        }
         if config.admin_port.is_some() {
             self.admin_connections = (self.connections / 4).min(ADMIN_CONNECTIONS_MAX);
             self.connections -= self.admin_connections;
@@ -425,7 +438,7 @@ impl Descriptors {
 /// The host names that HTTP requests may use.
 fn http_hosts(config: &Config) -> Vec<String> {
     let own = ["localhost".to_owned(), folder::host_name()];
-    own.into_iter().chain(config.advertised_addr.clone()).chain(config.http_hosts.clone()).collect()
+    own.into_iter().chain(config.published_hosts()).collect()
 }
 
 /// The broker's settings under Kafka's names.
@@ -482,8 +495,12 @@ fn broker_options(
         admin_port: config.admin_port,
         admin_addr: config.admin_addr,
         admin_connections_max: descriptors.admin_connections as usize,
+        metrics_port: config.metrics_port,
+        metrics_addr: config.metrics_addr,
         http_on_kafka_port: config.http_on_kafka_port,
         console: config.console,
+        console_read_only: config.console_read_only,
+        console_url: config.console_url(),
         http_hosts: http_hosts(config),
         http_hosts_apply_to_all: !config.http_hosts.is_empty(),
         advertised_addr: config.advertised_addr.clone(),
@@ -584,6 +601,7 @@ fn refused(options: &Options, error: &StartError) -> Failure {
     let exit = match error {
         StartError::Port(_)
         | StartError::AdminPort { .. }
+        | StartError::MetricsPort { .. }
         | StartError::Formation(FormationError::RaftPort(..) | FormationError::GossipPort(..)) => {
             Exit::Machine
         }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use bootstrap::Ready;
 use wal::Flush;
 
-use crate::config::Sizing;
+use crate::config::{Config, Sizing};
 use crate::host::backend::Backend;
 
 /// The facts that are known before the broker starts. [`Ready`] contains the others.
@@ -37,14 +37,10 @@ pub struct Screen {
     pub raft_port: Option<u16>,
     /// The service records give the number of founding members.
     pub counts_records: bool,
-    pub http_on_kafka_port: bool,
-    pub console: bool,
     /// Empty unless `listeners` is set.
     pub listeners: String,
-    /// Who can do what.
-    pub access: String,
-    pub admin_ip: IpAddr,
-    pub has_admin_tls: bool,
+    /// With the Kafka ports that were bound.
+    pub config: Config,
     /// Kafka clients must log in, or have ACLs.
     pub is_restricted: bool,
 }
@@ -96,7 +92,12 @@ impl Screen {
         }
         let told = self.advertised.clone();
         line("advertised", told.unwrap_or("the address to which each client connected".into()));
-        line("access", self.access.clone());
+        let (admin_port, metrics_port) = (ready.admin_port, ready.metrics_port);
+        let config = Config { admin_port, metrics_port, ..self.config.clone() };
+        line("access", config.access());
+        for (port, access) in config.access_by_port() {
+            line(&format!("port {port}"), access);
+        }
         let mut limits = format!("at most {} (limit of open files)", self.connections_max);
         if ready.admin_port.is_some() {
             limits += &format!(", and {} on the admin port", self.admin_connections_max);
@@ -104,9 +105,21 @@ impl Screen {
         line("connections", limits);
         let open = " (anybody may read it and the status, which name topics and groups)";
         let open = if self.is_restricted { open } else { "" };
-        line("metrics", self.address(ready, &format!("/metrics{open}")));
-        line("console", if self.console { self.address(ready, "/") } else { "off".into() });
+        let metrics = metrics_port.map(|port| local(config.metrics_ip(), port));
+        let metrics = metrics.map(|address| format!("http://{address}/metrics"));
+        line("metrics", metrics.unwrap_or(self.address(ready, &format!("/metrics{open}"))));
+        line("console", self.console(ready));
         out
+    }
+
+    fn console(&self, ready: &Ready) -> String {
+        if !self.config.console {
+            return "off".into();
+        }
+        let proxy = self.config.console_url();
+        let proxy = proxy.map(|url| format!(", and {}{}/ through a proxy", url.origin, url.path));
+        let mode = if self.config.console_read_only { " (read-only)" } else { "" };
+        self.address(ready, &format!("/{}{mode}", proxy.unwrap_or_default()))
     }
 
     fn placement(&self) -> String {
@@ -135,8 +148,9 @@ impl Screen {
 
     /// Where a path is served, or why there is no HTTP.
     fn address(&self, ready: &Ready, path: &str) -> String {
-        let kafka = self.http_on_kafka_port.then_some(self.bind.port());
-        let admin = ready.admin_port.map(|port| (self.admin_ip, port, self.has_admin_tls));
+        let kafka = self.config.http_on_kafka_port.then_some(self.bind.port());
+        let has_admin_tls = self.config.security.admin_keystore.is_some();
+        let admin = ready.admin_port.map(|port| (self.config.admin_ip(), port, has_admin_tls));
         match admin.or(kafka.map(|port| (self.bind.ip(), port, false))) {
             Some((ip, port, has_tls)) => {
                 let scheme = if has_tls { "https" } else { "http" };

@@ -9,11 +9,11 @@ use crate::cluster::Cluster;
 use crate::support::http::request_with;
 use crate::support::{chronik, eventually, output, ports, Broker};
 
-const PASSWORD: &str = "open-sesame-0123456789";
+pub const PASSWORD: &str = "open-sesame-0123456789";
 /// `admin` with that password.
-const BASIC: &str = "Authorization: Basic YWRtaW46b3Blbi1zZXNhbWUtMDEyMzQ1Njc4OQ==\r\n";
+pub const BASIC: &str = "Authorization: Basic YWRtaW46b3Blbi1zZXNhbWUtMDEyMzQ1Njc4OQ==\r\n";
 
-fn secret_file() -> tempfile::NamedTempFile {
+pub fn secret_file() -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, PASSWORD).unwrap();
     file
@@ -49,7 +49,7 @@ fn secured(trusts_network: &str) -> (Cluster, [u16; 3]) {
 }
 
 impl Api {
-    fn signed_in(port: u16, proof: Value) -> Api {
+    pub fn signed_in(port: u16, proof: Value) -> Api {
         let answer = Api::at(port).raw("POST /session", proof);
         let cookie =
             answer.head.lines().find_map(|it| it.strip_prefix("set-cookie: ")).expect(&answer.body);

@@ -3,6 +3,7 @@
 mod access;
 mod cluster;
 mod connections;
+mod exposure;
 mod groups;
 mod records;
 mod rules;

@@ -50,6 +50,8 @@ raft.ssl_truststore_location = "certs/ca.pem"
 
 export class Cluster {
   #processes = new Map();
+  /** Further flags of a node. */
+  flags = () => [];
 
   constructor(isSecured) {
     this.isSecured = isSecured;
@@ -57,7 +59,8 @@ export class Cluster {
 
   async prepare() {
     this.folder = mkdtempSync(join(tmpdir(), "cluster-"));
-    this.firstPort = await freePorts(9);
+    this.firstPort = await freePorts(10);
+    this.sparePort = this.firstPort + 9;
     const write = (name, text) => writeFileSync(join(this.folder, name), text, { mode: 0o600 });
     const peers = NODES.map((id) => `${id}@${this.address(id)}`);
     write("chronik.toml", `peers = "${peers}"${SETTINGS}${this.isSecured ? SECURED : OPEN}`);
@@ -79,9 +82,9 @@ export class Cluster {
   async start(...ids) {
     for (const id of ids) {
       const flags = ["--config", "chronik.toml", "--node-id", id, "--data-dir", `data${id}`];
-      flags.push("--admin-port", this.adminPort(id));
+      flags.push("--admin-port", this.adminPort(id), ...this.flags(id));
       if (this.isSecured) flags.push("--listeners", `SASL_SSL://${this.address(id)}`);
-      this.#spawn(`node${id}`, [CONSOLE_SERVER, "standalone", ...flags]);
+      this.spawn(`node${id}`, [CONSOLE_SERVER, "standalone", ...flags]);
     }
     for (const id of ids) await this.#answers(id, "/health/live");
   }
@@ -95,7 +98,7 @@ export class Cluster {
     if (!this.#processes.has("clients")) {
       const script = fileURLToPath(new URL("clients.py", import.meta.url));
       const password = this.isSecured ? ADMIN_PASSWORD : "";
-      this.#spawn("clients", [CONSOLE_PYTHON, script, this.address(1), MARKUP, password]);
+      this.spawn("clients", [CONSOLE_PYTHON, script, this.address(1), MARKUP, password]);
     }
     this.#processes.get("clients").child.stdin.write(`${command}\n`);
     await eventually(() => assert.match(this.#log("clients"), new RegExp(`done ${command}`)));
@@ -122,7 +125,7 @@ export class Cluster {
     return readFileSync(join(this.folder, `${name}.log`), "utf8");
   }
 
-  #spawn(name, command) {
+  spawn(name, command) {
     const log = openSync(join(this.folder, `${name}.log`), "a");
     const child = spawn("setpriv", ["--pdeathsig", "KILL", ...command], {
       cwd: this.folder,

@@ -11,7 +11,7 @@ export class Tab {
     this.origin = origin;
     this.remoteOrigin = origin.replace("127.0.0.1", REMOTE_NAME);
     this.faults = faults;
-    const hosts = `MAP ${REMOTE_NAME} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`;
+    const hosts = "MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1";
     this.browser = await chromium.launch({
       executablePath: process.env.CONSOLE_CHROMIUM,
       args: [
@@ -26,6 +26,8 @@ export class Tab {
     // The zone differs from UTC, so that a confusion of the two fails.
     this.page = await this.browser.newPage({
       viewport: WIDE,
+      // nginx has a certificate of the test's own CA.
+      ignoreHTTPSErrors: true,
       reducedMotion: "reduce",
       locale: "en-GB",
       timezoneId: "Asia/Tokyo",

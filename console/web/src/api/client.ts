@@ -1,5 +1,5 @@
 // Sends requests to /api/v1. Paths, parameters, bodies and answers are typed by the OpenAPI file.
-import { encodeName, queryString, type Query } from "../lib/address";
+import { BASE, encodeName, queryString, type Query } from "../lib/address";
 import { Store } from "../lib/store";
 import type { Error as ErrorBody, paths } from "./types";
 
@@ -54,7 +54,7 @@ export async function request<M extends Method, P extends Path<M>>(
   signal?.addEventListener("abort", abort);
   try {
     signal?.throwIfAborted();
-    const url = `/api/v1${path.replace("{name}", encodeName(name))}${queryString(query)}`;
+    const url = `${BASE}/api/v1${path.replace("{name}", encodeName(name))}${queryString(query)}`;
     const response = await fetch(url, {
       method: method.toUpperCase(),
       headers: body === undefined ? {} : { "Content-Type": "application/json" },

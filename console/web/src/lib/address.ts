@@ -3,6 +3,10 @@ import { Store, useStore } from "./store";
 
 export type Query = Record<string, string | number | boolean | undefined>;
 
+/** What a proxy puts before every path. This script is BASE/console/assets/app.js. */
+export const BASE = new URL("../..", import.meta.url).pathname.slice(0, -1);
+export const HOME = `${BASE}/`;
+
 const current = new Store(new URL(location.href));
 addEventListener("popstate", () => current.set(new URL(location.href)));
 
@@ -43,12 +47,15 @@ export function oneOf<const T extends string>(
   return choices.find((choice) => choice === value) ?? choices[0];
 }
 
-export const pathTo = (...names: string[]) => `/console/${names.map(encodeName).join("/")}`;
+export const pathTo = (...names: string[]) => `${BASE}/console/${names.map(encodeName).join("/")}`;
 
 /** The inverse of `pathTo`. Null if the path is not encoded correctly. */
 export function namesOf(path: string): string[] | null {
+  // A node also serves its pages without the prefix.
+  const hasBase = `${path}/`.startsWith(`${BASE}/console/`) || path === BASE || path === HOME;
   try {
     return path
+      .slice(hasBase ? BASE.length : 0)
       .split("/")
       .slice(2)
       .filter(Boolean)

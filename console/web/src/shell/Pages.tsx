@@ -7,7 +7,7 @@ import { GroupsPage } from "../pages/groups/GroupsPage";
 import { TOPIC_TABS, TopicPage } from "../pages/topics/TopicPage";
 import { TopicsPage } from "../pages/topics/TopicsPage";
 import { TransactionsPage } from "../pages/transactions/TransactionsPage";
-import { namesOf, useAddress } from "../lib/address";
+import { HOME, namesOf, useAddress } from "../lib/address";
 import { DialogHost } from "../ui/Dialog";
 import { PageHeader } from "../ui/layout";
 import { Link } from "../ui/Link";
@@ -53,7 +53,7 @@ function Page({ names }: { names: string[] | null }) {
       <>
         <PageHeader title="Not found" />
         <Empty title="The console has no page at this address">
-          <Link to="/">Go to the first page</Link>
+          <Link to={HOME}>Go to the first page</Link>
         </Empty>
       </>
     )

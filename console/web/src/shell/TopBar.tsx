@@ -2,10 +2,11 @@
 import { request } from "../api/client";
 import { reloadAll } from "../api/resource";
 import { denial, useSession } from "../api/session";
-import { namesOf, pathTo, useAddress } from "../lib/address";
+import { HOME, namesOf, pathTo, useAddress } from "../lib/address";
 import { useStore } from "../lib/store";
 import { theme, toggleTheme } from "../lib/theme";
 import { Tabs } from "../ui/layout";
+import { Badge } from "../ui/marks";
 import { Text } from "../ui/Text";
 import { toast } from "../ui/Toast";
 
@@ -29,7 +30,7 @@ export function TopBar({ hasPages }: { hasPages: boolean }) {
         </button>
       )}
       <div class="brand">
-        <img src="/console/assets/icon.svg" alt="" width={24} height={24} />
+        <img src={pathTo("assets", "icon.svg")} alt="" width={24} height={24} />
         Chronik
       </div>
       {hasPages && (
@@ -37,10 +38,11 @@ export function TopBar({ hasPages }: { hasPages: boolean }) {
           label="Sections"
           tabs={sections}
           current={section}
-          pathOf={(name) => (name ? pathTo(name) : "/")}
+          pathOf={(name) => (name ? pathTo(name) : HOME)}
         />
       )}
       <div class="caller">
+        {session.read_only && <Badge>Read-only</Badge>}
         <small class="version">
           Node {session.node_id} · {session.version}
         </small>

@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { reloadAll } from "../api/resource";
+import { useSession } from "../api/session";
 import { Store, useStore } from "../lib/store";
 import { useSubmit } from "./form";
 import { Notice } from "./states";
@@ -24,7 +25,8 @@ interface ActionProps {
   dialog: ComponentChildren;
 }
 
-export function Action({ label, kind, denied, dialog }: ActionProps) {
+export function Action({ label, kind, denied: byCaller, dialog }: ActionProps) {
+  const denied = useSession().read_only ? "This console is read-only." : byCaller;
   return (
     <button
       class={kind}

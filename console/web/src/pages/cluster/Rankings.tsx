@@ -1,6 +1,7 @@
 // The topics that fill the disks, and the groups that are furthest behind.
 import { useResource } from "../../api/resource";
 import type { Groups, Topics } from "../../api/types";
+import { pathTo } from "../../lib/address";
 import { byteRate, bytes, plural } from "../../lib/format";
 import { Card } from "../../ui/layout";
 import { GroupLink, Link, TopicLink } from "../../ui/Link";
@@ -13,14 +14,17 @@ export function Rankings({ shownNotes }: { shownNotes?: string[] }) {
   const groups = useResource("/groups", { query: { sort: "lag_seconds", per_page: 5 } }, 5000);
   return (
     <div class="columns">
-      <Card title="Largest topics" aside={<Link to="/console/topics?sort=size">All topics</Link>}>
+      <Card
+        title="Largest topics"
+        aside={<Link to={`${pathTo("topics")}?sort=size`}>All topics</Link>}
+      >
         <Loaded resource={topics} what="the topics" shownNotes={shownNotes}>
           {largest}
         </Loaded>
       </Card>
       <Card
         title="Slowest groups"
-        aside={<Link to="/console/groups?sort=lag_seconds">All groups</Link>}
+        aside={<Link to={`${pathTo("groups")}?sort=lag_seconds`}>All groups</Link>}
       >
         <Loaded resource={groups} what="the groups" shownNotes={shownNotes}>
           {slowest}
@@ -34,7 +38,7 @@ function largest({ items }: Topics) {
   if (items.length === 0)
     return (
       <Empty title="No topics">
-        <Link to="/console/topics">Create a topic</Link>
+        <Link to={pathTo("topics")}>Create a topic</Link>
       </Empty>
     );
   const max = Math.max(...items.map((topic) => topic.disk_bytes));

@@ -1,0 +1,32 @@
+//! Restricts a service to what the metrics port offers: reading metrics and health checks.
+//!
+//! Nothing else reaches the service, so the port has no console, takes no change and checks no token.
+
+use std::rc::Rc;
+
+use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request, Service};
+
+use crate::http::MONITORED;
+
+/// The connections of the metrics port, without the reserve that each HTTP port has.
+pub(super) const CONNECTIONS_MAX: usize = 64;
+
+pub(super) struct MetricsOnly(pub(super) Rc<dyn Service>);
+
+impl Service for MetricsOnly {
+    fn call(&self, _: Request) -> LocalFuture<Answer> {
+        Box::pin(std::future::ready(Answer::Close { reason: "this port serves only HTTP" }))
+    }
+
+    fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {
+        let status = match MONITORED.contains(&request.path.as_str()) {
+            true if ["GET", "HEAD"].contains(&request.method.as_str()) => {
+                return self.0.http(request)
+            }
+            true => 405,
+            false => 404,
+        };
+        let text = format!("the metrics port serves only GET {}\n", MONITORED.join(", "));
+        Box::pin(std::future::ready(HttpAnswer::text(status, text)))
+    }
+}

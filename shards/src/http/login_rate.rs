@@ -1,0 +1,131 @@
+//! Limits the rate of failed HTTP logins of each address, for the console and the admin token.
+//!
+//! Each address has a token bucket that only failures draw on. While it is empty, no credential of
+//! that address is checked, because any response would tell a right one from a wrong one. All shards
+//! share the buckets, behind a lock that only requests with credentials take.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use rt::{Instant, Shard};
+
+use crate::api::quotas;
+use crate::shard::Broker;
+
+const FAILURES_PER_SECOND: f64 = 2.0;
+const FAILURES_BURST: f64 = 20.0;
+/// However low the quota is, an address may try once a minute.
+const FAILURES_PER_SECOND_MIN: f64 = 1.0 / 60.0;
+/// One more address replaces the one whose bucket is full soonest.
+const ADDRESSES_MAX: usize = 10_000;
+
+/// The limit of one address. Call [`LoginRate::delay_seconds`] before checking a credential.
+pub struct LoginRate {
+    shard: Shard,
+    address: IpAddr,
+    rate: Rate,
+}
+
+impl LoginRate {
+    /// The address's `connection_creation_rate` can lower the rate and the burst, but not raise them.
+    pub fn of(broker: &Broker, address: IpAddr) -> LoginRate {
+        let rate = Rate::within(quotas::connection_rate(broker, address));
+        LoginRate { rate, ..LoginRate::without_quota(broker.shard(), address) }
+    }
+
+    pub(crate) fn without_quota(shard: &Shard, address: IpAddr) -> LoginRate {
+        LoginRate {
+            shard: shard.clone(),
+            address: address.to_canonical(),
+            rate: Rate::within(None),
+        }
+    }
+
+    /// The whole seconds until the address may log in again. None if it may now.
+    pub fn delay_seconds(&self) -> Option<u64> {
+        let delay = self.with(|buckets, now| buckets.delay(self.address, self.rate, now));
+        (!delay.is_zero()).then(|| delay.as_secs_f64().ceil() as u64)
+    }
+
+    pub fn note_failure(&self) {
+        self.with(|buckets, now| buckets.draw(self.address, self.rate, now));
+    }
+
+    fn with<T>(&self, action: impl FnOnce(&mut Buckets, Instant) -> T) -> T {
+        let shared = self.shard.common(Arc::<Mutex<Buckets>>::default);
+        let mut buckets = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        action(&mut buckets, self.shard.now())
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Rate {
+    /// The time in which a bucket regains one failure.
+    interval: Duration,
+    burst: u32,
+}
+
+impl Rate {
+    fn within(quota: Option<f64>) -> Rate {
+        let quota = quota.unwrap_or(f64::INFINITY);
+        let per_second = quota.clamp(FAILURES_PER_SECOND_MIN, FAILURES_PER_SECOND);
+        let burst = quota.clamp(1.0, FAILURES_BURST) as u32;
+        Rate { interval: Duration::from_secs_f64(1.0 / per_second), burst }
+    }
+}
+
+/// When the bucket of each address is full again.
+#[derive(Default)]
+struct Buckets(BTreeMap<IpAddr, Instant>);
+
+impl Buckets {
+    fn delay(&self, address: IpAddr, rate: Rate, now: Instant) -> Duration {
+        let debt = self.0.get(&address).map(|full_at| full_at.saturating_since(now));
+        debt.unwrap_or_default().saturating_sub(rate.interval * (rate.burst - 1))
+    }
+
+    fn draw(&mut self, address: IpAddr, rate: Rate, now: Instant) {
+        let full_at = self.0.remove(&address).unwrap_or(now).max(now) + rate.interval;
+        if self.0.len() >= ADDRESSES_MAX {
+            let soonest = self.0.values().min().map_or(now, |soonest| now.max(*soonest));
+            self.0.retain(|_, full_at| *full_at > soonest);
+        }
+        self.0.insert(address, full_at);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(number: u32) -> IpAddr {
+        IpAddr::from(number.to_be_bytes())
+    }
+
+    #[test]
+    fn a_quota_only_lowers_the_rate() {
+        for (quota, expected) in [(None, 40), (Some(1e3), 40), (Some(1.0), 11), (Some(1e-300), 1)] {
+            let (mut buckets, rate, mut failures) = (Buckets::default(), Rate::within(quota), 0);
+            for now in (0..=1000).map(|step| Instant::ZERO + step * Duration::from_millis(10)) {
+                if buckets.delay(address(1), rate, now).is_zero() {
+                    buckets.draw(address(1), rate, now);
+                    failures += 1;
+                }
+            }
+            assert_eq!(failures, expected, "in ten seconds with {quota:?}");
+        }
+    }
+
+    #[test]
+    fn many_addresses_neither_exceed_the_limit_nor_free_a_blocked_one() {
+        let (mut buckets, rate, now) = (Buckets::default(), Rate::within(None), Instant::ZERO);
+        (0..20).for_each(|_| buckets.draw(address(0), rate, now));
+        for number in 1..3 * ADDRESSES_MAX as u32 {
+            buckets.draw(address(number), rate, now);
+            assert!(buckets.0.len() <= ADDRESSES_MAX);
+        }
+        assert!(!buckets.delay(address(0), rate, now).is_zero());
+    }
+}
