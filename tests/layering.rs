@@ -313,6 +313,35 @@ fn only_the_admin_crate_builds_administrative_requests() {
     report(problems);
 }
 
+/// A file that handles responses of our routes may assign to a field of its own output, but reads none by name.
+#[test]
+fn responses_of_our_routes_are_read_through_their_types() {
+    let folders = ["src/cli/cluster/", "src/cli/backup/", "console/src/api/cluster/"];
+    let untyped = [".get(\"", ".pointer(", ".as_array(", ".as_object(", ".as_u64(", ".is_null("];
+    let mut problems = Vec::new();
+    for (name, source) in
+        sources(|it| it.starts_with("src/cli/") || it.starts_with("console/src/api/"))
+    {
+        let code = shipped(&source);
+        let is_named = |path: &&str| !mentions(&code, path).is_empty();
+        let has_responses = ["client::http", "::documents", "answer_http"].iter().any(is_named)
+            || folders.iter().any(|folder| name.starts_with(folder));
+        if !has_responses || is_test_file(&name) {
+            continue;
+        }
+        let is_read = |(at, index): &(usize, &str)| {
+            code[..*at].ends_with(|it: char| it.is_alphanumeric() || "_)]?".contains(it))
+                && !code[at + index.len()..].starts_with(" = ")
+        };
+        let calls = untyped.iter().chain(&["answer_http", "serde_json::from_"]);
+        let found = calls.flat_map(|call| code.match_indices(call));
+        for (at, text) in found.chain(code.match_indices("[\"\"]").filter(is_read)) {
+            problems.push(format!("{name}:{}: {text}; use the route's type", line_of(&code, at)));
+        }
+    }
+    report(problems);
+}
+
 #[test]
 fn the_binary_contains_no_crate() {
     report(files("Cargo.toml").into_iter().filter(|path| path.starts_with("src/")).collect());

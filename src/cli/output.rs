@@ -126,14 +126,9 @@ pub fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     }
 }
 
-/// A value of a broker's answer, without what could control a terminal. `-` for none.
-pub fn plain(value: &serde_json::Value) -> String {
-    match value {
-        serde_json::Value::Null => "-".into(),
-        serde_json::Value::String(text) => text.replace(char::is_control, " "),
-        serde_json::Value::Array(items) => list(items.iter().map(plain)),
-        other => other.to_string(),
-    }
+/// Text from a broker, without what could control a terminal.
+pub fn plain(text: &str) -> String {
+    text.replace(char::is_control, " ")
 }
 
 /// The text as one line, or `-` where there is none.

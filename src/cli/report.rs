@@ -56,8 +56,3 @@ impl Format {
         }
     }
 }
-
-/// The elements of an array; none of any other value.
-pub fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}

@@ -14,12 +14,14 @@ use std::str::FromStr;
 
 use backup::format::{Quality, Summary};
 use backup::history;
-use net::{HttpAnswer, HttpRequest};
-use serde_json::{json, Value};
+use net::{HttpAnswer, HttpRequest, LocalFuture};
+use serde::Serialize;
+use serde_json::json;
 
+use super::documents::*;
 use crate::backup::bucket::ownership::Ownership;
 use crate::backup::bucket::{calls, Bucket};
-use crate::backup::order::{self, Plan, PlannedTopic, Refusal, Wish};
+use crate::backup::order::{self, Plan, Refusal, Wish};
 use crate::backup::{reclaim, restore};
 use crate::http::{json, parameters};
 use crate::shard::feature::Route;
@@ -41,10 +43,23 @@ pub(super) const ROUTES: &[Route] = crate::routes! { broker, request;
     POST "/backup/reclaim" => with_bucket(&broker, request, take_back).await;
 };
 
-async fn with_bucket(
+/// The status, and the progress of a restore that is running. None without an object store.
+pub fn overview(broker: &Broker) -> LocalFuture<Option<(BackupStatus, Option<RestoreProgress>)>> {
+    Box::pin(broker.call(META_SHARD, async move |broker| {
+        let bucket = broker.bucket()?;
+        let status = status(&broker, bucket);
+        let progress = match status.restore {
+            Some(_) => progress(&broker, bucket, Vec::new()).await.ok(),
+            None => None,
+        };
+        Some((status, progress))
+    }))
+}
+
+async fn with_bucket<T: Serialize + Send + 'static>(
     broker: &Broker,
     request: HttpRequest,
-    respond: impl AsyncFnOnce(&Broker, &Bucket, Vec<(String, String)>) -> Result<Value, Mistake>
+    respond: impl AsyncFnOnce(&Broker, &Bucket, Vec<(String, String)>) -> Result<T, Mistake>
         + Send
         + 'static,
 ) -> HttpAnswer {
@@ -54,56 +69,58 @@ async fn with_bucket(
         respond(&broker, bucket, parameters).await.map(Some)
     });
     match answering.await {
-        Ok(Some(answer)) => json(200, &answer),
+        Ok(Some(answer)) => json(200, &json!(answer)),
         Ok(None) => HttpAnswer::text(409, NO_BUCKET),
         Err((status, text)) => HttpAnswer::text(status, format!("{}\n", net::text::line(&text))),
     }
 }
 
-fn status(broker: &Broker, bucket: &Bucket) -> Value {
+fn status(broker: &Broker, bucket: &Bucket) -> BackupStatus {
     let (catalog, image) = (bucket.view().catalog.unwrap_or_default(), broker.image());
     let (summary, has_points) = (&catalog.summary, catalog.number() > 0);
-    let deleted = catalog
-        .deleted
-        .iter()
-        .rev()
-        .map(|it| json!({ "name": it.name, "point": it.point, "time_ms": it.time_ms }));
-    let consistent = json!({ "number": summary.consistent, "time_ms": summary.consistent_ms });
-    json!({
-        "url": bucket.store().url(),
-        "cluster_id": image.cluster_id(),
-        "owner": has_points.then_some(&summary.cluster),
-        "is_owner": bucket.view().ownership == Ownership::Own,
-        "problem": bucket.problem(broker),
-        "serves_clients": !bucket.keeps_clients_out(broker),
-        "now_ms": broker.shard().wall_ms(),
-        "interval_ms": bucket.options.interval.as_millis() as u64,
-        "history_ms": bucket.options.history.as_millis() as u64,
-        "newest": has_points.then(|| point(summary)),
-        "consistent": (summary.consistent > 0).then_some(consistent),
-        "oldest": has_points.then_some(summary.oldest.max(1)),
-        "topics": catalog.topics.values().filter(|it| !metadata::is_internal(&it.name)).count(),
-        "bytes": catalog.topics.values().map(|topic| topic.bytes()).sum::<u64>(),
-        "deleted_topics": deleted.collect::<Vec<_>>(),
-        "restore": image.restore().map(|it| {
-            json!({ "id": it.id.to_string(), "point": it.point, "topic": it.topic.as_ref().map(|topic| &topic.name) })
+    let deleted = catalog.deleted.iter().rev();
+    let deleted = deleted.map(|it| DeletedTopic {
+        name: it.name.clone(),
+        point: it.point,
+        time_ms: it.time_ms,
+    });
+    let consistent = ConsistentPoint { number: summary.consistent, time_ms: summary.consistent_ms };
+    BackupStatus {
+        url: bucket.store().url(),
+        cluster_id: image.cluster_id(),
+        owner: has_points.then(|| summary.cluster.clone()),
+        is_owner: Some(bucket.view().ownership == Ownership::Own),
+        problem: bucket.problem(broker),
+        serves_clients: !bucket.keeps_clients_out(broker),
+        now_ms: broker.shard().wall_ms(),
+        interval_ms: bucket.options.interval.as_millis() as u64,
+        history_ms: bucket.options.history.as_millis() as u64,
+        newest: has_points.then(|| point(summary)),
+        consistent: (summary.consistent > 0).then_some(consistent),
+        oldest: has_points.then_some(summary.oldest.max(1)),
+        topics: catalog.topics.values().filter(|it| !metadata::is_internal(&it.name)).count(),
+        bytes: catalog.topics.values().map(|topic| topic.bytes()).sum(),
+        deleted_topics: deleted.collect(),
+        restore: image.restore().map(|it| {
+            let topic = it.topic.as_ref().map(|topic| topic.name.clone());
+            RunningRestore { id: it.id.to_string(), point: it.point, topic }
         }),
-    })
+    }
 }
 
-fn point(summary: &Summary) -> Value {
-    json!({
-        "number": summary.number,
-        "time_ms": summary.time_ms,
-        "cluster_id": summary.cluster,
-        "consistent": summary.quality == Quality::Consistent,
-        "reason": summary.reason,
-        "behind_partitions": summary.behind_partitions,
-        "behind_bytes": summary.behind_bytes,
-    })
+fn point(summary: &Summary) -> Point {
+    Point {
+        number: summary.number,
+        time_ms: summary.time_ms,
+        cluster_id: summary.cluster.clone(),
+        consistent: summary.quality == Quality::Consistent,
+        reason: summary.reason.clone(),
+        behind_partitions: summary.behind_partitions,
+        behind_bytes: summary.behind_bytes,
+    }
 }
 
-async fn points(bucket: &Bucket, parameters: Vec<(String, String)>) -> Result<Value, Mistake> {
+async fn points(bucket: &Bucket, parameters: Vec<(String, String)>) -> Result<Points, Mistake> {
     let (mut at_ms, mut limit) = (None, POINTS_SHOWN);
     for (name, value) in parameters {
         match name.as_str() {
@@ -127,55 +144,43 @@ async fn points(bucket: &Bucket, parameters: Vec<(String, String)>) -> Result<Va
         .map_err(failed)?;
     let first =
         history::summaries(store, oldest..=oldest.min(newest.number())).await.map_err(failed)?;
-    Ok(
-        json!({ "oldest": first.first().map(point), "points": shown.iter().map(point).collect::<Vec<_>>() }),
-    )
+    Ok(Points { oldest: first.first().map(point), points: shown.iter().map(point).collect() })
 }
 
 async fn begin(
     broker: &Broker,
     bucket: &Bucket,
     parameters: Vec<(String, String)>,
-) -> Result<Value, Mistake> {
+) -> Result<RestorePlan, Mistake> {
     let plan = order::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)?;
     let Plan { restore, point: chosen, topics, users, acls, was_running, earlier_point, forecast } =
         plan;
-    let topic =
-        |PlannedTopic { name, partitions, replicas, offsets, local_bytes, remote_bytes }| {
-            json!({
-                "name": name, "partitions": partitions, "replicas": replicas, "offsets": offsets,
-                "local_bytes": local_bytes, "remote_bytes": remote_bytes,
-            })
-        };
-    Ok(json!({
-        "id": restore.id.to_string(),
-        "topic": restore.topic.map(|topic| topic.name),
-        "point": point(&chosen),
-        "topics": topics.into_iter().map(topic).collect::<Vec<_>>(),
-        "users": users,
-        "acls": acls,
-        "with_offsets": restore.with_offsets,
-        "was_running": was_running,
-        "earlier_point": earlier_point,
-        "losses": forecast.losses,
-        "warnings": forecast.warnings,
-    }))
+    Ok(RestorePlan {
+        id: restore.id.to_string(),
+        topic: restore.topic.map(|topic| topic.name),
+        point: point(&chosen),
+        topics,
+        users,
+        acls,
+        with_offsets: restore.with_offsets,
+        was_running,
+        earlier_point,
+        losses: forecast.losses,
+        warnings: forecast.warnings,
+    })
 }
 
 async fn take_back(
     broker: &Broker,
     bucket: &Bucket,
     parameters: Vec<(String, String)>,
-) -> Result<Value, Mistake> {
+) -> Result<Reclaimed, Mistake> {
     if let Some((name, _)) =
         parameters.iter().find(|(name, _)| !["take_over", "accept_loss"].contains(&name.as_str()))
     {
         return Err(unknown(name, "take_over and accept_loss"));
     }
-    let done = reclaim::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)?;
-    Ok(
-        json!({ "url": bucket.store().url(), "was_owner": done.was_owner, "from_point": done.from, "displaced_point": done.displaced }),
-    )
+    reclaim::carry_out(broker, bucket, &wish(parameters)?).await.map_err(refused)
 }
 
 fn refused(refusal: Refusal) -> Mistake {
@@ -222,7 +227,7 @@ async fn progress(
     broker: &Broker,
     bucket: &Bucket,
     parameters: Vec<(String, String)>,
-) -> Result<Value, Mistake> {
+) -> Result<RestoreProgress, Mistake> {
     let image = broker.image();
     let (mut id, mut has_topic) = (image.restore().map(|restore| restore.id), None);
     for (name, value) in parameters {
@@ -235,16 +240,16 @@ async fn progress(
     let running = image.restore().filter(|restore| Some(restore.id) == id);
     let progress = calls::progress(broker, id.unwrap_or_default()).await;
     let groups = running.map(|restore| restore::groups(&image, restore)).unwrap_or_default();
-    Ok(json!({
-        "running": running.is_some(),
-        "has_topic": has_topic,
-        "partitions": groups.len(),
-        "filled_partitions": groups.iter().filter(|group| progress.filled.contains(group)).count(),
-        "bytes": progress.all_bytes.max(progress.bytes),
-        "filled_bytes": progress.bytes,
-        "problem": progress.problem.or_else(|| bucket.problem(broker)).filter(|_| running.is_some()),
-        "notes": progress.notes,
-    }))
+    Ok(RestoreProgress {
+        running: running.is_some(),
+        has_topic,
+        partitions: groups.len(),
+        filled_partitions: groups.iter().filter(|group| progress.filled.contains(group)).count(),
+        bytes: progress.all_bytes.max(progress.bytes),
+        filled_bytes: progress.bytes,
+        problem: progress.problem.or_else(|| bucket.problem(broker)).filter(|_| running.is_some()),
+        notes: progress.notes,
+    })
 }
 
 fn parse<T: FromStr>(name: &str, value: &str) -> Result<T, Mistake> {

@@ -5,6 +5,7 @@
 
 mod bucket;
 mod cycle;
+pub mod documents;
 mod driver;
 mod http;
 mod liveness;
@@ -21,6 +22,7 @@ use crate::shard::feature::{Archive, Call, Feature, Route};
 use crate::shard::health::{Kind, Problem};
 use crate::shard::samples::Samples;
 use crate::shard::{Broker, META_SHARD};
+pub use http::overview;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// How soon a node asks again that does not know whether it may serve clients.

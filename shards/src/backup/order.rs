@@ -10,6 +10,7 @@ use metadata::{
     Command, MetaError, Restore, RestoreStep, RestoredTopic, SubmitError, Term, Topic, BUCKET_LEVEL,
 };
 
+use super::documents::PlannedTopic;
 use super::liveness;
 use super::losses::{self, Forecast, Restored};
 use super::restore::Source;
@@ -50,16 +51,6 @@ pub(crate) struct Plan {
     /// The last point of a deleted topic that has had the name of the restored one before it.
     pub earlier_point: Option<u64>,
     pub forecast: Forecast,
-}
-
-pub(crate) struct PlannedTopic {
-    pub name: String,
-    pub partitions: usize,
-    pub replicas: usize,
-    /// The number of offsets, and about the size of the batches that come to the disks and that stay in the bucket.
-    pub offsets: i64,
-    pub local_bytes: u64,
-    pub remote_bytes: u64,
 }
 
 pub(crate) enum Refusal {

@@ -8,20 +8,12 @@ use std::sync::Arc;
 use backup::format::{Quality, Summary};
 use backup::Catalog;
 
+use super::documents::Reclaimed;
 use super::order::{self, Refusal, Wish};
 use super::{driver, liveness};
 use crate::backup::bucket::ownership::{self, Ownership};
 use crate::backup::bucket::{view, Bucket};
 use crate::shard::Broker;
-
-/// What a reclaim has done.
-pub(crate) struct Reclaimed {
-    pub was_owner: bool,
-    /// The point from which the backup continues. None if it begins anew.
-    pub from: Option<u64>,
-    /// The last point of the other writer, if there is one.
-    pub displaced: Option<u64>,
-}
 
 pub(crate) async fn carry_out(
     broker: &Broker,
@@ -33,7 +25,8 @@ pub(crate) async fn carry_out(
     let (newest, ownership) = view::refresh(broker, bucket, true).await?;
     let own = match ownership {
         Ownership::Own => {
-            return Ok(Reclaimed { was_owner: true, from: Some(newest.number()), displaced: None })
+            let (url, from_point) = (store.url(), Some(newest.number()));
+            return Ok(Reclaimed { url, was_owner: true, from_point, displaced_point: None });
         }
         // The operator says that this is all that is left.
         Ownership::Incomplete => Some(Catalog::clone(&newest)).filter(|it| it.number() > 0),
@@ -71,7 +64,7 @@ pub(crate) async fn carry_out(
     if newest.number() > 0 && !wish.takes_over {
         liveness::require_silence(broker, bucket, &newest)?;
     }
-    let from = own.as_ref().map(Catalog::number);
+    let from_point = own.as_ref().map(Catalog::number);
     let (own, mut before) = (own.unwrap_or_default(), Catalog::clone(&newest));
     // Until the next consistent point, a restore must not choose one of the other writer.
     (before.summary.consistent, before.summary.consistent_ms) =
@@ -85,6 +78,6 @@ pub(crate) async fn carry_out(
         ownership::append(broker, (store, &mark), &before, (summary, changes), true).await?;
     tracing::warn!("this cluster has reclaimed {} with point {}", store.url(), claim.number());
     view::publish(broker, bucket, Arc::new(claim)).await;
-    let displaced = Some(newest.number()).filter(|_| ownership != Ownership::Incomplete);
-    Ok(Reclaimed { was_owner: false, from, displaced })
+    let displaced_point = Some(newest.number()).filter(|_| ownership != Ownership::Incomplete);
+    Ok(Reclaimed { url: store.url(), was_owner: false, from_point, displaced_point })
 }

@@ -6,7 +6,9 @@ use metadata::{Image, NodeId, META_GROUP};
 use replication::RoundTrip;
 use serde_json::{json, Value};
 
-use super::leaving::Progress;
+use super::documents::{
+    ClusterStatus, Leaving, Member, NodeStatus, PartitionCounts, Rack, Verbatim,
+};
 use crate::api::Admin;
 use crate::cluster::membership::survival::{self, Links, RackLoss};
 use crate::config::leader_racks;
@@ -19,26 +21,18 @@ const RELEASE_PATIENCE: Duration = Duration::from_millis(500);
 /// The maximum number of warnings about unknown racks.
 const UNKNOWN_RACKS_MAX: usize = 10;
 
-/// How far a node is with leaving the cluster.
-fn leaving(broker: &Broker, node: NodeId) -> Value {
-    let Progress { partitions, blocked_by } = Progress::of(broker, node);
-    json!({ "partitions": partitions, "blocked_by": blocked_by })
-}
-
 /// What the loss of each rack would do.
-fn racks(broker: &Broker, image: &Image, links: &Links) -> Value {
-    let rack = |loss: &RackLoss<'_>| {
-        json!({
-            "name": loss.rack,
-            "nodes": loss.nodes.iter().map(|node| node.0).collect::<Value>(),
-            "survives_loss": loss.is_survived(),
-            "metadata_survives": loss.metadata_survives,
-            "partitions_at_risk": loss.partitions_at_risk,
-            "topics_at_risk": loss.topics_at_risk,
-        })
+fn racks(broker: &Broker, image: &Image, links: &Links) -> Vec<Verbatim<Rack>> {
+    let rack = |loss: &RackLoss<'_>| Rack {
+        name: loss.rack.to_owned(),
+        nodes: loss.nodes.iter().map(|node| node.0).collect(),
+        survives_loss: loss.is_survived(),
+        metadata_survives: loss.metadata_survives,
+        partitions_at_risk: loss.partitions_at_risk,
+        topics_at_risk: loss.topics_at_risk.iter().map(|name| name.to_string()).collect(),
     };
     let in_sync = |group| broker.leadership(group).in_sync;
-    survival::losses(broker, image, links, in_sync).iter().map(rack).collect()
+    survival::losses(broker, image, links, in_sync).iter().map(|it| rack(it).into()).collect()
 }
 
 /// Settings that do not fit the cluster, each with what to do.
@@ -89,53 +83,53 @@ pub async fn status(broker: &Broker) -> Value {
     }
     let led_by = |node: NodeId| leads.iter().filter(|leader| **leader == node).count();
     let (voters, measured) = (broker.nodes().voters(&image), distances::measured(broker));
-    let nodes = image.brokers().map(|node| {
-        let address = node.endpoints.first().map(|it| format!("{}:{}", it.host, it.port));
-        json!({
-            "id": node.id.0,
-            "address": address,
-            "joined": true,
-            "reachable": broker.nodes().is_alive(node.id),
-            "version": releases.get(&node.id).map(|it| &it.version),
-            "format_level_max": releases.get(&node.id).map(|it| it.format_level_max),
-            "leads": led_by(node.id),
-            "rack": node.rack,
-            "round_trip_ms": round_trip_ms(&measured, node.id),
-            "stands_by": image.stands_by(node.id),
-            "votes": voters.contains(&node.id),
-            "leaving": image.is_leaving(node.id).then(|| leaving(broker, node.id)),
-        })
+    let nodes = image.brokers().map(|node| NodeStatus {
+        id: node.id.0,
+        joined: true,
+        reachable: broker.nodes().is_alive(node.id),
+        leads: led_by(node.id),
+        votes: Some(voters.contains(&node.id)),
+        raft_address: None,
+        member: Some(Member {
+            address: node.endpoints.first().map(|it| format!("{}:{}", it.host, it.port)),
+            version: releases.get(&node.id).map(|it| it.version.clone()),
+            format_level_max: releases.get(&node.id).map(|it| it.format_level_max),
+            rack: node.rack.clone(),
+            round_trip_ms: round_trip_ms(&measured, node.id),
+            stands_by: Some(image.stands_by(node.id)),
+            leaving: image.is_leaving(node.id).then(|| Leaving::of(broker, node.id).into()),
+        }),
     });
     // Nodes that are listed under [[peers]] and have never served.
     let listed = broker.nodes().membership().map(|it| it.peers.clone()).unwrap_or_default();
     let missing = listed.iter().filter(|peer| image.broker(peer.node).is_none()).map(|peer| {
-        let id = peer.node.0;
-        json!({ "id": id, "joined": false, "reachable": false, "leads": 0, "votes": false, "raft_address": peer.address })
+        let (id, raft_address) = (peer.node.0, Some(peer.address.clone()));
+        NodeStatus { id, raft_address, votes: Some(false), ..NodeStatus::default() }
     });
-    let size = image.brokers().len();
-    let nodes: Vec<Value> = nodes.chain(missing).collect();
-    let reachable = nodes.iter().filter(|node| node["reachable"] == true).count();
+    let nodes: Vec<NodeStatus> = nodes.chain(missing).collect();
     let voters_up = voters.iter().filter(|node| broker.nodes().is_alive(**node)).count();
     let controller =
         broker.leadership(META_GROUP).leader.filter(|node| broker.nodes().is_alive(*node));
-    let mut status = json!({
-        "cluster_id": image.cluster_id(),
-        "node_id": broker.node_id().0,
-        "controller_id": controller.map(|node| node.0),
-        "format_level": image.format_level(),
-        "size": size,
-        "reachable": reachable,
-        "has_quorum": voters_up > voters.len() / 2,
-        "nodes": nodes,
-        "racks": racks(broker, &image, &links),
-        "warnings": warnings(broker, &image),
-        "partitions": {
-            "count": count,
-            "without_leader": health.partitions.without_leader,
-            "rejecting_writes": health.partitions.rejecting,
-            "under_replicated": under_replicated,
+    let status = ClusterStatus {
+        node_id: Some(broker.node_id().0),
+        status: None,
+        cluster_id: image.cluster_id(),
+        controller_id: controller.map(|node| node.0),
+        format_level: Some(image.format_level()),
+        size: image.brokers().len(),
+        reachable: nodes.iter().filter(|node| node.reachable).count(),
+        has_quorum: voters_up > voters.len() / 2,
+        nodes,
+        racks: Some(racks(broker, &image, &links)),
+        warnings: Some(warnings(broker, &image)),
+        problems: Some(problems.iter().map(|problem| problem.text.clone()).collect()),
+        problem_details: Some(super::health::details(problems)),
+        partitions: PartitionCounts {
+            count,
+            without_leader: health.partitions.without_leader,
+            rejecting_writes: Some(health.partitions.rejecting),
+            under_replicated,
         },
-    });
-    super::health::add_problems(&mut status, &problems);
-    status
+    };
+    json!(status)
 }

@@ -9,6 +9,7 @@
 use net::HttpAnswer;
 use serde_json::{json, Value};
 
+use super::documents::{ProblemDetail, Verbatim};
 use crate::shard::health::{Health, Kind, Problem, Severity};
 use crate::shard::replicas::partition_table::PartitionFault;
 use crate::shard::replicas::synced::lagging;
@@ -67,19 +68,22 @@ pub(super) async fn health(broker: &Broker) -> HttpAnswer {
             "reason": fault.reason,
         })
     };
-    let mut body = json!({
+    let body = json!({
         "status": status,
         "node_id": broker.node_id().0,
         "cluster_id": broker.image().cluster_id(),
         "shards": broker.shard().count(),
         "damaged_partitions": health.faults.iter().take(PARTITIONS_SHOWN_MAX).map(fault).collect::<Value>(),
+        "problems": problems.iter().map(|problem| problem.text.as_str()).collect::<Value>(),
+        "problem_details": details(problems),
     });
-    add_problems(&mut body, &problems);
     super::json(code, &body)
 }
 
-/// Adds the fields that `/health` and `/cluster/status` share.
-pub(super) fn add_problems(body: &mut Value, problems: &[Problem]) {
-    body["problems"] = problems.iter().map(|problem| problem.text.as_str()).collect();
-    body["problem_details"] = problems.iter().map(Problem::to_json).collect();
+pub(super) fn details(problems: Vec<Problem>) -> Vec<Verbatim<ProblemDetail>> {
+    let detail = |Problem { kind, severity, node, text, remedy }| {
+        let (severity, node_id) = (severity.name().to_owned(), node.map(|node| node.0));
+        ProblemDetail { kind, severity, node_id, text, remedy }.into()
+    };
+    problems.into_iter().map(detail).collect()
 }

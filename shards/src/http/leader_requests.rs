@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use metadata::{Image, NodeId, META_GROUP};
 use net::{HttpAnswer, HttpRequest};
-use serde_json::{json, Value};
+use serde_json::json;
 use wal::GroupId;
 
+use super::documents::{FailedTransfer, Transfer, Transfers};
 use super::json;
 use super::parameters;
 use crate::api::Admin;
@@ -80,13 +81,12 @@ pub async fn transfer(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
         }
         moves.push((led, choice));
     }
-    let (moved, failed) = carry_out(broker, moves, true).await;
-    let status = if failed.is_empty() { 200 } else { 503 };
-    json(status, &json!({ "moved": moved, "failed": failed }))
+    let transfers = carry_out(broker, moves, true).await;
+    json(if transfers.failed.is_empty() { 200 } else { 503 }, &json!(transfers))
 }
 
-/// Returns every partition to its preferred replica. Gives those that have moved, and those that could not.
-pub async fn return_leaders(broker: &Broker) -> (Vec<Value>, Vec<Value>) {
+/// Returns every partition to its preferred replica.
+pub async fn return_leaders(broker: &Broker) -> Transfers {
     let to_first = |led: Led| {
         let first = *led.replicas.first()?;
         let choice = choose(&led, Some(first), |_| ());
@@ -101,32 +101,27 @@ pub async fn return_leaders(broker: &Broker) -> (Vec<Value>, Vec<Value>) {
     carry_out(broker, all.into_iter().filter(rests).filter_map(to_first).collect(), false).await
 }
 
-async fn carry_out(
-    broker: &Broker,
-    moves: Vec<(Led, Choice)>,
-    is_kept: bool,
-) -> (Vec<Value>, Vec<Value>) {
+async fn carry_out(broker: &Broker, moves: Vec<(Led, Choice)>, is_kept: bool) -> Transfers {
     let wanted = moves.iter().filter_map(|(led, choice)| {
         let to = *choice.as_ref().ok()?;
         Some(LeaderMove { group: led.group, to, is_kept })
     });
     let results = broker.move_leaders(&wanted.collect::<Vec<_>>(), LIMIT).await;
-    let (mut results, mut moved, mut failed) = (results.into_iter(), Vec::new(), Vec::new());
+    let (mut results, mut done) = (results.into_iter(), Transfers::default());
     for (Led { topic, partition, leader, .. }, choice) in moves {
         let outcome = choice.and_then(|to| {
             let result = results.next().expect("a result for each move");
             result.map(|()| to).map_err(|error| error.to_string())
         });
-        let from = leader.map(|node| node.0);
+        let leader = leader.map(|node| node.0);
         match outcome {
-            Ok(to) => moved
-                .push(json!({ "topic": topic, "partition": partition, "from": from, "to": to.0 })),
-            Err(reason) => failed.push(
-                json!({ "topic": topic, "partition": partition, "leader": from, "reason": reason }),
-            ),
+            Ok(to) => done.moved.push(Transfer { topic, partition, from: leader, to: to.0 }.into()),
+            Err(reason) => {
+                done.failed.push(FailedTransfer { topic, partition, leader, reason }.into())
+            }
         }
     }
-    (moved, failed)
+    done
 }
 
 /// All that has a leader, `__meta` first.

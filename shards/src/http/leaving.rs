@@ -2,6 +2,7 @@
 
 use metadata::{AddressedPartition, NodeId, Partition};
 
+use super::documents::Leaving;
 use crate::api::Admin;
 use crate::cluster::membership::draining::{able, partitions_on};
 use crate::shard::Broker;
@@ -9,16 +10,8 @@ use crate::shard::Broker;
 /// Reasons that are shown.
 const REASONS_MAX: usize = 5;
 
-/// How far a node is with leaving, for operators.
-pub struct Progress {
-    /// Partitions that still have a replica on it.
-    pub partitions: usize,
-    /// What must change before it can leave.
-    pub blocked_by: Vec<String>,
-}
-
-impl Progress {
-    pub fn of(broker: &Broker, node: NodeId) -> Progress {
+impl Leaving {
+    pub(super) fn of(broker: &Broker, node: NodeId) -> Leaving {
         let image = broker.image();
         let able = able(broker, &image);
         let mut blocked_by = Vec::new();
@@ -42,7 +35,7 @@ impl Progress {
                 format!("node {down}, which cannot be reached, votes on the metadata: start it, or remove it first")
             }));
         }
-        Progress { partitions, blocked_by }
+        Leaving { partitions, blocked_by }
     }
 }
 

@@ -13,6 +13,7 @@ use metadata::{Command, DrainStep, MetaError, NodeId, SubmitError};
 use net::{HttpAnswer, HttpRequest};
 use serde_json::json;
 
+use super::documents::{Drain, Replacement};
 use super::json;
 use super::parameters;
 use crate::cluster::healing::replacement::{self, ReplaceError};
@@ -36,7 +37,7 @@ pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
         Action::Replace { accepts_loss } => return replace(broker, node, accepts_loss).await,
     };
     match broker.submit(Command::Drain { node, step }).await {
-        Ok(_) => json(200, &json!({ "node": node.0, "leaving": action == Action::Drain })),
+        Ok(_) => json(200, &json!(Drain { node: node.0, leaving: action == Action::Drain })),
         Err(SubmitError::Refused(error)) => HttpAnswer::text(409, format!("{error}\n")),
         Err(error) => HttpAnswer::text(503, format!("{error}\n")),
     }
@@ -45,7 +46,7 @@ pub async fn remove(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
 async fn replace(broker: &Broker, node: NodeId, accepts_loss: bool) -> HttpAnswer {
     let reason = match replacement::order(broker, node, accepts_loss).await {
         Ok(losses) => {
-            return json(200, &json!({ "node": node.0, "removed": true, "losses": losses }))
+            return json(200, &json!(Replacement { node: node.0, removed: true, losses }))
         }
         Err(ReplaceError::Submit(SubmitError::Refused(MetaError::UnknownBroker(_)))) => {
             format!("Broker ID {node} is not currently registered")

@@ -11,6 +11,7 @@
 //! a listener authenticates its clients, or if the console is read-only.
 
 mod cluster_status;
+pub mod documents;
 mod health;
 mod leader_requests;
 mod leaving;

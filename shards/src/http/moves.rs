@@ -3,9 +3,10 @@
 //! With `node=3`, only the partitions with a replica on that node count. Any shard.
 
 use metadata::{AddressedPartition, Image, NodeId};
-use net::{HttpAnswer, HttpRequest};
-use serde_json::{json, Value};
+use net::{HttpAnswer, HttpRequest, LocalFuture};
+use serde_json::json;
 
+use super::documents::{Move, Moves, Reassignment};
 use super::{json, parameters};
 use crate::shard::replicas::survey::{Condition, Survey};
 use crate::shard::Broker;
@@ -13,19 +14,22 @@ use crate::shard::Broker;
 /// The most moves that the answer lists. Waiting moves come first, and the totals include all moves.
 const SHOWN_MAX: usize = 100;
 
-struct Progress<'a> {
-    of: AddressedPartition<'a>,
-    /// What all its new replicas need, and what they still lack.
-    bytes: u64,
-    bytes_left: u64,
-    waits_for: Option<String>,
+pub async fn moves(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
+    match parse(request) {
+        Ok(node) => json(200, &json!(of(broker, node).await)),
+        Err(mistake) => HttpAnswer::text(400, format!("{mistake}\n")),
+    }
 }
 
-pub async fn moves(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
-    let node = match parse(request) {
-        Ok(node) => node,
-        Err(mistake) => return HttpAnswer::text(400, format!("{mistake}\n")),
-    };
+impl Moves {
+    /// Those of all nodes.
+    pub fn of(broker: &Broker) -> LocalFuture<Moves> {
+        let broker = broker.clone();
+        Box::pin(async move { of(&broker, None).await })
+    }
+}
+
+async fn of(broker: &Broker, node: Option<NodeId>) -> Moves {
     let image = broker.image();
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     let meant =
@@ -33,35 +37,32 @@ pub async fn moves(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let groups: Vec<_> = meant.map(|partition| partition.group).collect();
     let survey = Survey::of(broker, &image, &groups).await;
     let found = groups.iter().filter_map(|group| image.partition_by_group(*group));
-    let mut all: Vec<Progress<'_>> =
-        found.map(|it| Progress::of(broker, &image, &survey, it)).collect();
+    let mut all: Vec<Move> = found.filter_map(|it| Move::of(broker, &image, &survey, it)).collect();
     all.sort_by_key(|it| it.waits_for.is_none());
-    let body = json!({
-        "partitions": all.len(),
-        "bytes": all.iter().map(|it| it.bytes).sum::<u64>(),
-        "bytes_left": all.iter().map(|it| it.bytes_left).sum::<u64>(),
-        "bytes_per_second_max": image.move_bytes_per_second(),
-        "moves": all.iter().take(SHOWN_MAX).map(Progress::describe).collect::<Vec<_>>(),
-    });
-    json(200, &body)
+    Moves {
+        partitions: all.len(),
+        bytes: all.iter().map(|it| it.plan.bytes).sum(),
+        bytes_left: all.iter().map(|it| it.bytes_left).sum(),
+        bytes_per_second_max: image.move_bytes_per_second(),
+        moves: all.into_iter().take(SHOWN_MAX).collect(),
+    }
 }
 
-impl<'a> Progress<'a> {
+impl Move {
     fn of(
         broker: &Broker,
         image: &Image,
         survey: &Survey,
-        of: AddressedPartition<'a>,
-    ) -> Progress<'a> {
-        let group = of.partition.group;
+        of: AddressedPartition<'_>,
+    ) -> Option<Move> {
+        let (group, moving) = (of.partition.group, of.partition.moving.as_ref()?);
+        let [from, to] = [&moving.from, &moving.to].map(|all| all.iter().map(|it| it.0).collect());
+        let topic = of.topic.name.to_string();
+        let plan = |bytes| Reassignment { topic, partition: of.number, from, to, bytes };
         let Some((source, leader)) = survey.leader(group) else {
             let advice = "a leader: start the nodes that have its replicas, or run `chronik-server partition recover`";
-            return Progress {
-                of,
-                bytes: 0,
-                bytes_left: 0,
-                waits_for: (!survey.is_refused).then(|| advice.to_owned()),
-            };
+            let waits_for = (!survey.is_refused).then(|| advice.to_owned());
+            return Some(Move { plan: plan(0), bytes_left: 0, waits_for });
         };
         let wanted = of.partition.wanted();
         let new = wanted.iter().filter(|it| !leader.live_voters.contains(&it.id)).map(|it| it.node);
@@ -92,25 +93,10 @@ impl<'a> Progress<'a> {
             survey.report(group, *node).is_some_and(|it| it.condition != Condition::Whole)
         };
         let corrupt = wanted.iter().map(|it| it.node).filter(is_corrupt);
-        Progress {
-            of,
-            bytes: leader.bytes * new.clone().count() as u64,
+        Some(Move {
+            plan: plan(leader.bytes * new.clone().count() as u64),
             bytes_left: new.clone().map(lacks).sum(),
             waits_for: damage.or_else(|| new.chain(corrupt).find_map(obstacle)),
-        }
-    }
-
-    fn describe(&self) -> Value {
-        let moving = self.of.partition.moving.as_ref();
-        let ids = |nodes: &Vec<NodeId>| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-        json!({
-            "topic": &*self.of.topic.name,
-            "partition": self.of.number,
-            "from": moving.map(|it| ids(&it.from)),
-            "to": moving.map(|it| ids(&it.to)),
-            "bytes": self.bytes,
-            "bytes_left": self.bytes_left,
-            "waits_for": self.waits_for,
         })
     }
 }

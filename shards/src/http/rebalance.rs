@@ -16,8 +16,9 @@ use metadata::{
     Assignment, Command, GroupId, Image, NodeId, Outcome, StandByStep, SubmitError, HEALING_LEVEL,
 };
 use net::{HttpAnswer, HttpRequest};
-use serde_json::{json, Value};
+use serde_json::json;
 
+use super::documents::{Cancellation, Reassignment, Rebalance, Transfers};
 use super::{json, leader_requests, parameters};
 use crate::api::Admin;
 use crate::cluster::membership::balance::{self, Wish};
@@ -62,10 +63,11 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     }
     let sizes = sizes(broker, &image).await;
     let moves = balance::plan(&image, &sizes, &able, asked.wish);
-    let replicas: Vec<Value> = moves.iter().filter_map(|it| describe(&image, &sizes, it)).collect();
-    let (mut moved, mut failed) = (Vec::new(), Vec::new());
+    let replicas =
+        moves.iter().filter_map(|it| Some(describe(&image, &sizes, it)?.into())).collect();
+    let mut leaders = Transfers::default();
     if !asked.is_dry {
-        (moved, failed) = leader_requests::return_leaders(broker).await;
+        leaders = leader_requests::return_leaders(broker).await;
         for node in waiting {
             standing_by::take(broker, node, StandByStep::End).await?;
         }
@@ -76,8 +78,8 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
         }
         submit(broker, &moves).await?;
     }
-    let status = if failed.is_empty() { 200 } else { 503 };
-    Ok(json(status, &json!({ "moved": moved, "failed": failed, "replicas": replicas })))
+    let status = if leaders.failed.is_empty() { 200 } else { 503 };
+    Ok(json(status, &json!(Rebalance { leaders, replicas })))
 }
 
 /// The bytes of the partitions that have a leader. Older releases do not tell them.
@@ -96,16 +98,16 @@ fn describe(
     image: &Image,
     sizes: &BTreeMap<GroupId, u64>,
     (group, to): &(GroupId, Assignment),
-) -> Option<Value> {
+) -> Option<Reassignment> {
     let found = image.partition_by_group(*group)?;
     let copies = to.iter().filter(|node| !found.partition.is_on(**node)).count() as u64;
-    Some(json!({
-        "topic": &*found.topic.name,
-        "partition": found.number,
-        "from": found.partition.replicas.iter().map(|replica| replica.node.0).collect::<Vec<_>>(),
-        "to": to.iter().map(|node| node.0).collect::<Vec<_>>(),
-        "bytes": copies * sizes.get(group)?,
-    }))
+    Some(Reassignment {
+        topic: found.topic.name.to_string(),
+        partition: found.number,
+        from: found.partition.replicas.iter().map(|replica| replica.node.0).collect(),
+        to: to.iter().map(|node| node.0).collect(),
+        bytes: copies * sizes.get(group)?,
+    })
 }
 
 async fn cancel(broker: &Broker) -> Result<HttpAnswer, SubmitError> {
@@ -115,7 +117,7 @@ async fn cancel(broker: &Broker) -> Result<HttpAnswer, SubmitError> {
     let free =
         partitions.filter(|it| !it.replicas.iter().any(|replica| image.is_leaving(replica.node)));
     let moves: Moves = free.map(|partition| (partition.group, Vec::new())).collect();
-    Ok(json(200, &json!({ "cancelled": submit(broker, &moves).await? })))
+    Ok(json(200, &json!(Cancellation { cancelled: submit(broker, &moves).await? })))
 }
 
 /// Returns how many of the moves the metadata have taken. A topic may have been deleted meanwhile.

@@ -8,8 +8,9 @@
 
 use metadata::{NodeId, HEALING_LEVEL};
 use net::{HttpAnswer, HttpRequest};
-use serde_json::{json, Value};
+use serde_json::json;
 
+use super::documents::{Recovery, StalledPartition, StalledReplica};
 use super::{json, parameters};
 use crate::cluster::healing::revival::{self, Condition, Report, Stalled};
 use crate::shard::Broker;
@@ -56,11 +57,8 @@ pub async fn recover(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
             return refuse(503, &error);
         }
     }
-    let partitions: Vec<Value> = stalled.iter().map(describe).collect();
-    json(
-        200,
-        &json!({ "partitions": partitions, "confirm": token, "recovered": confirm.is_some() }),
-    )
+    let partitions = stalled.iter().map(describe).collect();
+    json(200, &json!(Recovery { partitions, confirm: token, recovered: confirm.is_some() }))
 }
 
 /// Stands for the partitions and the replicas that stay.
@@ -72,31 +70,32 @@ fn token(stalled: &[Stalled]) -> String {
     )
 }
 
-fn describe(stalled: &Stalled) -> Value {
+fn describe(stalled: &Stalled) -> StalledPartition {
     let replica = |(node, report): &(NodeId, Option<Report>)| {
         let running = report.as_ref().filter(|it| it.condition != Condition::Offline);
-        json!({
-            "node": node.0,
-            "state": match report.as_ref().map(|report| report.condition) {
-                None => "silent",
-                Some(Condition::Whole) => "whole",
-                Some(Condition::Unreadable) => "damaged",
-                Some(Condition::Offline) => "offline",
-            },
-            "high_watermark": running.map(|it| it.high_watermark),
-            "leader_epoch": running.map(|it| it.last_entry.0 .0),
-            "bytes": running.map(|it| it.bytes),
-            "trouble": report.as_ref().map(|it| &it.trouble).filter(|it| !it.is_empty()),
-        })
+        let state = match report.as_ref().map(|report| report.condition) {
+            None => "silent",
+            Some(Condition::Whole) => "whole",
+            Some(Condition::Unreadable) => "damaged",
+            Some(Condition::Offline) => "offline",
+        };
+        StalledReplica {
+            node: node.0,
+            state: state.to_owned(),
+            high_watermark: running.map(|it| it.high_watermark),
+            leader_epoch: running.map(|it| it.last_entry.0 .0),
+            bytes: running.map(|it| it.bytes),
+            trouble: report.as_ref().map(|it| it.trouble.clone()).filter(|it| !it.is_empty()),
+        }
     };
-    json!({
-        "topic": &*stalled.topic,
-        "partition": stalled.number,
-        "replicas": stalled.replicas.iter().map(replica).collect::<Vec<_>>(),
-        "keep": stalled.keep.map(|node| node.0),
-        "may_lose_records": stalled.may_lose,
-        "outcome": stalled.outcome(),
-    })
+    StalledPartition {
+        topic: stalled.topic.to_string(),
+        partition: stalled.number,
+        replicas: stalled.replicas.iter().map(replica).collect(),
+        keep: stalled.keep.map(|node| node.0),
+        may_lose_records: stalled.may_lose,
+        outcome: stalled.outcome(),
+    }
 }
 
 fn parse(request: &HttpRequest) -> Result<Asked, String> {

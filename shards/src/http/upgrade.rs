@@ -10,6 +10,7 @@ use metadata::{enabled_between, SubmitError, FORMAT_LEVEL};
 use net::{HttpAnswer, HttpRequest};
 use serde_json::json;
 
+use super::documents::{Level, Upgrade};
 use super::{json, parameters};
 use crate::shard::Broker;
 
@@ -21,10 +22,9 @@ pub async fn upgrade(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let from = broker.image().format_level();
     match broker.raise_format_level(to, dry_run).await {
         Ok(()) => {
-            let enables = enabled_between(from, to);
-            let enables: Vec<_> =
-                enables.map(|(level, text)| json!({ "level": level, "text": text })).collect();
-            json(200, &json!({ "from": from, "to": to, "enables": enables, "dry_run": dry_run }))
+            let level = |(level, text): (u16, &str)| Level { level, text: text.to_owned() };
+            let enables = enabled_between(from, to).map(level).collect();
+            json(200, &json!(Upgrade { from, to, enables, dry_run }))
         }
         Err(SubmitError::Refused(error)) => HttpAnswer::text(409, format!("{error}\n")),
         Err(error) => HttpAnswer::text(503, format!("{error}\n")),

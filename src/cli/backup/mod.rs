@@ -10,13 +10,16 @@ mod verify;
 use backup::time;
 use clap::{value_parser, Arg, ArgMatches, Command};
 use net::text::counted;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use shards::backup::documents::{BackupStatus, DeletedTopic, Points};
+use shards::http::documents::Verbatim;
 
-use super::client::connect::{bootstrap, on_shard, with_bootstrap};
+use super::client::connect::with_bootstrap;
 use super::client::http::{self, Answer};
 use super::cluster::progress::bytes;
-use super::output::{format_flag, plain, Table};
-use crate::cli::report::{items, Format};
+use super::output::{format_flag, or_dash, plain, Table};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 pub fn command() -> Command {
@@ -63,99 +66,57 @@ fn point_flag(help: &'static str) -> Arg {
         .help(help)
 }
 
-fn get(path: String) -> Result<Value, Failure> {
-    let bootstrap = bootstrap();
-    json(on_shard(async move |shard| http::of_any(&shard, &bootstrap, "GET", &path).await)?)
-}
-
-fn json(Answer { status, body }: Answer) -> Result<Value, Failure> {
-    match (status, serde_json::from_str(&body)) {
-        (200, Ok(value @ Value::Object(_))) => Ok(value),
-        (404 | 405, _) => {
-            Err(Failure::new(Exit::Failed, "the broker runs a release without backups")
-                .hint("upgrade it first"))
-        }
-        _ => Err(Failure::new(if status == 400 { Exit::Usage } else { Exit::Failed }, body.trim())),
+fn document<T: DeserializeOwned>(answer: Answer) -> Result<Verbatim<T>, Failure> {
+    match answer.status {
+        200 => answer.document(),
+        404 | 405 => Err(Failure::new(Exit::Failed, "the broker runs a release without backups")
+            .hint("upgrade it first")),
+        _ => Err(answer.refusal()),
     }
-}
-
-fn time_of(point: &Value) -> String {
-    point["time_ms"].as_i64().map_or("-".to_owned(), time::format)
-}
-
-fn size(value: &Value) -> String {
-    bytes(value.as_u64().unwrap_or_default())
 }
 
 fn status(matches: &ArgMatches) -> Result<(), Failure> {
-    let status = get("/backup/status".to_owned())?;
-    Format::of(matches).show(&describe_status(&status), &status);
-    match &status["problem"] {
-        Value::Null => Ok(()),
-        problem => Err(Failure::new(Exit::Failed, plain(problem))),
-    }
+    let status = document::<BackupStatus>(http::ask("GET", "/backup/status".to_owned())?)?;
+    Format::of(matches).show(&describe_status(&status), &json!(status));
+    status.problem.as_ref().map_or(Ok(()), |it| Err(Failure::new(Exit::Failed, plain(it))))
 }
 
-fn describe_status(status: &Value) -> String {
-    let (newest, consistent, restore) =
-        (&status["newest"], &status["consistent"], &status["restore"]);
+fn describe_status(status: &BackupStatus) -> String {
     let mut out = String::new();
     let mut line = |name: &str, text: String| out += &format!("{name:<12}{text}\n");
-    line("bucket", plain(&status["url"]));
-    if !newest.is_null() {
-        let whose = match status["owner"] == status["cluster_id"] {
-            true if status["is_owner"] == false => "another state of this cluster",
+    line("bucket", plain(&status.url));
+    if let Some((newest, owner)) = status.newest.as_ref().zip(status.owner.as_ref()) {
+        let whose = match *owner == status.cluster_id {
+            true if status.is_owner == Some(false) => "another state of this cluster",
             true => "this cluster",
             false => "another cluster",
         };
-        line("owner", format!("{whose}, {}", plain(&status["owner"])));
-        line(
-            "contents",
-            format!(
-                "{}, about {}",
-                counted(status["topics"].as_u64().unwrap_or(0), "topic"),
-                size(&status["bytes"])
-            ),
-        );
-        line("history", format!("points {} to {}", status["oldest"], newest["number"]));
+        line("owner", format!("{whose}, {}", plain(owner)));
+        let (topics, size) = (counted(status.topics, "topic"), bytes(status.bytes));
+        line("contents", format!("{topics}, about {size}"));
+        line("history", format!("points {} to {}", or_dash(status.oldest), newest.number));
     }
-    let age_ms =
-        status["now_ms"].as_i64().zip(consistent["time_ms"].as_i64()).map(|(now, then)| now - then);
-    let last = |age_ms| {
-        format!(
-            "point {} of {}, {:.1} s ago",
-            consistent["number"],
-            time_of(consistent),
-            age_ms as f64 / 1000.0
-        )
-    };
-    line("consistent", age_ms.map_or("no point yet".to_owned(), last));
-    if newest["behind_partitions"].as_u64() > Some(0) {
-        let (count, reason) = (&newest["behind_partitions"], plain(&newest["reason"]));
-        line(
-            "behind",
-            format!("{count} partitions, about {}; {reason}", size(&newest["behind_bytes"])),
-        );
+    let last = status.consistent.as_ref().map(|it| {
+        let age = (status.now_ms - it.time_ms) as f64 / 1000.0;
+        format!("point {} of {}, {age:.1} s ago", it.number, time::format(it.time_ms))
+    });
+    line("consistent", last.unwrap_or("no point yet".to_owned()));
+    if let Some(newest) = status.newest.as_ref().filter(|it| it.behind_partitions > 0) {
+        let (count, size) = (newest.behind_partitions, bytes(newest.behind_bytes));
+        line("behind", format!("{count} partitions, about {size}; {}", plain(&newest.reason)));
     }
-    if !restore.is_null() {
-        let what = restore["topic"]
-            .as_str()
-            .map_or("the cluster".to_owned(), |name| format!("topic {name}"));
-        line(
-            "restore",
-            format!(
-                "{what} from point {}; `chronik-server backup restore` shows how far",
-                restore["point"]
-            ),
-        );
+    if let Some(restore) = &status.restore {
+        let what = restore.topic.as_ref().map_or("the cluster".into(), |it| format!("topic {it}"));
+        let hint = "`chronik-server backup restore` shows how far";
+        line("restore", format!("{what} from point {}; {hint}", restore.point));
     }
-    out + &describe_deleted(items(&status["deleted_topics"]))
+    out + &describe_deleted(&status.deleted_topics)
 }
 
-fn describe_deleted(topics: &[Value]) -> String {
+fn describe_deleted(topics: &[DeletedTopic]) -> String {
     let mut table = Table::new(&["DELETED-TOPIC", "LAST-POINT", "TIME"]);
     for topic in topics {
-        table.row([plain(&topic["name"]), plain(&topic["point"]), time_of(topic)]);
+        table.row([plain(&topic.name), topic.point.to_string(), time::format(topic.time_ms)]);
     }
     match topics.is_empty() {
         true => String::new(),
@@ -167,27 +128,19 @@ fn points(matches: &ArgMatches) -> Result<(), Failure> {
     let at =
         matches.get_one::<i64>("at").map(|at_ms| format!("&at_ms={at_ms}")).unwrap_or_default();
     let limit = matches.get_one::<u64>("limit").expect("it has a default");
-    let answer = get(format!("/backup/points?limit={limit}{at}"))?;
-    Format::of(matches).show(&describe_points(&answer), &answer);
+    let points =
+        document::<Points>(http::ask("GET", format!("/backup/points?limit={limit}{at}"))?)?;
+    Format::of(matches).show(&describe_points(&points), &json!(points));
     Ok(())
 }
 
-fn describe_points(answer: &Value) -> String {
+fn describe_points(Points { points, oldest, .. }: &Points) -> String {
     let mut table = Table::new(&["POINT", "TIME", "CONSISTENT", "WHY-NOT"]);
-    for point in items(&answer["points"]) {
-        let consistent = if point["consistent"] == true { "yes" } else { "no" };
-        table.row([
-            plain(&point["number"]),
-            time_of(point),
-            consistent.to_owned(),
-            plain(&point["reason"]),
-        ]);
+    for it in points {
+        let consistent = if it.consistent { "yes" } else { "no" }.to_owned();
+        table.row([it.number.to_string(), time::format(it.time_ms), consistent, plain(&it.reason)]);
     }
-    match &answer["oldest"] {
-        Value::Null => table.to_string(),
-        oldest => {
-            let (number, time) = (&oldest["number"], time_of(oldest));
-            format!("{table}\nthe history begins with point {number} of {time}\n")
-        }
-    }
+    let Some(oldest) = oldest else { return table.to_string() };
+    let (number, time) = (oldest.number, time::format(oldest.time_ms));
+    format!("{table}\nthe history begins with point {number} of {time}\n")
 }

@@ -1,8 +1,10 @@
 //! `chronik-server backup reclaim`: makes a cluster the owner of its prefix again.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use serde_json::json;
+use shards::backup::documents::Reclaimed;
 
-use super::restore::order;
+use super::{document, restore::order};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::output::{note, plain};
 use crate::cli::report::Format;
@@ -35,19 +37,20 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let [takes_over, accepts_loss] = ["take-over", "accept-loss"].map(|id| matches.get_flag(id));
     let (bootstrap, path) =
         (bootstrap(), format!("/backup/reclaim?take_over={takes_over}&accept_loss={accepts_loss}"));
-    let done = on_shard(async move |shard| order(&shard, &bootstrap, &path).await)?;
-    let url = plain(&done["url"]);
-    let text = match done["from_point"].as_u64() {
-        _ if done["was_owner"] == true => format!("this cluster owns {url} already\n"),
+    let answer = on_shard(async move |shard| order(&shard, &bootstrap, &path).await)?;
+    let done = document::<Reclaimed>(answer)?;
+    let url = plain(&done.url);
+    let text = match done.from_point {
+        _ if done.was_owner => format!("this cluster owns {url} already\n"),
         Some(point) => format!("the backup in {url} continues from point {point}\n"),
         None => format!("a new backup begins in {url}\n"),
     };
-    if let Some(point) = done["displaced_point"].as_u64() {
+    if let Some(point) = done.displaced_point {
         note(&format!(
             "warning: what the other writer has backed up, up to point {point}, is deleted after the history period. \
              Until then, `chronik-server backup restore --point {point} --topic NAME --as NAME` recovers it"
         ));
     }
-    Format::of(matches).show(&text, &done);
+    Format::of(matches).show(&text, &json!(done));
     Ok(())
 }

@@ -4,18 +4,21 @@
 
 use std::time::Duration;
 
+use backup::time;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use net::text::counted;
 use rt::Shard;
-use serde_json::Value;
+use serde_json::json;
+use shards::backup::documents::{RestorePlan, RestoreProgress};
+use shards::http::documents::Verbatim;
 
-use super::{json, moment, point_flag, size, time_of};
+use super::{document, moment, point_flag};
 use crate::cli::client::connect::{bootstrap, on_shard};
-use crate::cli::client::http;
-use crate::cli::cluster::progress::Meter;
-use crate::cli::output::{note, plain, Table};
+use crate::cli::client::http::{self, Answer};
+use crate::cli::cluster::progress::{bytes, Meter};
+use crate::cli::output::{note, or_dash, plain, Table};
 use crate::cli::progress;
-use crate::cli::report::{items, Format};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -88,7 +91,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         (bootstrap(), matches.get_flag("dry-run"), matches.get_flag("cancel"));
     let format = Format::of(matches);
     on_shard(async move |shard| {
-        let plan = order(&shard, &bootstrap, &format!("/backup/restore?{query}")).await?;
+        let answer = order(&shard, &bootstrap, &format!("/backup/restore?{query}")).await?;
+        let plan = document::<RestorePlan>(answer)?;
         let outcome = match (is_dry_run, cancels) {
             (false, true) => Outcome::Cancelled,
             (true, _) => {
@@ -109,19 +113,19 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 enum Outcome {
     Planned,
     Cancelled,
-    Restored { took: Duration, notes: Vec<Value> },
+    Restored { took: Duration, notes: Vec<String> },
     Unfinished(Failure),
 }
 
 impl Outcome {
-    fn show(self, format: Format, mut plan: Value) -> Result<(), Failure> {
+    fn show(self, format: Format, plan: Verbatim<RestorePlan>) -> Result<(), Failure> {
         let (mut took_ms, mut all_notes) = (None, Vec::new());
         let text = match &self {
             Outcome::Planned => format!("{}nothing has been changed\n", describe(&plan)),
             Outcome::Cancelled => {
                 format!(
                     "the restore is cancelled, and topic {} is deleted\n",
-                    plain(&plan["topic"])
+                    or_dash(plan.topic.as_ref())
                 )
             }
             Outcome::Restored { took, notes } => {
@@ -130,6 +134,7 @@ impl Outcome {
             }
             Outcome::Unfinished(_) => String::new(),
         };
+        let mut plan = json!(plan);
         plan["dry_run"] = matches!(self, Outcome::Planned).into();
         plan["cancelled"] = matches!(self, Outcome::Cancelled).into();
         plan["restored"] = matches!(self, Outcome::Restored { .. }).into();
@@ -144,20 +149,18 @@ impl Outcome {
 }
 
 /// Repeats a request while the node says that it may succeed later.
-pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Value, Failure> {
+pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Answer, Failure> {
     let (until, mut told) = (shard.now() + PATIENCE, String::new());
     loop {
         let reason = match http::of_any(shard, bootstrap, "POST", path).await {
-            Ok(answer) if answer.status == 503 && shard.now() < until => {
-                plain(&answer.body.trim().into())
-            }
+            Ok(answer) if answer.status == 503 && shard.now() < until => plain(answer.body.trim()),
             Err(failure)
                 if failure.details.iter().any(|it| it.contains(http::WAITS))
                     && shard.now() < until =>
             {
                 "the nodes are still founding their cluster".to_owned()
             }
-            outcome => return json(outcome?),
+            outcome => return outcome,
         };
         if reason != told {
             note(&format!("waiting: {reason}"));
@@ -167,50 +170,48 @@ pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<
     }
 }
 
-fn warn(plan: &Value) {
-    if plan["point"]["consistent"] != true {
+fn warn(plan: &RestorePlan) {
+    if !plan.point.consistent {
         note(&format!(
             "warning: this point is not consistent, so transactions may be half applied: {}",
-            plain(&plan["point"]["reason"])
+            plain(&plan.point.reason)
         ));
     }
-    for (field, label) in [("losses", "loss"), ("warnings", "warning")] {
-        items(&plan[field]).iter().for_each(|it| note(&format!("{label}: {}", plain(it))));
-    }
-    if let Some(earlier) = plan["earlier_point"].as_u64() {
+    plan.losses.iter().for_each(|it| note(&format!("loss: {}", plain(it))));
+    plan.warnings.iter().for_each(|it| note(&format!("warning: {}", plain(it))));
+    if let Some(earlier) = plan.earlier_point {
         note(&format!(
             "warning: an earlier topic of this name was deleted: to restore that one, add --point {earlier}"
         ));
     }
 }
 
-fn describe(plan: &Value) -> String {
-    let (point, topics) = (&plan["point"], items(&plan["topics"]));
-    let state = if plan["was_running"] == true { "a restore is under way from " } else { "" };
+fn describe(plan: &RestorePlan) -> String {
+    let (point, topics) = (&plan.point, &plan.topics);
+    let state = if plan.was_running { "a restore is under way from " } else { "" };
     let mut table =
         Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "TO-DISK", "STAYS-IN-BUCKET"]);
     for topic in topics.iter().take(TOPICS_SHOWN_MAX) {
-        let [name, partitions, replicas, offsets] =
-            ["name", "partitions", "replicas", "offsets"].map(|it| plain(&topic[it]));
         table.row([
-            name,
-            partitions,
-            replicas,
-            offsets,
-            size(&topic["local_bytes"]),
-            size(&topic["remote_bytes"]),
+            plain(&topic.name),
+            topic.partitions.to_string(),
+            topic.replicas.to_string(),
+            topic.offsets.to_string(),
+            bytes(topic.local_bytes),
+            bytes(topic.remote_bytes),
         ]);
     }
-    let (number, time, cluster) = (&point["number"], time_of(point), plain(&point["cluster_id"]));
+    let (number, time) = (point.number, time::format(point.time_ms));
+    let cluster = plain(&point.cluster_id);
     let more = match topics.len().saturating_sub(TOPICS_SHOWN_MAX) {
         0 => String::new(),
         more => format!("and {more} more topics\n"),
     };
-    let with = match (plan["topic"].is_null(), plan["with_offsets"] == true) {
+    let with = match (plan.topic.is_none(), plan.with_offsets) {
         (true, _) => format!(
             "settings, committed offsets, {} and {}",
-            counted(plan["users"].as_u64().unwrap_or(0), "user"),
-            counted(plan["acls"].as_u64().unwrap_or(0), "ACL")
+            counted(plan.users, "user"),
+            counted(plan.acls, "ACL")
         ),
         (false, true) => "its settings and committed offsets".to_owned(),
         (false, false) => "its settings, and without committed offsets".to_owned(),
@@ -218,43 +219,42 @@ fn describe(plan: &Value) -> String {
     format!("{state}point {number} of {time}, cluster {cluster}\n\n{table}{more}\nwith {with}\n")
 }
 
-async fn watch(shard: &Shard, bootstrap: &str, plan: &Value) -> Result<Outcome, Failure> {
+async fn watch(shard: &Shard, bootstrap: &str, plan: &RestorePlan) -> Result<Outcome, Failure> {
     progress::waiting("restoring");
-    let topic = plan["topic"].as_str().map(|name| format!("&topic={name}")).unwrap_or_default();
-    let (path, began) = (format!("/backup/restore?id={}{topic}", plain(&plan["id"])), shard.now());
+    let topic = plan.topic.as_ref().map(|name| format!("&topic={name}")).unwrap_or_default();
+    let (path, began) = (format!("/backup/restore?id={}{topic}", plain(&plan.id)), shard.now());
     let (mut meter, mut answered, mut sound) = (Meter::default(), began, began);
     let again =
         "the restore goes on by itself: run `chronik-server backup restore` to see how far it is";
     let end = loop {
-        match http::of_any(shard, bootstrap, "GET", &path).await.and_then(json) {
+        match http::of_any(shard, bootstrap, "GET", &path)
+            .await
+            .and_then(document::<RestoreProgress>)
+        {
             // Another node may not know of the restore yet.
-            Ok(progress) if progress["running"] == false && shard.now() > began + PAUSE => {
-                break progress
-            }
+            Ok(progress) if !progress.running && shard.now() > began + PAUSE => break progress,
             Ok(progress) => {
                 answered = shard.now();
-                if progress["problem"].is_null() {
-                    sound = answered;
-                } else if answered > sound + PROBLEM_PATIENCE {
-                    return Err(Failure::new(
-                        Exit::Failed,
-                        format!("the restore waits: {}", plain(&progress["problem"])),
-                    )
-                    .hint(again));
+                match &progress.problem {
+                    None => sound = answered,
+                    Some(problem) if answered > sound + PROBLEM_PATIENCE => {
+                        let message = format!("the restore waits: {}", plain(problem));
+                        return Err(Failure::new(Exit::Failed, message).hint(again));
+                    }
+                    Some(_) => {}
                 }
-                let [bytes, all, filled, partitions] =
-                    ["filled_bytes", "bytes", "filled_partitions", "partitions"]
-                        .map(|it| progress[it].as_u64().unwrap_or(0));
-                meter.copied(bytes.min(all), all, partitions.saturating_sub(filled), answered);
+                let left = progress.partitions.saturating_sub(progress.filled_partitions);
+                let done = progress.filled_bytes.min(progress.bytes);
+                meter.copied(done, progress.bytes, left, answered);
             }
             Err(failure) if shard.now() > answered + PATIENCE => return Err(failure.hint(again)),
             Err(_) => {}
         }
         shard.sleep(PAUSE / 2).await;
     };
-    let notes = items(&end["notes"]).to_vec();
+    let notes = end.notes.clone();
     notes.iter().for_each(|it| note(&format!("warning: {}", plain(it))));
-    if end["has_topic"] == false {
+    if end.has_topic == Some(false) {
         return Err(Failure::new(
             Exit::Failed,
             "the restore was cancelled, or its topic was deleted",

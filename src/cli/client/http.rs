@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rt::Shard;
 use security::tls::{explain, Authorities, Transport, Trust};
+use serde::de::DeserializeOwned;
 
-use super::connect::{host_and_port, CONNECT_LIMIT};
+use super::connect::{bootstrap, host_and_port, on_shard, CONNECT_LIMIT};
 use crate::failure::{Exit, Failure};
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(70);
@@ -22,6 +23,32 @@ pub const WAITS: &str = "this node does not serve yet";
 pub struct Answer {
     pub status: u16,
     pub body: String,
+}
+
+impl Answer {
+    /// The body as a document of our routes. Any other body is the broker's reason for a refusal.
+    pub fn document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        serde_json::from_str(&self.body).map_err(|_| self.refusal())
+    }
+
+    pub fn refusal(&self) -> Failure {
+        Failure::new(if self.status == 400 { Exit::Usage } else { Exit::Failed }, self.body.trim())
+    }
+
+    /// Adds a hint to the refusal if the broker's release lacks the route or a parameter.
+    pub fn recent_document<T: DeserializeOwned>(&self) -> Result<T, Failure> {
+        let is_old = self.status == 405 || self.body.starts_with("this request has no parameters");
+        self.document().map_err(|failure| match is_old {
+            true => failure.hint("the broker runs an older release: upgrade the cluster first"),
+            false => failure,
+        })
+    }
+}
+
+/// Like [`of_any`], for a command that does not run on a shard.
+pub fn ask(method: &'static str, path: String) -> Result<Answer, Failure> {
+    let bootstrap = bootstrap();
+    on_shard(async move |shard| of_any(&shard, &bootstrap, method, &path).await)
 }
 
 /// Sends a request without a body. With `tls_name`, the authorities of this machine must vouch for that name.
@@ -139,20 +166,7 @@ pub async fn of_any(
     Err(tried)
 }
 
-/// The same for a request whose answer is JSON. Any other answer is the broker's reason for a refusal.
-pub async fn json_of_any(
-    shard: &Shard,
-    bootstrap: &str,
-    method: &str,
-    path: &str,
-) -> Result<serde_json::Value, Failure> {
-    let Answer { status, body } = of_any(shard, bootstrap, method, path).await?;
-    serde_json::from_str(&body).map_err(|_| {
-        let failure =
-            Failure::new(if status == 400 { Exit::Usage } else { Exit::Failed }, body.trim());
-        match status == 405 || body.starts_with("this request has no parameters") {
-            true => failure.hint("the broker runs an older release: upgrade the cluster first"),
-            false => failure,
-        }
-    })
+/// The document at a path, if a broker returns it.
+pub async fn read<T: DeserializeOwned>(shard: &Shard, bootstrap: &str, path: &str) -> Option<T> {
+    of_any(shard, bootstrap, "GET", path).await.ok()?.document().ok()
 }

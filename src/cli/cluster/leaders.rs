@@ -6,12 +6,12 @@
 use std::fmt::Write as _;
 
 use clap::{value_parser, Arg, ArgGroup, ArgMatches, Command};
-use serde_json::Value;
+use serde_json::json;
+use shards::http::documents::{Transfers, Verbatim};
 
-use crate::cli::client::connect::{bootstrap, on_shard};
-use crate::cli::client::http::{self, Answer};
+use crate::cli::client::http;
 use crate::cli::output::Table;
-use crate::cli::report::{items, Format};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 /// Partitions that are named; the others are counted.
@@ -58,37 +58,15 @@ pub fn transfer(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let parameters = [topic, number("partition"), number("from"), number("to")];
     let parameters: Vec<String> = parameters.into_iter().flatten().collect();
-    ask(matches, format!("/admin/transfer-leader?{}", parameters.join("&")))
-}
-
-fn ask(matches: &ArgMatches, path: String) -> Result<(), Failure> {
-    let bootstrap = bootstrap();
-    let asked =
-        on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
-    let lists = lists(&asked?)?;
-    let (text, failure) = describe(&lists);
-    Format::of(matches).show(&text, &lists);
+    let path = format!("/admin/transfer-leader?{}", parameters.join("&"));
+    let transfers: Verbatim<Transfers> = http::ask("POST", path)?.document()?;
+    let (text, failure) = describe(&transfers);
+    Format::of(matches).show(&text, &json!(transfers));
     failure.map_or(Ok(()), Err)
 }
 
-/// The answer with the lists `moved` and `failed`. Any other one is a refusal.
-fn lists(answer: &Answer) -> Result<Value, Failure> {
-    match serde_json::from_str::<Value>(&answer.body)
-        .ok()
-        .filter(|lists| lists["failed"].is_array())
-    {
-        Some(lists) => Ok(lists),
-        None => {
-            let exit = if answer.status == 400 { Exit::Usage } else { Exit::Failed };
-            Err(Failure::new(exit, answer.body.trim()))
-        }
-    }
-}
-
 /// What to print, and the failure if a partition has not moved.
-pub fn describe(lists: &Value) -> (String, Option<Failure>) {
-    let [moved, failed] = ["moved", "failed"].map(|name| items(&lists[name]));
-    let text = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
+pub fn describe(Transfers { moved, failed, .. }: &Transfers) -> (String, Option<Failure>) {
     let mut out = match (moved.len(), failed.len()) {
         (0, 0) => "nothing to move: the leaders are there already\n".to_owned(),
         (0, _) => String::new(),
@@ -98,7 +76,8 @@ pub fn describe(lists: &Value) -> (String, Option<Failure>) {
     if !moved.is_empty() {
         let mut table = Table::new(&["TOPIC", "PARTITION", "FROM", "TO"]);
         for it in moved.iter().take(NAMED_MAX) {
-            table.row([&it["topic"], &it["partition"], &it["from"], &it["to"]].map(text));
+            let from = json!(it.from).to_string();
+            table.row([it.topic.clone(), it.partition.to_string(), from, it.to.to_string()]);
         }
         let _ = write!(out, "{table}");
         if moved.len() > NAMED_MAX {
@@ -109,12 +88,10 @@ pub fn describe(lists: &Value) -> (String, Option<Failure>) {
         return (out, None);
     }
     let message = format!("{} partition(s) keep their leaders", failed.len());
-    let describe =
-        |it: &Value| format!("{} {}: {}", text(&it["topic"]), it["partition"], text(&it["reason"]));
     let failure = failed
         .iter()
         .take(NAMED_MAX)
-        .map(describe)
+        .map(|it| format!("{} {}: {}", it.topic, it.partition, it.reason))
         .fold(Failure::new(Exit::Failed, message), |failure, detail| failure.detail(detail));
     (out, Some(failure.hint("`chronik-server cluster status` shows which nodes are down")))
 }
@@ -123,20 +100,30 @@ pub fn describe(lists: &Value) -> (String, Option<Failure>) {
 mod tests {
     use super::*;
 
+    fn lists(status: u16, body: &str) -> Result<Transfers, Failure> {
+        http::Answer { status, body: body.into() }.document()
+    }
+
     #[test]
     fn what_has_moved_and_what_not_is_shown() {
         let body = r#"{"moved": [{"topic": "t", "partition": 0, "from": 1, "to": 2}],
             "failed": [{"topic": "u", "partition": 3, "reason": "no other replica is in sync"}]}"#;
-        let (text, failure) = describe(&lists(&Answer { status: 503, body: body.into() }).unwrap());
+        let (text, failure) = describe(&lists(503, body).unwrap());
         assert_eq!(
             text,
             "1 leader moved:\n\nTOPIC  PARTITION  FROM  TO\nt      0          1     2\n"
         );
         assert_eq!(failure.unwrap().details, ["u 3: no other replica is in sync"]);
-        let none = Answer { status: 200, body: r#"{"moved": [], "failed": []}"#.into() };
-        let (text, failure) = describe(&lists(&none).unwrap());
+        let (text, failure) = describe(&lists(200, r#"{"moved": [], "failed": []}"#).unwrap());
         assert!(text.starts_with("nothing to move") && failure.is_none());
-        let unknown = Answer { status: 404, body: "there is no topic x\n".into() };
-        assert_eq!(lists(&unknown).unwrap_err().message, "there is no topic x");
+        assert_eq!(lists(404, "there is no topic x\n").unwrap_err().message, "there is no topic x");
+        assert!(lists(503, r#"{"message": "no healthy upstream"}"#).is_err());
+    }
+
+    #[test]
+    fn fields_of_other_releases_neither_appear_nor_vanish() {
+        let sent = json!({ "failed": [{ "topic": "t", "new": [1] }], "new": null });
+        let read: Verbatim<Transfers> = serde_json::from_value(sent.clone()).unwrap();
+        assert_eq!((read.failed[0].topic.as_str(), json!(read)), ("t", sent));
     }
 }

@@ -5,7 +5,6 @@
 use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
-use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http::{self, Answer};
 use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
@@ -51,10 +50,7 @@ pub fn join(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn order(matches: &ArgMatches, path: String) -> Result<(), Failure> {
-    let bootstrap = bootstrap();
-    let asked =
-        on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
-    let Answer { status, body } = asked?;
+    let Answer { status, body } = http::ask("POST", path)?;
     if status != 200 {
         return Err(Failure::new(Exit::Failed, body.trim()));
     }

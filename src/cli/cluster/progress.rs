@@ -7,7 +7,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use rt::{Instant, Shard};
-use serde_json::Value;
+use shards::http::documents::{self, Verbatim};
 
 use crate::cli::client::http;
 use crate::cli::output::{note, plain};
@@ -19,29 +19,26 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 5;
 
 /// The answer of the first broker that gives one. Older releases do not.
-pub async fn ask(shard: &Shard, brokers: &[String], query: &str) -> Option<Value> {
+pub async fn ask(
+    shard: &Shard,
+    brokers: &[String],
+    query: &str,
+) -> Option<Verbatim<documents::Moves>> {
     for broker in brokers {
-        if let Ok(moves) =
-            http::json_of_any(shard, broker, "GET", &format!("/cluster/moves{query}")).await
-        {
-            if moves["partitions"].is_u64() {
-                return Some(moves);
-            }
+        if let Some(moves) = http::read(shard, broker, &format!("/cluster/moves{query}")).await {
+            return Some(moves);
         }
     }
     None
 }
 
 /// The moves that wait, a line for each.
-pub fn waiting(moves: &Value) -> String {
-    let waiting =
-        moves["moves"].as_array().into_iter().flatten().filter(|it| it["waits_for"].is_string());
-    let line = |it: &Value| {
-        let [topic, partition, reason] =
-            ["topic", "partition", "waits_for"].map(|name| plain(&it[name]));
-        format!("  partition {partition} of topic {topic} waits for {reason}\n")
-    };
-    waiting.take(NAMED_MAX).map(line).collect()
+pub fn waiting(moves: &documents::Moves) -> String {
+    let lines = moves.moves.iter().filter_map(|it| {
+        let (topic, reason) = (plain(&it.plan.topic), plain(it.waits_for.as_ref()?));
+        Some(format!("  partition {} of topic {topic} waits for {reason}\n", it.plan.partition))
+    });
+    lines.take(NAMED_MAX).collect()
 }
 
 pub fn bytes(count: u64) -> String {
@@ -62,16 +59,15 @@ pub struct Moves {
 }
 
 impl Moves {
-    pub fn show(&mut self, moves: &Value, now: Instant) {
-        let left = moves["bytes_left"].as_u64().unwrap_or_default();
+    pub fn show(&mut self, moves: &documents::Moves, now: Instant) {
+        let left = moves.bytes_left;
         self.all_bytes = self.all_bytes.max(left);
         let waiting = waiting(moves);
         if waiting != self.waiting {
             waiting.lines().for_each(note);
             self.waiting = waiting;
         }
-        let partitions = moves["partitions"].as_u64().unwrap_or_default();
-        self.meter.copied(self.all_bytes - left, self.all_bytes, partitions, now);
+        self.meter.copied(self.all_bytes - left, self.all_bytes, moves.partitions, now);
     }
 }
 
@@ -84,7 +80,7 @@ pub struct Meter {
 
 impl Meter {
     /// Shows how many bytes of all are copied, and how many partitions are not complete.
-    pub fn copied(&mut self, done: u64, all: u64, partitions: u64, now: Instant) {
+    pub fn copied(&mut self, done: u64, all: u64, partitions: usize, now: Instant) {
         let remark = format!("{partitions} partitions to go");
         match all {
             0 => progress::waiting(&remark),

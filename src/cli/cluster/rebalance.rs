@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use rt::Shard;
-use serde_json::{json, Value};
+use serde_json::json;
+use shards::http::documents::{Cancellation, Reassignment, Rebalance, Verbatim};
 
 use super::leaders;
 use super::progress::{self, Moves};
 use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
-use crate::cli::output::{plain, Table};
-use crate::cli::report::{items, Format};
+use crate::cli::output::{list, plain, Table};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 use crate::input::amounts::{self, Unreadable};
 
@@ -93,14 +94,18 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let (bootstrap, format) = (bootstrap(), Format::of(matches));
     on_shard(move |shard| async move {
-        let answer = http::json_of_any(&shard, &bootstrap, "POST", &path).await?;
-        let replicas = items(&answer["replicas"]);
+        let answer = http::of_any(&shard, &bootstrap, "POST", &path).await?;
+        let (answer, cancelled) = match cancels {
+            true => (Rebalance::default(), answer.recent_document::<Cancellation>()?.cancelled),
+            false => (answer.recent_document()?, 0),
+        };
+        let replicas = &answer.replicas;
         let show = |text: &str, is_finished: bool| {
             let json = json!({
-                "moved": items(&answer["moved"]),
-                "failed": items(&answer["failed"]),
+                "moved": answer.leaders.moved,
+                "failed": answer.leaders.failed,
                 "replicas": replicas,
-                "cancelled": answer["cancelled"].as_u64().unwrap_or_default(),
+                "cancelled": cancelled,
                 "dry_run": is_dry,
                 "finished": is_finished,
             });
@@ -108,7 +113,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         };
         let more = if replicas.is_empty() { more } else { "" };
         if cancels {
-            show(&format!("{} move(s) taken back\n", answer["cancelled"]), false);
+            show(&format!("{cancelled} move(s) taken back\n"), false);
             return Ok(());
         }
         if is_dry {
@@ -128,11 +133,10 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// What the broker has done and begun, and the failure if a leader has not moved.
-fn begun(answer: &Value) -> (String, Option<Failure>) {
-    let (mut text, failure) = leaders::describe(answer);
-    let replicas = items(&answer["replicas"]);
+fn begun(Rebalance { leaders, replicas, .. }: &Rebalance) -> (String, Option<Failure>) {
+    let (mut text, failure) = leaders::describe(leaders);
     if !replicas.is_empty() {
-        if items(&answer["moved"]).is_empty() {
+        if leaders.moved.is_empty() {
             text.clear();
         }
         text += &plan(replicas, NAMED_MAX);
@@ -141,17 +145,18 @@ fn begun(answer: &Value) -> (String, Option<Failure>) {
     (text, failure)
 }
 
-fn plan(replicas: &[Value], named_max: usize) -> String {
+fn plan(replicas: &[Verbatim<Reassignment>], named_max: usize) -> String {
     if replicas.is_empty() {
         return "no replica needs to move\n".to_owned();
     }
     let mut table = Table::new(&["TOPIC", "PARTITION", "FROM", "TO", "BYTES"]);
     for it in replicas.iter().take(named_max) {
-        table.row(["topic", "partition", "from", "to", "bytes"].map(|name| plain(&it[name])));
+        let (from, to) = (list(&it.from), list(&it.to));
+        table.row([plain(&it.topic), it.partition.to_string(), from, to, it.bytes.to_string()]);
     }
     let more = replicas.len().checked_sub(named_max).filter(|more| *more > 0);
     let more = more.map(|more| format!("and {more} more\n")).unwrap_or_default();
-    let bytes = progress::bytes(replicas.iter().filter_map(|it| it["bytes"].as_u64()).sum());
+    let bytes = progress::bytes(replicas.iter().map(|it| it.bytes).sum());
     format!(
         "the replicas of {} partitions change, and {bytes} are copied:\n\n{table}{more}\n",
         replicas.len()
@@ -174,7 +179,7 @@ async fn follow(shard: &Shard, bootstrap: &str, has_begun: bool) -> Result<End, 
         match progress::ask(shard, &brokers, "").await {
             None if !has_shown => return Ok(End::NotAwaited),
             None => {}
-            Some(moves) if moves["partitions"] == 0 => {
+            Some(moves) if moves.partitions == 0 => {
                 return Ok(if has_shown { End::Moved } else { End::NothingMoved });
             }
             Some(moves) => {

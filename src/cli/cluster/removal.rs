@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 use rt::Shard;
-use serde_json::{json, Value};
+use serde_json::json;
+use shards::http::documents::{ClusterStatus, Leaving, Replacement};
 
 use super::progress::{self as moves, Moves};
 use crate::cli::client::connect::{bootstrap, on_shard};
-use crate::cli::client::http::{self, Answer};
+use crate::cli::client::http;
 use crate::cli::output::plain;
-use crate::cli::report::{items, Format};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 /// Between two looks at the progress.
@@ -78,14 +79,14 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         if answer.status != 200 {
             return Err(Failure::new(Exit::Failed, answer.body.trim()));
         }
-        let answer = serde_json::from_str::<Value>(&answer.body).unwrap_or_default();
+        let answer: Replacement = answer.document().unwrap_or_default();
         let outcome = match action {
             "cancel" => Outcome::Stays,
             "replace" => Outcome::Replaced,
             _ if waits => follow(&shard, &witnesses, node, format).await,
             _ => Outcome::Leaving,
         };
-        outcome.show(format, node, items(&answer["losses"]))
+        outcome.show(format, node, &answer.losses)
     })
 }
 
@@ -102,7 +103,7 @@ enum Outcome {
 }
 
 impl Outcome {
-    fn show(self, format: Format, node: u32, losses: &[Value]) -> Result<(), Failure> {
+    fn show(self, format: Format, node: u32, losses: &[String]) -> Result<(), Failure> {
         let mut text: String = losses.iter().map(|loss| format!("{}\n", plain(loss))).collect();
         text += &match self {
             Outcome::Stays => format!("node {node} stays in the cluster\n"),
@@ -131,11 +132,10 @@ impl Outcome {
 /// The brokers that can show the progress of a removal: the bootstrap brokers, then all nodes that stay. The
 /// bootstrap broker may be the one that leaves.
 async fn witnesses(shard: &Shard, bootstrap: &str, node: u32) -> Vec<String> {
-    let asked = http::of_any(shard, bootstrap, "GET", "/cluster/status").await;
-    let status = asked.ok().and_then(|answer| serde_json::from_str::<Value>(&answer.body).ok());
-    let nodes = status.iter().filter_map(|status| status["nodes"].as_array()).flatten();
-    let others = nodes.filter(|it| it["id"] != node).filter_map(|it| it["address"].as_str());
-    [bootstrap].into_iter().chain(others).map(str::to_owned).collect()
+    let status: ClusterStatus =
+        http::read(shard, bootstrap, "/cluster/status").await.unwrap_or_default();
+    let others = status.nodes.into_iter().filter(|it| it.id != node as i32);
+    [bootstrap.to_owned()].into_iter().chain(others.filter_map(|it| it.member?.address)).collect()
 }
 
 /// The progress as the first broker shows it that answers.
@@ -143,8 +143,8 @@ async fn ask(shard: &Shard, witnesses: &[String], node: u32) -> Result<Progress,
     let until = shard.now() + SILENCE_MAX;
     while shard.now() < until {
         for broker in witnesses {
-            let asked = http::of_any(shard, broker, "GET", "/cluster/status").await;
-            if let Some(progress) = asked.ok().and_then(|answer| progress(&answer, node)) {
+            let asked = http::read(shard, broker, "/cluster/status").await;
+            if let Some(progress) = asked.and_then(|status| progress(status, node)) {
                 return Ok(progress);
             }
         }
@@ -170,7 +170,7 @@ async fn follow(shard: &Shard, witnesses: &[String], node: u32, format: Format) 
             Ok(Progress::Leaving(_)) => {}
         }
         let asked = moves::ask(shard, witnesses, &format!("?node={node}")).await;
-        match asked.filter(|moves| moves["partitions"] != 0) {
+        match asked.filter(|moves| moves.partitions != 0) {
             Some(moves) => bar.show(&moves, shard.now()),
             None => crate::cli::progress::waiting(&format!("node {node} is leaving")),
         }
@@ -185,24 +185,20 @@ enum Progress {
     Left,
 }
 
-fn progress(answer: &Answer, node: u32) -> Option<Progress> {
-    let status = serde_json::from_str::<Value>(&answer.body).ok()?;
-    let nodes = status["nodes"].as_array()?;
-    let Some(node) = nodes.iter().find(|it| it["id"] == node && it["joined"] == true) else {
-        return Some(Progress::Left);
-    };
-    let leaving = &node["leaving"];
-    Some(match leaving.is_null() {
-        true => Progress::Stays,
-        false => Progress::Leaving(describe(leaving)),
+/// None if the node that has responded does not serve yet.
+fn progress(status: ClusterStatus, node: u32) -> Option<Progress> {
+    status.nodes.first()?;
+    let found = status.nodes.into_iter().find(|it| it.id == node as i32 && it.joined);
+    Some(match found.map(|it| it.member?.leaving) {
+        None => Progress::Left,
+        Some(None) => Progress::Stays,
+        Some(Some(leaving)) => Progress::Leaving(describe(&leaving)),
     })
 }
 
 /// What is left of a node that is leaving, and what blocks it.
-pub fn describe(leaving: &Value) -> String {
-    let partitions = &leaving["partitions"];
-    let reasons = leaving["blocked_by"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let reasons: String = reasons.map(|reason| format!("  blocked: {reason}\n")).collect();
+pub fn describe(Leaving { partitions, blocked_by, .. }: &Leaving) -> String {
+    let reasons: String = blocked_by.iter().map(|it| format!("  blocked: {it}\n")).collect();
     format!("{partitions} partitions still have a replica on it\n{reasons}")
 }
 
@@ -216,11 +212,13 @@ mod tests {
             let body = r#"{"nodes": [
                 {"id": 1, "joined": true, "leaving": null},
                 {"id": 2, "joined": true, "leaving": {"partitions": 7, "blocked_by": ["why"]}}]}"#;
-            progress(&Answer { status: 200, body: body.to_owned() }, node)
+            progress(serde_json::from_str(body).unwrap(), node)
         };
         assert_eq!(progress(1), Some(Progress::Stays));
         let text = "7 partitions still have a replica on it\n  blocked: why\n";
         assert_eq!(progress(2), Some(Progress::Leaving(text.to_owned())));
         assert_eq!(progress(3), Some(Progress::Left));
+        let waiting = r#"{"status": "waiting", "node_id": 1, "problems": ["no majority"]}"#;
+        assert_eq!(super::progress(serde_json::from_str(waiting).unwrap(), 3), None);
     }
 }

@@ -6,12 +6,12 @@
 use std::io::IsTerminal;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
-use serde_json::Value;
+use serde_json::json;
+use shards::http::documents::{Level, Upgrade, Verbatim};
 
-use crate::cli::client::connect::{bootstrap, on_shard};
-use crate::cli::client::http::{self, Answer};
+use crate::cli::client::http;
 use crate::cli::output::plain;
-use crate::cli::report::{items, Format};
+use crate::cli::report::Format;
 use crate::cli::{confirm, progress};
 use crate::failure::{Exit, Failure};
 
@@ -41,10 +41,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let level = matches.get_one::<u16>("level").map(|level| format!("&level={level}"));
     let (format, is_dry) = (Format::of(matches), matches.get_flag("dry-run"));
     progress::waiting("asking all nodes for their releases");
-    let mut plan = ask(&format!("dry_run=true{}", level.unwrap_or_default()))?;
-    plan["dry_run"] = is_dry.into();
-    let (from, to) = (&plan["from"], &plan["to"]);
-    let text = if from == to {
+    let plan = ask(&format!("dry_run=true{}", level.unwrap_or_default()))?;
+    let to = plan.to;
+    let text = if plan.from == to {
         format!("the cluster is at format level {to} already\n")
     } else if is_dry {
         format!("{}nothing has been changed\n", describe(&plan))
@@ -58,33 +57,30 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         ask(&format!("level={to}"))?;
         format!("the cluster is at format level {to} now\n")
     };
-    format.show(&text, &plan);
+    let mut json = json!(plan);
+    json["dry_run"] = is_dry.into();
+    format.show(&text, &json);
     Ok(())
 }
 
-fn describe(plan: &Value) -> String {
-    let (from, to) = (&plan["from"], &plan["to"]);
-    let line = |step: &Value| format!("level {}: {}\n", step["level"], plain(&step["text"]));
-    let steps: String = items(&plan["enables"]).iter().map(line).collect();
+fn describe(Upgrade { from, to, enables, .. }: &Upgrade) -> String {
+    let line = |step: &Level| format!("level {}: {}\n", step.level, plain(&step.text));
+    let steps: String = enables.iter().map(line).collect();
     format!(
         "the cluster is at format level {from}, and all its nodes support level {to}\n\n{steps}\n\
          Raising the level is final: no node can go back to a release that does not support it.\n"
     )
 }
 
-fn ask(query: &str) -> Result<Value, Failure> {
-    let (bootstrap, path) = (bootstrap(), format!("/cluster/upgrade?{query}"));
-    let asked =
-        on_shard(move |shard| async move { http::of_any(&shard, &bootstrap, "POST", &path).await });
-    let Answer { status, body } = asked?;
-    let plan = serde_json::from_str::<Value>(&body).ok().filter(|plan| plan["to"].is_u64());
-    match (status, plan) {
-        (200, Some(plan)) => Ok(plan),
-        (405, _) => Err(Failure::new(
+fn ask(query: &str) -> Result<Verbatim<Upgrade>, Failure> {
+    let answer = http::ask("POST", format!("/cluster/upgrade?{query}"))?;
+    match answer.status {
+        200 => answer.document(),
+        405 => Err(Failure::new(
             Exit::Failed,
             "the broker runs version 0.1.0, which has no format levels",
         )
         .hint("install the new release on all nodes first")),
-        _ => Err(Failure::new(Exit::Failed, body.trim())),
+        _ => Err(Failure::new(Exit::Failed, answer.body.trim())),
     }
 }

@@ -7,11 +7,11 @@ use std::fmt::Write as _;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{json, Value};
+use shards::http::documents::{Recovery, StalledPartition, StalledReplica};
 
-use crate::cli::client::connect::{bootstrap, on_shard};
 use crate::cli::client::http;
 use crate::cli::confirm;
-use crate::cli::output::{plain, Table};
+use crate::cli::output::{or_dash, plain, Table};
 use crate::cli::topic::flags::{within, INDEXES};
 use crate::cli::topic::results::Format;
 use crate::failure::{Exit, Failure};
@@ -46,14 +46,8 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let partition =
         matches.get_one::<i32>("partition").map(|number| format!("&partition={number}"));
     let path = format!("/admin/recover-partition?topic={topic}{}", partition.unwrap_or_default());
-    let ask = |path: String| {
-        let bootstrap = bootstrap();
-        on_shard(
-            move |shard| async move { http::json_of_any(&shard, &bootstrap, "POST", &path).await },
-        )
-    };
-    let found = ask(path.clone())?;
-    let partitions = found["partitions"].as_array().map_or(&[][..], Vec::as_slice);
+    let ask = |path| http::ask("POST", path)?.recent_document::<Recovery>();
+    let Recovery { partitions, confirm: token, .. } = &ask(path.clone())?;
     let (format, dry_run) = (Format::of(matches), matches.get_flag("dry-run"));
     let document = |recovered: bool| {
         let partitions: Vec<_> = partitions.iter().map(item).collect();
@@ -73,7 +67,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             Failure::new(Exit::Failed, "nothing has been changed").hint("--yes accepts this");
         confirm::ask("Recover now?", refusal)?;
     }
-    ask(format!("{path}&confirm={}", plain(&found["confirm"])))?;
+    ask(format!("{path}&confirm={}", plain(token)))?;
     let text = format!(
         "{} partition(s) recovered: `cluster status` shows how their replicas are filled\n",
         partitions.len()
@@ -83,50 +77,47 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Copies the fields one by one, so that they do not depend on the broker's release.
-fn item(partition: &Value) -> Value {
-    let replica = |replica: &Value| {
+fn item(partition: &StalledPartition) -> Value {
+    let replica = |replica: &StalledReplica| {
         json!({
-            "node": replica["node"],
-            "state": replica["state"],
-            "end_offset": replica["high_watermark"],
-            "leader_epoch": replica["leader_epoch"],
-            "size_bytes": replica["bytes"],
-            "kept": replica["node"] == partition["keep"],
-            "trouble": replica["trouble"],
+            "node": replica.node,
+            "state": replica.state,
+            "end_offset": replica.high_watermark,
+            "leader_epoch": replica.leader_epoch,
+            "size_bytes": replica.bytes,
+            "kept": Some(replica.node) == partition.keep,
+            "trouble": replica.trouble,
         })
     };
-    let replicas: Vec<_> =
-        partition["replicas"].as_array().into_iter().flatten().map(replica).collect();
     json!({
-        "partition": partition["partition"],
-        "may_lose_records": partition["may_lose_records"],
-        "outcome": partition["outcome"],
-        "replicas": replicas,
+        "partition": partition.partition,
+        "may_lose_records": partition.may_lose_records,
+        "outcome": partition.outcome,
+        "replicas": partition.replicas.iter().map(replica).collect::<Value>(),
     })
 }
 
-fn describe(partitions: &[Value]) -> String {
+fn describe(partitions: &[StalledPartition]) -> String {
     let mut table =
         Table::new(&["PARTITION", "NODE", "STATE", "END-OFFSET", "EPOCH", "BYTES", "KEPT"]);
     let mut notes = String::new();
     for partition in partitions {
-        let _ = writeln!(notes, "{}", plain(&partition["outcome"]));
-        for replica in partition["replicas"].as_array().into_iter().flatten() {
-            let [node, state, end, epoch, bytes] =
-                ["node", "state", "high_watermark", "leader_epoch", "bytes"]
-                    .map(|name| plain(&replica[name]));
-            let is_kept = replica["node"] == partition["keep"];
+        let _ = writeln!(notes, "{}", plain(&partition.outcome));
+        for replica in &partition.replicas {
+            let (node, state) = (replica.node.to_string(), plain(&replica.state));
+            let (end, epoch) = (or_dash(replica.high_watermark), or_dash(replica.leader_epoch));
             let _ = match state.as_str() {
                 "silent" => writeln!(notes, "  node {node} does not answer: make sure that it has stopped. If it returns later, its replica is deleted"),
                 "offline" => writeln!(
                     notes,
                     "  the replica on node {node} is deleted, and `chronik-server repair` there may save records of it: {}",
-                    plain(&replica["trouble"])
+                    or_dash(replica.trouble.as_deref().map(plain))
                 ),
                 _ => Ok(()),
             };
-            let kept = if is_kept { "yes" } else { "no" }.to_owned();
-            table.row([plain(&partition["partition"]), node, state, end, epoch, bytes, kept]);
+            let kept = if Some(replica.node) == partition.keep { "yes" } else { "no" }.to_owned();
+            let bytes = or_dash(replica.bytes);
+            table.row([partition.partition.to_string(), node, state, end, epoch, bytes, kept]);
         }
     }
     format!("{table}\n{notes}\n")

@@ -11,6 +11,7 @@ use net::text::counted;
 use net::ApiKey;
 use serde::Serialize;
 use serde_json::{json, Value};
+use shards::http::documents::Moves;
 use shards::metadata::access::{Resource, CLUSTER_NAME};
 use shards::metadata::{self, META_GROUP};
 
@@ -34,10 +35,11 @@ pub async fn describe(call: Call) -> Result<Reply> {
 
 async fn overview(console: &Console, survey: &Survey) -> Reply {
     let (broker, image) = (&console.broker, &survey.image);
-    let moves = progress::moves(broker, survey).await;
+    let moves =
+        if survey.partitions.moving > 0 { Moves::of(broker).await } else { Moves::default() };
     let backup = progress::backup(broker).await;
     let alone = broker.nodes().network().is_none().then(|| broker.node_id());
-    let problems = problems::find(broker, survey, &moves, &backup).await;
+    let problems = problems::find(broker, survey, &moves, backup.as_ref()).await;
     Reply::json(&json!({
         "cluster_id": image.cluster_id(),
         "controller_id": nodes::leader(broker, META_GROUP).or(alone).map(|node| node.0),
@@ -51,7 +53,7 @@ async fn overview(console: &Console, survey: &Survey) -> Reply {
         "without_leader": survey.partitions.without_leader,
         "under_replicated": survey.partitions.under_replicated,
         "groups": survey.reports.by_node.values().map(|it| it.groups.len()).sum::<usize>(),
-        "moves": moves,
+        "moves": progress::moves(&moves),
         "backup": backup,
         "notes": survey.reports.notes(),
     }))

@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 
 use net::text::counted;
 use serde::Serialize;
-use serde_json::Value;
+use shards::http::documents::Moves;
 use shards::metadata::{GroupId, NodeId};
 use shards::shard::health::{self, Health};
 use shards::Broker;
 
+use super::progress::Backup;
 use crate::api::transactions::is_overdue;
 use crate::observe::report::Report;
 use crate::observe::survey::Survey;
@@ -33,7 +34,12 @@ pub struct Problem {
 struct Problems(Vec<Problem>);
 
 /// The critical ones come first, and causes before their effects.
-pub async fn find(broker: &Broker, survey: &Survey, moves: &Value, backup: &Value) -> Vec<Problem> {
+pub async fn find(
+    broker: &Broker,
+    survey: &Survey,
+    moves: &Moves,
+    backup: Option<&Backup>,
+) -> Vec<Problem> {
     let found = Health::of(broker).await.with_peers(broker).await;
     let mut all = Problems(found.iter().map(|it| Problem::of(it, survey)).collect());
     all.of_members(survey);
@@ -43,7 +49,7 @@ pub async fn find(broker: &Broker, survey: &Survey, moves: &Value, backup: &Valu
     }
     all.of_partitions(survey, moves);
     if found.iter().all(|it| !["backup", "awaiting_restore"].contains(&it.kind.as_str())) {
-        all.of_backup(backup);
+        backup.into_iter().for_each(|backup| all.of_backup(backup));
     }
     all.of_settings(broker, survey);
     all.0
@@ -126,8 +132,8 @@ impl Problems {
         }
     }
 
-    fn of_partitions(&mut self, survey: &Survey, moves: &Value) {
-        if let Some(obstacle) = moves["items"][0]["waits_for"].as_str() {
+    fn of_partitions(&mut self, survey: &Survey, moves: &Moves) {
+        if let Some(obstacle) = moves.moves.first().and_then(|it| it.waits_for.as_ref()) {
             self.warning(
                 None,
                 "Replicas cannot be filled.".into(),
@@ -142,12 +148,12 @@ impl Problems {
         }
     }
 
-    fn of_backup(&mut self, backup: &Value) {
+    fn of_backup(&mut self, backup: &Backup) {
         let remedy = "Run `chronik-server backup status`. Check the object store, the network to \
                       it, and the credentials.";
-        let age_max_ms = BACKUP_AGE_MAX_MS.max(3 * backup["interval_ms"].as_u64().unwrap_or(0));
-        let age_ms = backup["age_ms"].as_u64().filter(|_| backup["restore"].is_null());
-        if let Some(problem) = backup["problem"].as_str() {
+        let age_max_ms = BACKUP_AGE_MAX_MS.max(3 * backup.interval_ms);
+        let age_ms = backup.age_ms.filter(|_| backup.restore.is_none());
+        if let Some(problem) = &backup.problem {
             self.warning(None, format!("The backup needs attention: {problem}."), remedy);
         } else if let Some(age_ms) = age_ms.filter(|age_ms| *age_ms > age_max_ms) {
             let text = format!(

@@ -1,76 +1,60 @@
 //! How far moves, refills, the backup and a restore are.
 //!
-//! The broker's own paths for scripts say that, and this picks from their answers.
+//! The documents of the broker's own routes say that, and this picks from them.
 
-use net::HttpRequest;
+use serde::Serialize;
 use serde_json::{json, Value};
+use shards::http::documents::{Move, Moves};
 use shards::Broker;
 
-use crate::observe::survey::Survey;
-
-pub async fn moves(broker: &Broker, survey: &Survey) -> Value {
-    let all = if survey.partitions.moving > 0 {
-        read(broker, "/cluster/moves").await
-    } else {
-        Value::Null
-    };
-    let items = all["moves"].as_array().into_iter().flatten().map(|it| {
-        let mut item =
-            picked(it, &["topic", "partition", "from", "to", "bytes", "bytes_left", "waits_for"]);
-        item["kind"] = if it["from"] == it["to"] { "refill" } else { "move" }.into();
+pub fn moves(all: &Moves) -> Value {
+    let item = |it: &Move| {
+        let mut item = json!(it);
+        item["kind"] = if it.plan.from == it.plan.to { "refill" } else { "move" }.into();
         item
-    });
+    };
     json!({
-        "partitions": or_zero(&all["partitions"]),
-        "bytes": or_zero(&all["bytes"]),
-        "bytes_left": or_zero(&all["bytes_left"]),
-        "items": items.collect::<Value>(),
+        "partitions": all.partitions,
+        "bytes": all.bytes,
+        "bytes_left": all.bytes_left,
+        "items": all.moves.iter().map(item).collect::<Value>(),
     })
 }
 
-/// Null without an object store.
-pub async fn backup(broker: &Broker) -> Value {
-    let status = read(broker, "/backup/status").await;
-    if status.is_null() {
-        return status;
-    }
-    let mut backup =
-        picked(&status, &["url", "interval_ms", "bytes", "problem", "serves_clients", "restore"]);
-    let time_ms = status["consistent"]["time_ms"].as_i64();
-    backup["age_ms"] = time_ms.map(|it| (broker.shard().wall_ms() - it).max(0)).into();
-    for name in ["behind_bytes", "behind_partitions"] {
-        backup[name] = or_zero(&status["newest"][name]).into();
-    }
-    if !status["restore"].is_null() {
-        let progress = read(broker, "/backup/restore").await;
-        let names = ["partitions", "filled_partitions", "bytes", "filled_bytes"];
-        backup["restore"] = picked(&progress, &names);
-        backup["restore"]["topic"] = status["restore"]["topic"].clone();
-        backup["problem"] = progress["problem"].clone();
-    }
-    backup
+#[derive(Serialize)]
+pub struct Backup {
+    url: String,
+    bytes: u64,
+    serves_clients: bool,
+    behind_bytes: u64,
+    behind_partitions: u32,
+    pub interval_ms: u64,
+    pub age_ms: Option<u64>,
+    pub problem: Option<String>,
+    pub restore: Option<Value>,
 }
 
-/// Null unless the path answers with JSON.
-async fn read(broker: &Broker, path: &str) -> Value {
-    let request = HttpRequest {
-        method: "GET".into(),
-        path: path.into(),
-        query: String::new(),
-        body: Default::default(),
-        peer: ([127, 0, 0, 1], 0).into(),
-        host: None,
-        has_origin: false,
-        token: None,
-    };
-    let answer = shards::connections::answer_http(broker, request).await;
-    serde_json::from_slice(&answer.body).unwrap_or_default()
-}
-
-fn picked(object: &Value, names: &[&str]) -> Value {
-    names.iter().map(|name| (*name, object[name].clone())).collect()
-}
-
-fn or_zero(number: &Value) -> u64 {
-    number.as_u64().unwrap_or(0)
+/// None without an object store.
+pub async fn backup(broker: &Broker) -> Option<Backup> {
+    let (status, progress) = shards::backup::overview(broker).await?;
+    let newest = status.newest.unwrap_or_default();
+    Some(Backup {
+        url: status.url,
+        bytes: status.bytes,
+        serves_clients: status.serves_clients,
+        behind_bytes: newest.behind_bytes,
+        behind_partitions: newest.behind_partitions,
+        interval_ms: status.interval_ms,
+        age_ms: status.consistent.map(|it| (status.now_ms - it.time_ms).max(0) as u64),
+        problem: progress.as_ref().map_or(status.problem, |it| it.problem.clone()),
+        restore: status.restore.zip(progress).map(|(restore, progress)| {
+            json!({
+                "topic": restore.topic,
+                "partitions": progress.partitions,
+                "filled_partitions": progress.filled_partitions,
+                "bytes": progress.bytes,
+                "filled_bytes": progress.filled_bytes,
+            })
+        }),
+    })
 }

@@ -164,8 +164,8 @@ impl Problem {
         (self.severity, Kind::ALL.iter().position(|kind| self.is(*kind)))
     }
 
-    /// The form in HTTP responses, and between nodes.
-    pub(crate) fn to_json(&self) -> Value {
+    /// The form between nodes.
+    pub(super) fn to_json(&self) -> Value {
         json!({
             "kind": self.kind,
             "severity": self.severity.name(),

@@ -12,13 +12,13 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{DescribeClusterResponse, MetadataResponse};
 use rt::Shard;
-use serde_json::Value;
+use shards::http::documents::{ClusterStatus, Member, Moves, NodeStatus, Verbatim};
 
 use super::progress;
 use crate::cli::client::connect::{bootstrap, on_shard, open};
 use crate::cli::client::http;
-use crate::cli::output::note;
-use crate::cli::report::{items, Format};
+use crate::cli::output::{note, or_dash};
+use crate::cli::report::Format;
 use crate::failure::{Exit, Failure};
 
 const NO_RELEASES: &str = "note: to see health problems, versions and format levels, ask a node of version 0.2.0 or later. With TLS or SASL, \
@@ -38,7 +38,7 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let bootstrap = bootstrap();
     let status = on_shard(move |shard| status(shard, bootstrap))?;
-    if status.http["format_level"].is_null() {
+    if status.http.format_level.is_none() {
         note(NO_RELEASES);
     }
     Format::of(matches).show(&text::of(&status), &json::of(&status));
@@ -55,10 +55,9 @@ struct Status {
     /// The members by id, and then those that are listed but have not joined or were removed.
     nodes: Vec<Node>,
     partitions: Vec<Partition>,
-    /// The answer of `GET /cluster/status`. Null if there is none.
-    http: Value,
-    /// The same of `GET /cluster/moves`.
-    moves: Value,
+    /// The answer of `GET /cluster/status`. Empty if there is none.
+    http: ClusterStatus,
+    moves: Option<Verbatim<Moves>>,
 }
 
 struct Node {
@@ -70,8 +69,10 @@ struct Node {
     leads: usize,
     replicas: usize,
     in_sync: usize,
-    /// Its element of `nodes` in the HTTP answer, or null.
-    http: Value,
+    /// The rest comes from the HTTP answer.
+    raft_address: Option<String>,
+    votes: Option<bool>,
+    http: Member,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,22 +97,21 @@ impl Status {
     fn new(
         cluster: &DescribeClusterResponse,
         topics: &MetadataResponse,
-        http: Value,
-        moves: Value,
+        http: ClusterStatus,
+        moves: Option<Verbatim<Moves>>,
     ) -> Status {
         let partitions = topics.topics.iter().flat_map(|topic| {
             let name = topic.name.clone().unwrap_or_default().to_string();
             topic.partitions.iter().map(move |partition| Partition::new(&name, partition))
         });
         let partitions: Vec<Partition> = partitions.collect();
-        let listed = items(&http["nodes"]);
         let member = |broker: &DescribeClusterBroker| {
-            let own = listed.iter().find(|it| it["id"] == broker.broker_id.0);
-            Node::member(broker, own.cloned().unwrap_or_default(), &partitions)
+            let own = http.nodes.iter().find(|it| it.id == broker.broker_id.0);
+            Node::member(broker, own, &partitions)
         };
         let mut nodes: Vec<Node> = cluster.brokers.iter().map(member).collect();
         nodes.sort_by_key(|node| node.id);
-        nodes.extend(listed.iter().filter(|it| it["joined"] == false).filter_map(Node::missing));
+        nodes.extend(http.nodes.iter().filter(|it| !it.joined).map(Node::missing));
         let (cluster_id, controller_id) = (cluster.cluster_id.to_string(), cluster.controller_id.0);
         Status { cluster_id, controller_id, nodes, partitions, http, moves }
     }
@@ -124,9 +124,9 @@ impl Status {
 
     /// Whether partitions that have a leader reject requests. None if no node has said so over HTTP.
     fn rejects_requests(&self) -> Option<bool> {
-        let rejecting = self.http["partitions"]["rejecting_writes"].as_u64()?;
-        let fails = |it: &Value| it["kind"] == "writes_fail" || it["kind"] == "reads_fail";
-        Some(rejecting > 0 || items(&self.http["problem_details"]).iter().any(fails))
+        let mut kinds = self.http.problem_details.iter().flatten().map(|it| it.kind.as_str());
+        let fails = kinds.any(|kind| ["writes_fail", "reads_fail"].contains(&kind));
+        Some(self.http.partitions.rejecting_writes? > 0 || fails)
     }
 
     fn has_quorum(&self) -> bool {
@@ -145,27 +145,32 @@ impl Status {
 
     /// The members that do not stand by.
     fn active(&self) -> Vec<&Node> {
-        self.members().filter(|node| node.http["stands_by"] != true).collect()
+        self.members().filter(|node| node.http.stands_by != Some(true)).collect()
     }
 
     /// Those that vote on the metadata: all active nodes, unless the HTTP answer names some.
     fn voters(&self) -> Vec<&Node> {
         let mut voters = self.active();
-        if voters.iter().any(|node| node.http["votes"] == true) {
-            voters.retain(|node| node.http["votes"] == true);
+        if voters.iter().any(|node| node.votes == Some(true)) {
+            voters.retain(|node| node.votes == Some(true));
         }
         voters
     }
 }
 
 impl Node {
-    fn member(broker: &DescribeClusterBroker, http: Value, partitions: &[Partition]) -> Node {
+    fn member(
+        broker: &DescribeClusterBroker,
+        listed: Option<&NodeStatus>,
+        partitions: &[Partition],
+    ) -> Node {
         let id = broker.broker_id.0;
+        let http = listed.and_then(|it| it.member.clone()).unwrap_or_default();
         let state = match () {
             // A node that is cut off names the others to Kafka clients, so that they find them.
-            _ if broker.is_fenced || http["reachable"] == false => State::Down,
-            _ if http["leaving"].is_object() => State::Leaving,
-            _ if http["stands_by"] == true => State::Standby,
+            _ if broker.is_fenced || listed.is_some_and(|it| !it.reachable) => State::Down,
+            _ if http.leaving.is_some() => State::Leaving,
+            _ if http.stands_by == Some(true) => State::Standby,
             _ => State::Up,
         };
         Node {
@@ -175,20 +180,24 @@ impl Node {
             leads: partitions.iter().filter(|it| it.leader == Some(id)).count(),
             replicas: partitions.iter().filter(|it| it.replicas.contains(&id)).count(),
             in_sync: partitions.iter().filter(|it| it.in_sync.contains(&id)).count(),
+            raft_address: listed.and_then(|it| it.raft_address.clone()),
+            votes: listed.and_then(|it| it.votes),
             http,
         }
     }
 
-    fn missing(http: &Value) -> Option<Node> {
-        Some(Node {
-            id: http["id"].as_i64()?.try_into().ok()?,
-            address: http["raft_address"].as_str().unwrap_or("-").to_owned(),
+    fn missing(listed: &NodeStatus) -> Node {
+        Node {
+            id: listed.id,
+            address: or_dash(listed.raft_address.as_ref()),
             state: State::NotAMember,
             leads: 0,
             replicas: 0,
             in_sync: 0,
-            http: http.clone(),
-        })
+            raft_address: listed.raft_address.clone(),
+            votes: listed.votes,
+            http: Member::default(),
+        }
     }
 
     fn is_up(&self) -> bool {
@@ -229,36 +238,30 @@ async fn status(shard: Shard, bootstrap: String) -> Result<Status, Failure> {
     let places: Vec<String> = bootstrap.split(',').map(str::to_owned).collect();
     let mut failed: Option<Failure> = None;
     for place in &places {
-        let mut body = over_http(&shard, place).await;
-        let asked = match body["status"] == "waiting" {
-            true => Err(does_not_serve(place, &body)),
-            false => ask(&shard, place).await,
+        let mut body: Option<ClusterStatus> = http::read(&shard, place, "/cluster/status").await;
+        let asked = match body.as_ref().filter(|it| it.status.as_deref() == Some("waiting")) {
+            Some(body) => Err(does_not_serve(place, body)),
+            None => ask(&shard, place).await,
         };
         match (asked, &mut failed) {
             (Ok((cluster, topics)), _) => {
                 // A listener with TLS or SASL answers no HTTP, and an admin port nothing else.
                 for other in places.iter().filter(|other| *other != place) {
-                    if body.is_null() {
-                        body = over_http(&shard, other).await;
+                    if body.is_none() {
+                        body = http::read(&shard, other, "/cluster/status").await;
                     }
                 }
-                let moves = match body.is_null() {
-                    true => None,
-                    false => progress::ask(&shard, &places, "").await,
+                let moves = match body {
+                    None => None,
+                    Some(_) => progress::ask(&shard, &places, "").await,
                 };
-                return Ok(Status::new(&cluster, &topics, body, moves.unwrap_or_default()));
+                return Ok(Status::new(&cluster, &topics, body.unwrap_or_default(), moves));
             }
             (Err(failure), Some(first)) => first.details.extend(failure.details),
             (Err(failure), none) => *none = Some(failure),
         }
     }
     Err(failed.expect("a text has at least one part"))
-}
-
-/// Null if there is no answer.
-async fn over_http(shard: &Shard, place: &str) -> Value {
-    let asked = http::of_any(shard, place, "GET", "/cluster/status").await;
-    asked.ok().and_then(|it| serde_json::from_str(&it.body).ok()).unwrap_or_default()
 }
 
 async fn ask(
@@ -270,8 +273,8 @@ async fn ask(
     Ok((cluster, session.metadata(None, false).await?))
 }
 
-fn does_not_serve(place: &str, body: &Value) -> Failure {
-    let message = format!("node {} ({place}) does not serve clients yet", body["node_id"]);
-    let problems = body["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    problems.flat_map(str::lines).fold(Failure::new(Exit::Failed, message), Failure::detail)
+fn does_not_serve(place: &str, body: &ClusterStatus) -> Failure {
+    let message = format!("node {} ({place}) does not serve clients yet", or_dash(body.node_id));
+    let lines = body.problems.iter().flatten().flat_map(|problem| problem.lines());
+    lines.fold(Failure::new(Exit::Failed, message), Failure::detail)
 }

@@ -2,50 +2,47 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use shards::http::documents::{ClusterStatus, Rack, Verbatim};
 
-use crate::cli::output::{list, plain, Table};
-use crate::cli::report::items;
+use crate::cli::output::{list, or_dash, plain, Table};
 
 /// A table, from the answer of `GET /cluster/status`. Nothing if there are fewer than two racks.
-pub fn of(http: &Value) -> String {
-    let racks = items(&http["racks"]);
+pub fn of(http: &ClusterStatus) -> String {
+    let racks = http.racks.as_deref().unwrap_or_default();
     if racks.len() < 2 {
         return String::new();
     }
     let mut table = Table::new(&["RACK", "NODES", "ROUND-TRIP", "SURVIVES-LOSS"]);
     for rack in racks {
-        let nodes = items(&rack["nodes"]);
-        let in_rack = items(&http["nodes"]).iter().filter(|node| nodes.contains(&node["id"]));
-        let longest = in_rack.filter_map(|node| node["round_trip_ms"].as_f64()).reduce(f64::max);
+        let in_rack = http.nodes.iter().filter(|node| rack.nodes.contains(&node.id));
+        let longest = in_rack.filter_map(|it| it.member.as_ref()?.round_trip_ms).reduce(f64::max);
         let round_trip = longest.map_or("-".to_owned(), |ms| format!("{ms:.1} ms"));
-        table.row([plain(&rack["name"]), list(nodes), round_trip, verdict(rack)]);
+        table.row([plain(&rack.name), list(&rack.nodes), round_trip, verdict(rack)]);
     }
-    let mut text = format!("\n{table}round trips are those from node {}\n", http["node_id"]);
-    if racks.iter().any(|rack| rack["survives_loss"] == false) {
+    let mut text = format!("\n{table}round trips are those from node {}\n", or_dash(http.node_id));
+    if racks.iter().any(|rack| !rack.survives_loss) {
         text += &remedy(http, racks);
     }
     text
 }
 
-fn verdict(rack: &Value) -> String {
-    let partitions = match rack["partitions_at_risk"].as_u64().unwrap_or_default() {
+fn verdict(rack: &Rack) -> String {
+    let partitions = match rack.partitions_at_risk {
         0 => None,
         1 => Some("1 partition would refuse records".to_owned()),
         count => Some(format!("{count} partitions would refuse records")),
     };
-    let metadata = (rack["metadata_survives"] == false)
-        .then(|| "the metadata would have no majority".to_owned());
+    let metadata =
+        (!rack.metadata_survives).then(|| "the metadata would have no majority".to_owned());
     match metadata.into_iter().chain(partitions).collect::<Vec<_>>() {
         reasons if reasons.is_empty() => "yes".to_owned(),
         reasons => format!("no: {}", reasons.join(", and ")),
     }
 }
 
-fn remedy(http: &Value, racks: &[Value]) -> String {
-    let is_whole = http["reachable"] == http["size"] && http["partitions"]["under_replicated"] == 0;
-    let topics = racks.iter().flat_map(|rack| items(&rack["topics_at_risk"])).map(plain);
-    let topics: BTreeSet<String> = topics.collect();
+fn remedy(http: &ClusterStatus, racks: &[Verbatim<Rack>]) -> String {
+    let is_whole = http.reachable == http.size && http.partitions.under_replicated == 0;
+    let topics = BTreeSet::from_iter(racks.iter().flat_map(|rack| &rack.topics_at_risk));
     if !is_whole {
         return "nodes that are down and replicas that are not in sync do not count\n".to_owned();
     }
@@ -68,9 +65,11 @@ fn remedy(http: &Value, racks: &[Value]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{json, Value};
 
-    use super::*;
+    fn of(http: &Value) -> String {
+        super::of(&serde_json::from_value(http.clone()).unwrap())
+    }
 
     #[test]
     fn each_rack_has_a_verdict_and_its_name_stays_text() {
@@ -97,7 +96,7 @@ round trips are those from node 1
 nodes that are down and replicas that are not in sync do not count
 ";
         assert_eq!(of(&http), expected);
-        let mut whole = json!({ "size": 3, "reachable": 3, "partitions": { "under_replicated": 0 }, "racks": http["racks"] });
+        let mut whole = json!({ "size": 3, "reachable": 3, "partitions": { "count": 1 }, "racks": http["racks"] });
         whole["racks"][0]["topics_at_risk"] = json!(["orders"]);
         assert!(of(&whole).contains("at risk: orders\n"));
         assert_eq!(of(&json!({ "racks": [rack("fra", 1, false, 1)] })), "");

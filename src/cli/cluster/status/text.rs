@@ -2,10 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::{racks, Node, Partition, Status};
+use super::{racks, Partition, Status};
 use crate::cli::cluster::{progress, removal};
 use crate::cli::output::{list, or_dash, plain, Table};
-use crate::cli::report::items;
 
 /// Partitions that are named; the others are counted.
 const NAMED_MAX: usize = 20;
@@ -17,9 +16,9 @@ pub fn of(status: &Status) -> String {
     let mut out = format!("cluster {id}: {up} of {nodes} nodes up, controller {controller}\n\n");
     let (missing_majority, voters) = majority(status);
     let _ = write!(out, "{missing_majority}{}{}{voters}", nodes_table(status), level(status));
-    for node in status.members().filter(|node| node.http["leaving"].is_object()) {
-        let progress = removal::describe(&node.http["leaving"]);
-        let _ = write!(out, "\nnode {} is leaving: {progress}", node.id);
+    for (id, leaving) in status.members().filter_map(|it| Some((it.id, it.http.leaving.as_ref()?)))
+    {
+        let _ = write!(out, "\nnode {id} is leaving: {}", removal::describe(leaving));
     }
     out + &racks::of(&status.http)
         + &moves(status)
@@ -33,7 +32,7 @@ fn majority(status: &Status) -> (String, String) {
     let voters = status.voters();
     let is_part = voters.len() < status.active().len();
     let (needed, voters) = (voters.len() / 2 + 1, list(voters.iter().map(|node| node.id)));
-    let waiting = status.members().filter(|node| node.is_up() && node.http["stands_by"] == true);
+    let waiting = status.members().filter(|node| node.is_up() && node.http.stands_by == Some(true));
     let missing = (!status.has_quorum()).then(|| match is_part {
         true => format!(
             "no majority: {needed} of the nodes {voters} must be up. Until then topics cannot be changed, and \
@@ -54,11 +53,10 @@ fn nodes_table(status: &Status) -> Table {
         "NODE", "ADDRESS", "STATE", "LEADS", "REPLICAS", "IN-SYNC", "VERSION", "LEVELS",
     ]);
     for node in &status.nodes {
-        let (version, levels) = match highest_level(node) {
-            None => ("-".into(), "-".into()),
-            Some(0) => (plain(&node.http["version"]), "0".into()),
-            Some(highest) => (plain(&node.http["version"]), format!("0-{highest}")),
-        };
+        let levels = node.http.format_level_max.map(|highest| match highest {
+            0 => "0".into(),
+            _ => format!("0-{highest}"),
+        });
         table.row([
             node.id.to_string(),
             node.address.clone(),
@@ -66,22 +64,17 @@ fn nodes_table(status: &Status) -> Table {
             node.leads.to_string(),
             node.replicas.to_string(),
             node.in_sync.to_string(),
-            version,
-            levels,
+            or_dash(node.http.version.as_deref().map(plain)),
+            or_dash(levels),
         ]);
     }
     table
 }
 
-/// None if the node does not answer.
-fn highest_level(node: &Node) -> Option<u64> {
-    node.http["format_level_max"].as_u64()
-}
-
 /// A paragraph about the format level. A broker of version 0.1.0 says nothing of it.
 fn level(status: &Status) -> String {
-    let Some(level) = status.http["format_level"].as_u64() else { return String::new() };
-    let common = status.members().map(highest_level).min().flatten();
+    let Some(level) = status.http.format_level else { return String::new() };
+    let common = status.members().map(|node| node.http.format_level_max).min().flatten();
     match common.filter(|common| *common > level) {
         None => format!("\nformat level {level}\n"),
         Some(common) => format!(
@@ -93,23 +86,22 @@ fn level(status: &Status) -> String {
 
 /// A paragraph for each health problem, with its remedy.
 fn problems(Status { http, .. }: &Status) -> String {
-    let paragraph = |problem: &serde_json::Value| {
-        let [severity, text, remedy] = ["severity", "text", "remedy"].map(|it| plain(&problem[it]));
-        format!("\n{severity}: {text}\n  {remedy}\n")
-    };
-    items(&http["problem_details"]).iter().map(paragraph).collect()
+    let paragraphs = http.problem_details.iter().flatten().map(|it| {
+        format!("\n{}: {}\n  {}\n", plain(&it.severity), plain(&it.text), plain(&it.remedy))
+    });
+    paragraphs.collect()
 }
 
 /// A paragraph for each setting that does not fit the cluster.
 fn warnings(Status { http, .. }: &Status) -> String {
-    let line = |warning| format!("\nwarning of node {}: {}\n", http["node_id"], plain(warning));
-    items(&http["warnings"]).iter().map(line).collect()
+    let (node, warnings) = (or_dash(http.node_id), http.warnings.iter().flatten());
+    warnings.map(|it| format!("\nwarning of node {node}: {}\n", plain(it))).collect()
 }
 
 /// A paragraph about the replicas that move.
 fn moves(Status { moves, .. }: &Status) -> String {
-    let Some(partitions @ 1..) = moves["partitions"].as_u64() else { return String::new() };
-    let left = progress::bytes(moves["bytes_left"].as_u64().unwrap_or_default());
+    let Some(moves) = moves.as_ref().filter(|it| it.partitions > 0) else { return String::new() };
+    let (partitions, left) = (moves.partitions, progress::bytes(moves.bytes_left));
     let waiting = progress::waiting(moves);
     format!("\nthe replicas of {partitions} partitions move or are refilled, with {left} to go\n{waiting}")
 }
@@ -170,7 +162,8 @@ mod tests {
         topics: &MetadataResponse,
         http: Value,
     ) -> (String, bool) {
-        let status = Status::new(cluster, topics, http, Value::Null);
+        let http = serde_json::from_value(http).unwrap_or_default();
+        let status = Status::new(cluster, topics, http, None);
         (of(&status), status.is_serving())
     }
 
@@ -206,10 +199,10 @@ mod tests {
         };
         let topics = of(vec![partition(0, 1, &[1, 2]), partition(1, 2, &[1, 2, 3])]);
         let leaving = json!({ "partitions": 1 });
-        let http = json!({ "format_level": 0, "partitions": { "rejecting_writes": 0 }, "nodes": [
-            { "id": 1, "version": "0.2.0", "format_level_max": 1 },
-            { "id": 2, "version": "0.1.0", "format_level_max": 0, "leaving": leaving },
-            { "id": 3, "version": null, "format_level_max": null },
+        let http = json!({ "format_level": 0, "partitions": { "count": 2, "rejecting_writes": 0 }, "nodes": [
+            { "id": 1, "joined": true, "reachable": true, "version": "0.2.0", "format_level_max": 1 },
+            { "id": 2, "joined": true, "reachable": true, "version": "0.1.0", "format_level_max": 0, "leaving": leaving },
+            { "id": 3, "joined": true, "version": null, "format_level_max": null },
             { "id": 4, "joined": false, "raft_address": "node:9095" },
         ]});
         let (shown, is_serving) = text(&cluster, &topics, http);
