@@ -30,6 +30,7 @@ const ADMIN_TOKEN: &str = "admin_token";
 /// What a request says about its sender.
 pub struct Visitor {
     pub peer: SocketAddr,
+    pub host: Option<String>,
     pub is_https: bool,
     /// How it may sign in. Empty if it need not.
     pub ways: Vec<&'static str>,
@@ -71,6 +72,7 @@ impl Visitor {
         let origin = visit.header(ORIGIN.as_str());
         Visitor {
             peer: visit.peer,
+            host: visit.host.clone(),
             is_https: visit.is_admin_port && broker.options().security.admin_tls.is_some()
                 || origin.is_some_and(|origin| origin.starts_with("https://")),
             ways: ways(broker, visit.is_admin_port),

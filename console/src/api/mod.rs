@@ -38,6 +38,8 @@ pub struct Input {
 /// A request of somebody who may use the interface.
 pub struct Call {
     client: Client,
+    /// By which the caller has reached this node.
+    host: Option<String>,
     name: String,
     query: Query,
     body: Bytes,

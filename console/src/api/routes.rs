@@ -126,7 +126,7 @@ impl Operation {
                 let Input { visitor, identity, name, query, body } = input;
                 let identity = identity.expect("strangers reach only public routes");
                 let client = Client::new(console, identity, visitor.peer);
-                handler(Call { client, name, query, body })
+                handler(Call { client, host: visitor.host, name, query, body })
             }
         }
     }

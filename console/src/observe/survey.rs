@@ -17,7 +17,6 @@ use super::replicas::{key_of, Held, TopicFigures, HELD_MIN};
 use super::report::{AboutNode, Open, Report};
 use super::{reuse, REUSE_MIN};
 use crate::error::Error;
-use crate::http::reply::Reply;
 use crate::pace::{Cached, Pace};
 use crate::{nodes, Console};
 
@@ -39,8 +38,8 @@ pub struct Survey {
     pub partitions: Tally,
     /// Open transactions that no coordinator knows.
     pub orphans: Vec<Held>,
-    /// The answer of `/cluster`, which is the same for all who may have it.
-    pub overview: Cached<Reply>,
+    /// The part of `/cluster` that is the same for all who may have it.
+    pub overview: Cached<serde_json::Value>,
 }
 
 pub struct TopicRow {

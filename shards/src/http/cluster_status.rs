@@ -13,7 +13,7 @@ use crate::api::Admin;
 use crate::cluster::membership::survival::{self, Links, RackLoss};
 use crate::config::leader_racks;
 use crate::shard::health::Health;
-use crate::shard::nodes::distances;
+use crate::shard::nodes::{distances, raft_address};
 use crate::shard::Broker;
 
 /// How long the answer waits for a node to name its release.
@@ -64,8 +64,29 @@ fn alive(broker: &Broker) -> Vec<NodeId> {
     broker.image().brokers().map(|it| it.id).filter(|it| broker.nodes().is_alive(*it)).collect()
 }
 
-/// The whole answer.
-pub async fn status(broker: &Broker) -> Value {
+/// The leader of the metadata, if it is reachable. A node that stands alone needs no election.
+pub fn controller(broker: &Broker) -> Option<NodeId> {
+    let alone = broker.nodes().network().is_none().then(|| broker.node_id());
+    alone.or_else(|| broker.leadership(META_GROUP).leader.filter(|it| broker.nodes().is_alive(*it)))
+}
+
+/// Where Kafka clients reach a node. If this node advertises no host, it is the address that it listens on,
+/// or else the host by which the caller has reached it.
+pub fn address(broker: &Broker, node: &metadata::Broker, reached: Option<&str>) -> Option<String> {
+    let endpoint = node.endpoints.first()?;
+    let own = || {
+        let bound = broker.options().listeners().first()?.bind.ip();
+        (!bound.is_unspecified()).then(|| bound.to_string()).or(reached.map(str::to_owned))
+    };
+    let host = match endpoint.host.as_str() {
+        "" if node.id == broker.node_id() => own()?,
+        host => host.to_owned(),
+    };
+    (!host.is_empty()).then(|| raft_address(&host, endpoint.port))
+}
+
+/// The whole answer, for a caller that has reached this node by that host.
+pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
     let releases = broker.releases(alive(broker), RELEASE_PATIENCE).await;
     let links = Links::ask(broker).await;
     let health = Health::of(broker).await;
@@ -91,7 +112,7 @@ pub async fn status(broker: &Broker) -> Value {
         votes: Some(voters.contains(&node.id)),
         raft_address: None,
         member: Some(Member {
-            address: node.endpoints.first().map(|it| format!("{}:{}", it.host, it.port)),
+            address: address(broker, node, reached),
             version: releases.get(&node.id).map(|it| it.version.clone()),
             format_level_max: releases.get(&node.id).map(|it| it.format_level_max),
             rack: node.rack.clone(),
@@ -108,13 +129,11 @@ pub async fn status(broker: &Broker) -> Value {
     });
     let nodes: Vec<NodeStatus> = nodes.chain(missing).collect();
     let voters_up = voters.iter().filter(|node| broker.nodes().is_alive(**node)).count();
-    let controller =
-        broker.leadership(META_GROUP).leader.filter(|node| broker.nodes().is_alive(*node));
     let status = ClusterStatus {
         node_id: Some(broker.node_id().0),
         status: None,
         cluster_id: image.cluster_id(),
-        controller_id: controller.map(|node| node.0),
+        controller_id: controller(broker).map(|node| node.0),
         format_level: Some(image.format_level()),
         size: image.brokers().len(),
         reachable: nodes.iter().filter(|node| node.reachable).count(),

@@ -34,7 +34,7 @@ use crate::api::audit;
 use crate::config::{Options, SecurityOptions};
 use crate::shard::feature::Route;
 use crate::shard::{Broker, META_SHARD};
-pub use cluster_status::warnings;
+pub use cluster_status::{address, controller, warnings};
 use login_rate::LoginRate;
 use orders::Order;
 
@@ -106,7 +106,7 @@ const ROUTES: &[Route] = crate::routes! { broker, request;
     GET "/health/ready" => health::ready(&broker).await;
     GET "/health/synced" => health::synced(&broker);
     GET "/cluster/moves" => moves::moves(&broker, &request).await;
-    GET "/cluster/status" => json(200, &cluster_status::status(&broker).await);
+    GET "/cluster/status" => json(200, &cluster_status::status(&broker, request.host.as_deref()).await);
     POST "/cluster/init" => carry_out(&broker, &request).await;
     POST "/cluster/join" => carry_out(&broker, &request).await;
     POST "/cluster/remove" => member_requests::remove(&broker, &request).await;

@@ -4,6 +4,7 @@ use serde_json::{json, Value};
 
 use super::{column, Api};
 use crate::cluster::Cluster;
+use crate::support::http::request_with;
 use crate::support::{eventually, ports, run, Broker};
 
 #[test]
@@ -131,4 +132,26 @@ fn a_full_disk_and_the_backup_are_shown() {
         cluster["backup"]["url"].to_string().contains(bucket.path().to_str().unwrap()),
         "{cluster}"
     );
+}
+
+#[test]
+fn all_views_of_a_single_node_name_it_as_controller_with_an_address() {
+    for (bound, by_name) in [("127.0.0.1", "127.0.0.1"), ("0.0.0.0", "localhost")] {
+        let broker = Broker::start_with(&["--bind-addr", bound]);
+        let read = |path, host| {
+            let body = request_with(broker.port(), "GET", path, &format!("Host: {host}\r\n")).body;
+            body.into_bytes()
+        };
+        let check = |view: &[u8], host: &str| {
+            let view: Value = serde_json::from_slice(view).unwrap();
+            assert_eq!(view["nodes"][0]["address"], format!("{host}:{}", broker.port()), "{view}");
+            assert_eq!(view["controller_id"], view["nodes"][0]["id"], "{view}");
+        };
+        for path in ["/cluster/status", "/api/v1/cluster"] {
+            check(&read(path, "127.0.0.1"), "127.0.0.1");
+            check(&read(path, "localhost"), by_name);
+        }
+        let status = run(&["cluster", "status", "--output", "json", "-b", &broker.address()]);
+        check(&status.stdout, "127.0.0.1");
+    }
 }

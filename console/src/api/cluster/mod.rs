@@ -13,14 +13,14 @@ use serde::Serialize;
 use serde_json::{json, Value};
 use shards::http::documents::Moves;
 use shards::metadata::access::{Resource, CLUSTER_NAME};
-use shards::metadata::{self, META_GROUP};
+use shards::{metadata, Broker};
 
 use super::Call;
 use crate::error::Result;
 use crate::http::reply::Reply;
 use crate::observe::survey::Survey;
 use crate::observe::traffic::{self, Point, INTERVAL_MS};
-use crate::{nodes, Console};
+use crate::Console;
 use problems::Problem;
 
 /// For how long all callers get the same answer.
@@ -29,25 +29,26 @@ const SHARED_FOR: Duration = Duration::from_secs(2);
 pub async fn describe(call: Call) -> Result<Reply> {
     call.require(ApiKey::DescribeLogDirs, Resource::Cluster, CLUSTER_NAME)?;
     let (console, survey) = (&call.console, Survey::of(&call.console).await);
-    let reply = survey.overview.or_else(console.shard(), SHARED_FOR, overview(console, &survey));
-    Ok(Reply::clone(&*reply.await))
+    let shared = survey.overview.or_else(console.shard(), SHARED_FOR, overview(console, &survey));
+    let mut overview = Value::clone(&*shared.await);
+    let (broker, host) = (&console.broker, call.host.as_deref());
+    overview["nodes"] = survey.image.brokers().map(|it| node(broker, &survey, it, host)).collect();
+    Ok(Reply::json(&overview))
 }
 
-async fn overview(console: &Console, survey: &Survey) -> Reply {
+async fn overview(console: &Console, survey: &Survey) -> Value {
     let (broker, image) = (&console.broker, &survey.image);
     let moves =
         if survey.partitions.moving > 0 { Moves::of(broker).await } else { Moves::default() };
     let backup = progress::backup(broker).await;
-    let alone = broker.nodes().network().is_none().then(|| broker.node_id());
     let problems = problems::find(broker, survey, &moves, backup.as_ref()).await;
-    Reply::json(&json!({
+    json!({
         "cluster_id": image.cluster_id(),
-        "controller_id": nodes::leader(broker, META_GROUP).or(alone).map(|node| node.0),
+        "controller_id": shards::http::controller(broker).map(|node| node.0),
         "format_level": image.format_level(),
         "health": problems.first().map_or("healthy", |worst| worst.severity),
         "summary": summary(survey, &problems),
         "problems": problems,
-        "nodes": image.brokers().map(|it| node(survey, it)).collect::<Value>(),
         "topics": survey.topics.iter().filter(|it| !it.topic.is_internal()).count(),
         "partitions": survey.partitions.all,
         "without_leader": survey.partitions.without_leader,
@@ -56,7 +57,7 @@ async fn overview(console: &Console, survey: &Survey) -> Reply {
         "moves": progress::moves(&moves),
         "backup": backup,
         "notes": survey.reports.notes(),
-    }))
+    })
 }
 
 fn summary(survey: &Survey, problems: &[Problem]) -> String {
@@ -74,7 +75,7 @@ fn summary(survey: &Survey, problems: &[Problem]) -> String {
     }
 }
 
-fn node(survey: &Survey, node: &metadata::Broker) -> Value {
+fn node(broker: &Broker, survey: &Survey, node: &metadata::Broker, host: Option<&str>) -> Value {
     let (row, report) = (&survey.nodes[&node.id], survey.reports.by_node.get(&node.id));
     let state = match row.is_alive {
         _ if survey.image.stands_by(node.id) && row.replicas == 0 => "standby",
@@ -83,11 +84,10 @@ fn node(survey: &Survey, node: &metadata::Broker) -> Value {
         true if !row.behind.is_empty() => "lagging",
         true => "up",
     };
-    let endpoint = node.endpoints.first().filter(|it| !it.host.is_empty());
     let traffic = report.and_then(|it| it.traffic);
     json!({
         "id": node.id.0,
-        "address": endpoint.map(|it| shards::nodes::raft_address(&it.host, it.port)),
+        "address": shards::http::address(broker, node, host),
         "rack": node.rack,
         "state": state,
         "version": report.map(|it| &it.version),

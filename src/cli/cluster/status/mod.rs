@@ -134,9 +134,12 @@ impl Status {
         voters.iter().filter(|node| node.is_up()).count() > voters.len() / 2
     }
 
-    /// Without a majority there is none, whatever the protocol needs to name.
+    /// During an election or without a majority there is none, whatever the protocol needs to name. A single
+    /// node of an older release names none over HTTP.
     fn controller(&self) -> Option<i32> {
-        self.has_quorum().then_some(self.controller_id)
+        let named =
+            if self.http.size > 1 { self.http.controller_id } else { Some(self.controller_id) };
+        named.filter(|_| self.has_quorum())
     }
 
     fn members(&self) -> impl Iterator<Item = &Node> {
@@ -175,7 +178,7 @@ impl Node {
         };
         Node {
             id,
-            address: format!("{}:{}", broker.host, broker.port),
+            address: shards::nodes::raft_address(&broker.host, broker.port as u16),
             state,
             leads: partitions.iter().filter(|it| it.leader == Some(id)).count(),
             replicas: partitions.iter().filter(|it| it.replicas.contains(&id)).count(),
