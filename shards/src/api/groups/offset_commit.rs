@@ -10,96 +10,76 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use metadata::Topic;
-use net::{ErrorCode, StrBytes};
+use net::ErrorCode;
 
 use super::{code, code_of, home, owned, owned_option, Groups};
 use crate::api::names::topic_in;
 
 const TOPIC_IDS_SINCE: i16 = 10;
 
+/// The outcome for each offset, or the code with which all are refused.
+pub(crate) type Outcomes = Result<Vec<Result<(), GroupError>>, i16>;
+
+/// Passes the offsets of existing partitions to `$commit`, and returns the topics of the response.
+/// The messages of OffsetCommit and TxnOffsetCommit have the same fields, but no common trait.
+macro_rules! commit_topics {
+    ($image:expr, $request:expr, $has_ids:expr, $topic:ty, $partition:ty, $commit:expr) => {{
+        let (image, mut offsets, mut topics) = ($image, Vec::new(), Vec::new());
+        for topic in $request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+            let known = topic_in(&image, &topic.name, &topic.unknown_tagged_fields, $has_ids);
+            let mut response = <$topic>::default()
+                .with_name(topic.name.clone())
+                .with_unknown_tagged_fields(topic.unknown_tagged_fields.clone());
+            for it in &topic.partitions {
+                let error = match known {
+                    Err(error) => error,
+                    Ok(known) if known.partition(it.partition_index).is_none() => {
+                        ErrorCode::UnknownTopicOrPartition
+                    }
+                    Ok(known) => {
+                        offsets.push(CommittedOffset {
+                            topic: known.name.to_string(),
+                            topic_id: Some(known.id.0),
+                            partition: it.partition_index,
+                            offset: it.committed_offset,
+                            leader_epoch: it.committed_leader_epoch,
+                            metadata: owned_option(&it.committed_metadata),
+                        });
+                        ErrorCode::None
+                    }
+                };
+                let partition = <$partition>::default().with_partition_index(it.partition_index);
+                response.partitions.push(partition.with_error_code(error.code()));
+            }
+            topics.push(response);
+        }
+        if !offsets.is_empty() {
+            let outcomes: Outcomes = $commit(offsets).await;
+            let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            for (at, it) in partitions.filter(|it| it.error_code == 0).enumerate() {
+                it.error_code =
+                    outcomes.as_ref().map_or_else(|all| *all, |each| code_of(&each[at]));
+            }
+        }
+        topics
+    }};
+}
+pub(crate) use commit_topics;
+
 pub async fn handle<G: Groups>(
     groups: &G,
     version: i16,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let (image, mut offsets) = (groups.image(), Offsets::default());
-    let mut response = OffsetCommitResponse::default();
-    for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-        let known =
-            topic_in(&image, &topic.name, &topic.unknown_tagged_fields, version >= TOPIC_IDS_SINCE);
-        let partitions = topic.partitions.iter().map(|it| {
-            let error = offsets.add(
-                known,
-                it.partition_index,
-                (it.committed_offset, it.committed_leader_epoch),
-                &it.committed_metadata,
-            );
-            OffsetCommitResponsePartition::default()
-                .with_partition_index(it.partition_index)
-                .with_error_code(error.code())
-        });
-        let answer = OffsetCommitResponseTopic::default()
-            .with_name(topic.name.clone())
-            .with_unknown_tagged_fields(topic.unknown_tagged_fields.clone());
-        response.topics.push(answer.with_partitions(partitions.collect()));
-    }
-    let codes = response
-        .topics
-        .iter_mut()
-        .flat_map(|topic| &mut topic.partitions)
-        .map(|it| &mut it.error_code);
-    offsets.commit(codes, |offsets| commit(groups, version, &request, offsets)).await;
-    response
-}
-
-/// The outcome for each offset, or the code with which all are refused.
-pub(crate) type Outcomes = Result<Vec<Result<(), GroupError>>, i16>;
-
-/// The offsets of a request whose partitions exist, in order.
-#[derive(Default)]
-pub(crate) struct Offsets(Vec<CommittedOffset>);
-
-impl Offsets {
-    /// Takes an offset with its leader epoch, or returns why not.
-    pub fn add(
-        &mut self,
-        topic: Result<&Topic, ErrorCode>,
-        partition: i32,
-        (offset, leader_epoch): (i64, i32),
-        metadata: &Option<StrBytes>,
-    ) -> ErrorCode {
-        match topic {
-            Err(error) => return error,
-            Ok(topic) if topic.partition(partition).is_none() => {
-                return ErrorCode::UnknownTopicOrPartition
-            }
-            Ok(topic) => self.0.push(CommittedOffset {
-                topic: topic.name.to_string(),
-                topic_id: Some(topic.id.0),
-                partition,
-                offset,
-                leader_epoch,
-                metadata: owned_option(metadata),
-            }),
-        }
-        ErrorCode::None
-    }
-
-    /// Commits the offsets, and sets those of the answer's `codes` that are still 0.
-    pub async fn commit(
-        self,
-        codes: impl Iterator<Item = &mut i16>,
-        commit: impl AsyncFnOnce(Vec<CommittedOffset>) -> Outcomes,
-    ) {
-        if self.0.is_empty() {
-            return;
-        }
-        let outcomes = commit(self.0).await;
-        for (at, code) in codes.filter(|code| **code == 0).enumerate() {
-            *code = outcomes.as_ref().map_or_else(|code| *code, |each| code_of(&each[at]));
-        }
-    }
+    let topics = commit_topics!(
+        groups.image(),
+        request,
+        version >= TOPIC_IDS_SINCE,
+        OffsetCommitResponseTopic,
+        OffsetCommitResponsePartition,
+        |offsets| commit(groups, version, &request, offsets)
+    );
+    OffsetCommitResponse::default().with_topics(topics)
 }
 
 async fn commit<G: Groups>(

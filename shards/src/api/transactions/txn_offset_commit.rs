@@ -12,8 +12,8 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use net::ErrorCode;
 
 use super::admission_code;
-use crate::api::groups::offset_commit::{Offsets, Outcomes};
-use crate::api::groups::{self, home_of_members, owned, owned_option};
+use crate::api::groups::offset_commit::{commit_topics, Outcomes};
+use crate::api::groups::{self, code_of, home_of_members, owned, owned_option};
 use crate::api::names::topic_in;
 use crate::shard::coordination::admission::{admit, Claim};
 use crate::shard::Broker;
@@ -27,34 +27,15 @@ pub async fn handle(
     version: i16,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
-    let (image, mut offsets) = (broker.image(), Offsets::default());
-    let mut response = TxnOffsetCommitResponse::default();
-    for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-        let known =
-            topic_in(&image, &topic.name, &topic.unknown_tagged_fields, version >= TOPIC_IDS_SINCE);
-        let partitions = topic.partitions.iter().map(|it| {
-            let error = offsets.add(
-                known,
-                it.partition_index,
-                (it.committed_offset, it.committed_leader_epoch),
-                &it.committed_metadata,
-            );
-            TxnOffsetCommitResponsePartition::default()
-                .with_partition_index(it.partition_index)
-                .with_error_code(error.code())
-        });
-        let answer = TxnOffsetCommitResponseTopic::default()
-            .with_name(topic.name.clone())
-            .with_unknown_tagged_fields(topic.unknown_tagged_fields.clone());
-        response.topics.push(answer.with_partitions(partitions.collect()));
-    }
-    let codes = response
-        .topics
-        .iter_mut()
-        .flat_map(|topic| &mut topic.partitions)
-        .map(|it| &mut it.error_code);
-    offsets.commit(codes, |offsets| commit(broker, version, &request, offsets)).await;
-    response
+    let topics = commit_topics!(
+        broker.image(),
+        request,
+        version >= TOPIC_IDS_SINCE,
+        TxnOffsetCommitResponseTopic,
+        TxnOffsetCommitResponsePartition,
+        |offsets| commit(broker, version, &request, offsets)
+    );
+    TxnOffsetCommitResponse::default().with_topics(topics)
 }
 
 async fn commit(
