@@ -8,25 +8,14 @@ use kafka_protocol::messages::alter_configs_response::{
     AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use super::incremental_alter_configs::{alter_all, Asked, Changes};
+use super::incremental_alter_configs::{alter_all, responses, Asked, Changes};
 use crate::api::admin::Admin;
 
 pub async fn handle<A: Admin>(admin: &A, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let resources: Vec<Asked> = request.resources.iter().map(asked).collect();
+    let resources = request.resources.iter().map(asked).collect();
     let results = alter_all(admin, resources, request.validate_only).await;
-    let responses = request.resources.into_iter().zip(results).map(|(resource, result)| {
-        let response = AlterConfigsResourceResponse::default()
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name)
-            .with_error_message(None);
-        match result {
-            Ok(()) => response,
-            Err(refusal) => {
-                response.with_error_code(refusal.code.code()).with_error_message(refusal.text())
-            }
-        }
-    });
-    AlterConfigsResponse::default().with_responses(responses.collect())
+    let responses = responses!(AlterConfigsResourceResponse, request.resources, results);
+    AlterConfigsResponse::default().with_responses(responses)
 }
 
 fn asked(resource: &AlterConfigsResource) -> Asked {

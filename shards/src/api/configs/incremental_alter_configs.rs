@@ -23,25 +23,28 @@ use crate::api::names::check_topic_name;
 use crate::config::alter::{self, Change, Target};
 use crate::config::{leader_racks, BrokerView, ConfigError};
 
+/// The response for each resource. The types of the two APIs have the same fields, but no common trait.
+macro_rules! responses {
+    ($response:ty, $resources:expr, $results:expr) => {
+        Vec::from_iter($resources.into_iter().zip($results).map(|(resource, result)| {
+            <$response>::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name)
+                .with_error_code(result.as_ref().err().map_or(0, |refusal| refusal.code.code()))
+                .with_error_message(result.err().and_then(|refusal| refusal.text()))
+        }))
+    };
+}
+pub(super) use responses;
+
 pub async fn handle<A: Admin>(
     admin: &A,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let resources: Vec<Asked> = request.resources.iter().map(asked).collect();
+    let resources = request.resources.iter().map(asked).collect();
     let results = alter_all(admin, resources, request.validate_only).await;
-    let responses = request.resources.into_iter().zip(results).map(|(resource, result)| {
-        let response = AlterConfigsResourceResponse::default()
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name)
-            .with_error_message(None);
-        match result {
-            Ok(()) => response,
-            Err(refusal) => {
-                response.with_error_code(refusal.code.code()).with_error_message(refusal.text())
-            }
-        }
-    });
-    IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
+    let responses = responses!(AlterConfigsResourceResponse, request.resources, results);
+    IncrementalAlterConfigsResponse::default().with_responses(responses)
 }
 
 fn asked(resource: &AlterConfigsResource) -> Asked {
