@@ -74,14 +74,19 @@ pub fn join(wire: &mut Wire, group: &str, metadata_bytes: usize) -> i16 {
 }
 
 pub fn subscribe(wire: &mut Wire, group: &str, topic: &str) -> i16 {
+    subscribe_with(wire, group, topic, None)
+}
+
+fn subscribe_with(wire: &mut Wire, group: &str, topic: &str, regex: Option<&str>) -> i16 {
     let request = ConsumerGroupHeartbeatRequest::default()
+        .with_subscribed_topic_regex(regex.map(text))
         .with_group_id(text(group).into())
         .with_member_id(text("member"))
         .with_rebalance_timeout_ms(60_000)
         .with_subscribed_topic_names(Some(vec![name(topic)]))
         .with_topic_partitions(Some(Vec::new()));
     patiently(|| {
-        wire.ask::<_, ConsumerGroupHeartbeatResponse>(ApiKey::ConsumerGroupHeartbeat, 0, &request)
+        wire.ask::<_, ConsumerGroupHeartbeatResponse>(ApiKey::ConsumerGroupHeartbeat, 1, &request)
             .error_code
     })
 }
@@ -373,4 +378,25 @@ fn what_is_counted_is_about_what_it_takes() {
             assert!(counted > 0.0 && resident < 2.0 * counted + 64.0, "{kind}");
         }
     }
+}
+
+/// Each of these expressions compiles to about 200 KB.
+#[test]
+fn groups_keep_no_compiled_expressions() {
+    let broker = Broker::start();
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(create_topic(&mut wire, "t", 1), 0);
+    let find = FindCoordinatorRequest::default().with_key(text("g"));
+    patiently(|| {
+        wire.ask::<_, FindCoordinatorResponse>(ApiKey::FindCoordinator, 2, &find).error_code
+    });
+    let mut resident_after = |groups: std::ops::Range<usize>| {
+        for group in groups.map(|number| number.to_string()) {
+            let regex = format!(r"(\w{{1,50}}){{1,20}}|{group}");
+            assert_eq!(subscribe_with(&mut wire, &group, "t", Some(&regex)), 0);
+        }
+        Memory::of(broker.process()).resident_bytes
+    };
+    let (before, after) = (resident_after(0..20), resident_after(20..170));
+    assert!(after < before + (15 << 20), "from {before} to {after} bytes");
 }

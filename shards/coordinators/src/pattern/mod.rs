@@ -11,7 +11,8 @@ use regex_automata::nfa::thompson::WhichCaptures;
 const SIZE_MAX_BYTES: usize = 256 << 10;
 const SIZE_PER_BYTE: usize = 32;
 
-/// An expression that must match a whole name.
+/// An expression that must match a whole name. No limit counts its memory, so drop it before the shard does
+/// other work.
 #[derive(Debug, Clone)]
 pub struct Pattern(Regex);
 
@@ -27,6 +28,7 @@ impl Pattern {
     }
 
     /// An estimate of its memory, with what searches keep.
+    #[deprecated(note = "use `memory_bytes`")]
     pub fn kept_bytes(&self) -> usize {
         (16 << 10) + 2 * self.0.memory_usage()
     }

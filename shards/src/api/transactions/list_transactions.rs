@@ -19,17 +19,6 @@ use crate::shard::Broker;
 const PASSING_STATES: [&str; 2] = ["PrepareEpochFence", "Dead"];
 
 pub async fn handle(broker: &Broker, request: ListTransactionsRequest) -> ListTransactionsResponse {
-    let refused =
-        |error: ErrorCode| ListTransactionsResponse::default().with_error_code(error.code());
-    let pattern = match request
-        .transactional_id_pattern
-        .as_deref()
-        .filter(|it| !it.is_empty())
-        .map(Pattern::new)
-    {
-        Some(None) => return refused(ErrorCode::InvalidRegularExpression),
-        pattern => pattern.flatten(),
-    };
     let (names, filters) = (State::ALL.map(State::name), &request.state_filters);
     let states = names
         .each_ref()
@@ -40,25 +29,29 @@ pub async fn handle(broker: &Broker, request: ListTransactionsRequest) -> ListTr
         .with_unknown_state_filters(filters.iter().filter(|it| !is_known(it)).cloned().collect());
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
     let (now_ms, duration_ms) = (broker.shard().wall_ms(), request.duration_filter);
-    let select = Arc::new(move |id: &str, known: &Transaction| {
-        let is_wanted = states[known.state as usize]
-            && (producers.is_empty() || producers.contains(&known.producer.id))
-            && (duration_ms < 0 || now_ms - known.started_ms > duration_ms)
-            && pattern.as_ref().is_none_or(|pattern| pattern.matches(id));
-        is_wanted.then(|| {
-            TransactionState::default()
-                .with_transactional_id(text(id).into())
-                .with_producer_id(known.producer.id.into())
-                .with_transaction_state(text(&known.state.name()))
-        })
+    let expression = request.transactional_id_pattern.filter(|it| !it.is_empty());
+    // Each shard compiles the pattern, so that a request that waits for a shard holds only its text.
+    let list = Arc::new(move |broker: Broker| {
+        let compile = |text| Pattern::new(text).ok_or(ErrorCode::InvalidRegularExpression);
+        let pattern = expression.as_deref().map(compile).transpose()?;
+        let select = |id: &str, known: &Transaction| {
+            let is_wanted = states[known.state as usize]
+                && (producers.is_empty() || producers.contains(&known.producer.id))
+                && (duration_ms < 0 || now_ms - known.started_ms > duration_ms)
+                && pattern.as_ref().is_none_or(|pattern| pattern.matches(id));
+            is_wanted.then(|| {
+                TransactionState::default()
+                    .with_transactional_id(text(id).into())
+                    .with_producer_id(known.producer.id.into())
+                    .with_transaction_state(text(&known.state.name()))
+            })
+        };
+        broker.transactions().list(select).map_err(|error| code(error, true))
     });
-    for listed in broker
-        .call_all(move |broker| std::future::ready(broker.transactions().list(&*select)))
-        .await
-    {
+    for listed in broker.call_all(move |broker| std::future::ready(list(broker))).await {
         match listed {
             Ok(listed) => response.transaction_states.extend(listed),
-            Err(error) => return refused(code(error, true)),
+            Err(error) => return ListTransactionsResponse::default().with_error_code(error.code()),
         }
     }
     response

@@ -1,5 +1,6 @@
 //! The topics that the regular expressions of a group match, and those of them that ACLs hide from each
-//! member. An expression is compiled once, and matched once per version of the catalog.
+//! member. An expression is compiled and matched once per version of the catalog. Only the matches are
+//! kept: 16 characters can compile to hundreds of kilobytes, and a shard needs one expression at a time.
 //!
 //! None of this is stored. A new coordinator learns with a member's first heartbeat what the member may
 //! see, and keeps the targets unless they contradict that. Part of the coordinator; pure.
@@ -20,27 +21,25 @@ pub(super) const TOO_MANY_EXPRESSIONS: &str =
     "The members of a group can't use more than 32 different regular expressions.";
 
 /// The topics of one expression.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Matches {
-    pattern: Pattern,
     /// The version of the catalog from which `names` come.
-    version: Option<u64>,
+    version: u64,
     pub names: BTreeSet<String>,
 }
 
-impl Matches {
-    /// An estimate of their memory.
-    pub(super) fn kept_bytes(&self) -> usize {
-        let names = self.names.iter().map(|name| memory::ITEM_BYTES + name.len());
-        self.pattern.kept_bytes() + names.sum::<usize>()
-    }
+/// An estimate of the memory of these names in a set.
+pub(super) fn names_bytes<'a>(names: impl IntoIterator<Item = &'a String>) -> usize {
+    names.into_iter().map(|name| memory::ITEM_BYTES + name.len()).sum()
 }
 
 /// What a member may see, as of its last heartbeat.
+#[derive(Default)]
 pub(super) struct Visibility {
     filter: Option<TopicFilter>,
     /// The matches of its expression that `filter` refuses.
     hidden: BTreeSet<String>,
+    hidden_bytes: usize,
 }
 
 impl ConsumerGroup {
@@ -49,24 +48,20 @@ impl ConsumerGroup {
         let used = self.members.values().map(|it| &it.subscriber.regex);
         let used: BTreeSet<&String> = used.filter(|it| !it.is_empty()).collect();
         self.matches.retain(|expression, _| used.contains(expression));
-        for expression in used {
-            if !self.matches.contains_key(expression) {
-                let Some(pattern) = Pattern::of_topics(expression) else { continue };
-                let matches = Matches { pattern, version: None, names: BTreeSet::new() };
-                self.matches.insert(expression.clone(), matches);
-            }
-        }
-        let (all, version) = (LazyCell::new(|| catalog.names()), Some(catalog.version()));
-        for (expression, matches) in self.matches.iter_mut().filter(|(_, it)| it.version != version)
-        {
-            let names = all.iter().filter(|name| matches.pattern.matches(name)).cloned().collect();
+        let (all, version) = (LazyCell::new(|| catalog.names()), catalog.version());
+        let is_outdated =
+            |it: &&String| self.matches.get(*it).is_none_or(|it| it.version != version);
+        for expression in Vec::from_iter(used.into_iter().filter(is_outdated).cloned()) {
+            let Some(pattern) = Pattern::of_topics(&expression) else { continue };
+            let names = all.iter().filter(|name| pattern.matches(name)).cloned().collect();
+            let matches = self.matches.entry(expression.clone()).or_default();
             matches.version = version;
             if std::mem::replace(&mut matches.names, names) == matches.names {
                 continue;
             }
             // Each member's ACLs apply to the new matches now. Otherwise it could be assigned a hidden
             // topic, and revoking that would take another epoch.
-            let users = self.members.values_mut().filter(|it| it.subscriber.regex == *expression);
+            let users = self.members.values_mut().filter(|it| it.subscriber.regex == expression);
             for visibility in users.filter_map(|it| it.visibility.as_mut()) {
                 *visibility = Visibility::new(visibility.filter.take(), Some(matches));
             }
@@ -78,7 +73,9 @@ impl ConsumerGroup {
     pub(super) fn set_filter(&mut self, id: &str, filter: Option<TopicFilter>) -> bool {
         let member = self.members.get_mut(id).expect("it has subscribed");
         let matches = self.matches.get(&member.subscriber.regex);
-        let before = member.visibility.replace(Visibility::new(filter, matches));
+        let visibility = Visibility::new(filter, matches);
+        self.is_uncounted |= visibility.hidden_bytes != member.hidden_bytes();
+        let before = member.visibility.replace(visibility);
         let (Some(matches), member) = (matches, &self.members[id]) else { return false };
         let sees_more = match before {
             Some(before) => before.hidden.iter().any(|name| member.sees(name)),
@@ -105,6 +102,10 @@ impl ConsumerGroup {
 }
 
 impl Consumer {
+    pub fn hidden_bytes(&self) -> usize {
+        self.visibility.as_ref().map_or(0, |it| it.hidden_bytes)
+    }
+
     /// Whether it may see a match of its expression, as far as this coordinator knows.
     pub fn sees(&self, topic: &str) -> bool {
         self.visibility.as_ref().is_none_or(|it| !it.hidden.contains(topic))
@@ -114,10 +115,11 @@ impl Consumer {
 impl Visibility {
     fn new(filter: Option<TopicFilter>, matches: Option<&Matches>) -> Visibility {
         let Some((filter, matches)) = filter.zip(matches) else {
-            return Visibility { filter: None, hidden: BTreeSet::new() };
+            return Visibility::default();
         };
-        let hidden = matches.names.iter().filter(|name| !filter(name)).cloned().collect();
-        Visibility { filter: Some(filter), hidden }
+        let hidden: BTreeSet<_> =
+            matches.names.iter().filter(|name| !filter(name)).cloned().collect();
+        Visibility { filter: Some(filter), hidden_bytes: names_bytes(&hidden), hidden }
     }
 }
 

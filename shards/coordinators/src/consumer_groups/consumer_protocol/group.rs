@@ -7,7 +7,7 @@ use std::rc::Rc;
 use rt::Instant;
 use uuid::Uuid;
 
-use super::expressions::{Matches, Visibility};
+use super::expressions::{names_bytes, Matches, Visibility};
 use super::records::{ConsumerRecord, Progress, Subscriber};
 use super::{Assignor, Catalog, ConsumerDescription, DescribedConsumer, PartitionId, Partitions};
 use crate::consumer_groups::alarms::Alarm;
@@ -32,6 +32,8 @@ pub(crate) struct ConsumerGroup {
     pub(super) topics: BTreeMap<String, (Uuid, i32)>,
     /// The topics of each regular expression.
     pub(super) matches: BTreeMap<String, Matches>,
+    /// Whether what is derived from the catalog and the ACLs may have changed its size, which writes no record.
+    pub(super) is_uncounted: bool,
     /// When the assignor ran last.
     pub(super) assigned_at: Option<Instant>,
 }
@@ -93,12 +95,13 @@ impl ConsumerGroup {
         let member = |(id, it): (&Rc<str>, &Consumer)| {
             let partitions =
                 it.target.len() + it.progress.assigned.len() + it.progress.revoking.len();
-            it.subscriber.kept_bytes(id) + partitions * memory::ITEM_BYTES
+            it.subscriber.kept_bytes(id) + partitions * memory::ITEM_BYTES + it.hidden_bytes()
         };
-        let topics = self.topics.keys().map(|name| memory::ITEM_BYTES + name.len());
-        let matches = self.matches.values().map(Matches::kept_bytes);
+        let matches =
+            self.matches.iter().map(|(text, it)| names_bytes(it.names.iter().chain([text])));
         // Its own maps take about as much as five members.
-        self.members.iter().map(member).chain(topics).chain(matches).sum::<usize>()
+        self.members.iter().map(member).chain(matches).sum::<usize>()
+            + names_bytes(self.topics.keys())
             + 5 * memory::MEMBER_BYTES
     }
 
@@ -202,6 +205,7 @@ impl ConsumerGroup {
         if let Some((_, hash)) = self.resolved.filter(|(known, _)| *known == version) {
             return hash;
         }
+        self.is_uncounted = true;
         self.match_expressions(catalog);
         let named = self.members.values().flat_map(|it| &it.subscriber.topics);
         let names: BTreeSet<&String> =

@@ -22,7 +22,9 @@ impl Coordinator {
         self.check_room_for_heartbeat(&request)?;
         let (group, records) = (request.group.clone(), self.out.records.len());
         let outcome = self.take_heartbeat(now, request);
-        if self.out.records.len() == records {
+        let consumers = self.groups.get_mut(group.as_str()).and_then(|it| it.consumers.as_mut());
+        let is_uncounted = consumers.is_some_and(|it| std::mem::take(&mut it.is_uncounted));
+        if self.out.records.len() == records && !is_uncounted {
             self.members_are_unchanged(&group);
         }
         outcome

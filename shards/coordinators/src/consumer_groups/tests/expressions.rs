@@ -42,11 +42,18 @@ impl World {
         for _ in 0..3 {
             for member in self.coordinator.describe_consumers("g").unwrap().members {
                 self.send(restricted(&member.member_id, member.epoch, hidden)).unwrap();
+                self.settle();
             }
         }
         let group = self.coordinator.describe_consumers("g").unwrap();
         assert_eq!(group.state, "Stable");
         (group.epoch, group.members.iter().map(|it| it.assigned.len()).sum())
+    }
+
+    /// What the groups take of `groups_max_bytes`.
+    fn counted_bytes(&mut self) -> u64 {
+        self.settle();
+        self.coordinator.allowance.used()
     }
 }
 
@@ -111,4 +118,18 @@ fn members_follow_their_permissions_also_at_a_new_coordinator() {
             assert_eq!(world.rounds(hidden).1, partitions);
         }
     }
+}
+
+#[test]
+fn matches_and_hidden_topics_are_counted_also_at_a_new_coordinator() {
+    let long: &str = "u".repeat(30_000).leak();
+    let mut world = World::without_u(false);
+    world.topics.create(long);
+    world.rounds(long);
+    let before = world.counted_bytes();
+    assert!(before > 5 * 30_000, "the match, the topic, and a copy for each member: {before}");
+    world.compact_and_take_over(100);
+    world.counted_bytes();
+    world.rounds(long);
+    assert_eq!(world.counted_bytes(), before);
 }
