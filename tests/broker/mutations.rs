@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use fastrand::Rng;
 use net::registry::{self, Api};
 use net::schema::sample::{sample, Palette};
 
@@ -21,31 +22,8 @@ const MUTANTS: usize = 8;
 /// Connections that are open at once: whoever comes when there are more ends the oldest.
 const OPEN_MAX: usize = 48;
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn from_environment() -> (Random, u64) {
-        let seed = std::env::var("CHRONIK_SEED").ok().and_then(|seed| seed.parse().ok());
-        let seed = seed.unwrap_or(1);
-        (Random(seed), seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, below: usize) -> usize {
-        (self.next() % below.max(1) as u64) as usize
-    }
-
-    fn bytes(&mut self, count: usize) -> Vec<u8> {
-        (0..count).map(|_| self.next() as u8).collect()
-    }
+fn noise(count: usize, random: &mut Rng) -> Vec<u8> {
+    (0..count).map(|_| random.u8(..)).collect()
 }
 
 /// A request without the frame's length: header and a body by the shapes.
@@ -58,20 +36,20 @@ fn request(api: &Api, version: i16, choices: &[u8], blobs: &[&[u8]]) -> Vec<u8> 
 }
 
 /// What follows the API key and version is changed in one way or another.
-fn mutate(request: &[u8], random: &mut Random) -> Vec<u8> {
+fn mutate(request: &[u8], random: &mut Rng) -> Vec<u8> {
     const KEPT_BYTES: usize = 4;
     let mut bytes = request.to_vec();
-    let at = KEPT_BYTES + random.below(bytes.len() - KEPT_BYTES);
-    match random.below(6) {
+    let at = KEPT_BYTES + random.usize(..bytes.len() - KEPT_BYTES);
+    match random.usize(..6) {
         0 => bytes.truncate(at),
         1 => {
-            let count = 1 + random.below(40);
-            bytes.splice(at..at, random.bytes(count));
+            let count = 1 + random.usize(..40);
+            bytes.splice(at..at, noise(count, random));
         }
-        2 => bytes[at] ^= 1 << random.below(8),
+        2 => bytes[at] ^= 1 << random.usize(..8),
         3 => {
             let end = bytes.len().min(at + 4);
-            let lie = [i32::MAX, -1, i32::MIN, 1 << 24][random.below(4)].to_be_bytes();
+            let lie = [i32::MAX, -1, i32::MIN, 1 << 24][random.usize(..4)].to_be_bytes();
             bytes[at..end].copy_from_slice(&lie[..end - at]);
         }
         4 => {
@@ -92,12 +70,13 @@ fn every_api_and_version_survives_frames_that_lie() {
     create(&mut scene.stranger(), "other", &[]);
     let records = batch(&[b"one", b"two"]);
     let blobs: [&[u8]; 4] = [&records, b"", &records[..40], b"not a batch"];
-    let (mut random, seed) = Random::from_environment();
+    let seed = std::env::var("CHRONIK_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
+    let mut random = Rng::with_seed(seed);
     let mut open: VecDeque<Wire> = VecDeque::new();
     let mut frames = 0;
     for api in registry::advertised() {
         for version in api.served_min..=api.max {
-            let choices = random.bytes(60);
+            let choices = noise(60, &mut random);
             let whole = request(api, version, &choices, &blobs);
             for nth in 0..=MUTANTS {
                 let mut frame = match nth {
@@ -105,9 +84,9 @@ fn every_api_and_version_survives_frames_that_lie() {
                     _ => mutate(&whole, &mut random),
                 };
                 let mut length = frame.len();
-                if random.below(8) == 0 {
+                if random.usize(..8) == 0 {
                     // The end never comes, or belongs to the next frame.
-                    length = length.wrapping_add(random.below(64)) - random.below(8);
+                    length = length.wrapping_add(random.usize(..64)) - random.usize(..8);
                 }
                 frame.splice(0..0, (length as i32).to_be_bytes());
                 let mut wire = scene.stranger();

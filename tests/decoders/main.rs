@@ -11,6 +11,7 @@ use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 
 use entries::DECODERS;
+use fastrand::Rng;
 
 /// Mutations of each seed in an ordinary run: some seconds in all.
 const MUTATIONS: u64 = 1500;
@@ -36,39 +37,22 @@ fn seeds(decoder: &str) -> Vec<(String, Vec<u8>)> {
     seeds
 }
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, below: usize) -> usize {
-        (self.next() % below.max(1) as u64) as usize
-    }
-}
-
 /// One to four changes: a bit, a byte, a number that lies, a cut, an insertion, a piece of another.
-fn mutate(seed: &[u8], other: &[u8], random: &mut Random) -> Vec<u8> {
+fn mutate(seed: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
     let mut bytes = seed.to_vec();
-    for _ in 0..1 + random.below(4) {
+    for _ in 0..1 + random.usize(..4) {
         if bytes.is_empty() {
             return bytes;
         }
-        let at = random.below(bytes.len());
-        match random.below(6) {
-            0 => bytes[at] ^= 1 << random.below(8),
-            1 => bytes[at] = random.next() as u8,
+        let at = random.usize(..bytes.len());
+        match random.usize(..6) {
+            0 => bytes[at] ^= 1 << random.usize(..8),
+            1 => bytes[at] = random.u8(..),
             2 => {
                 let lies = [0, 1, u64::MAX, i64::MAX as u64, i32::MAX as u64, 1 << 40];
-                let lie = lies[random.below(lies.len())];
-                let width = [1, 2, 4, 8][random.below(4)].min(bytes.len() - at);
-                let lie = match random.below(2) {
+                let lie = lies[random.usize(..lies.len())];
+                let width = [1, 2, 4, 8][random.usize(..4)].min(bytes.len() - at);
+                let lie = match random.usize(..2) {
                     0 => lie.to_le_bytes()[..width].to_vec(),
                     _ => lie.to_be_bytes()[8 - width..].to_vec(),
                 };
@@ -76,13 +60,12 @@ fn mutate(seed: &[u8], other: &[u8], random: &mut Random) -> Vec<u8> {
             }
             3 => bytes.truncate(at),
             4 => {
-                let inserted: Vec<u8> =
-                    (0..random.below(12)).map(|_| random.next() as u8).collect();
+                let inserted: Vec<u8> = (0..random.usize(..12)).map(|_| random.u8(..)).collect();
                 bytes.splice(at..at, inserted);
             }
             _ => {
-                let from = random.below(other.len());
-                let to = from + random.below(other.len() - from);
+                let from = random.usize(..other.len().max(1));
+                let to = random.usize(from..other.len().max(1));
                 bytes.splice(at..at, other[from..to].iter().copied());
             }
         }
@@ -100,7 +83,7 @@ fn panics_of(name: &str, decoder: entries::Decoder) -> Vec<String> {
         let other = &seeds[(place + 1) % seeds.len()].1;
         decoder(seed);
         for number in 0..mutations {
-            let mut random = Random(shift.wrapping_add(number << 16) ^ place as u64);
+            let mut random = Rng::with_seed(shift.wrapping_add(number << 16) ^ place as u64);
             let bytes = mutate(seed, other, &mut random);
             if catch_unwind(AssertUnwindSafe(|| decoder(&bytes))).is_err() {
                 panics.push(format!("{name}: mutation {number} of {path}: {bytes:02x?}"));

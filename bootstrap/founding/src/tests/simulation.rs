@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fastrand::Rng;
 use uuid::Uuid;
 use wal::NodeId;
 
@@ -22,27 +23,6 @@ const TROUBLED_MS: u64 = 20_000;
 const HEALED_MS: u64 = 30_000;
 /// As in the driver (`bootstrap/src/places.rs`).
 const SILENCE_MS: u64 = 1_100;
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, below: u64) -> u64 {
-        self.next() % below.max(1)
-    }
-
-    fn percent(&mut self, chance: u64) -> bool {
-        self.below(100) < chance
-    }
-}
 
 /// When a crash comes in the way of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +71,7 @@ struct Node {
 
 struct World {
     plan: Plan,
-    random: Random,
+    random: Rng,
     now_ms: u64,
     nodes: Vec<Node>,
     /// By time of arrival and number.
@@ -128,7 +108,7 @@ impl World {
         };
         World {
             nodes: plan.start_ms.iter().enumerate().map(node).collect(),
-            random: Random(seed),
+            random: Rng::with_seed(seed),
             now_ms: 0,
             under_way: BTreeMap::new(),
             sent: 0,
@@ -240,10 +220,10 @@ impl World {
             let number = self.writes;
             self.writes += 1;
             let planned = self.plan.crash.filter(|(at, _)| *at == number).map(|(_, crash)| crash);
-            let random = self.plan.troubled && self.now_ms < TROUBLED_MS && self.random.percent(10);
-            let crash = planned.or_else(|| {
-                random.then(|| [Crash::Before, Crash::After][self.random.below(2) as usize])
-            });
+            let random =
+                self.plan.troubled && self.now_ms < TROUBLED_MS && self.random.u64(..100) < 10;
+            let crash = planned
+                .or_else(|| random.then(|| [Crash::Before, Crash::After][self.random.usize(..2)]));
             if crash != Some(Crash::Before) {
                 self.nodes[index].disk = Some(stored);
             }
@@ -269,29 +249,29 @@ impl World {
 
     fn send(&mut self, from: usize, message: Message) {
         let healed = self.now_ms >= TROUBLED_MS;
-        let copies = 1 + u64::from(!healed && self.random.percent(self.plan.doubled_percent));
+        let copies = 1 + u64::from(!healed && self.random.u64(..100) < self.plan.doubled_percent);
         for _ in 0..copies {
             let cut = self.cut.contains(&(from, message.to.0 as usize - 1));
-            if cut || (!healed && self.random.percent(self.plan.lost_percent)) {
+            if cut || (!healed && self.random.u64(..100) < self.plan.lost_percent) {
                 continue;
             }
-            let delay = if healed { 1 } else { 1 + self.random.below(self.plan.delay_ms) };
+            let delay = if healed { 1 } else { 1 + self.random.u64(..self.plan.delay_ms) };
             self.sent += 1;
             self.under_way.insert((self.now_ms + delay, self.sent), message.clone());
         }
     }
 
     fn crash(&mut self, index: usize) {
-        let later = self.now_ms + 50 + self.random.below(4_000);
+        let later = self.now_ms + 50 + self.random.u64(..4_000);
         let node = &mut self.nodes[index];
         (node.machine, node.join_ms) = (None, None);
         node.start_ms = (!self.plan.for_good).then_some(later);
     }
 
     fn make_trouble(&mut self) {
-        let index = self.random.below(self.nodes.len() as u64) as usize;
-        let other = self.random.below(self.nodes.len() as u64) as usize;
-        match self.random.below(40) {
+        let index = self.random.usize(..self.nodes.len());
+        let other = self.random.usize(..self.nodes.len());
+        match self.random.u64(..40) {
             0 => self.crash(index),
             1 if self.may_lose_disk(index) => {
                 let node = &mut self.nodes[index];
@@ -304,7 +284,7 @@ impl World {
             2..=5 => drop(self.cut.insert((index, other))),
             6 => {
                 // Two halves.
-                let half = self.random.next();
+                let half = self.random.u64(..);
                 let side = |node: usize| half >> node & 1;
                 let all =
                     (0..self.nodes.len()).flat_map(|a| (0..self.nodes.len()).map(move |b| (a, b)));
@@ -421,21 +401,21 @@ impl World {
     }
 }
 
-fn random_plan(random: &mut Random) -> Plan {
-    let nodes: u8 = [3, 5, 6, 7][random.below(4) as usize];
-    let expected = u16::from([nodes, nodes / 2 + 1, 3][random.below(3) as usize]);
-    let spread_ms = [1, 500, 5_000, 40_000][random.below(4) as usize];
+fn random_plan(random: &mut Rng) -> Plan {
+    let nodes: u8 = [3, 5, 6, 7][random.usize(..4)];
+    let expected = u16::from([nodes, nodes / 2 + 1, 3][random.usize(..3)]);
+    let spread_ms = [1, 500, 5_000, 40_000][random.usize(..4)];
     Plan {
         nodes,
-        start_ms: (0..nodes).map(|_| random.below(spread_ms)).collect(),
-        lost_percent: [0, 5, 30][random.below(3) as usize],
-        doubled_percent: [0, 10, 50][random.below(3) as usize],
-        delay_ms: [2, 50, 2_000][random.below(3) as usize],
-        troubled: random.percent(80),
+        start_ms: (0..nodes).map(|_| random.u64(..spread_ms)).collect(),
+        lost_percent: [0, 5, 30][random.usize(..3)],
+        doubled_percent: [0, 10, 50][random.usize(..3)],
+        delay_ms: [2, 50, 2_000][random.usize(..3)],
+        troubled: random.u64(..100) < 80,
         crash: None,
         for_good: false,
-        mistyped: random.percent(20).then(|| random.below(nodes.into()) as usize),
-        guess: random.percent(40),
+        mistyped: (random.u64(..100) < 20).then(|| random.usize(..usize::from(nodes))),
+        guess: random.u64(..100) < 40,
         expected,
         mutation: None,
     }
@@ -468,7 +448,7 @@ fn random_histories_end_in_one_cluster() {
     };
     let (mut founded_in_trouble, runs) = (0, seeds.end - seeds.start);
     for seed in seeds {
-        let plan = random_plan(&mut Random(seed));
+        let plan = random_plan(&mut Rng::with_seed(seed));
         let replay = format!("CHRONIK_FOUNDING_SEED={seed} replays this: {plan:?}");
         let run = std::panic::AssertUnwindSafe(|| {
             let world = World::new(plan, seed).run();
