@@ -1,23 +1,14 @@
 //! The command lines of operators' guides, word for word. Each node has a loopback address of its own, so that it
 //! can use the usual ports; what a guide leaves to the machine is set in the environment.
 
-use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::process::Child;
 use std::thread;
 
-use crate::support::{chronik, eventually, ports, run, Broker, PATIENCE};
+use crate::support::{chronik, eventually, ports, run, Broker, Host, PATIENCE};
 
 /// Loopback addresses that no other test uses.
 struct Hosts(u16);
-
-struct Node {
-    child: Child,
-    folder: tempfile::TempDir,
-    host: String,
-    line: String,
-}
 
 impl Hosts {
     fn new() -> Hosts {
@@ -29,59 +20,35 @@ impl Hosts {
     }
 
     /// Runs a command line on one of the hosts. In the line, `node2` stands for host 2.
-    fn start(&self, number: u8, line: &str) -> Node {
+    fn start(&self, number: u8, line: &str) -> Broker {
         let named = |line: String, other| line.replace(&format!("node{other}"), &self.host(other));
-        let (line, host) = ((1..=9).fold(line.to_owned(), named), self.host(number));
-        let folder = tempfile::tempdir().unwrap();
-        Node { child: spawn(&folder, &host, &line), folder, host, line }
+        let line = (1..=9).fold(line.to_owned(), named);
+        Broker::begin(self.machine(number), &std::env::temp_dir(), &Vec::from_iter(line.split(' ')))
+    }
+
+    fn machine(&self, number: u8) -> Host {
+        let host = self.host(number);
+        Box::new(move |command| {
+            *command = chronik();
+            command.envs([("CHRONIK_BIND_ADDR", &host), ("CHRONIK_ADVERTISED_ADDR", &host)]);
+            command.envs([("CHRONIK_SHARDS", "1"), ("CHRONIK_WAL_BUDGET_BYTES", "64MiB")]);
+            command.env("CHRONIK_DISK_RESERVE_BYTES", "0").env_remove("KUBERNETES_SERVICE_HOST");
+        })
     }
 }
 
-fn spawn(folder: &tempfile::TempDir, host: &str, line: &str) -> Child {
-    let log = File::create(folder.path().join("log")).unwrap();
-    let mut command = chronik();
-    command.envs([("CHRONIK_BIND_ADDR", host), ("CHRONIK_ADVERTISED_ADDR", host)]);
-    command.envs([("CHRONIK_SHARDS", "1"), ("CHRONIK_WAL_BUDGET_BYTES", "64MiB")]);
-    command.env("CHRONIK_DISK_RESERVE_BYTES", "0").env_remove("KUBERNETES_SERVICE_HOST");
-    command.args(line.split(' ')).current_dir(folder);
-    command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+/// Waits until a node serves with this id, and gives the id of its cluster.
+fn cluster_of(node: &Broker, id: u8) -> String {
+    cluster_after(node, id, 0)
 }
 
-impl Node {
-    fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.path().join("log")).unwrap()
+/// The same for a start that follows so many bytes of the node's log.
+fn cluster_after(node: &Broker, id: u8, bytes: usize) -> String {
+    let screen = format!(" {id}, cluster ");
+    for text in ["Chronik server ready", &screen] {
+        eventually(text, || node.log()[bytes..].contains(text));
     }
-
-    fn says(&self, text: &str) {
-        eventually(text, || self.log().contains(text));
-    }
-
-    /// Waits until it serves with this id, and gives the id of its cluster.
-    fn cluster(&self, id: u8) -> String {
-        self.says("Chronik server ready");
-        let log = self.log();
-        let (_, rest) = log.split_once(&format!(" {id}, cluster ")).expect("the start screen");
-        rest[..22].to_owned()
-    }
-
-    fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-
-    fn restart(&mut self) {
-        self.kill();
-        self.child = spawn(&self.folder, &self.host, &self.line);
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-        if thread::panicking() {
-            eprintln!("---- log of {} ----\n{}", self.host, self.log());
-        }
-    }
+    node.log()[bytes..].split_once(&screen).unwrap().1[..22].to_owned()
 }
 
 #[test]
@@ -97,8 +64,8 @@ fn flags_stand_before_standalone_or_without_it() {
         ),
     ] {
         let node = hosts.start(number, line);
-        node.cluster(id);
-        node.says("(advertised: localhost:9092)");
+        cluster_of(&node, id);
+        node.wait_for_line("(advertised: localhost:9092)");
     }
 }
 
@@ -128,13 +95,15 @@ fn nodes_without_ids_found_and_join_through_the_gossip_port() {
         hosts.start(3, "--bootstrap-expect 3 --retry-join node1:7946 --retry-join node2:7946"),
         hosts.start(4, "--join node1:7946"),
     ];
-    let cluster = nodes[0].cluster(1);
-    (1..).zip(&nodes).for_each(|(id, node)| assert_eq!(node.cluster(id), cluster));
-    nodes[0].says("Bootstrapped __meta partition with cluster [1, 2, 3]");
+    let cluster = cluster_of(&nodes[0], 1);
+    (1..).zip(&nodes).for_each(|(id, node)| assert_eq!(cluster_of(node, id), cluster));
+    nodes[0].wait_for_line("Bootstrapped __meta partition with cluster [1, 2, 3]");
     // The data folder keeps the id of a node that moves.
-    nodes[3].host = hosts.host(9);
-    nodes[3].restart();
-    assert_eq!(nodes[3].cluster(4), cluster);
+    nodes[3].kill();
+    let logged = nodes[3].log().len();
+    nodes[3].move_to(hosts.machine(9));
+    nodes[3].begin_again();
+    assert_eq!(cluster_after(&nodes[3], 4, logged), cluster);
     assert!(!nodes[3].log().contains("[[peers]]"), "it has no list to be warned about");
 }
 
@@ -142,9 +111,9 @@ fn nodes_without_ids_found_and_join_through_the_gossip_port() {
 fn a_raft_port_7946_is_joined_without_gossip() {
     let hosts = Hosts::new();
     let early = hosts.start(2, "standalone --node-id 2 --join node1:7946");
-    early.says("neither gossip nor a Raft port answers at");
+    early.wait_for_line("neither gossip nor a Raft port answers at");
     let first = hosts.start(1, "standalone --node-id 1 --bootstrap --kafka-port 7945");
-    assert_eq!(early.cluster(2), first.cluster(1));
+    assert_eq!(cluster_of(&early, 2), cluster_of(&first, 1));
     eventually("the gossip port is free", || UdpSocket::bind((hosts.host(2), 7946)).is_ok());
 }
 
@@ -184,7 +153,7 @@ fn other_protocols_at_an_address_are_named() {
     let flags: Vec<_> = servers.iter().map(|(address, _)| format!("--join {address}")).collect();
     let node = hosts.start(1, &flags.join(" "));
     for (address, what) in servers {
-        node.says(&format!("{address}, found by `join`, {what}"));
+        node.wait_for_line(&format!("{address}, found by `join`, {what}"));
     }
 }
 
@@ -221,10 +190,10 @@ fn service_records_alone_found_a_cluster() {
     let server = dns_server([1, 2, 3].map(|number| hosts.host(number)));
     let line = format!("standalone --discovery-srv chronik.local --dns-server {server}");
     let nodes = [1, 2, 3].map(|number| hosts.start(number, &line));
-    let cluster = nodes[0].cluster(1);
+    let cluster = cluster_of(&nodes[0], 1);
     for (id, node) in (1..).zip(&nodes) {
-        assert_eq!(node.cluster(id), cluster);
-        node.says("the service records must stay the same for");
-        node.says("DNS alone; set --bootstrap-expect");
+        assert_eq!(cluster_of(node, id), cluster);
+        node.wait_for_line("the service records must stay the same for");
+        node.wait_for_line("DNS alone; set --bootstrap-expect");
     }
 }

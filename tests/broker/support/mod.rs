@@ -314,6 +314,27 @@ fn spawn(
 ) -> (Child, Receiver<u16>) {
     let mut command = chronik();
     host(command.arg("standalone"));
+    // A host that removes `standalone` wants exactly the arguments that the test gives.
+    if command.get_args().len() == 0 {
+        command.current_dir(folder);
+    } else {
+        add_defaults(&mut command, folder, port, arguments);
+    }
+    command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    if let Some(group) = std::env::var_os("CHRONIK_TEST_CGROUP") {
+        let procs = Path::new(&group).join("cgroup.procs");
+        std::fs::write(&procs, child.id().to_string())
+            .unwrap_or_else(|error| panic!("{}: {error}", procs.display()));
+    }
+    let (ready, heard) = channel();
+    collect(child.stdout.take().unwrap(), lines, None);
+    collect(child.stderr.take().unwrap(), lines, Some(ready));
+    (child, heard)
+}
+
+/// Adds the data folder, the port and a small log, unless the test has chosen them.
+fn add_defaults(command: &mut Command, folder: &Path, port: u16, arguments: &[String]) {
     if !command.get_envs().any(|(name, value)| name == "CHRONIK_CONFIG" && value.is_some()) {
         command.arg("--data-dir").arg(data_dir(folder));
     }
@@ -330,17 +351,6 @@ fn spawn(
             command.args([flag, value]);
         }
     }
-    command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().unwrap();
-    if let Some(group) = std::env::var_os("CHRONIK_TEST_CGROUP") {
-        let procs = Path::new(&group).join("cgroup.procs");
-        std::fs::write(&procs, child.id().to_string())
-            .unwrap_or_else(|error| panic!("{}: {error}", procs.display()));
-    }
-    let (ready, heard) = channel();
-    collect(child.stdout.take().unwrap(), lines, None);
-    collect(child.stderr.take().unwrap(), lines, Some(ready));
-    (child, heard)
 }
 
 /// Keeps what the process prints, and hears the line that says where it serves.
