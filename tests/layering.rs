@@ -68,7 +68,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("rt/cloud", &["rt"]),
     ("net/lines", &["net"]),
-    ("perf", &["net", "rt", "security"]),
+    ("perf", &["net", "rt", "security", "requests"]),
+    ("tests/requests", &["client"]),
     ("tests/differential", &[]),
     ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "backup", "bootstrap"]),
     (
@@ -87,6 +88,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "admin",
             "backup",
             "bootstrap",
+            "requests",
         ],
     ),
     (
@@ -106,6 +108,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "admin",
             "cloud",
             "lines",
+            "requests",
         ],
     ),
 ];

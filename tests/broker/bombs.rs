@@ -1,11 +1,9 @@
 //! Compressed batches that decompress to hundreds of megabytes: refused where the broker must copy
 //! the records, kept where it only validates them, and either way it stays small and serves others.
 
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{ApiKey, BrokerId, ListOffsetsRequest, ListOffsetsResponse};
 use net::compress::{Codec, Compression};
 
-use crate::hostile::{name, produce, varint, Scene};
+use crate::hostile::{produce, varint, Scene};
 use crate::support::memory::Memory;
 use crate::support::wire::Wire;
 
@@ -37,13 +35,7 @@ pub fn bomb(codec: Codec) -> Vec<u8> {
 
 /// The error code and offset of a look-up by time.
 pub fn offset_at(wire: &mut Wire, topic: &str, timestamp: i64) -> (i16, i64) {
-    let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
-    let asked = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-    let request =
-        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-    let answer: ListOffsetsResponse = wire.ask(ApiKey::ListOffsets, 7, &request);
-    let partition = &answer.topics[0].partitions[0];
-    (partition.error_code, partition.offset)
+    requests::listed(&wire.request(7, &requests::list_offsets(topic, &[0], timestamp)))
 }
 
 #[test]

@@ -1,15 +1,14 @@
 //! Many partitions and many short batches stay within the node's open files, memory and series, and a
 //! Fetch reads about as much as it sends.
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::*;
 use rustix::process::{getrlimit, prlimit, Pid, Resource, Rlimit};
 
-use crate::hostile::{batch, name, produce_request};
+use crate::hostile::batch;
 use crate::kept::create_topic;
 use crate::metrics::{scrape, value};
 use crate::support::memory::Memory;
-use crate::support::wire::Wire;
+use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{eventually, Broker};
 
 pub fn start(flags: &[&str], partitions: i32) -> (Broker, Wire) {
@@ -21,21 +20,18 @@ pub fn start(flags: &[&str], partitions: i32) -> (Broker, Wire) {
 
 /// One batch with a value of this size for each of the first partitions.
 pub fn produce_to(wire: &mut Wire, partitions: i32, bytes: usize) {
-    let mut request = produce_request("orders", Some(batch(&[&vec![7; bytes]])), -1);
-    let first = request.topic_data[0].partition_data.remove(0);
-    request.topic_data[0].partition_data =
-        (0..partitions).map(|number| first.clone().with_index(number)).collect();
-    let answer: ProduceResponse = wire.ask(ApiKey::Produce, 9, &request);
+    let batch = bytes::Bytes::from(batch(&[&vec![7; bytes]]));
+    let batches = (0..partitions).map(|number| (number, batch.clone()));
+    let request = requests::produce_each("orders", batches, TIMEOUT_MS);
+    let answer = wire.request(9, &request);
     assert!(answer.responses[0].partition_responses.iter().all(|it| it.error_code == 0));
 }
 
 /// The bytes that a Fetch from the beginning gets of each partition.
 pub fn fetch_from(wire: &mut Wire, partitions: i32, each_bytes: i32, max_bytes: i32) -> Vec<usize> {
-    let one = FetchPartition::default().with_partition_max_bytes(each_bytes);
-    let all = (0..partitions).map(|number| one.clone().with_partition(number)).collect();
-    let topic = FetchTopic::default().with_topic(name("orders")).with_partitions(all);
+    let topic = requests::fetch_topic("orders", (0..partitions).map(|it| (it, 0)), each_bytes);
     let request = FetchRequest::default().with_max_bytes(max_bytes).with_topics(vec![topic]);
-    let answer: FetchResponse = wire.ask(ApiKey::Fetch, 11, &request);
+    let answer = wire.request(11, &request);
     let partitions = answer.responses[0].partitions.iter();
     partitions.map(|it| it.records.as_ref().map_or(0, |records| records.len())).collect()
 }
@@ -113,11 +109,8 @@ fn a_consumer_of_old_records_is_one_read_ahead_and_gets_each_record_once() {
     broker.restart();
     let (mut wire, mut offset) = (Wire::connect(broker.port()), 0);
     let mut fetch = |max_bytes: i32| {
-        let one =
-            FetchPartition::default().with_partition_max_bytes(max_bytes).with_fetch_offset(offset);
-        let topic = FetchTopic::default().with_topic(name("orders")).with_partitions(vec![one]);
-        let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-        let answer: FetchResponse = wire.ask(ApiKey::Fetch, 11, &request);
+        let request = requests::fetch("orders", 0, offset, max_bytes).with_max_bytes(1 << 20);
+        let answer = wire.request(11, &request);
         let records = answer.responses[0].partitions[0].records.clone().unwrap();
         assert_eq!(records[..8], offset.to_be_bytes());
         offset += records.len() as i64 / 16_000;

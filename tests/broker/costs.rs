@@ -7,21 +7,20 @@ use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
 
 use bytes::Bytes;
-use kafka_protocol::messages::produce_request::PartitionProduceData;
-use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, ProduceResponse};
+use kafka_protocol::messages::{ApiKey, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use net::builder::BatchBuilder;
 use net::compress::Codec;
 use net::registry::{advertised, Api};
 use net::schema::sample::{stretched, Palette, Shape};
 
-use crate::hostile::{create, produce, produce_request};
+use crate::hostile::{create, produce};
 use crate::kept::{batch_of, commit, create_topic, init, join, subscribe};
 use crate::metrics::{commit_to, scrape, value};
 use crate::support::confined::limit_memory;
 use crate::support::length::short_or_long;
 use crate::support::memory::Memory;
-use crate::support::wire::{encode, Wire};
+use crate::support::wire::{encode, Wire, TIMEOUT_MS};
 use crate::support::{eventually, Broker};
 
 const PARTITIONS: usize = 100;
@@ -214,10 +213,9 @@ fn a_request_with_many_batches_decompresses_only_so_much() {
     create(&mut wire, "keyed", &[("cleanup.policy", "compact")]);
     let batch =
         BatchBuilder::new().codec(Codec::Zstd).record(1, Some(b"key"), Some(&vec![0; 30 << 20]));
-    let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap().bytes));
-    let mut request = produce_request("keyed", None, -1);
-    request.topic_data[0].partition_data = vec![data; 100];
-    let answer: ProduceResponse = wire.ask(ApiKey::Produce, 9, &request);
+    let batches = vec![(0, batch.build().unwrap().bytes); 100];
+    let request = requests::produce_each("keyed", batches, TIMEOUT_MS);
+    let answer = wire.request(9, &request);
     let codes =
         Vec::from_iter(answer.responses[0].partition_responses.iter().map(|it| it.error_code));
     assert_eq!(codes, [&[0; 3][..], &[19; 97]].concat());

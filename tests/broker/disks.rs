@@ -11,17 +11,8 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{
-    ApiKey, DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    ProduceRequest, ProduceResponse,
-};
-
 use crate::clients::read_all;
-use crate::hostile::{batch, create, name, produce_request};
+use crate::hostile::{batch, create};
 use crate::load::Load;
 use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{eventually, run, Broker};
@@ -115,10 +106,9 @@ impl Topic {
 
     fn send(&mut self, broker: &Broker, timeout_ms: i32) -> Result<(), (i16, String)> {
         let value = value(self.acknowledged.len() as i64);
-        let request = produce_request(self.name, Some(batch(&[value.as_bytes()])), -1);
-        let request: ProduceRequest = request.with_timeout_ms(timeout_ms);
-        let answer: ProduceResponse =
-            Wire::connect(broker.port()).ask(ApiKey::Produce, 9, &request);
+        let request =
+            requests::produce(self.name, 0, batch(&[value.as_bytes()]).into(), timeout_ms);
+        let answer = Wire::connect(broker.port()).request(9, &request);
         let told = &answer.responses[0].partition_responses[0];
         if told.error_code != 0 {
             let message = told.error_message.as_ref().map(|text| text.to_string());
@@ -143,24 +133,16 @@ impl Topic {
     }
 
     fn delete_records(&mut self, broker: &Broker, upto: i64) {
-        let partition = DeleteRecordsPartition::default().with_offset(upto);
-        let wanted = DeleteRecordsTopic::default().with_name(name(self.name));
-        let wanted = wanted.with_partitions(vec![partition]);
-        let request =
-            DeleteRecordsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-        let answer: DeleteRecordsResponse =
-            Wire::connect(broker.port()).ask(ApiKey::DeleteRecords, 2, &request);
+        let request = requests::delete_records(self.name, 0, upto, TIMEOUT_MS);
+        let answer = Wire::connect(broker.port()).request(2, &request);
         let told = &answer.topics[0].partitions[0];
         assert_eq!((told.error_code, told.low_watermark), (0, upto));
         self.first = upto;
     }
 
     fn delete(self, broker: &Broker) {
-        let wanted = DeleteTopicState::default().with_name(Some(name(self.name)));
-        let request =
-            DeleteTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-        let answer: DeleteTopicsResponse =
-            Wire::connect(broker.port()).ask(ApiKey::DeleteTopics, 6, &request);
+        let request = requests::delete_topic(self.name, TIMEOUT_MS, 6);
+        let answer = Wire::connect(broker.port()).request(6, &request);
         assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0]);
     }
 

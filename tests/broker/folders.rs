@@ -63,7 +63,7 @@ impl Node {
         let sizes = fetch_from(&mut wire, PARTITIONS, 1 << 20, 50 << 20);
         assert!(sizes.iter().all(|bytes| *bytes > 20_200), "{sizes:?}");
         let request = DescribeLogDirsRequest::default().with_topics(None);
-        let answer: DescribeLogDirsResponse = wire.ask(ApiKey::DescribeLogDirs, 4, &request);
+        let answer = wire.request(4, &request);
         self.broker.kill();
         answer
             .results
@@ -100,8 +100,7 @@ fn replicas_move_to_another_folder_while_the_broker_runs() {
     let path = StrBytes::from_string(node.more(&["b"]));
     let dir = AlterReplicaLogDir::default().with_path(path).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-    let answer: AlterReplicaLogDirsResponse =
-        Wire::connect(node.broker.port()).ask(ApiKey::AlterReplicaLogDirs, 2, &request);
+    let answer = Wire::connect(node.broker.port()).request(2, &request);
     assert!(answer.results[0].partitions.iter().all(|it| it.error_code == 0), "{answer:?}");
     for source in [node.broker.data_dir(), node.disk("a")] {
         let topic = first_in(&source.join("topics"));
@@ -162,8 +161,7 @@ fn the_process_goes_on_without_a_failed_folder_until_it_returns_or_is_replaced()
     assert!(node.broker.log().contains("the broker restarts without the data directory"));
     assert!(is_offline(&node) && served(&node) == 6);
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let answer: DescribeLogDirsResponse =
-        Wire::connect(node.broker.port()).ask(ApiKey::DescribeLogDirs, 4, &request);
+    let answer = Wire::connect(node.broker.port()).request(4, &request);
     assert_eq!(answer.results.iter().map(|it| it.error_code).collect::<Vec<_>>(), [0, 0, 56]);
     node.broker.kill();
     assert!(node.run("repair --yes", &["a"]).1.contains("is offline"));
@@ -240,7 +238,7 @@ fn directories_that_fail_in_turn_never_supersede_the_current_segments() {
     let (mut broker, mut wire) = start(&["--shards", "1"], PARTITIONS);
     produce_to(&mut wire, PARTITIONS, 100);
     let request = MetadataRequest::default().with_topics(None);
-    let topic = wire.ask::<_, MetadataResponse>(ApiKey::Metadata, 12, &request).topics[0].topic_id;
+    let topic = wire.request(12, &request).topics[0].topic_id;
     broker.kill();
     let mut node = Node { broker, disks: tempfile::tempdir().unwrap() };
     ["a", "b"].iter().for_each(|name| fs::create_dir(node.disk(name)).unwrap());

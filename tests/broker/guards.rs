@@ -3,14 +3,10 @@
 use std::os::unix::fs::PermissionsExt;
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use kafka_protocol::messages::{
-    ApiKey, CreateAclsRequest, CreateAclsResponse, DeleteRecordsRequest, DeleteRecordsResponse,
-};
-use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use kafka_protocol::messages::{CreateAclsRequest, DeleteRecordsRequest};
 use rdkafka::producer::{BaseProducer, Producer};
 
 use crate::cluster::growing::{raft_address, reserve_pair};
@@ -45,8 +41,7 @@ fn create_acl(broker: &Broker, topic: &'static str) -> (i16, String) {
         .with_operation(3)
         .with_permission_type(3);
     let request = CreateAclsRequest::default().with_creations(vec![acl]);
-    let answer: CreateAclsResponse =
-        Wire::connect(broker.port()).ask(ApiKey::CreateAcls, 2, &request);
+    let answer = Wire::connect(broker.port()).request(2, &request);
     let result = &answer.results[0];
     (result.error_code, result.error_message.as_deref().unwrap_or_default().to_owned())
 }
@@ -61,8 +56,7 @@ fn create_user(broker: &Broker) -> i16 {
         .with_salt(vec![1; 16].into())
         .with_salted_password(vec![2; 32].into());
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]);
-    let answer: kafka_protocol::messages::AlterUserScramCredentialsResponse =
-        Wire::connect(broker.port()).ask(ApiKey::AlterUserScramCredentials, 0, &request);
+    let answer = Wire::connect(broker.port()).request(0, &request);
     answer.results[0].error_code
 }
 
@@ -136,18 +130,12 @@ fn a_change_that_the_log_of_one_node_cannot_hold_is_refused() {
     );
     let second = Broker::start_with(&words(&second));
     let mut wire = Wire::connect(first.port());
-    let config = CreatableTopicConfig::default()
-        .with_name("leader.replication.throttled.replicas".into())
-        .with_value(Some(vec!["10:1"; 6000].join(",").into()));
-    let topic = CreatableTopic::default()
-        .with_num_partitions(1)
-        .with_replication_factor(1)
-        .with_configs(vec![config]);
-    let topics = (0..200).map(|number| topic.clone().with_name(name(&format!("long-{number}"))));
-    let request =
-        CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS);
+    let throttled = vec!["10:1"; 6000].join(",");
+    let configs = [("leader.replication.throttled.replicas", &*throttled)];
+    let topics = (0..200).map(|it| requests::new_topic(&format!("long-{it}"), 1, 1, &configs));
+    let request = requests::create_topics(topics, TIMEOUT_MS);
     first.wait_for_line("the WAL of node 2 limits metadata entries");
-    let answer: CreateTopicsResponse = wire.ask(ApiKey::CreateTopics, 4, &request);
+    let answer = wire.request(4, &request);
     assert!(answer.topics.iter().all(|it| it.error_code != 0));
     create(&mut wire, "short", &[]);
     eventually("node 2 follows", || value(&scrape(&second), "chronik_topics", &[]) == Some(1.0));
@@ -169,7 +157,7 @@ fn the_audit_log_says_who_has_changed_what() {
         DeleteRecordsTopic::default().with_name(name("orders")).with_partitions(partitions.into());
     let request =
         DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let _: DeleteRecordsResponse = wire.ask(ApiKey::DeleteRecords, 2, &request);
+    wire.request(2, &request);
     for command in [
         "topic alter orders --partitions 2",
         "topic alter orders --set retention.ms=8",

@@ -6,10 +6,8 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse, TopicName,
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 
@@ -82,25 +80,13 @@ impl Drop for Scene {
 }
 
 pub fn create(wire: &mut Wire, topic: &str, configs: &[(&str, &str)]) {
-    use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-    let configs = configs.iter().map(|(name, value)| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_string(name.to_string()))
-            .with_value(Some(StrBytes::from_string(value.to_string())))
-    });
-    let wanted = CreatableTopic::default()
-        .with_name(name(topic))
-        .with_num_partitions(1)
-        .with_replication_factor(1)
-        .with_configs(configs.collect());
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-    let answer: CreateTopicsResponse = wire.ask(ApiKey::CreateTopics, 7, &request);
+    let request = requests::create_topics([requests::new_topic(topic, 1, 1, configs)], TIMEOUT_MS);
+    let answer = wire.request(7, &request);
     assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0]);
 }
 
 pub fn name(topic: &str) -> TopicName {
-    TopicName(StrBytes::from_string(topic.to_string()))
+    requests::text(topic)
 }
 
 /// A batch of records without keys, magic 2, uncompressed; the CRC is right.
@@ -158,22 +144,14 @@ pub fn varint(out: &mut Vec<u8>, value: i64) {
 }
 
 pub fn produce_request(topic: &str, records: Option<Vec<u8>>, acks: i16) -> ProduceRequest {
-    let partition =
-        PartitionProduceData::default().with_index(0).with_records(records.map(Bytes::from));
-    let data =
-        TopicProduceData::default().with_name(name(topic)).with_partition_data(vec![partition]);
-    ProduceRequest::default()
-        .with_acks(acks)
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_topic_data(vec![data])
+    let mut request = requests::produce(topic, 0, Bytes::new(), TIMEOUT_MS);
+    request.topic_data[0].partition_data[0].records = records.map(Bytes::from);
+    request.with_acks(acks)
 }
 
 /// Produces with acks=all; the error code and base offset of the partition.
 pub fn produce(wire: &mut Wire, topic: &str, records: Vec<u8>) -> (i16, i64) {
-    let request = produce_request(topic, Some(records), -1);
-    let answer: ProduceResponse = wire.ask(ApiKey::Produce, 9, &request);
-    let partition = &answer.responses[0].partition_responses[0];
-    (partition.error_code, partition.base_offset)
+    requests::produced(&wire.request(9, &requests::produce(topic, 0, records.into(), TIMEOUT_MS)))
 }
 
 #[test]
@@ -238,7 +216,7 @@ fn unknown_apis_and_versions_close_but_for_api_versions() {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("test"))
         .with_client_software_version(StrBytes::from_static_str("1"));
-    let response: ApiVersionsResponse = wire.ask(ApiKey::ApiVersions, 3, &request);
+    let response = wire.request(3, &request);
     assert_eq!(response.error_code, 0);
 }
 
@@ -298,7 +276,7 @@ fn a_batch_that_lies_is_refused_alone() {
         scene.undisturbed();
     }
     let null = produce_request(TOPIC, None, -1);
-    let answer: ProduceResponse = wire.ask(ApiKey::Produce, 9, &null);
+    let answer = wire.request(9, &null);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 87, "null records");
 }
 
@@ -318,10 +296,8 @@ fn a_batch_over_the_limit_is_refused_and_one_at_the_limit_is_not() {
 fn acks_and_places_that_do_not_exist_are_named() {
     let scene = Scene::new();
     let mut wire = scene.stranger();
-    let ask = |wire: &mut Wire, request: &ProduceRequest| -> i16 {
-        let answer: ProduceResponse = wire.ask(ApiKey::Produce, 9, request);
-        answer.responses[0].partition_responses[0].error_code
-    };
+    let ask =
+        |wire: &mut Wire, request: &ProduceRequest| requests::produced(&wire.request(9, request)).0;
     let fine = || Some(batch(&[b"x"]));
     assert_eq!(ask(&mut wire, &produce_request(TOPIC, fine(), 2)), 21);
     assert_eq!(ask(&mut wire, &produce_request("unknown", fine(), -1)), 3);
@@ -342,23 +318,12 @@ fn topics_with_bad_names_are_refused() {
     let mut scene = Scene::new();
     let long = "x".repeat(250);
     for bad in ["", ".", "..", "a b", "ä", "a/b", "../../etc/passwd", &long] {
-        use kafka_protocol::messages::create_topics_request::CreatableTopic;
-        let wanted = CreatableTopic::default()
-            .with_name(name(bad))
-            .with_num_partitions(1)
-            .with_replication_factor(1);
-        let request =
-            CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
+        let request = requests::create_topics([requests::new_topic(bad, 1, 1, &[])], TIMEOUT_MS);
         let mut wire = scene.stranger();
-        let answer: CreateTopicsResponse = wire.ask(ApiKey::CreateTopics, 7, &request);
+        let answer = wire.request(7, &request);
         assert_eq!(answer.topics[0].error_code, 17, "{bad:?}");
         // Asked for by Metadata, with auto-creation.
-        use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-        let topic = MetadataRequestTopic::default().with_name(Some(name(bad)));
-        let request = MetadataRequest::default()
-            .with_topics(Some(vec![topic]))
-            .with_allow_auto_topic_creation(true);
-        let answer: MetadataResponse = wire.ask(ApiKey::Metadata, 9, &request);
+        let answer = wire.request(9, &requests::metadata(&[bad]));
         assert_eq!(answer.topics[0].error_code, 17, "{bad:?}");
         scene.undisturbed();
     }

@@ -1,20 +1,11 @@
 //! Each kind of thing that clients can make a node keep has a limit, a metric and a clear refusal. At the limit, those
 //! who were there before go on, and removing things makes room.
 
-use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::StrBytes;
 use net::builder::BatchBuilder;
+use requests::text;
 
-use crate::hostile::{name, produce, produce_request};
+use crate::hostile::{produce, produce_request};
 use crate::metrics::{commit_to, scrape, value};
 use crate::support::memory::Memory;
 use crate::support::wire::{Wire, TIMEOUT_MS};
@@ -24,10 +15,6 @@ const POLICY_VIOLATION: i16 = 44;
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 /// A coordinator is not there yet, or the last transaction has not ended.
 const AGAIN: [i16; 4] = [14, 15, 16, 51];
-
-fn text(text: &str) -> StrBytes {
-    text.to_owned().into()
-}
 
 fn patiently(mut ask: impl FnMut() -> i16) -> i16 {
     let mut code = 0;
@@ -39,38 +26,21 @@ fn patiently(mut ask: impl FnMut() -> i16) -> i16 {
 }
 
 pub fn create_topic(wire: &mut Wire, topic: &str, partitions: i32) -> i16 {
-    let topic = CreatableTopic::default().with_name(name(topic)).with_num_partitions(partitions);
-    let topics = vec![topic.with_replication_factor(1)];
-    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-    wire.ask::<_, CreateTopicsResponse>(ApiKey::CreateTopics, 7, &request).topics[0].error_code
+    let topic = requests::new_topic(topic, partitions, 1, &[]);
+    wire.request(7, &requests::create_topics([topic], TIMEOUT_MS)).topics[0].error_code
 }
 
 /// Commits the longest metadata for the first partitions of a topic.
 pub fn commit(wire: &mut Wire, group: &str, topic: &str, partitions: i32) -> i16 {
-    let offset = OffsetCommitRequestPartition::default()
-        .with_committed_metadata(Some(text(&"m".repeat(4096))));
-    let offsets = (0..partitions).map(|number| offset.clone().with_partition_index(number));
-    let topic = OffsetCommitRequestTopic::default()
-        .with_name(name(topic))
-        .with_partitions(offsets.collect());
     let request =
-        OffsetCommitRequest::default().with_group_id(text(group).into()).with_topics(vec![topic]);
-    patiently(|| {
-        wire.ask::<_, OffsetCommitResponse>(ApiKey::OffsetCommit, 7, &request).topics[0].partitions
-            [0]
-        .error_code
-    })
+        requests::commit(group, topic, (0..partitions).map(|it| (it, 0)), &"m".repeat(4096));
+    patiently(|| wire.request(7, &request).topics[0].partitions[0].error_code)
 }
 
 pub fn join(wire: &mut Wire, group: &str, metadata_bytes: usize) -> i16 {
-    let protocol = JoinGroupRequestProtocol::default().with_name(text("range"));
-    let request = JoinGroupRequest::default()
-        .with_group_id(text(group).into())
-        .with_session_timeout_ms(1_800_000)
-        .with_rebalance_timeout_ms(1_800_000)
-        .with_protocol_type(text("other"))
-        .with_protocols(vec![protocol.with_metadata(vec![0; metadata_bytes].into())]);
-    patiently(|| wire.ask::<_, JoinGroupResponse>(ApiKey::JoinGroup, 3, &request).error_code)
+    let request = requests::join_group(group, &vec![0; metadata_bytes], 1_800_000, 1_800_000);
+    let request = request.with_protocol_type(text("other"));
+    patiently(|| wire.request(3, &request).error_code)
 }
 
 pub fn subscribe(wire: &mut Wire, group: &str, topic: &str) -> i16 {
@@ -78,28 +48,17 @@ pub fn subscribe(wire: &mut Wire, group: &str, topic: &str) -> i16 {
 }
 
 fn subscribe_with(wire: &mut Wire, group: &str, topic: &str, regex: Option<&str>) -> i16 {
-    let request = ConsumerGroupHeartbeatRequest::default()
-        .with_subscribed_topic_regex(regex.map(text))
-        .with_group_id(text(group).into())
-        .with_member_id(text("member"))
-        .with_rebalance_timeout_ms(60_000)
-        .with_subscribed_topic_names(Some(vec![name(topic)]))
-        .with_topic_partitions(Some(Vec::new()));
-    patiently(|| {
-        wire.ask::<_, ConsumerGroupHeartbeatResponse>(ApiKey::ConsumerGroupHeartbeat, 1, &request)
-            .error_code
-    })
+    let request = requests::subscribe(group, "member", topic);
+    let request = request.with_subscribed_topic_regex(regex.map(text));
+    patiently(|| wire.request(1, &request).error_code)
 }
 
 pub fn init(wire: &mut Wire, id: &str) -> InitProducerIdResponse {
     let find = FindCoordinatorRequest::default().with_key(text(id)).with_key_type(1);
+    patiently(|| wire.request(2, &find).error_code);
+    let (request, mut answer) = (requests::init_producer(Some(id), 600_000), Default::default());
     patiently(|| {
-        wire.ask::<_, FindCoordinatorResponse>(ApiKey::FindCoordinator, 2, &find).error_code
-    });
-    let request = InitProducerIdRequest::default().with_transactional_id(Some(text(id).into()));
-    let (request, mut answer) = (request.with_transaction_timeout_ms(600_000), Default::default());
-    patiently(|| {
-        answer = wire.ask::<_, InitProducerIdResponse>(ApiKey::InitProducerId, 4, &request);
+        answer = wire.request(4, &request);
         answer.error_code
     });
     answer
@@ -118,21 +77,14 @@ pub fn batch_of(producer: i64, sequence: i32) -> Vec<u8> {
 /// Begins a transaction on partition 0 and aborts it. Returns the code of its one record.
 fn abort(wire: &mut Wire, topic: &str) -> i16 {
     let InitProducerIdResponse { producer_id, producer_epoch, .. } = init(wire, "aborting");
-    let add = AddPartitionsToTxnRequest::default()
-        .with_v3_and_below_transactional_id(text("aborting").into())
-        .with_v3_and_below_producer_id(producer_id)
-        .with_v3_and_below_producer_epoch(producer_epoch)
-        .with_v3_and_below_topics(vec![AddPartitionsToTxnTopic::default()
-            .with_name(name(topic))
-            .with_partitions(vec![0])]);
+    let add = requests::add_partitions(("aborting", producer_id, producer_epoch), topic, &[0]);
     wire.call(ApiKey::AddPartitionsToTxn, 3, &add).unwrap();
     let batch = BatchBuilder::new()
         .producer(producer_id.0, producer_epoch, 0)
         .transactional()
         .record(1, None, None);
     let request = produce_request(topic, Some(batch.build().unwrap().bytes.into()), -1);
-    let answer: ProduceResponse =
-        wire.ask(ApiKey::Produce, 9, &request.with_transactional_id(Some(text("aborting").into())));
+    let answer = wire.request(9, &request.with_transactional_id(Some(text("aborting"))));
     // The next producer of the id aborts what this one has begun.
     init(wire, "aborting");
     answer.responses[0].partition_responses[0].error_code
@@ -140,17 +92,10 @@ fn abort(wire: &mut Wire, topic: &str) -> i16 {
 
 /// Sets a configuration of a group with a long name, or deletes it.
 fn configure(wire: &mut Wire, number: usize, operation: i8) -> i16 {
-    let config = AlterableConfig::default().with_name(text("consumer.session.timeout.ms"));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(32)
-        .with_resource_name(text(&long(number)))
-        .with_configs(vec![config
-            .with_value(Some(text("50000")))
-            .with_config_operation(operation)]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    wire.ask::<_, IncrementalAlterConfigsResponse>(ApiKey::IncrementalAlterConfigs, 1, &request)
-        .responses[0]
-        .error_code
+    let mut request =
+        requests::set_config((32, &long(number)), "consumer.session.timeout.ms", "50000");
+    request.resources[0].configs[0].config_operation = operation;
+    wire.request(1, &request).responses[0].error_code
 }
 
 fn long(number: usize) -> String {
@@ -204,8 +149,7 @@ fn groups_have_a_limit_that_outlasts_a_restart() {
         (commit(&mut wire, "0", "orders", 10), commit(&mut wire, "first", "orders", 10)),
         (0, 0)
     );
-    let groups =
-        (0..count).map(|it| it.to_string()).chain(["first".into()]).map(|it| text(&it).into());
+    let groups = (0..count).map(|it| it.to_string()).chain(["first".into()]).map(|it| text(&it));
     wire.call(
         ApiKey::DeleteGroups,
         2,
@@ -252,11 +196,8 @@ fn a_transactional_producer_goes_on_when_the_node_has_enough_producers() {
         == 0
     {}
     assert_eq!(abort(&mut wire, "orders"), 0);
-    let new = InitProducerIdRequest::default().with_transactional_id(Some(text("new").into()));
-    let new = new.with_transaction_timeout_ms(600_000);
-    eventually("a new id has to wait", || {
-        wire.ask::<_, InitProducerIdResponse>(ApiKey::InitProducerId, 4, &new).error_code == 15
-    });
+    let new = requests::init_producer(Some("new"), 600_000);
+    eventually("a new id has to wait", || wire.request(4, &new).error_code == 15);
 }
 
 #[test]
@@ -284,36 +225,17 @@ fn partitions_and_other_metadata_have_limits() {
 type Add = fn(&mut Wire, std::ops::Range<usize>);
 
 fn add_offsets(wire: &mut Wire, numbers: std::ops::Range<usize>) {
-    let offsets = Vec::from_iter(
-        (0..10).map(|it| OffsetCommitRequestPartition::default().with_partition_index(it)),
-    );
-    let topics = vec![OffsetCommitRequestTopic::default()
-        .with_name(name("orders"))
-        .with_partitions(offsets)];
     for number in numbers {
         let request =
-            OffsetCommitRequest::default().with_group_id(text(&format!("group-{number}")).into());
-        let request = request.with_topics(topics.clone());
-        let commit = || {
-            wire.ask::<_, OffsetCommitResponse>(ApiKey::OffsetCommit, 7, &request).topics[0]
-                .partitions[0]
-                .error_code
-        };
-        assert_eq!(patiently(commit), 0);
+            requests::commit(&format!("group-{number}"), "orders", (0..10).map(|it| (it, 0)), "");
+        assert_eq!(patiently(|| wire.request(7, &request).topics[0].partitions[0].error_code), 0);
     }
 }
 
 fn add_producers(wire: &mut Wire, numbers: std::ops::Range<usize>) {
     for some in Vec::from_iter(numbers).chunks(100) {
-        let mut request = produce_request("orders", None, -1);
-        let data = &mut request.topic_data[0].partition_data;
-        let one = |id: &usize| {
-            data[0]
-                .clone()
-                .with_index(*id as i32 % 10)
-                .with_records(Some(batch_of(*id as i64, 0).into()))
-        };
-        *data = some.iter().map(one).collect();
+        let batches = some.iter().map(|id| (*id as i32 % 10, batch_of(*id as i64, 0).into()));
+        let request = requests::produce_each("orders", batches, TIMEOUT_MS);
         wire.call(ApiKey::Produce, 9, &request).unwrap();
     }
 }

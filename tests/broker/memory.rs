@@ -9,12 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use bytes::{Buf, Bytes};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{ApiKey, FetchRequest, ProduceResponse};
 use kafka_protocol::protocol::Decodable;
 
 use crate::clients::read_all;
-use crate::hostile::{batch, create, name, produce_request, Scene};
+use crate::hostile::{batch, create, produce_request, Scene};
 use crate::support::memory::Memory;
 use crate::support::wire::{encode, Wire};
 
@@ -37,10 +36,7 @@ fn topic(nth: usize) -> String {
 }
 
 fn fetch_request(topic: &str, offset: i64) -> FetchRequest {
-    let partition =
-        FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(i32::MAX);
-    let topic = FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
-    FetchRequest::default().with_max_wait_ms(100).with_min_bytes(1).with_topics(vec![topic])
+    requests::fetch(topic, 0, offset, i32::MAX).with_max_wait_ms(100).with_min_bytes(1)
 }
 
 /// Sends so many batches, some at once, again where the broker says that it has no room; gives how

@@ -6,19 +6,11 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{
-    ApiKey, BrokerId, FetchRequest, FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse,
-    GroupId, ListOffsetsRequest, ListOffsetsResponse, OffsetCommitRequest, OffsetCommitResponse,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::FindCoordinatorRequest;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use requests::text;
 
-use crate::hostile::{batch, create, name, produce};
+use crate::hostile::{batch, create, produce};
 use crate::support::http::get;
 use crate::support::wire::Wire;
 use crate::support::{Broker, PATIENCE};
@@ -35,40 +27,24 @@ fn used(arguments: &[&str]) -> (Broker, u64) {
     }
     assert_eq!(fetch(&mut wire).len(), 3 * batch.len());
     commit_to(&mut wire, "readers", "counted", 2);
-    let wanted = ListOffsetsPartition::default().with_timestamp(-1);
-    let wanted =
-        ListOffsetsTopic::default().with_name(name("absent")).with_partitions(vec![wanted]);
-    let request =
-        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![wanted]);
-    let answer: ListOffsetsResponse = wire.ask(ApiKey::ListOffsets, 7, &request);
-    assert_eq!(answer.topics[0].partitions[0].error_code, 3);
+    assert_eq!(crate::bombs::offset_at(&mut wire, "absent", -1).0, 3);
     (broker, batch.len() as u64)
 }
 
 fn fetch(wire: &mut Wire) -> Bytes {
-    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-    let wanted = FetchTopic::default().with_topic(name("counted")).with_partitions(vec![partition]);
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_bytes(1 << 20)
-        .with_session_epoch(-1)
-        .with_topics(vec![wanted]);
-    let answer: FetchResponse = wire.ask(ApiKey::Fetch, 12, &request);
+    let request = requests::fetch("counted", 0, 0, 1 << 20).with_max_bytes(1 << 20);
+    let answer = wire.request(12, &request);
     answer.responses[0].partitions[0].records.clone().unwrap_or_default()
 }
 
 /// The coordinator may still be loading its partition.
 pub fn commit_to(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
-    let group = GroupId(StrBytes::from_string(group.to_owned()));
-    let find = FindCoordinatorRequest::default().with_key(group.0.clone());
-    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-    let topic =
-        OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-    let request = OffsetCommitRequest::default().with_group_id(group).with_topics(vec![topic]);
+    let find = FindCoordinatorRequest::default().with_key(text(group));
+    let request = requests::commit(group, topic, [(0, offset)], "");
     let deadline = std::time::Instant::now() + PATIENCE;
     loop {
-        let _: FindCoordinatorResponse = wire.ask(ApiKey::FindCoordinator, 2, &find);
-        let answer: OffsetCommitResponse = wire.ask(ApiKey::OffsetCommit, 7, &request);
+        wire.request(2, &find);
+        let answer = wire.request(7, &request);
         match answer.topics[0].partitions[0].error_code {
             0 => return,
             code => assert!(std::time::Instant::now() < deadline, "commit: error {code}"),

@@ -6,12 +6,6 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{
-    ApiKey, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    TopicName,
-};
-use kafka_protocol::protocol::StrBytes;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
@@ -23,25 +17,15 @@ use crate::support::{Broker, PATIENCE};
 
 pub const TOPIC: &str = "again";
 
-fn name() -> TopicName {
-    TopicName(StrBytes::from_static_str(TOPIC))
-}
-
 pub fn create(broker: &Broker) {
-    let topic = CreatableTopic::default().with_name(name());
-    let topic = topic.with_num_partitions(1).with_replication_factor(1);
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let answer: CreateTopicsResponse =
-        Wire::connect(broker.port()).ask(ApiKey::CreateTopics, 5, &request);
+    let request = requests::create_topics([requests::new_topic(TOPIC, 1, 1, &[])], TIMEOUT_MS);
+    let answer = Wire::connect(broker.port()).request(5, &request);
     assert_eq!(answer.topics[0].error_code, 0);
 }
 
 pub fn delete(broker: &Broker) {
-    let request =
-        DeleteTopicsRequest::default().with_topic_names(vec![name()]).with_timeout_ms(TIMEOUT_MS);
-    let answer: DeleteTopicsResponse =
-        Wire::connect(broker.port()).ask(ApiKey::DeleteTopics, 4, &request);
+    let request = requests::delete_topic(TOPIC, TIMEOUT_MS, 4);
+    let answer = Wire::connect(broker.port()).request(4, &request);
     assert_eq!(answer.responses[0].error_code, 0);
 }
 

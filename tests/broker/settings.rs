@@ -3,28 +3,16 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{
-    incremental_alter_configs_request, ApiKey, BrokerId, DeleteTopicsRequest, DeleteTopicsResponse,
-    FetchRequest, FetchResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    MetadataRequest, MetadataResponse,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ApiKey, MetadataRequest};
 
 use crate::clients::read_all;
-use crate::hostile::{batch, create, name, produce};
+use crate::hostile::{batch, create, produce};
 use crate::support::http::get;
 use crate::support::wire::{Wire, TIMEOUT_MS};
 use crate::support::{eventually, Broker};
 
 fn metadata(wire: &mut Wire, topic: &str) -> (i16, usize) {
-    let wanted = MetadataRequestTopic::default().with_name(Some(name(topic)));
-    let request = MetadataRequest::default()
-        .with_topics(Some(vec![wanted]))
-        .with_allow_auto_topic_creation(true);
-    let answer: MetadataResponse = wire.ask(ApiKey::Metadata, 9, &request);
+    let answer = wire.request(9, &requests::metadata(&[topic]));
     (answer.topics[0].error_code, answer.topics[0].partitions.len())
 }
 
@@ -41,10 +29,7 @@ fn topics_stay_when_deletion_is_off() {
     let broker = Broker::start_with(&["--delete-topic-enable", "false"]);
     let mut wire = Wire::connect(broker.port());
     create(&mut wire, "kept", &[]);
-    let wanted = DeleteTopicState::default().with_name(Some(name("kept")));
-    let request =
-        DeleteTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-    let answer: DeleteTopicsResponse = wire.ask(ApiKey::DeleteTopics, 6, &request);
+    let answer = wire.request(6, &requests::delete_topic("kept", TIMEOUT_MS, 6));
     assert_eq!(answer.responses[0].error_code, 73);
     assert_eq!(metadata(&mut wire, "kept"), (0, 1));
 }
@@ -58,15 +43,9 @@ fn one_answer_is_no_larger_than_the_broker_allows() {
     for offset in 0..10 {
         assert_eq!(produce(&mut wire, "read", one.clone()), (0, offset));
     }
-    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-    let wanted = FetchTopic::default().with_topic(name("read")).with_partitions(vec![partition]);
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_bytes(1 << 20)
-        .with_max_wait_ms(100)
-        .with_session_epoch(-1)
-        .with_topics(vec![wanted]);
-    let answer: FetchResponse = wire.ask(ApiKey::Fetch, 12, &request);
+    let request =
+        requests::fetch("read", 0, 0, 1 << 20).with_max_bytes(1 << 20).with_max_wait_ms(100);
+    let answer = wire.request(12, &request);
     let records = answer.responses[0].partitions[0].records.clone().unwrap_or_default();
     assert_eq!(records.len(), 2000 / one.len() * one.len());
 }
@@ -126,14 +105,7 @@ fn connections_are_limited_by_address_and_while_running() {
 
 /// Sets a dynamic configuration of all brokers.
 fn alter(wire: &mut Wire, name: &'static str, value: &'static str) {
-    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-    let change = AlterableConfig::default()
-        .with_name(StrBytes::from_static_str(name))
-        .with_value(Some(StrBytes::from_static_str(value)));
-    let brokers = AlterConfigsResource::default().with_resource_type(4).with_configs(vec![change]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![brokers]);
-    let answer: IncrementalAlterConfigsResponse =
-        wire.ask(ApiKey::IncrementalAlterConfigs, 1, &request);
+    let answer = wire.request(1, &requests::set_config(requests::ALL_BROKERS, name, value));
     assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0]);
 }
 

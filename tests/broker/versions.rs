@@ -5,7 +5,7 @@
 
 use bytes::BytesMut;
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::StrBytes;
+use requests::text;
 
 use crate::clients::{consumer, producer};
 use crate::support::wire::Wire;
@@ -17,10 +17,6 @@ use uuid::Uuid;
 
 const TOPIC: &str = "asked";
 const GROUP: &str = "asking";
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_string())
-}
 
 fn topic() -> TopicName {
     TopicName(text(TOPIC))
@@ -38,10 +34,9 @@ fn every_advertised_version_is_answered() {
     let software = ApiVersionsRequest::default()
         .with_client_software_name(text("test"))
         .with_client_software_version(text("1"));
-    let advertised: ApiVersionsResponse = wire.ask(ApiKey::ApiVersions, 4, &software);
+    let advertised = wire.request(4, &software);
     assert!(advertised.api_keys.len() > 40, "{} APIs", advertised.api_keys.len());
-    let all: MetadataResponse =
-        wire.ask(ApiKey::Metadata, 12, &MetadataRequest::default().with_topics(None));
+    let all = wire.request(12, &MetadataRequest::default().with_topics(None));
     let known = all.topics.iter().find(|topic| topic.name == Some(self::topic()));
     let id = known.expect("the topic").topic_id;
     let mut problems = Vec::new();
@@ -106,42 +101,23 @@ fn request(key: ApiKey, version: i16, id: Uuid) -> Option<RequestKind> {
 fn data(key: ApiKey, version: i16, id: Uuid) -> Option<RequestKind> {
     Some(match key {
         ApiKey::Produce => {
-            use produce_request::{PartitionProduceData, TopicProduceData};
-            let partition = PartitionProduceData::default()
-                .with_records(Some(crate::hostile::batch(&[b"one more"]).into()));
-            let data = TopicProduceData::default().with_partition_data(vec![partition]);
-            let data = match version {
-                13.. => data.with_topic_id(id),
-                _ => data.with_name(topic()),
-            };
-            let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(5_000);
-            RequestKind::Produce(request.with_topic_data(vec![data]))
+            let batch = crate::hostile::batch(&[b"one more"]);
+            let mut request = requests::produce(TOPIC, 0, batch.into(), 5_000);
+            if version >= 13 {
+                request.topic_data[0].name = Default::default();
+                request.topic_data[0].topic_id = id;
+            }
+            request.into()
         }
         ApiKey::Fetch => {
-            use fetch_request::{FetchPartition, FetchTopic};
-            let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
-            let wanted = FetchTopic::default().with_partitions(vec![partition]);
-            let wanted = match version {
-                13.. => wanted.with_topic_id(id),
-                _ => wanted.with_topic(topic()),
-            };
-            let request = FetchRequest::default().with_max_wait_ms(100).with_min_bytes(1);
-            RequestKind::Fetch(request.with_max_bytes(1 << 20).with_topics(vec![wanted]))
+            let mut request = requests::fetch(TOPIC, 0, 0, 1 << 20);
+            if version >= 13 {
+                (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), id);
+            }
+            request.with_max_wait_ms(100).with_min_bytes(1).with_max_bytes(1 << 20).into()
         }
-        ApiKey::ListOffsets => {
-            use list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-            let partition = ListOffsetsPartition::default().with_timestamp(-1);
-            let wanted = ListOffsetsTopic::default().with_name(topic());
-            let wanted = wanted.with_partitions(vec![partition]);
-            let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1));
-            RequestKind::ListOffsets(request.with_topics(vec![wanted]))
-        }
-        ApiKey::Metadata => {
-            use metadata_request::MetadataRequestTopic;
-            let wanted = MetadataRequestTopic::default().with_name(Some(topic()));
-            let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
-            RequestKind::Metadata(request)
-        }
+        ApiKey::ListOffsets => requests::list_offsets(TOPIC, &[0], -1).into(),
+        ApiKey::Metadata => requests::metadata(&[TOPIC]).into(),
         ApiKey::ApiVersions => {
             let request = ApiVersionsRequest::default();
             RequestKind::ApiVersions(match version {
@@ -151,10 +127,7 @@ fn data(key: ApiKey, version: i16, id: Uuid) -> Option<RequestKind> {
                 _ => request,
             })
         }
-        ApiKey::InitProducerId => {
-            let request = InitProducerIdRequest::default().with_transaction_timeout_ms(60_000);
-            RequestKind::InitProducerId(request)
-        }
+        ApiKey::InitProducerId => requests::init_producer(Some(""), 60_000).into(),
         ApiKey::OffsetForLeaderEpoch => {
             use offset_for_leader_epoch_request::*;
             let partition = OffsetForLeaderPartition::default().with_leader_epoch(1);
@@ -166,14 +139,7 @@ fn data(key: ApiKey, version: i16, id: Uuid) -> Option<RequestKind> {
                 _ => request,
             })
         }
-        ApiKey::DeleteRecords => {
-            use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-            let partition = DeleteRecordsPartition::default().with_offset(1);
-            let wanted = DeleteRecordsTopic::default().with_name(topic());
-            let wanted = wanted.with_partitions(vec![partition]);
-            let request = DeleteRecordsRequest::default().with_timeout_ms(5_000);
-            RequestKind::DeleteRecords(request.with_topics(vec![wanted]))
-        }
+        ApiKey::DeleteRecords => requests::delete_records(TOPIC, 0, 1, 5_000).into(),
         ApiKey::DescribeProducers => {
             let wanted = describe_producers_request::TopicRequest::default()
                 .with_name(topic())
@@ -196,17 +162,8 @@ fn groups(key: ApiKey, version: i16) -> Option<RequestKind> {
             })
         }
         ApiKey::JoinGroup => {
-            use join_group_request::JoinGroupRequestProtocol;
-            let protocol = JoinGroupRequestProtocol::default().with_name(text("range"));
-            let request = JoinGroupRequest::default()
-                .with_group_id(GroupId(text(&format!("joined-{version}"))))
-                .with_session_timeout_ms(10_000)
-                .with_protocol_type(text("consumer"))
-                .with_protocols(vec![protocol]);
-            RequestKind::JoinGroup(match version {
-                1.. => request.with_rebalance_timeout_ms(10_000),
-                _ => request,
-            })
+            let rebalance_ms = if version >= 1 { 10_000 } else { -1 };
+            requests::join_group(&format!("joined-{version}"), b"", 10_000, rebalance_ms).into()
         }
         ApiKey::SyncGroup => RequestKind::SyncGroup(
             SyncGroupRequest::default().with_group_id(group()).with_member_id(member),
@@ -224,33 +181,8 @@ fn groups(key: ApiKey, version: i16) -> Option<RequestKind> {
                 _ => request.with_member_id(member),
             })
         }
-        ApiKey::OffsetCommit => {
-            use offset_commit_request::*;
-            let partition = OffsetCommitRequestPartition::default().with_committed_offset(3);
-            let wanted = OffsetCommitRequestTopic::default().with_name(topic());
-            let wanted = wanted.with_partitions(vec![partition]);
-            let request = OffsetCommitRequest::default().with_group_id(GroupId(text("other")));
-            RequestKind::OffsetCommit(request.with_topics(vec![wanted]))
-        }
-        ApiKey::OffsetFetch => {
-            use offset_fetch_request::*;
-            let request = OffsetFetchRequest::default();
-            RequestKind::OffsetFetch(match version {
-                8.. => {
-                    let wanted = OffsetFetchRequestTopics::default().with_name(topic());
-                    let wanted = wanted.with_partition_indexes(vec![0]);
-                    let wanted = OffsetFetchRequestGroup::default()
-                        .with_group_id(group())
-                        .with_topics(Some(vec![wanted]));
-                    request.with_groups(vec![wanted])
-                }
-                _ => {
-                    let wanted = OffsetFetchRequestTopic::default().with_name(topic());
-                    let wanted = wanted.with_partition_indexes(vec![0]);
-                    request.with_group_id(group()).with_topics(Some(vec![wanted]))
-                }
-            })
-        }
+        ApiKey::OffsetCommit => requests::commit("other", TOPIC, [(0, 3)], "").into(),
+        ApiKey::OffsetFetch => requests::offset_fetch(GROUP, TOPIC, 0, version).into(),
         ApiKey::OffsetDelete => {
             use offset_delete_request::*;
             let wanted = OffsetDeleteRequestTopic::default()
@@ -274,26 +206,12 @@ fn groups(key: ApiKey, version: i16) -> Option<RequestKind> {
 }
 
 fn admin(key: ApiKey, version: i16) -> Option<RequestKind> {
-    let named = |what: &str| TopicName(text(&format!("{what}-{version}")));
+    let made = format!("made-{version}");
     Some(match key {
         ApiKey::CreateTopics => {
-            let wanted = create_topics_request::CreatableTopic::default()
-                .with_name(named("made"))
-                .with_num_partitions(1)
-                .with_replication_factor(1);
-            let request = CreateTopicsRequest::default().with_timeout_ms(5_000);
-            RequestKind::CreateTopics(request.with_topics(vec![wanted]))
+            requests::create_topics([requests::new_topic(&made, 1, 1, &[])], 5_000).into()
         }
-        ApiKey::DeleteTopics => {
-            let request = DeleteTopicsRequest::default().with_timeout_ms(5_000);
-            RequestKind::DeleteTopics(match version {
-                6.. => {
-                    let state = delete_topics_request::DeleteTopicState::default();
-                    request.with_topics(vec![state.with_name(Some(named("made")))])
-                }
-                _ => request.with_topic_names(vec![named("made")]),
-            })
-        }
+        ApiKey::DeleteTopics => requests::delete_topic(&made, 5_000, version).into(),
         ApiKey::CreatePartitions => {
             let wanted = create_partitions_request::CreatePartitionsTopic::default()
                 .with_name(topic())
@@ -320,14 +238,7 @@ fn admin(key: ApiKey, version: i16) -> Option<RequestKind> {
             RequestKind::AlterConfigs(request)
         }
         ApiKey::IncrementalAlterConfigs => {
-            use incremental_alter_configs_request::*;
-            let change = AlterableConfig::default().with_name(text("retention.ms"));
-            let wanted = AlterConfigsResource::default()
-                .with_resource_type(2)
-                .with_resource_name(text(TOPIC))
-                .with_configs(vec![change.with_value(Some(text("2000000")))]);
-            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![wanted]);
-            RequestKind::IncrementalAlterConfigs(request)
+            requests::set_config((2, TOPIC), "retention.ms", "2000000").into()
         }
         ApiKey::DescribeQuorum => {
             use describe_quorum_request::{PartitionData, TopicData};

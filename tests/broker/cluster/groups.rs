@@ -6,21 +6,11 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Instant;
 
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
-use kafka_protocol::messages::{
-    ApiKey, FindCoordinatorRequest, FindCoordinatorResponse, GroupId, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-};
+use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
 
 use super::nodes::Cluster;
 use super::tell;
-use crate::hostile::name;
 use crate::support::wire::Wire;
 use crate::support::PATIENCE;
 
@@ -90,7 +80,7 @@ fn commit_some(ports: [u16; 3], mut left: Vec<usize>) -> Vec<usize> {
         assert!(Instant::now() < deadline, "nobody takes the offsets of {} groups", left.len());
         let keys = left.iter().map(|number| group(*number)).collect();
         let asked = FindCoordinatorRequest::default().with_coordinator_keys(keys);
-        let found: FindCoordinatorResponse = wires[0].ask(ApiKey::FindCoordinator, 4, &asked);
+        let found = wires[0].request(4, &asked);
         let mut coordinators = found.coordinators.iter();
         left.retain(|number| {
             let found = coordinators.next().map_or(-1, |found| found.node_id.0);
@@ -105,14 +95,8 @@ fn commit_some(ports: [u16; 3], mut left: Vec<usize>) -> Vec<usize> {
 
 /// Commits the offset of a group; gives the error code.
 fn commit(wire: &mut Wire, number: usize) -> i16 {
-    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset(number));
-    let topic =
-        OffsetCommitRequestTopic::default().with_name(name(TOPIC)).with_partitions(vec![partition]);
-    let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(group(number)))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(vec![topic]);
-    let answer: OffsetCommitResponse = wire.ask(ApiKey::OffsetCommit, 7, &request);
+    let request = requests::commit(&group(number), TOPIC, [(0, offset(number))], "");
+    let answer = wire.request(7, &request);
     answer.topics[0].partitions[0].error_code
 }
 
@@ -145,27 +129,6 @@ fn poll(port: u16, first: usize, asked: &Mutex<Asked>) {
 
 /// Error code and offset of a group.
 fn committed(wire: &mut Wire, number: usize, version: i16) -> (i16, i64) {
-    if version < 8 {
-        let topic = OffsetFetchRequestTopic::default()
-            .with_name(name(TOPIC))
-            .with_partition_indexes(vec![0]);
-        let request = OffsetFetchRequest::default()
-            .with_group_id(GroupId(group(number)))
-            .with_topics(Some(vec![topic]));
-        let answer: OffsetFetchResponse = wire.ask(ApiKey::OffsetFetch, version, &request);
-        let found = answer.topics.first().map(|topic| &topic.partitions[0]);
-        let (code, offset) = found.map_or((0, -1), |it| (it.error_code, it.committed_offset));
-        return (if answer.error_code == 0 { code } else { answer.error_code }, offset);
-    }
-    let topic =
-        OffsetFetchRequestTopics::default().with_name(name(TOPIC)).with_partition_indexes(vec![0]);
-    let asked = OffsetFetchRequestGroup::default()
-        .with_group_id(GroupId(group(number)))
-        .with_topics(Some(vec![topic]));
-    let request = OffsetFetchRequest::default().with_groups(vec![asked]);
-    let answer: OffsetFetchResponse = wire.ask(ApiKey::OffsetFetch, version, &request);
-    let told = &answer.groups[0];
-    let found = told.topics.first().map(|topic| &topic.partitions[0]);
-    let (code, offset) = found.map_or((0, -1), |it| (it.error_code, it.committed_offset));
-    (if told.error_code == 0 { code } else { told.error_code }, offset)
+    let request = requests::offset_fetch(&group(number), TOPIC, 0, version);
+    requests::committed(&wire.request(version, &request), version)
 }

@@ -5,13 +5,11 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{ApiKey, BrokerId, MetadataRequest, MetadataResponse};
+use kafka_protocol::messages::{BrokerId, MetadataResponse};
 
 use super::links::Links;
 use super::tell;
-use crate::hostile::name;
 use crate::support::wire::Wire;
 use crate::support::{ports, run, Broker, Host};
 
@@ -145,11 +143,8 @@ impl Cluster {
 
     /// What a node shows, of one topic or of none.
     fn metadata(&self, asked: usize, topic: Option<&str>) -> MetadataResponse {
-        let named = |topic| MetadataRequestTopic::default().with_name(Some(name(topic)));
-        let request = MetadataRequest::default()
-            .with_topics(Some(topic.map(named).into_iter().collect()))
-            .with_allow_auto_topic_creation(false);
-        Wire::connect(self.port(asked)).ask(ApiKey::Metadata, 12, &request)
+        let request = requests::metadata(topic.as_slice()).with_allow_auto_topic_creation(false);
+        Wire::connect(self.port(asked)).request(12, &request)
     }
 
     /// The brokers that a node lists.

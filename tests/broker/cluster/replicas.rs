@@ -3,11 +3,8 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest, FetchResponse};
 use net::batch::{BatchHeader, Batches};
 
-use crate::hostile::name;
 use crate::support::wire::Wire;
 use crate::support::PATIENCE;
 
@@ -26,19 +23,9 @@ pub fn read(port: u16, topic: &str, partition: i32, end: i64) -> Vec<u8> {
 }
 
 fn fetch(wire: &mut Wire, topic: &str, partition: i32, offset: i64) -> Bytes {
-    let partition = FetchPartition::default()
-        .with_partition(partition)
-        .with_fetch_offset(offset)
-        .with_partition_max_bytes(8 << 20);
-    let wanted = FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_bytes(8 << 20)
-        .with_min_bytes(1)
-        .with_max_wait_ms(200)
-        .with_session_epoch(-1)
-        .with_topics(vec![wanted]);
-    let answer: FetchResponse = wire.ask(ApiKey::Fetch, 12, &request);
+    let request = requests::fetch(topic, partition, offset, 8 << 20);
+    let request = request.with_max_bytes(8 << 20).with_min_bytes(1).with_max_wait_ms(200);
+    let answer = wire.request(12, &request);
     answer.responses[0].partitions[0].records.clone().unwrap_or_default()
 }
 

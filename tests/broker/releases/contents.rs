@@ -7,15 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_request as epochs;
 use kafka_protocol::messages::*;
 use net::batch::{Batch, Batches};
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
+use requests::text;
 
-use super::nodes::{message, text, Nodes};
+use super::nodes::{message, Nodes};
 use super::tiered::EXCLUDED;
 use super::workload::{BEGIN_MS, COMPACTED, TRANSACTIONAL_ID};
 
@@ -125,9 +124,7 @@ fn partition(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
 }
 
 pub fn offset_at(nodes: &Nodes, topic: &str, number: i32, timestamp: i64) -> i64 {
-    let asked = message!(ListOffsetsPartition { partition_index: number, timestamp: timestamp });
-    let topic = message!(ListOffsetsTopic { name: text(topic), partitions: vec![asked] });
-    let request = message!(ListOffsetsRequest { replica_id: BrokerId(-1), topics: vec![topic] });
+    let request = requests::list_offsets(topic, &[number], timestamp);
     // Only the question for the first local offset needs version 8.
     let version = if timestamp < -3 { 8 } else { 7 };
     let response = nodes.ask(version, &request, |it| it.topics[0].partitions[0].error_code);
@@ -144,13 +141,7 @@ pub fn read(
 ) -> (Vec<Batch>, BTreeSet<(i64, i64)>) {
     let (mut batches, mut aborted) = (Vec::new(), BTreeSet::new());
     while offset < end {
-        let asked = message!(FetchPartition {
-            partition: number,
-            fetch_offset: offset,
-            partition_max_bytes: 1 << 20
-        });
-        let topics = vec![message!(FetchTopic { topic: text(topic), partitions: vec![asked] })];
-        let request = message!(FetchRequest { isolation_level: 1, topics: topics });
+        let request = requests::fetch(topic, number, offset, 1 << 20).with_isolation_level(1);
         let is_empty = |it: &FetchResponse| {
             it.responses[0].partitions[0].records.as_ref().is_none_or(Bytes::is_empty)
         };

@@ -5,8 +5,9 @@ use std::net::{Ipv4Addr, TcpStream};
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+use requests::text;
 
-use super::nodes::{message, text, Nodes};
+use super::nodes::{message, Nodes};
 use super::{
     admin_token_file, assert_whole, open_cluster, open_node, workload, BEFORE_LEVELS, FIRST,
 };

@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
 use crate::cluster::Cluster;
 use crate::support::wire::Wire;
@@ -28,10 +27,10 @@ impl Nodes {
         request: &R,
         error: impl Fn(&R::Response) -> i16,
     ) -> R::Response {
-        let (key, deadline) = (ApiKey::try_from(R::KEY).unwrap(), Instant::now() + PATIENCE);
+        let deadline = Instant::now() + PATIENCE;
         loop {
             for port in &self.0 {
-                let response = Wire::connect(*port).ask(key, version, request);
+                let response = Wire::connect(*port).request(version, request);
                 if error(&response) == 0 {
                     return response;
                 }
@@ -40,11 +39,6 @@ impl Nodes {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
-}
-
-/// Any of the protocol's kinds of text.
-pub fn text<T: From<StrBytes>>(text: &str) -> T {
-    StrBytes::from_string(text.to_owned()).into()
 }
 
 /// A message with these fields, and defaults in all others.

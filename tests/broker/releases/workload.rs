@@ -3,23 +3,13 @@
 //! Values are runs of one byte, so that the archives are small.
 
 use bytes::Bytes;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
 use net::builder::BatchBuilder;
 use net::compress::Codec;
+use requests::text;
 
 use super::contents;
-use super::nodes::{message, text, Nodes};
+use super::nodes::{message, Nodes};
 
 pub const BEGIN_MS: i64 = 1_700_000_000_000;
 pub const COMPACTED: &str = "compacted";
@@ -72,16 +62,8 @@ pub fn end(nodes: &Nodes) {
     ["deleted", "again"].iter().for_each(|topic| delete(nodes, topic));
     create(nodes, "again", 2, &[("compression.type", "zstd")]);
     create(nodes, "late", 1, &[]);
-    let more = message!(create_partitions_request::CreatePartitionsTopic {
-        name: text("orders"),
-        count: 4,
-        assignments: None
-    });
-    nodes.ask(
-        3,
-        &message!(CreatePartitionsRequest { topics: vec![more], timeout_ms: TIMEOUT_MS }),
-        |it| it.results[0].error_code,
-    );
+    let more = requests::create_partitions("orders", 4, TIMEOUT_MS);
+    nodes.ask(3, &more, |it| it.results[0].error_code);
     let classic = join_classic(nodes);
     commit(nodes, "classic", Some(classic), 5);
     commit(nodes, "simple", None, 7);
@@ -131,13 +113,7 @@ pub fn later_features(nodes: &Nodes) {
     }
     create(nodes, "transactions", 1, &[]);
     [true, false, true, false].into_iter().for_each(|commits| transact(nodes, commits));
-    let join = message!(ConsumerGroupHeartbeatRequest {
-        group_id: text("consumer"),
-        member_id: text("member"),
-        rebalance_timeout_ms: TIMEOUT_MS,
-        subscribed_topic_names: Some(vec![text("orders")]),
-        topic_partitions: Some(Vec::new()),
-    });
+    let join = requests::subscribe("consumer", "member", "orders");
     let epoch = nodes.ask(1, &join, |it| it.error_code).member_epoch;
     commit(nodes, "consumer", Some(("member".to_owned(), epoch)), 9);
     secure(nodes);
@@ -189,28 +165,14 @@ fn secure(nodes: &Nodes) {
 
 fn transact(nodes: &Nodes, commits: bool) {
     let (id, epoch) = producer_id(nodes, Some(TRANSACTIONAL_ID));
-    let topic = message!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
-        name: text("transactions"),
-        partitions: vec![0]
-    });
-    let add = message!(AddPartitionsToTxnRequest {
-        v3_and_below_transactional_id: text(TRANSACTIONAL_ID),
-        v3_and_below_producer_id: ProducerId(id),
-        v3_and_below_producer_epoch: epoch,
-        v3_and_below_topics: vec![topic],
-    });
+    let producer = (TRANSACTIONAL_ID, ProducerId(id), epoch);
+    let add = requests::add_partitions(producer, "transactions", &[0]);
     nodes.ask(3, &add, |it| {
         it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     });
     let batch = plain(epoch.into(), 3000).producer(id, epoch, 0).transactional();
     let offset = produce(nodes, "transactions", 0, batch.build().unwrap().bytes);
-    let end = message!(EndTxnRequest {
-        transactional_id: text(TRANSACTIONAL_ID),
-        producer_id: ProducerId(id),
-        producer_epoch: epoch,
-        committed: commits,
-    });
-    nodes.ask(3, &end, |it| it.error_code);
+    nodes.ask(3, &requests::end_transaction(producer, commits), |it| it.error_code);
     // Until the marker is there.
     contents::read(nodes, "transactions", 0, offset, offset + 2);
 }
@@ -259,55 +221,27 @@ pub fn send(nodes: &Nodes, topic: &str, partition: i32, batch: BatchBuilder) -> 
 
 /// Returns the offset of the batch.
 pub fn produce(nodes: &Nodes, topic: &str, partition: i32, batch: Bytes) -> i64 {
-    let data = message!(PartitionProduceData { index: partition, records: Some(batch) });
-    let request = message!(ProduceRequest {
-        transactional_id: (topic == "transactions").then(|| text(TRANSACTIONAL_ID)),
-        acks: -1,
-        timeout_ms: TIMEOUT_MS,
-        topic_data: vec![message!(TopicProduceData {
-            name: text(topic),
-            partition_data: vec![data]
-        })],
-    });
-    let answer = nodes.ask(9, &request, |it| it.responses[0].partition_responses[0].error_code);
-    answer.responses[0].partition_responses[0].base_offset
+    let id = (topic == "transactions").then(|| text(TRANSACTIONAL_ID));
+    let request = requests::produce(topic, partition, batch, TIMEOUT_MS).with_transactional_id(id);
+    requests::produced(&nodes.ask(9, &request, |it| requests::produced(it).0)).1
 }
 
 pub fn create(nodes: &Nodes, name: &str, partitions: i32, settings: &[(&str, &str)]) {
-    let setting = |(name, value): &(&str, &str)| {
-        message!(CreatableTopicConfig { name: text(name), value: Some(text(value)) })
-    };
-    let topic = message!(CreatableTopic {
-        name: text(name),
-        num_partitions: partitions,
-        replication_factor: -1,
-        configs: settings.iter().map(setting).collect(),
-    });
-    let request = message!(CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS });
-    nodes.ask(7, &request, |it| it.topics[0].error_code);
+    let topic = requests::new_topic(name, partitions, -1, settings);
+    nodes.ask(7, &requests::create_topics([topic], TIMEOUT_MS), |it| it.topics[0].error_code);
 }
 
 pub fn delete(nodes: &Nodes, topic: &str) {
-    let request =
-        message!(DeleteTopicsRequest { topic_names: vec![text(topic)], timeout_ms: TIMEOUT_MS });
-    nodes.ask(5, &request, |it| it.responses[0].error_code);
+    nodes.ask(5, &requests::delete_topic(topic, TIMEOUT_MS, 5), |it| it.responses[0].error_code);
 }
 
 pub fn alter(nodes: &Nodes, kind: i8, resource: &str, name: &str, value: &str) {
-    let configs = vec![message!(AlterableConfig { name: text(name), value: Some(text(value)) })];
-    let resource = message!(AlterConfigsResource {
-        resource_type: kind,
-        resource_name: text(resource),
-        configs: configs
-    });
-    let request = message!(IncrementalAlterConfigsRequest { resources: vec![resource] });
+    let request = requests::set_config((kind, resource), name, value);
     nodes.ask(1, &request, |it| it.responses[0].error_code);
 }
 
 pub fn trim(nodes: &Nodes, topic: &str, offset: i64) {
-    let partitions = vec![message!(DeleteRecordsPartition { offset: offset })];
-    let topics = vec![message!(DeleteRecordsTopic { name: text(topic), partitions: partitions })];
-    let request = message!(DeleteRecordsRequest { topics: topics, timeout_ms: TIMEOUT_MS });
+    let request = requests::delete_records(topic, 0, offset, TIMEOUT_MS);
     nodes.ask(2, &request, |it| it.topics[0].partitions[0].error_code);
 }
 
@@ -319,24 +253,14 @@ fn find_coordinator(nodes: &Nodes, kind: i8, key: &str) {
 
 fn producer_id(nodes: &Nodes, transactional: Option<&str>) -> (i64, i16) {
     transactional.into_iter().for_each(|id| find_coordinator(nodes, 1, id));
-    let request = message!(InitProducerIdRequest {
-        transactional_id: transactional.map(text),
-        transaction_timeout_ms: TIMEOUT_MS
-    });
-    let answer = nodes.ask(2, &request, |it| it.error_code);
+    let answer =
+        nodes.ask(2, &requests::init_producer(transactional, TIMEOUT_MS), |it| it.error_code);
     (answer.producer_id.0, answer.producer_epoch)
 }
 
 /// Returns the member and its generation.
 fn join_classic(nodes: &Nodes) -> (String, i32) {
-    let protocol = message!(join_group_request::JoinGroupRequestProtocol { name: text("range") });
-    let join = message!(JoinGroupRequest {
-        group_id: text("classic"),
-        session_timeout_ms: 300_000,
-        rebalance_timeout_ms: TIMEOUT_MS,
-        protocol_type: text("consumer"),
-        protocols: vec![protocol],
-    });
+    let join = requests::join_group("classic", b"", 300_000, TIMEOUT_MS);
     let joined = nodes.ask(3, &join, |it| it.error_code);
     let (member, generation) = (joined.member_id.to_string(), joined.generation_id);
     let sync = message!(SyncGroupRequest {
@@ -351,22 +275,9 @@ fn join_classic(nodes: &Nodes) -> (String, i32) {
 pub fn commit(nodes: &Nodes, group: &str, member: Option<(String, i32)>, offset: i64) {
     find_coordinator(nodes, 0, group);
     let (member, generation) = member.unwrap_or((String::new(), -1));
-    let partition = |number: i32| {
-        message!(OffsetCommitRequestPartition {
-            partition_index: number,
-            committed_offset: offset + i64::from(number),
-            committed_metadata: Some(text(group)),
-        })
-    };
-    let topic = message!(OffsetCommitRequestTopic {
-        name: text("orders"),
-        partitions: (0..3).map(partition).collect()
-    });
-    let request = message!(OffsetCommitRequest {
-        group_id: text(group),
-        generation_id_or_member_epoch: generation,
-        member_id: text(&member),
-        topics: vec![topic],
-    });
+    let offsets = (0..3).map(|number| (number, offset + i64::from(number)));
+    let request = requests::commit(group, "orders", offsets, group)
+        .with_generation_id_or_member_epoch(generation)
+        .with_member_id(text(&member));
     nodes.ask(9, &request, |it| it.topics[0].partitions[0].error_code);
 }

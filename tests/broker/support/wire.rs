@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use kafka_protocol::protocol::{self, Decodable, Encodable, StrBytes};
 use socket2::{Domain, Socket, Type};
 
 use super::PATIENCE;
@@ -113,6 +113,11 @@ impl Wire {
         let response = Response::decode(&mut answer, version).unwrap();
         assert!(answer.is_empty(), "{} bytes after the answer", answer.len());
         response
+    }
+
+    /// As [`Wire::ask`], for the API and the response that belong to the request's type.
+    pub fn request<R: protocol::Request>(&mut self, version: i16, request: &R) -> R::Response {
+        self.ask(ApiKey::try_from(R::KEY).unwrap(), version, request)
     }
 }
 
