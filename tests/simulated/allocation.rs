@@ -14,9 +14,7 @@ use std::sync::{mpsc, Arc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{MetadataRequest, ProduceRequest, ResponseHeader, TopicName};
+use kafka_protocol::messages::{MetadataRequest, ProduceRequest, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 use net::builder::BatchBuilder;
 use net::client::encode_frame;
@@ -68,7 +66,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-const TOPIC: TopicName = TopicName(StrBytes::from_static_str("counted"));
+const TOPIC: &str = "counted";
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Record bytes of a request, however many records they are cut into.
 const PAYLOAD_BYTES: usize = 512_000;
@@ -118,10 +116,7 @@ fn exchange<R: Request>(stream: &mut TcpStream, frame: &[u8], version: i16) -> R
 }
 
 fn create(stream: &mut TcpStream) {
-    let asked = MetadataRequestTopic::default().with_name(Some(TOPIC));
-    let request = MetadataRequest::default()
-        .with_topics(Some(vec![asked]))
-        .with_allow_auto_topic_creation(true);
+    let request = requests::metadata(&[TOPIC]);
     let answer = exchange::<MetadataRequest>(stream, &frame(&request, 9), 9);
     assert_eq!(answer.topics[0].error_code, 0);
 }
@@ -132,15 +127,7 @@ fn produce(records: usize, payload_bytes: usize) -> Bytes {
     let batch = (0..records)
         .fold(BatchBuilder::new(), |batch, _| batch.record(1_000, None, Some(&value)))
         .build();
-    let data = PartitionProduceData::default()
-        .with_index(0)
-        .with_records(Some(batch.expect("a batch").bytes));
-    let topic = TopicProduceData::default().with_name(TOPIC).with_partition_data(vec![data]);
-    let request = ProduceRequest::default()
-        .with_acks(-1)
-        .with_timeout_ms(30_000)
-        .with_topic_data(vec![topic]);
-    frame(&request, 9)
+    frame(&requests::produce(TOPIC, 0, batch.expect("a batch").bytes, 30_000), 9)
 }
 
 /// What one request costs the shard.

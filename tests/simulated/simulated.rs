@@ -3,7 +3,9 @@
 //! One program for all of them, so that the broker's generic code is compiled and linked once.
 
 mod cluster;
+mod connection;
 mod disk;
+mod job;
 #[path = "../broker/support/length.rs"]
 mod length;
 mod node;

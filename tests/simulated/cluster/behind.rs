@@ -3,14 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{
-    DeleteRecordsRequest, DeleteTopicsRequest, ProduceRequest, TopicName,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::TopicName;
 use net::builder::BatchBuilder;
 use rt::sim::{CrashKind, DiskFaults};
 
@@ -44,9 +37,7 @@ impl ClusterClient {
     pub async fn delete(&self, asked: usize, topic: &'static str) {
         /// `__meta` has no leader yet.
         const NOT_CONTROLLER: i16 = 41;
-        let name = TopicName(StrBytes::from_static_str(topic));
-        let request =
-            DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(30_000);
+        let request = requests::delete_topic(topic, 30_000, 5);
         while let code @ 1.. = self.call(asked, &request, 5).await.responses[0].error_code {
             assert_eq!(code, NOT_CONTROLLER);
         }
@@ -54,14 +45,7 @@ impl ClusterClient {
 
     /// Deletes all records of a partition.
     pub async fn delete_records(&self, leader: usize, topic: &'static str, partition: usize) {
-        let partition = DeleteRecordsPartition::default()
-            .with_partition_index(partition as i32)
-            .with_offset(-1);
-        let topic = DeleteRecordsTopic::default()
-            .with_name(TopicName(StrBytes::from_static_str(topic)))
-            .with_partitions(vec![partition]);
-        let request =
-            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+        let request = requests::delete_records(topic, partition as i32, -1, 10_000);
         let answer = self.call(leader, &request, 2).await;
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
     }
@@ -74,19 +58,7 @@ impl ClusterClient {
         partition: usize,
     ) -> (i16, i64) {
         let batch = BatchBuilder::new().producer(77, 0, 0).record(0, None, Some(b"once"));
-        let partition = PartitionProduceData::default()
-            .with_index(partition as i32)
-            .with_records(Some(batch.build().expect("a batch").bytes));
-        let topic = TopicProduceData::default()
-            .with_name(TopicName(StrBytes::from_static_str(topic)))
-            .with_partition_data(vec![partition]);
-        let request = ProduceRequest::default()
-            .with_acks(-1)
-            .with_timeout_ms(10_000)
-            .with_topic_data(vec![topic]);
-        let answer = self.call(leader, &request, 9).await;
-        let partition = &answer.responses[0].partition_responses[0];
-        (partition.error_code, partition.base_offset)
+        self.produce_batch(leader, topic, partition, batch).await
     }
 }
 
@@ -183,40 +155,32 @@ fn a_replica_begins_anew_when_what_it_lacks_was_deleted() {
         let cluster = Cluster::new(seed, 3);
         cluster.await_starts(1);
         let long = "long enough to fill blocks ".repeat(400);
-        let (first, second) = (long.clone(), long);
-        cluster.client(move |client| {
-            let long = first.clone();
-            async move {
-                assert_eq!(client.create(1, "spread", 3, 3).await, 0);
-                for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate()
-                {
-                    assert_eq!(client.produce(leader, "spread", partition, &long).await, (0, 0));
-                }
-                client.in_sync(1, "spread", &[1, 2, 3]).await;
+        let first = long.clone();
+        cluster.client(move |client| async move {
+            assert_eq!(client.create(1, "spread", 3, 3).await, 0);
+            for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
+                assert_eq!(client.produce(leader, "spread", partition, &first).await, (0, 0));
             }
+            client.in_sync(1, "spread", &[1, 2, 3]).await;
         });
         let away = 1 + seed as usize % 3;
         let asked = away % 3 + 1;
         // Its records are in segments by now.
         cluster.world.run_for(Duration::from_secs(7));
         cluster.crash(away, CrashKind::PowerCut);
-        cluster.client(move |client| {
-            let long = second.clone();
-            async move {
-                client.leaders_but(asked, "spread", away).await;
-                let leaders = client.leaders(asked, "spread").await;
-                for (partition, leader) in leaders.into_iter().enumerate() {
-                    assert_eq!(client.produce_once(leader, "spread", partition).await, (0, 1));
-                    assert_eq!(client.produce(leader, "spread", partition, &long).await, (0, 2));
-                    client.delete_records(leader, "spread", partition).await;
-                }
-                // Checkpoints pass all of that.
-                client.shard.sleep(Duration::from_secs(12)).await;
-                for (partition, leader) in
-                    client.leaders(asked, "spread").await.into_iter().enumerate()
-                {
-                    assert_eq!(client.produce(leader, "spread", partition, &long).await, (0, 3));
-                }
+        cluster.client(move |client| async move {
+            client.leaders_but(asked, "spread", away).await;
+            let leaders = client.leaders(asked, "spread").await;
+            for (partition, leader) in leaders.into_iter().enumerate() {
+                assert_eq!(client.produce_once(leader, "spread", partition).await, (0, 1));
+                assert_eq!(client.produce(leader, "spread", partition, &long).await, (0, 2));
+                client.delete_records(leader, "spread", partition).await;
+            }
+            // Checkpoints pass all of that.
+            client.shard.sleep(Duration::from_secs(12)).await;
+            for (partition, leader) in client.leaders(asked, "spread").await.into_iter().enumerate()
+            {
+                assert_eq!(client.produce(leader, "spread", partition, &long).await, (0, 3));
             }
         });
         interrupt(&cluster, away, 5);

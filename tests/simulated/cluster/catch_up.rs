@@ -6,7 +6,7 @@ use net::builder::BatchBuilder;
 use rt::sim::{assert_revealed, CrashKind, DiskFaults};
 use rt::Mutation;
 
-use crate::cluster::client::{produce_request, ClusterClient};
+use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
 use crate::seeds::for_seeds;
 
@@ -17,8 +17,7 @@ impl ClusterClient {
     pub async fn produce_bytes(&self, leader: usize, partition: usize, bytes: usize) -> i16 {
         let batch =
             BatchBuilder::new().record(self.shard.wall_ms(), None, Some(&vec![b'x'; bytes]));
-        let request = produce_request(TOPIC, partition, batch.build().unwrap().bytes);
-        self.call(leader, &request, 9).await.responses[0].partition_responses[0].error_code
+        self.produce_batch(leader, TOPIC, partition, batch).await.0
     }
 }
 

@@ -7,30 +7,19 @@ use bytes::Bytes;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    describe_quorum_response, AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest,
-    DescribeQuorumRequest, FetchRequest, FindCoordinatorRequest, GroupId,
-    IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    describe_quorum_response, AlterPartitionReassignmentsRequest, BrokerId, DescribeQuorumRequest,
+    FetchRequest, FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
     OffsetCommitRequest, OffsetFetchRequest, ProduceRequest, ProduceResponse, TopicName,
     UnregisterBrokerRequest,
 };
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 use net::batch::Batch;
 use net::builder::BatchBuilder;
 use net::client::{Client, ClientError};
+use requests::text;
 use rt::Shard;
 
 use crate::cluster::ground::PORT;
@@ -67,12 +56,8 @@ impl ClusterClient {
 
     /// Has node `asked` create a topic; gives the error code.
     pub async fn create(&self, asked: usize, topic: &str, partitions: usize, replicas: i16) -> i16 {
-        let topic = CreatableTopic::default()
-            .with_name(name(topic))
-            .with_num_partitions(partitions as i32)
-            .with_replication_factor(replicas);
-        let request =
-            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+        let topic = requests::new_topic(topic, partitions as i32, replicas, &[]);
+        let request = requests::create_topics([topic], 30_000);
         self.call(asked, &request, 5).await.topics[0].error_code
     }
 
@@ -174,9 +159,7 @@ impl ClusterClient {
         partition: usize,
         value: &str,
     ) -> (i16, i64) {
-        let answer = self.write(node, topic, partition, value).await;
-        let partition = &answer.responses[0].partition_responses[0];
-        (partition.error_code, partition.base_offset)
+        requests::produced(&self.write(node, topic, partition, value).await)
     }
 
     /// The same with the whole answer.
@@ -193,30 +176,27 @@ impl ClusterClient {
         self.call(node, &produce_request(topic, partition, records), 10).await
     }
 
+    /// Writes a batch at a broker; gives code and offset.
+    pub async fn produce_batch(
+        &self,
+        node: usize,
+        topic: &str,
+        partition: usize,
+        batch: BatchBuilder,
+    ) -> (i16, i64) {
+        let request = produce_request(topic, partition, batch.build().expect("a batch").bytes);
+        requests::produced(&self.call(node, &request, 9).await)
+    }
+
     /// Changes a setting of a topic through node `asked`.
     pub async fn set(&self, asked: usize, topic: &str, key: &str, value: &str) {
         assert_eq!(self.alter(asked, (2, topic), key, value).await, 0);
     }
 
     /// Changes a setting of the resource with this type and name; gives the error code.
-    pub async fn alter(
-        &self,
-        asked: usize,
-        (kind, name): (i8, &str),
-        key: &str,
-        value: &str,
-    ) -> i16 {
-        let text = |text: &str| StrBytes::from_string(text.to_owned());
-        let config = AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(0)
-            .with_value(Some(text(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(kind)
-            .with_resource_name(text(name))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        self.call(asked, &request, 1).await.responses[0].error_code
+    pub async fn alter(&self, asked: usize, resource: (i8, &str), key: &str, value: &str) -> i16 {
+        self.call(asked, &requests::set_config(resource, key, value), 1).await.responses[0]
+            .error_code
     }
 
     /// Has the replicas of a partition moved to these nodes; returns when that has begun.
@@ -283,26 +263,19 @@ impl ClusterClient {
 
     /// The node from which a consumer in `rack` is told to read; -1 if it is to stay.
     pub async fn nearer(&self, node: usize, topic: &str, partition: usize, rack: &str) -> i32 {
-        let rack = StrBytes::from_string(rack.to_owned());
-        let request = fetch_request(topic, partition, 0).with_rack_id(rack);
+        let request = fetch_request(topic, partition, 0).with_rack_id(text(rack));
         let answer = self.call(node, &request, 11).await;
         answer.responses[0].partitions[0].preferred_read_replica.0
     }
 
     /// Code and the offset that the next record gets.
     pub async fn end(&self, node: usize, topic: &str, partition: usize) -> (i16, i64) {
-        let answer = self.call(node, &end_request(topic, partition), 5).await;
-        let partition = &answer.topics[0].partitions[0];
-        (partition.error_code, partition.offset)
+        requests::listed(&self.call(node, &end_request(topic, partition), 5).await)
     }
 }
 
 pub fn produce_request(topic: &str, partition: usize, records: Bytes) -> ProduceRequest {
-    let partition =
-        PartitionProduceData::default().with_index(partition as i32).with_records(Some(records));
-    let topic =
-        TopicProduceData::default().with_name(name(topic)).with_partition_data(vec![partition]);
-    ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![topic])
+    requests::produce(topic, partition as i32, records, 10_000)
 }
 
 fn assign_request(
@@ -321,42 +294,25 @@ fn assign_request(
 
 /// For the offset that the next record gets.
 pub fn end_request(topic: &str, partition: usize) -> ListOffsetsRequest {
-    let partition =
-        ListOffsetsPartition::default().with_partition_index(partition as i32).with_timestamp(-1);
-    let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic])
+    requests::list_offsets(topic, &[partition as i32], -1)
 }
 
 pub fn coordinator_request(group: &str) -> FindCoordinatorRequest {
-    let keys = vec![StrBytes::from_string(group.to_owned())];
-    FindCoordinatorRequest::default().with_coordinator_keys(keys)
+    FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)])
 }
 
 /// Commits an offset of partition 0 without being a member.
 pub fn commit_request(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
-    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-    let topic =
-        OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-    OffsetCommitRequest::default()
-        .with_group_id(group_id(group))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(vec![topic])
+    requests::commit(group, topic, [(0, offset)], "")
 }
 
 /// For the committed offset of partition 0.
 pub fn committed_request(group: &str, topic: &str) -> OffsetFetchRequest {
-    let topic =
-        OffsetFetchRequestTopic::default().with_name(name(topic)).with_partition_indexes(vec![0]);
-    OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(Some(vec![topic]))
+    requests::offset_fetch(group, topic, 0, 7)
 }
 
 pub fn fetch_request(topic: &str, partition: usize, offset: i64) -> FetchRequest {
-    let partition = FetchPartition::default()
-        .with_partition(partition as i32)
-        .with_fetch_offset(offset)
-        .with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
-    FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic])
+    requests::fetch(topic, partition as i32, offset, 1 << 20).with_max_bytes(1 << 20)
 }
 
 /// The answer to a fetch of one partition.
@@ -365,10 +321,6 @@ pub struct Fetched {
     pub records: i32,
 }
 
-pub fn group_id(group: &str) -> GroupId {
-    GroupId(StrBytes::from_string(group.to_owned()))
-}
-
 pub fn name(topic: &str) -> TopicName {
-    TopicName(StrBytes::from_string(topic.to_owned()))
+    text(topic)
 }

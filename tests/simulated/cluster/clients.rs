@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use kafka_protocol::messages::{InitProducerIdRequest, MetadataRequest, ProduceRequest};
+use kafka_protocol::messages::{MetadataRequest, ProduceRequest};
 use kafka_protocol::protocol::Request;
 use net::builder::BatchBuilder;
 use net::client::Client;
@@ -93,11 +93,7 @@ impl ClusterClient {
     }
 
     async fn producer_id(&self) -> Result<i64, Broken> {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(None)
-            .with_transaction_timeout_ms(60_000)
-            .with_producer_id((-1).into())
-            .with_producer_epoch(-1);
+        let request = requests::init_producer(None, 60_000);
         let answer = self.ask(self.random_node(), &request, 2).await?;
         if answer.error_code == 0 {
             Ok(answer.producer_id.0)

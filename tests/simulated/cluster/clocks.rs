@@ -1,12 +1,9 @@
 //! A node whose clock is wrong.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
 
-use crate::cluster::client::produce_request;
 use crate::cluster::ground::Cluster;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
@@ -22,27 +19,19 @@ fn a_clock_that_is_ahead_deletes_nothing() {
         }
     });
     cluster.await_starts(1);
-    let coordinator = Rc::new(Cell::new(0));
-    let found = coordinator.clone();
-    cluster.client(move |client| {
-        let found = found.clone();
-        async move {
-            client.acquainted(3).await;
-            assert_eq!(client.create(1, "spread", 3, 3).await, 0);
-            for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
-                let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"new"));
-                let request =
-                    produce_request("spread", partition, batch.build().expect("a batch").bytes);
-                let answer = client.call(leader, &request, 9).await;
-                assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-            }
-            found.set(client.coordinator(1, "readers").await);
-            while client.commit(found.get(), "readers", 1).await != 0 {
-                client.shard.sleep(PAUSE).await;
-            }
+    let wrong = cluster.ask(async |client| {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 3, 3).await, 0);
+        for (partition, leader) in client.leaders(1, "spread").await.into_iter().enumerate() {
+            let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"new"));
+            assert_eq!(client.produce_batch(leader, "spread", partition, batch).await.0, 0);
         }
+        let coordinator = client.coordinator(1, "readers").await;
+        while client.commit(coordinator, "readers", 1).await != 0 {
+            client.shard.sleep(PAUSE).await;
+        }
+        coordinator
     });
-    let wrong = coordinator.get();
     cluster.world.set_wall_clock(cluster.node(wrong), 30 * DAY_MS);
     cluster.world.run_for(Duration::from_secs(5));
     cluster.client(move |client| async move {

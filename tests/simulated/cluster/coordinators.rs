@@ -1,22 +1,17 @@
 //! Consumer groups whose coordinator dies: whoever takes over says that it is not ready until it knows all
 //! offsets. A client that is told "no offset" instead begins anew, or skips everything.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
-use kafka_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
-};
-use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use rt::sim::{CrashKind, DiskFaults};
 
 use crate::cluster::client::{
-    commit_request, committed_request, coordinator_request, group_id, name, ClusterClient,
+    commit_request, committed_request, coordinator_request, ClusterClient,
 };
 use crate::cluster::clients::Broken;
 use crate::cluster::elections::with_records;
@@ -50,24 +45,8 @@ impl ClusterClient {
         group: &str,
         version: i16,
     ) -> Result<(i16, i64), Broken> {
-        if version < 8 {
-            let answer = self.ask(node, &committed_request(group, "spread"), version).await?;
-            let found = answer.topics.first().and_then(|topic| topic.partitions.first());
-            let (code, offset) = found.map_or((0, -1), |it| (it.error_code, it.committed_offset));
-            return Ok((if answer.error_code == 0 { code } else { answer.error_code }, offset));
-        }
-        let topic = OffsetFetchRequestTopics::default()
-            .with_name(name("spread"))
-            .with_partition_indexes(vec![0]);
-        let asked = OffsetFetchRequestGroup::default()
-            .with_group_id(group_id(group))
-            .with_topics(Some(vec![topic]));
-        let request = OffsetFetchRequest::default().with_groups(vec![asked]);
-        let answer = self.ask(node, &request, version).await?;
-        let told = &answer.groups[0];
-        let found = told.topics.first().and_then(|topic| topic.partitions.first());
-        let (code, offset) = found.map_or((0, -1), |it| (it.error_code, it.committed_offset));
-        Ok((if told.error_code == 0 { code } else { told.error_code }, offset))
+        let request = requests::offset_fetch(group, "spread", 0, version);
+        Ok(requests::committed(&self.ask(node, &request, version).await?, version))
     }
 }
 
@@ -140,18 +119,13 @@ fn a_new_coordinator_does_not_deny_offsets_that_it_has_not_loaded() {
 #[test]
 fn groups_outlive_a_transfer_that_fails() {
     let cluster = with_records(11, 1);
-    let home = Rc::new(Cell::new(0));
-    let found = home.clone();
-    cluster.client(move |client| {
-        let home = home.clone();
-        async move {
-            home.set(client.coordinator(1, "readers").await);
-            while client.commit(home.get(), "readers", 1).await != 0 {
-                client.shard.sleep(Duration::from_millis(10)).await;
-            }
+    let home = cluster.ask(async |client| {
+        let home = client.coordinator(1, "readers").await;
+        while client.commit(home, "readers", 1).await != 0 {
+            client.shard.sleep(Duration::from_millis(10)).await;
         }
+        home
     });
-    let home = found.get();
     let heir = home % 3 + 1;
     cluster.world.run_for(Duration::from_secs(1));
     cluster.world.pause(cluster.node(heir));
@@ -269,12 +243,8 @@ impl Consumer {
     }
 
     async fn heartbeat(&mut self, node: usize) -> Result<(), Broken> {
-        let request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(group_id("readers"))
-            .with_member_id(self.id())
+        let request = requests::subscribe("readers", &self.id(), "spread")
             .with_member_epoch(self.epoch)
-            .with_rebalance_timeout_ms(60_000)
-            .with_subscribed_topic_names(Some(vec![name("spread")]))
             .with_topic_partitions(Some(self.owned.clone()));
         let answer = self.client.ask(node, &request, 1).await?;
         match answer.error_code {
@@ -318,17 +288,14 @@ impl Consumer {
         if RETRIABLE.contains(&answer.error_code) {
             return Err(Broken);
         }
-        let mut request = commit_request("readers", "spread", 0)
-            .with_member_id(self.id())
-            .with_generation_id_or_member_epoch(self.epoch);
         let next = answer.topics[0].partitions.iter().map(|found| {
             let offset = found.committed_offset.max(0);
             self.note(found.partition_index, offset);
-            OffsetCommitRequestPartition::default()
-                .with_partition_index(found.partition_index)
-                .with_committed_offset(offset + 1)
+            (found.partition_index, offset + 1)
         });
-        request.topics[0].partitions = next.collect();
+        let request = requests::commit("readers", "spread", next, "")
+            .with_member_id(self.id())
+            .with_generation_id_or_member_epoch(self.epoch);
         let answer = self.client.ask(node, &request, 9).await?;
         for (sent, told) in request.topics[0].partitions.iter().zip(&answer.topics[0].partitions) {
             match told.error_code {

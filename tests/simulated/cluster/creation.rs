@@ -1,7 +1,5 @@
 //! What a node has said to exist is in its logs.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::time::Duration;
 
 use rt::sim::{CrashKind, DiskFaults, DiskImage, World, WorldOptions};
@@ -10,6 +8,7 @@ use wal::layout::Layout;
 use wal::{Flush, GroupId, Wal};
 
 use crate::cluster::ground::{options, Cluster, LIMIT, SHARDS};
+use crate::job::Job;
 use crate::seeds::for_seeds;
 
 const PARTITIONS: usize = 4;
@@ -17,15 +16,9 @@ const PARTITIONS: usize = 4;
 /// How many replicas of partitions the logs on a disk have.
 fn replicas(disk: &DiskImage) -> usize {
     let world = World::new(0, WorldOptions::default());
-    let found = Rc::new(Cell::new(None));
-    let told = found.clone();
-    let reader = world.add_node("reader", 1, move |shard| {
-        let told = told.clone();
-        async move { told.set(Some(count(&shard).await)) }
-    });
-    world.disk(reader).replace(disk);
-    assert!(world.run_until(|_| found.get().is_some(), LIMIT), "the logs cannot be read");
-    found.get().expect("it was counted")
+    let reader = Job::start(&world, "reader", async |shard| count(&shard).await);
+    world.disk(reader.node).replace(disk);
+    reader.finish(&world, LIMIT)
 }
 
 async fn count(shard: &Shard) -> usize {
@@ -105,14 +98,11 @@ fn a_batch_that_fits_into_the_logs_of_only_some_nodes_reaches_all() {
     });
     cluster.await_starts(1);
     let write = |offsets: std::ops::Range<i64>| {
-        cluster.client(move |client| {
-            let offsets = offsets.clone();
-            async move {
-                let leader = client.leaders(1, "spread").await[0];
-                for offset in offsets {
-                    let written = client.produce(leader, "spread", 0, &"x".repeat(500_000)).await;
-                    assert_eq!(written, (0, offset));
-                }
+        cluster.client(move |client| async move {
+            let leader = client.leaders(1, "spread").await[0];
+            for offset in offsets {
+                let written = client.produce(leader, "spread", 0, &"x".repeat(500_000)).await;
+                assert_eq!(written, (0, offset));
             }
         })
     };

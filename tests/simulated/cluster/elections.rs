@@ -1,8 +1,6 @@
 //! What clients see while leaders come and go.
 
-use std::cell::Cell;
 use std::ops::Range;
-use std::rc::Rc;
 use std::time::Duration;
 
 use net::batch::Batches;
@@ -161,9 +159,7 @@ fn a_follower_that_is_truncated_serves_only_committed_records() {
         cluster.client(|client| async move {
             let mut batch = BatchBuilder::new();
             (0..5).for_each(|_| batch.push(0, None, Some(b"replaced"), &[]));
-            let request = produce_request("spread", 0, batch.build().expect("a batch").bytes);
-            let answer = client.call(1, &request, 9).await;
-            assert_ne!(answer.responses[0].partition_responses[0].error_code, 0);
+            assert_ne!(client.produce_batch(1, "spread", 0, batch).await.0, 0);
             client.leaders_but(2, "spread", 1).await;
             write(&client, 2, 4..7).await;
             for offset in 4..=9 {
@@ -252,19 +248,13 @@ fn a_leader_that_is_cut_off_gives_way() {
 fn committed_offsets_never_go_back() {
     for_seeds(3, |seed| {
         let cluster = with_records(seed, 1);
-        let home = Rc::new(Cell::new(0));
-        let found = home.clone();
-        cluster.client(move |client| {
-            let home = home.clone();
-            async move {
-                let coordinator = client.coordinator(1, "readers").await;
-                while client.commit(coordinator, "readers", 300).await != 0 {
-                    client.shard.sleep(PAUSE).await;
-                }
-                home.set(coordinator);
+        let old = cluster.ask(async |client| {
+            let coordinator = client.coordinator(1, "readers").await;
+            while client.commit(coordinator, "readers", 300).await != 0 {
+                client.shard.sleep(PAUSE).await;
             }
+            coordinator
         });
-        let old = found.get();
         cluster.isolate(old);
         cluster.client(move |client| async move {
             let mut is_moved = false;
@@ -380,18 +370,15 @@ fn retention_frees_the_disks_of_a_majority() {
     });
     cluster.await_starts(1);
     let value = "x".repeat(40_000);
-    cluster.client(move |client| {
-        let value = value.clone();
-        async move {
-            client.acquainted(3).await;
-            assert_eq!(client.create(1, "spread", 1, 3).await, 0);
-            client.set(1, "spread", "segment.bytes", "1048576").await;
-            assert_eq!(client.leaders(1, "spread").await, [1]);
-            for offset in 0..100 {
-                assert_eq!(client.produce_now(1, &value, ALL).await, (0, offset));
-            }
-            client.in_sync(1, "spread", &[1, 2, 3]).await;
+    cluster.client(move |client| async move {
+        client.acquainted(3).await;
+        assert_eq!(client.create(1, "spread", 1, 3).await, 0);
+        client.set(1, "spread", "segment.bytes", "1048576").await;
+        assert_eq!(client.leaders(1, "spread").await, [1]);
+        for offset in 0..100 {
+            assert_eq!(client.produce_now(1, &value, ALL).await, (0, offset));
         }
+        client.in_sync(1, "spread", &[1, 2, 3]).await;
     });
     // All of it is in segments.
     cluster.world.run_for(Duration::from_secs(12));
@@ -401,20 +388,17 @@ fn retention_frees_the_disks_of_a_majority() {
     }
     cluster.world.run_for(Duration::from_secs(2));
     let value = "x".repeat(40_000);
-    cluster.client(move |client| {
-        let value = value.clone();
-        async move {
-            let until = client.shard.now() + Duration::from_secs(10);
-            while client.shard.now() < until {
-                client.produce_now(1, &value, LEADER).await;
-                client.shard.sleep(Duration::from_millis(20)).await;
-            }
-            client.set(1, "spread", "retention.bytes", "1500000").await;
-            let until = client.shard.now() + Duration::from_secs(40);
-            while client.produce_now(1, &value, ALL).await.0 != 0 {
-                assert!(client.shard.now() < until, "the disks stay full");
-                client.shard.sleep(Duration::from_secs(1)).await;
-            }
+    cluster.client(move |client| async move {
+        let until = client.shard.now() + Duration::from_secs(10);
+        while client.shard.now() < until {
+            client.produce_now(1, &value, LEADER).await;
+            client.shard.sleep(Duration::from_millis(20)).await;
+        }
+        client.set(1, "spread", "retention.bytes", "1500000").await;
+        let until = client.shard.now() + Duration::from_secs(40);
+        while client.produce_now(1, &value, ALL).await.0 != 0 {
+            assert!(client.shard.now() < until, "the disks stay full");
+            client.shard.sleep(Duration::from_secs(1)).await;
         }
     });
 }
@@ -443,9 +427,7 @@ impl ClusterClient {
     async fn produce_now(&self, leader: usize, value: &str, acks: i16) -> (i16, i64) {
         let batch = BatchBuilder::new().record(self.shard.wall_ms(), None, Some(value.as_bytes()));
         let request = produce_request("spread", 0, batch.build().expect("a batch").bytes);
-        let answer = self.call(leader, &request.with_acks(acks), 9).await;
-        let partition = &answer.responses[0].partition_responses[0];
-        (partition.error_code, partition.base_offset)
+        requests::produced(&self.call(leader, &request.with_acks(acks), 9).await)
     }
 
     /// Waits until each node leads the partition that has its first replica there.

@@ -12,10 +12,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use kafka_protocol::messages::DeleteRecordsRequest;
 use net::builder::{BatchBuilder, Marker};
 use rt::sim::{assert_revealed, CrashKind, DiskFaults, World, WorldOptions};
 use rt::Mutation;
@@ -24,7 +20,7 @@ use shards::coordinators::consumer_groups::OFFSETS_TOPIC;
 use shards::coordinators::transactions::{self, runtime::Decision};
 use shards::shard::{leader_calls, markers};
 
-use crate::cluster::client::{name, produce_request, ClusterClient};
+use crate::cluster::client::{produce_request, ClusterClient};
 use crate::cluster::faults::Stage;
 use crate::cluster::ground::{options, Cluster, LIMIT, PORT};
 use crate::cluster::history::{History, Shared};
@@ -382,23 +378,17 @@ fn compaction_survives_a_crash_at_any_step() {
 #[test]
 fn a_restarted_follower_serves_read_committed_without_a_new_entry() {
     let Stage { cluster, .. } = stage(1, 3, "3", None);
-    let follower = Rc::new(Cell::new(0));
-    let found = follower.clone();
-    cluster.client(move |client| {
-        let found = found.clone();
-        async move {
-            client.in_sync(1, INPUT, &[1, 2, 3]).await;
-            let (leader, now_ms) = (client.leaders(1, INPUT).await[0], client.shard.wall_ms());
-            let batch = |bytes| BatchBuilder::new().record(now_ms, None, Some(&vec![b'.'; bytes]));
-            let mut batches = (4_000..4_096).map(|bytes| batch(bytes).build().unwrap().bytes);
-            let block = batches.find(|batch| batch.len() == rt::BLOCK_BYTES).unwrap();
-            let answer = client.call(leader, &produce_request(INPUT, 0, block), 10).await;
-            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-            client.shard.sleep(Duration::from_secs(1)).await;
-            found.set(leader % 3 + 1);
-        }
+    let follower = cluster.ask(async |client| {
+        client.in_sync(1, INPUT, &[1, 2, 3]).await;
+        let (leader, now_ms) = (client.leaders(1, INPUT).await[0], client.shard.wall_ms());
+        let batch = |bytes| BatchBuilder::new().record(now_ms, None, Some(&vec![b'.'; bytes]));
+        let mut batches = (4_000..4_096).map(|bytes| batch(bytes).build().unwrap().bytes);
+        let block = batches.find(|batch| batch.len() == rt::BLOCK_BYTES).unwrap();
+        let answer = client.call(leader, &produce_request(INPUT, 0, block), 10).await;
+        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        client.shard.sleep(Duration::from_secs(1)).await;
+        leader % 3 + 1
     });
-    let follower = follower.get();
     cluster.stop(follower);
     cluster.revive(follower);
     cluster.client(move |client| async move {
@@ -419,11 +409,7 @@ fn records_are_deleted_under_an_open_transaction() {
         producer.send(INPUT, &[row("a", 1), row("a", 2)]).await.unwrap();
         assert_eq!(client.produce(leader, INPUT, 0, "plain").await, (0, 3));
         assert_eq!(client.stable_end(leader, INPUT, 0).await, Some(1));
-        let partition = DeleteRecordsPartition::default().with_offset(2);
-        let topic = DeleteRecordsTopic::default().with_name(name(INPUT));
-        let request = DeleteRecordsRequest::default()
-            .with_timeout_ms(5_000)
-            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        let request = requests::delete_records(INPUT, 0, 2, 5_000);
         assert_eq!(client.call(leader, &request, 2).await.topics[0].partitions[0].low_watermark, 2);
         assert_eq!(client.stable_end(leader, INPUT, 0).await, Some(2));
         let read = client.read_committed(leader, INPUT, 2).await.unwrap();

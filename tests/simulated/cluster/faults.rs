@@ -278,13 +278,10 @@ impl Stage {
         &self,
         audit: impl AsyncFn(&ClusterClient, &Shared) -> Result<(), String> + Clone + 'static,
     ) -> Result<(), String> {
-        let shared = self.history.clone();
-        let done = self.cluster.begin_client(move |client| {
-            let (history, audit) = (shared.clone(), audit.clone());
-            async move {
-                if let Err(what) = audit(&client, &history).await {
-                    history.borrow_mut().violate(what);
-                }
+        let history = self.history.clone();
+        let done = self.cluster.begin_client(move |client| async move {
+            if let Err(what) = audit(&client, &history).await {
+                history.borrow_mut().violate(what);
             }
         });
         let read = self.cluster.world.run_until(|_| done.get(), SETTLE_LIMIT);

@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use shards::config::{
 use shards::{lifecycle, metadata};
 
 use crate::cluster::client::ClusterClient;
+use crate::job::Job;
 
 pub const PORT: u16 = 9092;
 const RAFT_PORT: u16 = 9093;
@@ -424,42 +424,39 @@ impl Cluster {
     }
 
     /// Runs a client to its end.
-    pub fn client<F>(&self, body: impl Fn(ClusterClient) -> F + 'static)
+    #[track_caller]
+    pub fn client<F>(&self, body: impl FnOnce(ClusterClient) -> F + 'static)
     where
         F: Future<Output = ()> + 'static,
     {
-        let done = self.begin_client(body);
-        assert!(self.world.run_until(|_| done.get(), LIMIT), "a client waits for ever");
+        self.ask(async move |client| body(client).await);
     }
 
     /// The same for a client with a result.
-    pub fn ask<T: 'static>(&self, body: impl AsyncFn(ClusterClient) -> T + 'static) -> T {
-        let (body, answer) = (Rc::new(body), Rc::new(RefCell::new(None)));
-        let slot = answer.clone();
-        self.client(move |client| {
-            let (body, slot) = (body.clone(), slot.clone());
-            async move { drop(slot.replace(Some(body(client).await))) }
-        });
-        answer.take().unwrap()
+    #[track_caller]
+    pub fn ask<T: 'static>(&self, body: impl AsyncFnOnce(ClusterClient) -> T + 'static) -> T {
+        self.job(body).finish(&self.world, LIMIT)
     }
 
     /// Starts a client that runs beside everything else; the flag says when it has finished.
-    pub fn begin_client<F>(&self, body: impl Fn(ClusterClient) -> F + 'static) -> Rc<Cell<bool>>
+    pub fn begin_client<F>(&self, body: impl FnOnce(ClusterClient) -> F + 'static) -> Rc<Cell<bool>>
     where
         F: Future<Output = ()> + 'static,
     {
-        let (done, body) = (Rc::new(Cell::new(false)), Rc::new(body));
-        let addresses: Vec<IpAddr> =
-            self.nodes.iter().map(|node| self.world.address(*node)).collect();
+        let done = Rc::new(Cell::new(false));
         let flag = done.clone();
-        self.world.add_node("client", 1, move |shard| {
-            let (flag, body, addresses) = (flag.clone(), body.clone(), addresses.clone());
-            async move {
-                body(ClusterClient { shard, addresses }).await;
-                flag.set(true);
-            }
+        self.job(async move |client| {
+            body(client).await;
+            flag.set(true);
         });
         done
+    }
+
+    /// The same for a client with a result.
+    pub fn job<T: 'static>(&self, body: impl AsyncFnOnce(ClusterClient) -> T + 'static) -> Job<T> {
+        let addresses = self.nodes.iter().map(|node| self.world.address(*node)).collect();
+        let task = async move |shard| body(ClusterClient { shard, addresses }).await;
+        Job::start(&self.world, "client", task)
     }
 }
 

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::DeleteTopicsRequest;
 use net::builder::BatchBuilder;
 use rt::sim::{assert_revealed, CrashKind, DiskState};
 use rt::Mutation;
 use shards::config::Options;
 
-use crate::cluster::client::{name, produce_request, ClusterClient};
+use crate::cluster::client::ClusterClient;
 use crate::cluster::elections::with_records;
 use crate::cluster::ground::{joining, Cluster};
 use crate::cluster::operators::UNCLEAN;
@@ -462,9 +461,7 @@ fn replicas_that_return_after_a_recovery_keep_their_segments_until_the_topic_is_
         cluster.world.run_for(10 * SECOND);
         assert_eq!(segments_in(&cluster, 1, RECOVERED), 1, "{on:?}");
         cluster.client(|client| async move {
-            let request = DeleteTopicsRequest::default()
-                .with_topic_names(vec![name("spread")])
-                .with_timeout_ms(2_000);
+            let request = requests::delete_topic("spread", 2_000, 5);
             assert_eq!(client.call(4, &request, 5).await.responses[0].error_code, 0);
         });
         cluster.world.run_for(3 * SECOND);
@@ -477,8 +474,7 @@ fn replicas_that_return_after_a_recovery_keep_their_segments_until_the_topic_is_
 fn a_replaced_leader_does_not_judge_a_producers_sequence() {
     async fn send(client: &ClusterClient, node: usize, sequence: i32) -> i16 {
         let batch = BatchBuilder::new().producer(7, 0, sequence).record(0, None, Some(b"x"));
-        let request = produce_request("spread", 0, batch.build().expect("a batch").bytes);
-        client.call(node, &request, 9).await.responses[0].partition_responses[0].error_code
+        client.produce_batch(node, "spread", 0, batch).await.0
     }
     let cluster = with_partition(19, 3, &[1, 2, 3], |_| {});
     cluster.client(|client| async move { assert_eq!(send(&client, 1, 0).await, 0) });

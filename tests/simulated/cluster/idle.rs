@@ -1,14 +1,10 @@
 //! Many partitions in which nothing happens: what they cost, and what wakes them.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use kafka_protocol::messages::CreateTopicsRequest;
 use rt::sim::{CrashKind, World};
 
-use crate::cluster::client::{name, ClusterClient};
+use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
 use crate::cluster::write;
 use crate::seeds::for_seeds;
@@ -47,10 +43,8 @@ async fn all_in_sync(client: &ClusterClient, asked: usize) {
 }
 
 async fn create_empty_topics(client: &ClusterClient) {
-    let one = CreatableTopic::default().with_num_partitions(1).with_replication_factor(3);
-    let topics = (0..EMPTY_TOPICS).map(|number| one.clone().with_name(name(&topic(number))));
-    let request =
-        CreateTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(30_000);
+    let topics = (0..EMPTY_TOPICS).map(|number| requests::new_topic(&topic(number), 1, 3, &[]));
+    let request = requests::create_topics(topics, 30_000);
     assert!(client.call(1, &request, 5).await.topics.iter().all(|it| it.error_code == 0));
 }
 
@@ -107,35 +101,16 @@ fn the_death_of_a_node_wakes_no_partition_that_it_has_no_replica_of() {
     let bytes_after_death = |partitions: i32| {
         let cluster = settled(1);
         cluster.client(move |client| async move {
-            let on_two =
-                CreatableReplicaAssignment::default().with_broker_ids(vec![1.into(), 2.into()]);
-            let all = (0..partitions).map(|number| on_two.clone().with_partition_index(number));
-            let topic =
-                CreatableTopic::default().with_name(name("idle")).with_assignments(all.collect());
-            let topic = topic.with_num_partitions(-1).with_replication_factor(-1);
-            let request =
-                CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+            let topic = requests::placed_topic("idle", partitions, &[1, 2]);
+            let request = requests::create_topics([topic], 30_000);
             assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
         });
         cluster.world.run_for(SETTLE);
         let sent = || {
-            let sum = Rc::new(Cell::new(0));
-            let found = sum.clone();
-            cluster.client(move |client| {
-                let found = found.clone();
-                async move {
-                    let metrics = client.request(1, "GET", "/metrics").await;
-                    let lines = metrics
-                        .lines()
-                        .filter(|it| it.starts_with("chronik_raft_sent_bytes_total"));
-                    found.set(
-                        lines
-                            .map(|it| it.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
-                            .sum(),
-                    );
-                }
-            });
-            sum.get()
+            let metrics = cluster.ask(async |client| client.request(1, "GET", "/metrics").await);
+            let lines =
+                metrics.lines().filter(|it| it.starts_with("chronik_raft_sent_bytes_total"));
+            lines.map(|it| it.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>()
         };
         let before = sent();
         cluster.crash(3, CrashKind::Kill);

@@ -1,7 +1,5 @@
 //! Clusters with more nodes than vote on the metadata.
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::time::Duration;
 
 use rt::sim::CrashKind;
@@ -43,13 +41,7 @@ fn started(seed: u64, nodes: usize, options: fn(usize, usize) -> Options) -> Clu
 }
 
 fn voters(cluster: &Cluster, asked: usize) -> Vec<usize> {
-    let voters = Rc::new(RefCell::new(Vec::new()));
-    let seen = voters.clone();
-    cluster.client(move |client| {
-        let seen = seen.clone();
-        async move { drop(seen.replace(client.voting(asked).await)) }
-    });
-    voters.take()
+    cluster.ask(async move |client| client.voting(asked).await)
 }
 
 fn assert_spread(voters: &[usize]) {

@@ -158,13 +158,8 @@ fn a_node_that_was_set_back_is_refused() {
     let cluster = Cluster::new(1, NODES);
     cluster.await_starts(1);
     cluster.client(|client| async move { use_all(&client, 3).await });
-    let leader = Rc::new(Cell::new(0));
-    let found = leader.clone();
-    cluster.client(move |client| {
-        let found = found.clone();
-        async move { found.set(client.metadata(1).await.controller_id.0 as usize) }
-    });
-    let victim = leader.get() % NODES + 1;
+    let leader = cluster.ask(async |client| client.metadata(1).await.controller_id.0 as usize);
+    let victim = leader % NODES + 1;
     let old = cluster.disk(victim).after(CrashKind::PowerCut, 0);
     cluster.client(move |client| async move {
         create(&client, 1, "new", 3).await;

@@ -64,12 +64,9 @@ fn a_node_leaves_when_the_others_have_everything() {
         let others: Vec<usize> = (1..=NODES).filter(|other| *other != node).collect();
         let ids: Vec<i32> = others.iter().map(|other| *other as i32).collect();
         let asked = others[0];
-        cluster.client(move |client| {
-            let ids = ids.clone();
-            async move {
-                client.in_sync(asked, "spread", &ids).await;
-                client.voters(asked, NODES - 1).await;
-            }
+        cluster.client(move |client| async move {
+            client.in_sync(asked, "spread", &ids).await;
+            client.voters(asked, NODES - 1).await;
         });
         for dead in &others {
             cluster.crash(*dead, CrashKind::Kill);

@@ -76,21 +76,17 @@ impl Watched {
 
     /// The newest epoch of each partition that any node knows.
     fn epochs(&self) -> Vec<i32> {
-        let (nodes, found) = (self.nodes, Rc::new(RefCell::new(vec![0; self.nodes])));
-        let epochs = found.clone();
-        self.cluster.client(move |client| {
-            let epochs = epochs.clone();
-            async move {
-                for asked in 1..=nodes {
-                    for shown in client.partitions(asked, TOPIC).await {
-                        let epoch = &mut epochs.borrow_mut()[shown.partition_index as usize];
-                        *epoch = (*epoch).max(shown.leader_epoch);
-                    }
+        let nodes = self.nodes;
+        self.cluster.ask(async move |client| {
+            let mut epochs = vec![0; nodes];
+            for asked in 1..=nodes {
+                for shown in client.partitions(asked, TOPIC).await {
+                    let epoch = &mut epochs[shown.partition_index as usize];
+                    *epoch = (*epoch).max(shown.leader_epoch);
                 }
             }
-        });
-        let epochs = found.borrow().clone();
-        epochs
+            epochs
+        })
     }
 
     /// Does something, and watches the partitions for a while.
@@ -178,16 +174,13 @@ fn without_one_link_every_node_gets_the_metadata_and_changes_them() {
         for (cut, links) in cuts.into_iter().enumerate() {
             links.iter().for_each(|(from, to)| cluster.block(*from, *to));
             let name = format!("without-{one}-{other}-{cut}");
-            cluster.client(move |client| {
-                let name = name.clone();
-                async move {
-                    for asked in 1..=3 {
-                        let topic = format!("{name}-{asked}");
-                        assert_eq!(client.create(asked, &topic, 1, 1).await, 0, "{topic}");
-                        for shown in 1..=3 {
-                            while client.partitions(shown, &topic).await.is_empty() {
-                                client.shard.sleep(PROBE_PAUSE).await;
-                            }
+            cluster.client(move |client| async move {
+                for asked in 1..=3 {
+                    let topic = format!("{name}-{asked}");
+                    assert_eq!(client.create(asked, &topic, 1, 1).await, 0, "{topic}");
+                    for shown in 1..=3 {
+                        while client.partitions(shown, &topic).await.is_empty() {
+                            client.shard.sleep(PROBE_PAUSE).await;
                         }
                     }
                 }

@@ -6,15 +6,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use kafka_protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest,
-};
+use kafka_protocol::messages::{HeartbeatRequest, JoinGroupResponse, SyncGroupRequest};
 use kafka_protocol::protocol::StrBytes;
+use requests::text;
 
-use crate::cluster::client::{commit_request, coordinator_request, group_id, ClusterClient};
+use crate::cluster::client::{commit_request, coordinator_request, ClusterClient};
 use crate::cluster::clients::{Broken, TOPIC};
 use crate::cluster::history::Shared;
 
@@ -109,7 +106,7 @@ impl Member {
             )?;
             self.client.pace(&self.history, BEAT).await;
             let request = HeartbeatRequest::default()
-                .with_group_id(group_id(GROUP))
+                .with_group_id(text(GROUP))
                 .with_generation_id(generation)
                 .with_member_id(self.id.clone());
             let newest = self.owners.borrow().newest();
@@ -122,16 +119,8 @@ impl Member {
     }
 
     async fn join(&mut self, node: usize) -> Result<JoinGroupResponse, Broken> {
-        let protocol = JoinGroupRequestProtocol::default()
-            .with_name("range".into())
-            .with_metadata(Bytes::from_static(b"all"));
-        let request = JoinGroupRequest::default()
-            .with_group_id(group_id(GROUP))
-            .with_session_timeout_ms(SESSION_MS)
-            .with_rebalance_timeout_ms(2_000)
-            .with_member_id(self.id.clone())
-            .with_protocol_type("consumer".into())
-            .with_protocols(vec![protocol]);
+        let request =
+            requests::join_group(GROUP, b"all", SESSION_MS, 2_000).with_member_id(self.id.clone());
         let joined = self.client.ask(node, &request, 5).await?;
         match joined.error_code {
             0 => {
@@ -160,7 +149,7 @@ impl Member {
                 .with_assignment(own.into())
         });
         let request = SyncGroupRequest::default()
-            .with_group_id(group_id(GROUP))
+            .with_group_id(text(GROUP))
             .with_generation_id(joined.generation_id)
             .with_member_id(self.id.clone())
             .with_assignments(assignments.collect());

@@ -44,25 +44,21 @@ fn a_partition_moves_through_the_cluster_while_nodes_fail() {
         let homes = [vec![1, 2, 3], vec![4, 2, 3], vec![4, 1, 2], vec![3]];
         for (round, nodes) in homes.into_iter().enumerate() {
             let wanted = nodes.clone();
-            cluster.client(move |client| {
-                let wanted = wanted.clone();
-                async move { client.assign(1 + seed as usize % 4, "spread", 0, &wanted).await }
+            cluster.client(move |client| async move {
+                client.assign(1 + seed as usize % 4, "spread", 0, &wanted).await
             });
             cluster.world.run_for(Duration::from_millis(cluster.world.random() % 800));
             let dies = 1 + cluster.world.random() as usize % 4;
             cluster.crash(dies, CrashKind::PowerCut);
             cluster.world.run_for(Duration::from_millis(cluster.world.random() % 3000));
             cluster.restart(dies);
-            cluster.client(move |client| {
-                let nodes = nodes.clone();
-                async move {
-                    client.moved(dies, &nodes).await;
-                    let first = 20 + 2 * round as i64;
-                    write(&client, dies, first..first + 2).await;
-                    let leader = nodes[0] as usize;
-                    let found = client.fetch(leader, "spread", 0, 0, 11).await;
-                    assert_eq!((found.code, found.records), (0, first as i32 + 2));
-                }
+            cluster.client(move |client| async move {
+                client.moved(dies, &nodes).await;
+                let first = 20 + 2 * round as i64;
+                write(&client, dies, first..first + 2).await;
+                let leader = nodes[0] as usize;
+                let found = client.fetch(leader, "spread", 0, 0, 11).await;
+                assert_eq!((found.code, found.records), (0, first as i32 + 2));
             });
         }
         // Nothing is left of the replicas that have gone.

@@ -1,8 +1,6 @@
 //! What an operator has a cluster do.
 
-use std::cell::Cell;
 use std::net::SocketAddr;
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -157,20 +155,12 @@ fn gap(tune: fn(&mut Options)) -> Duration {
         assert_eq!(client.create(2, "spread", 3, 3).await, 0);
         client.in_sync(2, "spread", &[1, 2, 3]).await;
     });
-    let (took, told) = (Rc::new(Cell::new(Duration::ZERO)), Rc::new(Cell::new(false)));
     cluster.isolate(1);
-    let measured = took.clone();
-    cluster.client(move |client| {
-        let (took, told) = (measured.clone(), told.clone());
-        async move {
-            let since = client.shard.now();
-            client.leaders_but(2, "spread", 1).await;
-            if !told.replace(true) {
-                took.set(client.shard.now().saturating_since(since));
-            }
-        }
-    });
-    took.get()
+    cluster.ask(async |client| {
+        let since = client.shard.now();
+        client.leaders_but(2, "spread", 1).await;
+        client.shard.now().saturating_since(since)
+    })
 }
 
 #[test]

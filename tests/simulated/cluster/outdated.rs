@@ -6,11 +6,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use net::builder::BatchBuilder;
 
-use crate::cluster::client::{name, produce_request, ClusterClient};
+use crate::cluster::client::ClusterClient;
 use crate::cluster::elections::with_records;
 
 /// When the new leader's records were written; the older ones are from the beginning of time.
@@ -21,16 +19,8 @@ const OLD: usize = 1;
 impl ClusterClient {
     /// Code and offset of the first record from this time on.
     pub async fn offset_at(&self, node: usize, partition: usize, time: i64) -> (i16, i64) {
-        let partition = ListOffsetsPartition::default()
-            .with_partition_index(partition as i32)
-            .with_timestamp(time);
-        let topic =
-            ListOffsetsTopic::default().with_name(name("spread")).with_partitions(vec![partition]);
-        let request =
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let answer = self.call(node, &request, 7).await;
-        let partition = &answer.topics[0].partitions[0];
-        (partition.error_code, partition.offset)
+        let request = requests::list_offsets("spread", &[partition as i32], time);
+        requests::listed(&self.call(node, &request, 7).await)
     }
 }
 
@@ -42,28 +32,22 @@ fn a_leader_that_was_replaced_denies_no_record() {
         client.leaders_but(2, "spread", OLD).await;
         let leader = client.leaders(2, "spread").await[0];
         for offset in 2..5 {
-            let batch = BatchBuilder::new().record(LATER, None, Some(b"later")).build();
-            let request = produce_request("spread", 0, batch.expect("a batch").bytes);
-            let answer = client.call(leader, &request, 9).await;
-            let partition = &answer.responses[0].partition_responses[0];
-            assert_eq!((partition.error_code, partition.base_offset), (0, offset));
+            let batch = BatchBuilder::new().record(LATER, None, Some(b"later"));
+            assert_eq!(client.produce_batch(leader, "spread", 0, batch).await, (0, offset));
         }
     });
     let answers = Rc::new(RefCell::new(Vec::new()));
     let mut asked = Vec::new();
     for question in 0..3 {
         let answers = answers.clone();
-        asked.push(cluster.begin_client(move |client| {
-            let answers = answers.clone();
-            async move {
-                let code = match question {
-                    0 => client.offset_at(OLD, 0, LATER).await.0,
-                    1 => client.offset_at(OLD, 0, LARGEST_TIMESTAMP).await.0,
-                    // Such a client knows no leader epochs.
-                    _ => client.fetch(OLD, "spread", 0, 4, 8).await.code,
-                };
-                answers.borrow_mut().push((question, code));
-            }
+        asked.push(cluster.begin_client(move |client| async move {
+            let code = match question {
+                0 => client.offset_at(OLD, 0, LATER).await.0,
+                1 => client.offset_at(OLD, 0, LARGEST_TIMESTAMP).await.0,
+                // Such a client knows no leader epochs.
+                _ => client.fetch(OLD, "spread", 0, 4, 8).await.code,
+            };
+            answers.borrow_mut().push((question, code));
         }));
     }
     cluster.world.run_for(Duration::from_millis(100));

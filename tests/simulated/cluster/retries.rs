@@ -4,9 +4,7 @@
 //!
 //! Most tests have two producers: the partition knows one of them, and has nothing from the other.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::messages::ProduceResponse;
@@ -254,25 +252,19 @@ fn retries_come_first_in_a_new_topic() {
 #[test]
 fn retries_come_first_after_a_silent_transaction_coordinator() {
     let cluster = with_topic(1);
-    let batches = Rc::new(RefCell::new(Vec::new()));
-    let prepared = batches.clone();
-    cluster.client(move |client| {
-        let prepared = prepared.clone();
-        async move {
-            let mut name = String::from("x");
-            while client.transaction_coordinator(&name).await == 1 {
-                name.push('x');
-            }
-            let mut producer = Producer::start(&client, &name, true).await;
-            let mut next = || producer.produce_request(TOPIC, &[("key".to_owned(), None)]);
-            prepared.replace(vec![next(), next()]);
+    let batches = cluster.ask(async |client| {
+        let mut name = String::from("x");
+        while client.transaction_coordinator(&name).await == 1 {
+            name.push('x');
         }
+        let mut producer = Producer::start(&client, &name, true).await;
+        let mut next = || producer.produce_request(TOPIC, &[("key".to_owned(), None)]);
+        [next(), next()]
     });
     let assert_answer = |batch: usize, code: i16| {
-        let request = batches.borrow()[batch].clone();
-        cluster.client(move |client| {
-            let request = request.clone();
-            async move { assert_eq!(code_of(client.call(1, &request, 12).await), code) }
+        let request = batches[batch].clone();
+        cluster.client(move |client| async move {
+            assert_eq!(code_of(client.call(1, &request, 12).await), code)
         });
     };
     cluster.isolate(1);

@@ -8,7 +8,7 @@ use net::builder::BatchBuilder;
 use rt::sim::{assert_revealed, CrashKind, Disk, DiskFaults, World};
 use rt::Mutation;
 
-use crate::cluster::client::{produce_request, ClusterClient};
+use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::{Cluster, LIMIT};
 use crate::seeds::for_seeds;
 
@@ -44,9 +44,7 @@ fn founded(seed: u64, mutation: Option<Mutation>) -> Cluster {
 pub async fn send(client: &ClusterClient, node: usize, sequence: i32) -> i16 {
     let value = format!("of the producer: {sequence}");
     let batch = BatchBuilder::new().producer(1 << 40, 0, sequence);
-    let batch = batch.record(0, None, Some(value.as_bytes())).build().expect("a batch");
-    let answer = client.call(node, &produce_request("spread", 0, batch.bytes), 9).await;
-    answer.responses[0].partition_responses[0].error_code
+    client.produce_batch(node, "spread", 0, batch.record(0, None, Some(value.as_bytes()))).await.0
 }
 
 /// A leader that is cut off takes a batch that nobody else gets. Its successor has the batch replaced by others. When

@@ -9,19 +9,19 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 use net::batch::Batches;
 use net::builder::{BatchBuilder, Marker};
 use net::client::Client;
 use net::records::DecompressedRecords;
+use requests::text;
 
 use crate::cluster::client::{
-    committed_request, end_request, fetch_request, group_id, name, produce_request, ClusterClient,
+    committed_request, end_request, fetch_request, name, produce_request, ClusterClient,
 };
 use crate::cluster::ground::PORT;
 
@@ -250,9 +250,7 @@ impl Producer {
 
     /// Gets a new epoch. A producer that has one says which it expects (KIP-360).
     pub async fn init(&mut self) -> Result<(), i16> {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(text(&self.name).into()))
-            .with_transaction_timeout_ms(TIMEOUT.as_millis() as i32)
+        let request = requests::init_producer(Some(&self.name), TIMEOUT.as_millis() as i32)
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch);
         let answer = self.call(&[request], 5, |answer| answer.error_code, &Cell::new(0)).await?;
@@ -289,18 +287,18 @@ impl Producer {
     pub async fn send_offset(&self, group: &str, offset: i64) -> Result<(), i16> {
         if !self.bumps {
             let request = AddOffsetsToTxnRequest::default()
-                .with_transactional_id(text(&self.name).into())
+                .with_transactional_id(text(&self.name))
                 .with_producer_id(self.id)
                 .with_producer_epoch(self.epoch)
-                .with_group_id(group_id(group));
+                .with_group_id(text(group));
             self.call(&[request], 3, |answer| answer.error_code, &Cell::new(0)).await?;
         }
         let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
         let request = TxnOffsetCommitRequest::default()
-            .with_transactional_id(text(&self.name).into())
+            .with_transactional_id(text(&self.name))
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch)
-            .with_group_id(group_id(group))
+            .with_group_id(text(group))
             .with_topics(vec![TxnOffsetCommitRequestTopic::default()
                 .with_name(name(INPUT))
                 .with_partitions(vec![partition])]);
@@ -309,11 +307,7 @@ impl Producer {
     }
 
     pub async fn end(&mut self, commits: bool) -> Result<(), i16> {
-        let request = EndTxnRequest::default()
-            .with_transactional_id(text(&self.name).into())
-            .with_producer_id(self.id)
-            .with_producer_epoch(self.epoch)
-            .with_committed(commits);
+        let request = requests::end_transaction((&self.name, self.id, self.epoch), commits);
         let version = 4 + i16::from(self.bumps);
         let answer = self.call(&[request], version, |it| it.error_code, &self.strays).await?;
         if self.bumps {
@@ -326,13 +320,7 @@ impl Producer {
         if self.bumps {
             return Ok(());
         }
-        let request = AddPartitionsToTxnRequest::default()
-            .with_v3_and_below_transactional_id(text(&self.name).into())
-            .with_v3_and_below_producer_id(self.id)
-            .with_v3_and_below_producer_epoch(self.epoch)
-            .with_v3_and_below_topics(vec![AddPartitionsToTxnTopic::default()
-                .with_name(name(topic))
-                .with_partitions(vec![0])]);
+        let request = requests::add_partitions((&self.name, self.id, self.epoch), topic, &[0]);
         let code = |it: &AddPartitionsToTxnResponse| {
             it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         };
@@ -354,7 +342,7 @@ impl Producer {
             self.written.push(topic);
         }
         produce_request(topic, 0, batch.build().unwrap().bytes)
-            .with_transactional_id(Some(text(&self.name).into()))
+            .with_transactional_id(Some(text(&self.name)))
     }
 
     async fn call<R: Request + Clone + 'static>(
@@ -375,8 +363,4 @@ impl Producer {
     fn begin_epoch(&mut self, id: ProducerId, epoch: i16) {
         (self.id, self.epoch, self.written, self.strays) = (id, epoch, Vec::new(), Cell::new(0));
     }
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

@@ -69,27 +69,22 @@ fn each_session_keeps_its_credentials_and_follows_its_leaders() {
         (Rc::new(Cell::new(false)), || cluster.world.run_until(|_| false, Duration::from_secs(3)));
     pause();
     let stopped = stop.clone();
-    let done = cluster.begin_client(move |client| {
-        let stop = stopped.clone();
-        async move {
-            let refused = open(&client.shard, 4, PASSWORDS[0]).await.err().unwrap();
+    let done = cluster.begin_client(move |client| async move {
+        let refused = open(&client.shard, 4, PASSWORDS[0]).await.err().unwrap();
+        assert!(
+            matches!(&refused, Error::Unreachable { attempts, .. } if attempts[0].is_login),
+            "{refused}"
+        );
+        let side = async |side: usize| {
+            let leaders =
+                write(&open(&client.shard, 3 * side + 1, PASSWORDS[side]).await.unwrap(), &stopped)
+                    .await;
             assert!(
-                matches!(&refused, Error::Unreachable { attempts, .. } if attempts[0].is_login),
-                "{refused}"
+                leaders.len() > 1 && leaders.iter().all(|it| (*it as usize - 1) / 3 == side),
+                "{leaders:?}"
             );
-            let side = async |side: usize| {
-                let leaders = write(
-                    &open(&client.shard, 3 * side + 1, PASSWORDS[side]).await.unwrap(),
-                    &stop,
-                )
-                .await;
-                assert!(
-                    leaders.len() > 1 && leaders.iter().all(|it| (*it as usize - 1) / 3 == side),
-                    "{leaders:?}"
-                );
-            };
-            rt::join_all([0, 1].map(side)).await;
-        }
+        };
+        rt::join_all([0, 1].map(side)).await;
     });
     for node in 1..=3 {
         pause();

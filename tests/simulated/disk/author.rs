@@ -15,14 +15,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use requests::TOPIC_RESOURCE;
 use rt::sim::{NodeId, World, WorldOptions};
 use rt::{Shard, ShardId};
 use shards::config::{FlushMode, Options, Settings};
 use shards::metadata;
 use shards::Broker;
 
+use crate::connection::Broken;
 use crate::disk::known::{Known, Life, PARTITIONS, TOPIC};
-use crate::disk::wire::{self, Broken};
+use crate::disk::wire;
 
 pub const PORT: u16 = 9092;
 pub const SHARDS: u16 = 2;
@@ -128,7 +130,7 @@ async fn clients(shard: Shard, address: SocketAddr, size: Size, known: Shared) {
         ("index.interval.bytes", "256"),
         ("retention.ms", "-1"),
     ];
-    let created = wire::create_topic(&shard, &mut client, TOPIC, PARTITIONS as i32, &configs).await;
+    let created = client.create_topic(TOPIC, PARTITIONS as i32, &configs).await;
     if !matches!(created, Ok(0)) {
         known.borrow_mut().failed = Some(format!("creating the topic: {created:?}"));
         return;
@@ -136,7 +138,7 @@ async fn clients(shard: Shard, address: SocketAddr, size: Size, known: Shared) {
     known.borrow_mut().begun = true;
     for number in 0..size.alterations {
         let value = if number % 2 == 0 { "10000000" } else { "20000000" };
-        let altered = wire::alter_topic(&shard, &mut client, TOPIC, "retention.bytes", value).await;
+        let altered = client.alter((TOPIC_RESOURCE, TOPIC), "retention.bytes", value).await;
         if !matches!(altered, Ok(0)) {
             known.borrow_mut().failed = Some(format!("altering the topic: {altered:?}"));
             return;
@@ -194,7 +196,7 @@ async fn produce(
     known: Shared,
 ) -> Result<(), Broken> {
     let mut client = wire::connect(&shard, address).await;
-    let own = wire::init_producer(&shard, &mut client).await?;
+    let own = client.init_producer().await?;
     let crowd = if partition == CROWDED { size.producers } else { 0 };
     let mut window = VecDeque::new();
     loop {
@@ -214,13 +216,12 @@ async fn produce(
             let time = FIRST_MS + i64::from(sent);
             let bytes = wire::batch(id, partition, sent, count, padding, time);
             let request = wire::produce(TOPIC, partition as i32, bytes);
-            let sending = client.send(&request, wire::PRODUCE_VERSION).await;
-            sending.map_err(|error| Broken(error.to_string()))?;
+            client.send(&request).await?;
             window.push_back((sent, count));
             continue;
         }
         let Some((first, count)) = window.pop_front() else { return Ok(()) };
-        let (code, offset) = wire::produced(&shard, &mut client).await?;
+        let (code, offset) = client.produced().await?;
         expect(code, "produce")?;
         assert_eq!(offset, i64::from(first), "an offset is a record's value");
         known.borrow_mut().partitions[partition].acknowledged = first + count;
@@ -241,16 +242,13 @@ async fn produce_more(
         shard.sleep(Duration::from_millis(20)).await;
     }
     let mut client = wire::connect(&shard, address).await;
-    let id = wire::init_producer(&shard, &mut client).await?;
+    let id = client.init_producer().await?;
     for _ in 0..MORE {
         let first = known.borrow().partitions[partition].sent;
         known.borrow_mut().partitions[partition].sent += 1;
         let time = FIRST_MS + i64::from(first);
         let bytes = wire::batch(id, partition, first, 1, LONGEST, time);
-        let request = wire::produce(TOPIC, partition as i32, bytes);
-        let sending = client.send(&request, wire::PRODUCE_VERSION).await;
-        sending.map_err(|error| Broken(error.to_string()))?;
-        expect(wire::produced(&shard, &mut client).await?.0, "produce")?;
+        expect(client.produce(TOPIC, partition as i32, bytes).await?.0, "produce")?;
         known.borrow_mut().partitions[partition].acknowledged = first + 1;
         shard.sleep(Duration::from_millis(5)).await;
     }
@@ -265,15 +263,15 @@ async fn commit(
 ) -> Result<(), Broken> {
     let mut client = wire::connect(&shard, address).await;
     // A coordinator that is not there yet, or loads, is asked again.
-    while wire::find_coordinator(&shard, &mut client).await? != 0 {
+    while client.find_coordinator(wire::GROUP).await? != 0 {
         shard.sleep(Duration::from_millis(5)).await;
     }
-    while wire::committed(&shard, &mut client, TOPIC).await?.0 != 0 {
+    while client.committed(wire::GROUP, TOPIC, 0).await?.0 != 0 {
         shard.sleep(Duration::from_millis(5)).await;
     }
     for offset in 1..=size.commits {
         known.borrow_mut().commit_sent = offset;
-        expect(wire::commit(&shard, &mut client, TOPIC, offset).await?, "commit")?;
+        expect(client.commit_offset(TOPIC, offset).await?, "commit")?;
         known.borrow_mut().committed = offset;
         shard.sleep(Duration::from_micros(shard.random() % 30_000)).await;
     }
@@ -293,7 +291,7 @@ async fn delete_records(
         shard.sleep(Duration::from_millis(60)).await;
         let to = i64::from(known.borrow().partitions[0].acknowledged) / 3;
         known.borrow_mut().partitions[0].start_asked = to;
-        let (code, start) = wire::delete_records(&shard, &mut client, TOPIC, 0, to).await?;
+        let (code, start) = client.delete_records((TOPIC, 0), to, 1).await?;
         expect(code, "DeleteRecords")?;
         known.borrow_mut().partitions[0].start = start;
     }
@@ -312,19 +310,19 @@ async fn come_and_go(
     for number in 0..size.topics {
         let name = format!("passing{number}");
         set(&name, Life::Creating);
-        expect(wire::create_topic(&shard, &mut client, &name, 2, &[]).await?, "create")?;
+        expect(client.create_topic(&name, 2, &[]).await?, "create")?;
         set(&name, Life::There);
-        let id = wire::init_producer(&shard, &mut client).await?;
+        let id = client.init_producer().await?;
         for first in 0..3 {
-            let request = wire::produce(&name, 1, wire::batch(id, 1, first, 1, 6000, FIRST_MS));
-            let sending = client.send(&request, wire::PRODUCE_VERSION).await;
-            sending.map_err(|error| Broken(error.to_string()))?;
-            expect(wire::produced(&shard, &mut client).await?.0, "produce")?;
+            expect(
+                client.produce(&name, 1, wire::batch(id, 1, first, 1, 6000, FIRST_MS)).await?.0,
+                "produce",
+            )?;
         }
         shard.sleep(Duration::from_millis(40)).await;
         if number % 2 == 0 {
             set(&name, Life::Deleting);
-            expect(wire::delete_topic(&shard, &mut client, &name).await?, "delete")?;
+            expect(client.delete_topic(&name).await?, "delete")?;
             set(&name, Life::Gone);
         }
     }

@@ -11,7 +11,6 @@ use shards::Broker;
 use wal::{GroupId, Owner};
 
 use crate::disk::offline::{produce, Ground, LIMIT, RECORDS, TOPICS};
-use crate::disk::wire;
 
 /// The kind of control entry that carries a metadata command.
 const METADATA_COMMAND: u8 = 1;
@@ -51,10 +50,10 @@ fn an_unknown_control_entry_costs_its_partition() {
         ground.restart();
     }
     // It can be deleted like any other.
-    ground.client(|shard, mut client| async move {
-        assert_eq!(wire::delete_topic(&shard, &mut client, TOPICS[1]).await?, 0);
-        assert_eq!(wire::create_topic(&shard, &mut client, TOPICS[1], 1, &[]).await?, 0);
-        produce(&shard, &mut client, (1, 0), 0..3).await
+    ground.client(async |client| {
+        assert_eq!(client.delete_topic(TOPICS[1]).await?, 0);
+        assert_eq!(client.create_topic(TOPICS[1], 1, &[]).await?, 0);
+        produce(client, (1, 0), 0..3).await
     });
 }
 
@@ -81,8 +80,8 @@ fn an_unknown_metadata_command_refuses_the_start() {
 #[test]
 fn a_record_that_rots_in_the_log_costs_its_partition() {
     let ground = Ground::new();
-    ground.client(|shard, mut client| async move {
-        assert_eq!(wire::create_partitions(&shard, &mut client, TOPICS[0], 3).await?, 0);
+    ground.client(async |client| {
+        assert_eq!(client.create_partitions(TOPICS[0], 3).await?, 0);
         Ok(())
     });
     let disk = ground.world.disk(ground.node);
@@ -98,14 +97,14 @@ fn a_record_that_rots_in_the_log_costs_its_partition() {
         }
     }
     assert_eq!(hits, 1, "its last record stands in the log");
-    ground.client(|shard, mut client| async move {
+    ground.client(async |client| {
         // One of the two is on its shard.
         for records in (0..1_500).step_by(50) {
             for partition in 1..3 {
                 let more = records..records + 50;
-                produce(&shard, &mut client, (0, partition), more).await?;
+                produce(client, (0, partition), more).await?;
             }
-            let (end, _) = wire::list_offset(&shard, &mut client, TOPICS[1], 0, -1).await?;
+            let (end, _) = client.list_offset(TOPICS[1], 0, -1).await?;
             if end != 0 {
                 return Ok(());
             }
@@ -121,8 +120,8 @@ fn tombstones_go_with_the_metadata_that_needed_them() {
     let ground = Ground::new();
     for snapshot in [false, true] {
         let topic = ["first", "second"][usize::from(snapshot)];
-        ground.client(move |shard, mut client| async move {
-            assert_eq!(wire::create_topic(&shard, &mut client, topic, 4, &[]).await?, 0);
+        ground.client(async move |client| {
+            assert_eq!(client.create_topic(topic, 4, &[]).await?, 0);
             Ok(())
         });
         ground.ask(move |broker| async move {

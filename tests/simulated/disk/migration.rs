@@ -12,9 +12,6 @@ use std::process::Command;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{FetchRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use net::batch::Batches;
 use net::client::Client;
 use rt::sim::{CrashKind, DiskFaults, DiskImage, NodeId, World, WorldOptions};
@@ -193,13 +190,8 @@ async fn lacking(shard: &Shard, port: u16, batches: &[(String, i32, i64, u32)]) 
         }
         // The log start may lie within the first batch.
         for within in [*offset, *offset + 1] {
-            let asked =
-                FetchPartition::default().with_partition(*partition).with_fetch_offset(within);
-            let asked = FetchTopic::default()
-                .with_topic(TopicName(StrBytes::from_string(topic.clone())))
-                .with_partitions(vec![asked.with_partition_max_bytes(8 << 20)]);
-            let mut answer =
-                client.call(&FetchRequest::default().with_topics(vec![asked]), 12).await.unwrap();
+            let request = requests::fetch(topic, *partition, within, 8 << 20);
+            let mut answer = client.call(&request, 12).await.unwrap();
             let records =
                 answer.responses.remove(0).partitions.remove(0).records.unwrap_or_default();
             let read = Batches::new(records.clone()).map_while(Result::ok);

@@ -1,20 +1,19 @@
 //! A partition that cannot be opened stays as it is, whatever is done to its topic: nothing of it is
 //! created anew, cut or removed, in its folder or in the log. Only the deletion of its topic ends it.
 
-use std::cell::Cell;
 use std::future::Future;
 use std::net::SocketAddr;
-use std::rc::Rc;
 use std::time::Duration;
 
 use net::builder::BatchBuilder;
-use net::client::Client;
+use requests::{ALL_BROKERS, TOPIC_RESOURCE};
 use rt::sim::{CrashKind, NodeId, World};
-use rt::Shard;
 use shards::Broker;
 
+use crate::connection::{Broken, Connection};
 use crate::disk::author::{self, Errand, Refusal, FIRST_MS, PORT, SHARDS};
-use crate::disk::wire::{self, Broken};
+use crate::disk::wire;
+use crate::job::Job;
 
 pub const LIMIT: Duration = Duration::from_secs(120);
 const STORAGE_ERROR: i16 = 56;
@@ -39,18 +38,18 @@ impl Ground {
             author::broker_for(shard, said.clone(), asked.clone())
         });
         let ground = Ground { world, node, refusal, errand };
-        ground.client(|shard, mut client| async move {
+        ground.client(async |client| {
             for (number, topic) in TOPICS.into_iter().enumerate() {
-                assert_eq!(wire::create_topic(&shard, &mut client, topic, 1, &[]).await?, 0);
-                produce(&shard, &mut client, (number, 0), 0..RECORDS - 1).await?;
+                assert_eq!(client.create_topic(topic, 1, &[]).await?, 0);
+                produce(client, (number, 0), 0..RECORDS - 1).await?;
             }
             Ok(())
         });
         // A round of flushes, and one more record that it does not see.
         ground.world.run_for(Duration::from_secs(7));
-        ground.client(|shard, mut client| async move {
+        ground.client(async |client| {
             for number in 0..TOPICS.len() {
-                produce(&shard, &mut client, (number, 0), RECORDS - 1..RECORDS).await?;
+                produce(client, (number, 0), RECORDS - 1..RECORDS).await?;
             }
             Ok(())
         });
@@ -65,22 +64,15 @@ impl Ground {
     }
 
     /// Runs a client to its end.
-    pub fn client<F>(&self, body: impl Fn(Shard, Client) -> F + 'static)
-    where
-        F: Future<Output = Result<(), Broken>> + 'static,
-    {
+    pub fn client<T: 'static>(
+        &self,
+        body: impl AsyncFnOnce(&mut Connection) -> Result<T, Broken> + 'static,
+    ) -> T {
         let address = SocketAddr::new(self.world.address(self.node), PORT);
-        let (done, body) = (Rc::new(Cell::new(false)), Rc::new(body));
-        let flag = done.clone();
-        self.world.add_node("client", 1, move |shard| {
-            let (flag, body) = (flag.clone(), body.clone());
-            async move {
-                let client = wire::connect(&shard, address).await;
-                body(shard, client).await.expect("the broker answers");
-                flag.set(true);
-            }
-        });
-        assert!(self.world.run_until(|_| done.get(), LIMIT), "a client waits for ever");
+        let task = async move |shard| {
+            body(&mut wire::connect(&shard, address).await).await.expect("the broker answers")
+        };
+        Job::start(&self.world, "client", task).finish(&self.world, LIMIT)
     }
 
     pub fn restart(&self) {
@@ -102,12 +94,12 @@ impl Ground {
 
     /// The damaged topic's first partition is offline; the other topic is not.
     pub fn is_offline(&self) {
-        self.client(|shard, mut client| async move {
-            let end = wire::list_offset(&shard, &mut client, TOPICS[0], 0, -1).await?;
+        self.client(async |client| {
+            let end = client.list_offset(TOPICS[0], 0, -1).await?;
             assert_eq!(end, (0, i64::from(RECORDS)));
-            let end = wire::list_offset(&shard, &mut client, TOPICS[1], 0, -1).await?;
+            let end = client.list_offset(TOPICS[1], 0, -1).await?;
             assert_eq!(end.0, STORAGE_ERROR, "{end:?}");
-            let (code, _, _) = wire::fetch(&shard, &mut client, TOPICS[1], 0, 0).await?;
+            let (code, _, _) = client.fetch(TOPICS[1], 0, 0).await?;
             assert_eq!(code, STORAGE_ERROR);
             Ok(())
         });
@@ -115,18 +107,17 @@ impl Ground {
 }
 
 pub async fn produce(
-    shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     (number, partition): (usize, i32),
     records: std::ops::Range<u32>,
 ) -> Result<(), Broken> {
     for record in records {
         let value = format!("{record} {number} {:4000}", "");
         let batch = BatchBuilder::new().record(FIRST_MS, None, Some(value.as_bytes())).build();
-        let request = wire::produce(TOPICS[number], partition, batch.expect("a batch").bytes);
-        let sent = client.send(&request, wire::PRODUCE_VERSION).await;
-        sent.map_err(|error| Broken(error.to_string()))?;
-        assert_eq!(wire::produced(shard, client).await?, (0, i64::from(record)));
+        assert_eq!(
+            client.produce(TOPICS[number], partition, batch.expect("a batch").bytes).await?,
+            (0, i64::from(record))
+        );
     }
     Ok(())
 }
@@ -144,16 +135,15 @@ fn an_offline_partition_is_left_as_it_is() {
     // At first the metadata's checkpoint does not know the topic.
     for _ in 0..2 {
         ground.is_offline();
-        ground.client(|shard, mut client| async move {
-            let (shard, client, topic) = (&shard, &mut client, TOPICS[1]);
-            let value = ["7200000", "3600000"][shard.random() as usize % 2];
-            assert_eq!(wire::alter_topic(shard, client, topic, "retention.ms", value).await?, 0);
+        ground.client(async |client| {
+            let value = ["7200000", "3600000"][client.shard.random() as usize % 2];
+            assert_eq!(client.alter((TOPIC_RESOURCE, TOPICS[1]), "retention.ms", value).await?, 0);
             Ok(())
         });
         ground.is_offline();
-        ground.client(|shard, mut client| async move {
+        ground.client(async |client| {
             let name = "log.retention.ms";
-            assert_eq!(wire::alter_brokers(&shard, &mut client, name, "9000000").await?, 0);
+            assert_eq!(client.alter(ALL_BROKERS, name, "9000000").await?, 0);
             Ok(())
         });
         ground.is_offline();
@@ -162,10 +152,10 @@ fn an_offline_partition_is_left_as_it_is() {
         assert!(disk.read_file(&path) == damaged, "its file has changed");
         ground.restart();
     }
-    ground.client(|shard, mut client| async move {
-        assert_eq!(wire::create_partitions(&shard, &mut client, TOPICS[1], 3).await?, 0);
+    ground.client(async |client| {
+        assert_eq!(client.create_partitions(TOPICS[1], 3).await?, 0);
         for partition in 1..3 {
-            let end = wire::list_offset(&shard, &mut client, TOPICS[1], partition, -1).await?;
+            let end = client.list_offset(TOPICS[1], partition, -1).await?;
             assert_eq!(end, (0, 0), "new partitions serve");
         }
         Ok(())
@@ -179,11 +169,10 @@ fn an_offline_partition_is_left_as_it_is() {
     ground.world.crash(ground.node, CrashKind::Kill);
     assert!(disk.write_file(&path, &whole));
     ground.world.restart(ground.node);
-    ground.client(|shard, mut client| async move {
+    ground.client(async |client| {
         let mut at = 0;
         while at < i64::from(RECORDS) {
-            let (code, end, mut records) =
-                wire::fetch(&shard, &mut client, TOPICS[1], 0, at).await?;
+            let (code, end, mut records) = client.fetch(TOPICS[1], 0, at).await?;
             assert_eq!((code, end), (0, i64::from(RECORDS)));
             while let Ok(batch) = net::batch::Batch::split_from(&mut records) {
                 batch.check_crc().expect("intact");
@@ -204,18 +193,18 @@ fn the_deletion_of_its_topic_ends_an_offline_partition() {
     assert!(disk.truncate_file(&path, 4096));
     ground.world.restart(ground.node);
     ground.is_offline();
-    ground.client(|shard, mut client| async move {
-        assert_eq!(wire::delete_topic(&shard, &mut client, TOPICS[1]).await?, 0);
+    ground.client(async |client| {
+        assert_eq!(client.delete_topic(TOPICS[1]).await?, 0);
         Ok(())
     });
     ground.world.run_for(Duration::from_secs(1));
     assert!(disk.read_file(&path).is_none(), "its space is free at once");
     for _ in 0..2 {
         ground.restart();
-        ground.client(|shard, mut client| async move {
-            let end = wire::list_offset(&shard, &mut client, TOPICS[0], 0, -1).await?;
+        ground.client(async |client| {
+            let end = client.list_offset(TOPICS[0], 0, -1).await?;
             assert_eq!(end, (0, i64::from(RECORDS)));
-            let end = wire::list_offset(&shard, &mut client, TOPICS[1], 0, -1).await?;
+            let end = client.list_offset(TOPICS[1], 0, -1).await?;
             assert_eq!(end.0, UNKNOWN_TOPIC);
             Ok(())
         });

@@ -5,24 +5,23 @@
 //! the broker refuses to start. A record that is gone without an error, another one in its place,
 //! a panic, an answer that does not come are wrong.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::panic::{catch_unwind, AssertUnwindSafe};
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use net::batch::Batch;
-use net::client::Client;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
 use rt::sim::{CrashKind, DiskImage, NodeId, World};
 use rt::Shard;
 
+use crate::connection::{Broken, Connection};
 use crate::disk::author::{self, Refusal, FIRST_MS, PORT, SHARDS};
 use crate::disk::known::{Known, Life, PARTITIONS, TOPIC};
 use crate::disk::said;
-use crate::disk::wire::{self, Broken};
+use crate::disk::wire;
+use crate::job::Job;
 
 /// Virtual time in which a node is up and has answered everything, or has refused to start.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -83,8 +82,6 @@ pub struct Plan {
     pub cut_after: bool,
 }
 
-type Fates = Rc<RefCell<Option<Vec<(String, Fate)>>>>;
-
 /// Starts a broker on `image` and asks for all that is `known`.
 pub fn read(image: &DiskImage, known: &Known, seed: u64, plan: Plan) -> Outcome {
     let lines = said::Lines::default();
@@ -134,11 +131,10 @@ fn read_in_world(image: &DiskImage, known: &Known, seed: u64, plan: Plan) -> Out
 }
 
 fn ask(world: &World, node: NodeId, known: &Known, refusal: &Refusal) -> Outcome {
-    let fates = Fates::default();
-    let (inside, all) = (fates.clone(), Rc::new(known.clone()));
+    let known = known.clone();
     let address = SocketAddr::new(world.address(node), PORT);
-    world.add_node("reader", 1, move |shard| reader(shard, address, all.clone(), inside.clone()));
-    let over = |_: &World| fates.borrow().is_some() || refusal.borrow().is_some();
+    let job = Job::start(world, "reader", async move |shard| reader(shard, address, known).await);
+    let over = |_: &World| job.is_done() || refusal.borrow().is_some();
     let in_time = world.run_until(over, LIMIT);
     if let Some(refusal) = refusal.borrow_mut().take() {
         return Outcome::NotStarted(refusal);
@@ -146,31 +142,30 @@ fn ask(world: &World, node: NodeId, known: &Known, refusal: &Refusal) -> Outcome
     if !in_time {
         return Outcome::Wrong("neither an answer nor a refusal to start".to_owned());
     }
-    let fates = fates.borrow_mut().take().unwrap_or_default();
-    Outcome::Serves { fates, said: Vec::new() }
+    Outcome::Serves { fates: job.take().unwrap_or_default(), said: Vec::new() }
 }
 
-async fn reader(shard: Shard, address: SocketAddr, known: Rc<Known>, fates: Fates) {
+async fn reader(shard: Shard, address: SocketAddr, known: Known) -> Vec<(String, Fate)> {
     let mut client = wire::connect(&shard, address).await;
     let mut found = Vec::new();
     for number in 0..PARTITIONS {
-        let fate = match partition(&shard, &mut client, &known, number).await {
+        let fate = match partition(&mut client, &known, number).await {
             Ok(fate) => fate,
             Err(Broken(what)) => Fate::Wrong(what),
         };
         found.push((format!("partition {number}"), fate));
     }
-    let fate = match offsets(&shard, &mut client, &known).await {
+    let fate = match offsets(&mut client, &known).await {
         Ok(fate) => fate,
         Err(Broken(what)) => Fate::Wrong(what),
     };
     found.push(("offsets of the group".to_owned(), fate));
-    let fate = match topics(&shard, &mut client, &known).await {
+    let fate = match topics(&mut client, &known).await {
         Ok(fate) => fate,
         Err(Broken(what)) => Fate::Wrong(what),
     };
     found.push(("topics".to_owned(), fate));
-    *fates.borrow_mut() = Some(found);
+    found
 }
 
 fn wrong(what: String) -> Result<Fate, Broken> {
@@ -178,15 +173,10 @@ fn wrong(what: String) -> Result<Fate, Broken> {
 }
 
 /// Reads a partition to its end, looks up some of its records by time, and writes to it.
-async fn partition(
-    shard: &Shard,
-    client: &mut Client,
-    known: &Known,
-    number: usize,
-) -> Result<Fate, Broken> {
+async fn partition(client: &mut Connection, known: &Known, number: usize) -> Result<Fate, Broken> {
     let told = &known.partitions[number];
     let asked = number as i32;
-    let (code, start) = wire::list_offset(shard, client, TOPIC, asked, -2).await?;
+    let (code, start) = client.list_offset(TOPIC, asked, -2).await?;
     match code {
         0 => {}
         // Nobody was told that the topic exists.
@@ -200,7 +190,7 @@ async fn partition(
             told.start, told.start_asked
         ));
     }
-    let (code, end) = wire::list_offset(shard, client, TOPIC, asked, -1).await?;
+    let (code, end) = client.list_offset(TOPIC, asked, -1).await?;
     if code != 0 {
         return wrong(format!("log end: {code}"));
     }
@@ -211,7 +201,7 @@ async fn partition(
     let mut batches = Vec::new();
     let mut at = start;
     while at < end {
-        let (code, _, records) = wire::fetch(shard, client, TOPIC, asked, at).await?;
+        let (code, _, records) = client.fetch(TOPIC, asked, at).await?;
         match code {
             0 => {}
             STORAGE_ERROR => return Ok(Fate::Refused(format!("offset {at} of {end}"))),
@@ -226,7 +216,7 @@ async fn partition(
             return wrong(format!("nothing at {at} of {end}"));
         }
     }
-    times(shard, client, asked, start, &batches).await
+    times(client, asked, start, &batches).await
 }
 
 /// Every record of a fetch is the one that belongs to its partition and offset.
@@ -264,15 +254,14 @@ fn take(
 /// A batch's records have the timestamp of its first: the first record that is not older than some
 /// time is the first of a batch.
 async fn times(
-    shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     partition: i32,
     start: i64,
     batches: &[i64],
 ) -> Result<Fate, Broken> {
     for asked in batches.iter().step_by((batches.len() / 6).max(1)) {
         let time = FIRST_MS + asked;
-        let (code, offset) = wire::list_offset(shard, client, TOPIC, partition, time).await?;
+        let (code, offset) = client.list_offset(TOPIC, partition, time).await?;
         match code {
             0 if offset == *asked.max(&start) => {}
             STORAGE_ERROR => return Ok(Fate::Refused(format!("time of offset {asked}"))),
@@ -282,17 +271,17 @@ async fn times(
     Ok(Fate::Whole)
 }
 
-async fn offsets(shard: &Shard, client: &mut Client, known: &Known) -> Result<Fate, Broken> {
+async fn offsets(client: &mut Connection, known: &Known) -> Result<Fate, Broken> {
     let mut answer = (0, -1);
     if known.commit_sent == 0 {
         // Perhaps there is no topic of offsets yet.
         return Ok(Fate::Whole);
     }
     for _ in 0..50 {
-        answer = wire::committed(shard, client, TOPIC).await?;
+        answer = client.committed(wire::GROUP, TOPIC, 0).await?;
         match answer.0 {
             // Loading, not available, not here: to be asked again.
-            14..=16 => shard.sleep(Duration::from_millis(40)).await,
+            14..=16 => client.shard.sleep(Duration::from_millis(40)).await,
             _ => break,
         }
     }
@@ -305,8 +294,8 @@ async fn offsets(shard: &Shard, client: &mut Client, known: &Known) -> Result<Fa
     }
 }
 
-async fn topics(shard: &Shard, client: &mut Client, known: &Known) -> Result<Fate, Broken> {
-    let there = wire::topics(shard, client).await?;
+async fn topics(client: &mut Connection, known: &Known) -> Result<Fate, Broken> {
+    let there = client.topics().await?;
     for (name, life) in &known.others {
         let found = there.contains(name);
         match life {

@@ -3,18 +3,15 @@
 //!
 //! `CHRONIK_REPAIRS` is how many of the damaged disks are repaired (50).
 
-use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::panic::{catch_unwind, AssertUnwindSafe};
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use net::batch::Batch;
 use net::builder::BatchBuilder;
-use net::client::Client;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
 use rt::sim::{CrashKind, DiskImage, World};
@@ -23,13 +20,15 @@ use shards::metadata::NodeId;
 use shards::repair::{DamagedPartition, Remedy, Site};
 use wal::Flush;
 
+use crate::connection::{Broken, Connection, PRODUCE_VERSION};
 use crate::disk::author::{self, Refusal, Size, FIRST_MS, PORT, SHARDS};
 use crate::disk::damage::{Damage, Ground, Kind};
 use crate::disk::known::{Known, PARTITIONS, TOPIC};
 use crate::disk::number;
 use crate::disk::offline;
 use crate::disk::said;
-use crate::disk::wire::{self, Broken};
+use crate::disk::wire;
+use crate::job::Job;
 
 const LIMIT: Duration = Duration::from_secs(600);
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -85,16 +84,12 @@ async fn attempt(shard: &Shard) -> Outcome {
 /// and what was said is `None` if the repair had not come to its end.
 fn repair(image: &DiskImage, seed: u64, cut: Option<u64>) -> (Option<Outcome>, DiskImage, u64) {
     let world = World::new(seed, author::options());
-    let told: Rc<RefCell<Option<Outcome>>> = Rc::default();
-    let inside = told.clone();
-    let node = world.add_node("repair", 1, move |shard| {
-        let told = inside.clone();
-        async move {
-            let outcome = attempt(&shard).await;
-            *told.borrow_mut() = Some(outcome);
-            shard.stop_node();
-        }
+    let job = Job::start(&world, "repair", async |shard| {
+        let outcome = attempt(&shard).await;
+        shard.stop_node();
+        outcome
     });
+    let node = job.node;
     world.disk(node).replace(image);
     let before = world.disk(node).operations();
     if let Some(operation) = cut {
@@ -104,8 +99,7 @@ fn repair(image: &DiskImage, seed: u64, cut: Option<u64>) -> (Option<Outcome>, D
     assert!(ended, "the repair does not come to an end");
     let operations = world.disk(node).operations() - before;
     let left = world.disk(node).after(CrashKind::Kill, seed);
-    let told = told.borrow_mut().take();
-    (told, left, operations)
+    (job.take(), left, operations)
 }
 
 /// What a broker serves after a repair.
@@ -125,58 +119,52 @@ fn serve(image: &DiskImage, known: &Known, seed: u64) -> Result<Served, String> 
     let node = world.add_node("broker", SHARDS, move |shard| author::broker(shard, inside.clone()));
     world.disk(node).replace(image);
     let address = SocketAddr::new(world.address(node), PORT);
-    let (served, known) = (Rc::new(RefCell::new(None)), Rc::new(known.clone()));
-    let slot = served.clone();
-    world.add_node("reader", 1, move |shard| {
-        let (slot, known) = (slot.clone(), known.clone());
-        async move {
-            let mut client = wire::connect(&shard, address).await;
-            let mut all = Served::default();
-            for partition in 0..PARTITIONS {
-                let read = read(&shard, &mut client, &known, partition as i32).await;
-                all.partitions.push(read.map_err(|Broken(what)| what));
-            }
-            all.committed = commit(&shard, &mut client).await.ok();
-            *slot.borrow_mut() = Some(all);
+    let known = known.clone();
+    let job = Job::start(&world, "reader", async move |shard| {
+        let mut client = wire::connect(&shard, address).await;
+        let mut all = Served::default();
+        for partition in 0..PARTITIONS {
+            let read = read(&mut client, &known, partition as i32).await;
+            all.partitions.push(read.map_err(|Broken(what)| what));
         }
+        all.committed = commit(&mut client).await.ok();
+        all
     });
-    let over = |_: &World| served.borrow().is_some() || refusal.borrow().is_some();
+    let over = |_: &World| job.is_done() || refusal.borrow().is_some();
     assert!(world.run_until(over, LIMIT), "the broker neither serves nor refuses to start");
     let refused = refusal.borrow_mut().take();
-    let served = served.borrow_mut().take();
-    refused.map_or(Ok(served.unwrap_or_default()), Err)
+    refused.map_or(Ok(job.take().unwrap_or_default()), Err)
 }
 
 /// The group's offset, and whether it can commit another one.
-async fn commit(shard: &Shard, client: &mut Client) -> Result<i64, Broken> {
+async fn commit(client: &mut Connection) -> Result<i64, Broken> {
     const LATER: i64 = 1_000_000;
     let (mut code, mut committed) = (-1, -1);
     // A coordinator that loads is asked again; one that is offline stays so.
     for _ in 0..400 {
-        wire::find_coordinator(shard, client).await?;
-        (code, committed) = wire::committed(shard, client, TOPIC).await?;
+        client.find_coordinator(wire::GROUP).await?;
+        (code, committed) = client.committed(wire::GROUP, TOPIC, 0).await?;
         if code == 0 {
             break;
         }
-        shard.sleep(Duration::from_millis(20)).await;
+        client.shard.sleep(Duration::from_millis(20)).await;
     }
     if code != 0 {
         return Err(Broken(format!("code {code}")));
     }
-    assert_eq!(wire::commit(shard, client, TOPIC, LATER).await?, 0, "groups go on");
-    assert_eq!(wire::committed(shard, client, TOPIC).await?, (0, LATER));
+    assert_eq!(client.commit_offset(TOPIC, LATER).await?, 0, "groups go on");
+    assert_eq!(client.committed(wire::GROUP, TOPIC, 0).await?, (0, LATER));
     Ok(committed)
 }
 
 /// All offsets that are served, each with its own record, and one more that is written now.
 async fn read(
-    shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     known: &Known,
     partition: i32,
 ) -> Result<BTreeSet<i64>, Broken> {
-    let (code, start) = wire::list_offset(shard, client, TOPIC, partition, -2).await?;
-    let (_, end) = wire::list_offset(shard, client, TOPIC, partition, -1).await?;
+    let (code, start) = client.list_offset(TOPIC, partition, -2).await?;
+    let (_, end) = client.list_offset(TOPIC, partition, -1).await?;
     if code != 0 {
         return Err(Broken(format!("code {code}")));
     }
@@ -184,7 +172,7 @@ async fn read(
     assert!(start <= told.start_asked.max(told.start), "log start {start}");
     let (mut at, mut served) = (start, BTreeSet::new());
     while at < end {
-        let (code, _, records) = wire::fetch(shard, client, TOPIC, partition, at).await?;
+        let (code, _, records) = client.fetch(TOPIC, partition, at).await?;
         if code != 0 {
             return Err(Broken(format!("code {code} at {at} of {end}")));
         }
@@ -193,14 +181,17 @@ async fn read(
         assert!(at > before, "nothing at {at} of {end}");
     }
     let batch = BatchBuilder::new().record(FIRST_MS, None, Some(b"new")).build().expect("a batch");
-    let request = wire::produce(TOPIC, partition, batch.bytes);
-    let sent = client.send(&request, wire::PRODUCE_VERSION).await;
-    sent.map_err(|error| Broken(error.to_string()))?;
-    assert_eq!(wire::produced(shard, client).await?, (0, end), "there are new records");
+    assert_eq!(
+        client.produce(TOPIC, partition, batch.bytes).await?,
+        (0, end),
+        "there are new records"
+    );
     let batch = wire::batch(told.producer, partition as usize, told.next_sequence, 1, 0, FIRST_MS);
-    let sent = client.send(&wire::produce(TOPIC, partition, batch), wire::PRODUCE_VERSION).await;
-    sent.map_err(|error| Broken(error.to_string()))?;
-    assert_eq!(wire::produced(shard, client).await?, (0, end + 1), "idempotent producers go on");
+    assert_eq!(
+        client.produce(TOPIC, partition, batch).await?,
+        (0, end + 1),
+        "idempotent producers go on"
+    );
     Ok(served)
 }
 
@@ -362,14 +353,14 @@ fn costly(ground: &Ground, kind: Kind, damage: &Damage) -> (String, DiskImage, D
 fn committed_entries_may_be_lost_behind_a_checkpoint() {
     let ground = offline::Ground::new();
     // So short that most of them stay in the log when the others go to their segment.
-    ground.client(|shard, mut client| async move {
+    ground.client(async |client| {
         for number in 0..30 {
             let value = format!("short {number:02}");
             let batch = BatchBuilder::new().record(FIRST_MS, None, Some(value.as_bytes())).build();
-            let request = wire::produce(offline::TOPICS[1], 0, batch.expect("a batch").bytes);
-            let sent = client.send(&request, wire::PRODUCE_VERSION).await;
-            sent.map_err(|error| Broken(error.to_string()))?;
-            assert_eq!(wire::produced(&shard, &mut client).await?.0, 0);
+            assert_eq!(
+                client.produce(offline::TOPICS[1], 0, batch.expect("a batch").bytes).await?.0,
+                0
+            );
         }
         Ok(())
     });
@@ -392,8 +383,8 @@ fn committed_entries_may_be_lost_behind_a_checkpoint() {
     assert_eq!((told[0].topic.as_str(), &told[0].hopeless), (offline::TOPICS[1], &None));
     disk.replace(&left);
     ground.world.restart(ground.node);
-    ground.client(|shard, mut client| async move {
-        let (code, end) = wire::list_offset(&shard, &mut client, offline::TOPICS[1], 0, -1).await?;
+    ground.client(async |client| {
+        let (code, end) = client.list_offset(offline::TOPICS[1], 0, -1).await?;
         assert_eq!(code, 0, "it is served");
         assert!(end >= i64::from(offline::RECORDS));
         Ok(())
@@ -408,15 +399,7 @@ fn metadata_in_doubt_is_kept() {
     // Files that are used again still have their old frames.
     let disk = ground.world.disk(ground.node);
     let before = Vec::from_iter(disk.files().into_iter().map(|it| (disk.read_file(&it), it)));
-    let given = Rc::new(Cell::new(-1));
-    let first = given.clone();
-    ground.client(move |shard, mut client| {
-        let first = first.clone();
-        async move {
-            first.set(wire::init_producer(&shard, &mut client).await?);
-            Ok(())
-        }
-    });
+    let given = ground.client(async |client| client.init_producer().await);
     // The file `reached` names the last frames by then.
     ground.world.run_for(Duration::from_secs(2));
     ground.world.crash(ground.node, CrashKind::Kill);
@@ -441,7 +424,7 @@ fn metadata_in_doubt_is_kept() {
     assert!(told.iter().all(|told| told.hopeless.is_none()), "{told:?}");
     disk.replace(&left);
     let lines = said::Lines::default();
-    said::heard(&lines, || go_on(&ground, given.get()));
+    said::heard(&lines, || go_on(&ground, given));
     let said = lines.take();
     assert!(!said.iter().any(|line| line.contains("the write-ahead log of shard")), "{said:#?}");
 }
@@ -449,14 +432,13 @@ fn metadata_in_doubt_is_kept() {
 /// The broker has all topics, and gives out new numbers.
 fn go_on(ground: &offline::Ground, given: i64) {
     ground.world.restart(ground.node);
-    ground.client(move |shard, mut client| async move {
-        let (shard, client) = (&shard, &mut client);
+    ground.client(async move |client| {
         for topic in offline::TOPICS {
-            let (code, end) = wire::list_offset(shard, client, topic, 0, -1).await?;
+            let (code, end) = client.list_offset(topic, 0, -1).await?;
             assert!(code == 0 && end >= i64::from(offline::RECORDS), "{topic}: {code}, {end}");
         }
-        assert!(wire::init_producer(shard, client).await? > given + 1000);
-        assert_eq!(wire::create_topic(shard, client, "new", 2, &[]).await?, 0);
+        assert!(client.init_producer().await? > given + 1000);
+        assert_eq!(client.create_topic("new", 2, &[]).await?, 0);
         Ok(())
     });
 }
@@ -470,27 +452,24 @@ fn compacted_segments_outlive_their_checkpoint() {
     let disk = ground.world.disk(ground.node);
     // Three records with one time fill a segment. Record 9 is staged, and longer than a file of the log.
     let write = |offsets: Range<i64>, wait_ms| {
-        ground.client(move |shard, mut client| {
-            let offsets = offsets.clone();
-            async move {
-                let configs = [
-                    ("cleanup.policy", "compact,delete"),
-                    ("retention.ms", "-1"),
-                    ("min.cleanable.dirty.ratio", "0"),
-                    ("segment.ms", "1000"),
-                ];
-                wire::create_topic(&shard, &mut client, TABLE, 1, &configs).await?;
-                for offset in offsets {
-                    let length = if offset == 9 { 200_000 } else { 2500 };
-                    let (key, value) =
-                        (offset.to_string(), format!("{offset} 0 {}", " ".repeat(length)));
-                    let (key, time) = (Some(key.as_bytes()), FIRST_MS + offset / 3 * 2000);
-                    let batch = BatchBuilder::new().record(time, key, Some(value.as_bytes()));
-                    let request = wire::produce(TABLE, 0, batch.build().expect("a batch").bytes);
-                    wire::call(&shard, &mut client, &request, wire::PRODUCE_VERSION).await?;
-                }
-                Ok(())
+        ground.client(async move |client| {
+            let configs = [
+                ("cleanup.policy", "compact,delete"),
+                ("retention.ms", "-1"),
+                ("min.cleanable.dirty.ratio", "0"),
+                ("segment.ms", "1000"),
+            ];
+            client.create_topic(TABLE, 1, &configs).await?;
+            for offset in offsets {
+                let length = if offset == 9 { 200_000 } else { 2500 };
+                let (key, value) =
+                    (offset.to_string(), format!("{offset} 0 {}", " ".repeat(length)));
+                let (key, time) = (Some(key.as_bytes()), FIRST_MS + offset / 3 * 2000);
+                let batch = BatchBuilder::new().record(time, key, Some(value.as_bytes()));
+                let request = wire::produce(TABLE, 0, batch.build().expect("a batch").bytes);
+                client.call(&request, PRODUCE_VERSION).await?;
             }
+            Ok(())
         });
         ground.world.run_for(Duration::from_millis(wait_ms));
     };
@@ -509,8 +488,8 @@ fn compacted_segments_outlive_their_checkpoint() {
     let earlier = checkpoints();
     write(5..8, 16_000);
     write(8..10, 200);
-    ground.client(|shard, mut client| async move {
-        assert_eq!(wire::delete_records(&shard, &mut client, TABLE, 0, 1).await?, (0, 1));
+    ground.client(async |client| {
+        assert_eq!(client.delete_records((TABLE, 0), 1, 1).await?, (0, 1));
         Ok(())
     });
     ground.world.crash(ground.node, CrashKind::Kill);
@@ -524,11 +503,11 @@ fn compacted_segments_outlive_their_checkpoint() {
     assert!(told.faults.iter().any(|fault| fault.contains("compacted segments")), "{told:?}");
     disk.replace(&left);
     ground.world.restart(ground.node);
-    ground.client(|shard, mut client| async move {
-        assert_eq!(wire::list_offset(&shard, &mut client, TABLE, 0, -2).await?, (0, 1));
+    ground.client(async |client| {
+        assert_eq!(client.list_offset(TABLE, 0, -2).await?, (0, 1));
         let (mut at, mut served) = (1, BTreeSet::new());
         while at < 10 {
-            let (code, _, records) = wire::fetch(&shard, &mut client, TABLE, 0, at).await?;
+            let (code, _, records) = client.fetch(TABLE, 0, at).await?;
             assert_eq!(code, 0);
             take(records, 0, &mut at, &mut served);
         }

@@ -3,9 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +11,11 @@ use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
 use net::client::Client;
 use rt::sim::{CrashKind, NodeId, World, WorldOptions};
-use rt::Shard;
-use shards::config::{Options, Settings};
-use shards::metadata;
+use shards::config::Options;
 
-use crate::node::talk::{self, create, produce_request, told, LIMIT, PORT, PRODUCE_VERSION};
+use crate::node::talk::{
+    self, add_broker, begin_client, create, produce_request, run_client, LIMIT, PRODUCE_VERSION,
+};
 
 const DISK_BYTES: u64 = 1 << 30;
 const PARTITIONS: i32 = 2;
@@ -26,13 +24,10 @@ const TIMEOUT_MS: i32 = 4000;
 const IN_FLIGHT: usize = 5;
 
 /// Four files of 128 KiB.
-fn options() -> Options {
-    let mut options = Options::new(metadata::NodeId(1), PathBuf::from("/data"));
-    let settings = Settings::new(metadata::NodeId(1));
-    options.settings = settings.with("num.partitions", "2").expect("a known setting");
+fn options(partitions: &str) -> Options {
+    let mut options = talk::options(&[("num.partitions", partitions)]);
     options.wal_file_bytes = Some(128 << 10);
     options.wal_budget_bytes = 512 << 10;
-    options.disk_reserve_bytes = 0;
     options
 }
 
@@ -44,25 +39,16 @@ fn world(seed: u64) -> (World, NodeId, SocketAddr, Waiting) {
     let world = World::new(seed, options_of_world);
     let most: Waiting = Rc::default();
     let seen = most.clone();
-    let node = world.add_node("broker", 1, move |shard| {
-        let seen = seen.clone();
-        async move {
-            let started = bootstrap::start(&shard, &Arc::new(options()), |_| {}).await;
-            let broker = started.expect("the node starts");
-            loop {
-                seen.set(seen.get().max(broker.backlog().waiting()));
-                shard.sleep(Duration::from_millis(1)).await;
-            }
-        }
-    });
-    let address = SocketAddr::new(world.address(node), PORT);
+    let (node, address) = add_broker(
+        &world,
+        1,
+        || options("2"),
+        async move |broker| loop {
+            seen.set(seen.get().max(broker.backlog().waiting()));
+            broker.shard().sleep(Duration::from_millis(1)).await;
+        },
+    );
     (world, node, address, most)
-}
-
-async fn connect(shard: &Shard, address: SocketAddr) -> Client {
-    let mut client = talk::connect(shard, address).await;
-    create(&mut client).await;
-    client
 }
 
 /// One record of `bytes` bytes, with its sequence as an idempotent producer numbers it.
@@ -74,9 +60,7 @@ fn batch(producer: i64, sequence: i32, bytes: usize) -> Bytes {
 
 /// The next answer: code and offset.
 async fn answer(client: &mut Client) -> (i16, i64) {
-    let response = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-    let told = told(response.expect("an answer"));
-    (told.error_code, told.base_offset)
+    requests::produced(&client.receive::<ProduceRequest>(PRODUCE_VERSION).await.expect("an answer"))
 }
 
 /// Ten times the budget, pipelined by several producers: what comes too fast waits, nobody is
@@ -88,26 +72,23 @@ fn what_comes_too_fast_waits_for_its_turn() {
         let done = Rc::new(Cell::new(0));
         for producer in 0..4 {
             let done = done.clone();
-            world.add_node(&format!("producer {producer}"), 1, move |shard: Shard| {
-                let done = done.clone();
-                async move {
-                    let mut client = connect(&shard, address).await;
-                    let partition = (producer % i64::from(PARTITIONS)) as i32;
-                    let (mut sent, mut last) = (0, -1);
-                    for told in 0..40 {
-                        while sent < 40 && sent - told < IN_FLIGHT as i32 {
-                            let records = batch(producer, sent, 32_000);
-                            let request = produce_request(partition, TIMEOUT_MS, records);
-                            client.send(&request, PRODUCE_VERSION).await.expect("sent");
-                            sent += 1;
-                        }
-                        let (error, offset) = answer(&mut client).await;
-                        assert_eq!(error, 0, "producer {producer}, sequence {told}");
-                        assert!(offset > last, "offset {offset} after {last}");
-                        last = offset;
+            begin_client(&world, address, async move |_, client| {
+                create(client).await;
+                let partition = (producer % i64::from(PARTITIONS)) as i32;
+                let (mut sent, mut last) = (0, -1);
+                for told in 0..40 {
+                    while sent < 40 && sent - told < IN_FLIGHT as i32 {
+                        let records = batch(producer, sent, 32_000);
+                        let request = produce_request(partition, TIMEOUT_MS, records);
+                        client.send(&request, PRODUCE_VERSION).await.expect("sent");
+                        sent += 1;
                     }
-                    done.set(done.get() + 1);
+                    let (error, offset) = answer(client).await;
+                    assert_eq!(error, 0, "producer {producer}, sequence {told}");
+                    assert!(offset > last, "offset {offset} after {last}");
+                    last = offset;
                 }
+                done.set(done.get() + 1);
             });
         }
         assert!(world.run_until(|_| done.get() == 4, LIMIT), "seed {seed}: produce hangs");
@@ -123,27 +104,24 @@ fn who_waits_in_vain_is_told_in_time_and_taken_later() {
     let refused = Rc::new(RefCell::new(Vec::new()));
     let taken = Rc::new(Cell::new(0));
     let (errors, count) = (refused.clone(), taken.clone());
-    world.add_node("producer", 1, move |shard: Shard| {
-        let (errors, count) = (errors.clone(), count.clone());
-        async move {
-            let mut client = connect(&shard, address).await;
-            let mut next = 0;
-            while next < 60 {
-                let began = shard.now();
-                let request = produce_request(0, TIMEOUT_MS, batch(9, next, 32_000));
-                client.send(&request, PRODUCE_VERSION).await.expect("sent");
-                let (error, offset) = answer(&mut client).await;
-                match error {
-                    0 => {
-                        assert_eq!(offset, i64::from(next));
-                        next += 1;
-                        count.set(next);
-                    }
-                    _ => {
-                        let took = shard.now().saturating_since(began);
-                        assert!(took < Duration::from_millis(TIMEOUT_MS as u64), "{took:?}");
-                        errors.borrow_mut().push(error);
-                    }
+    begin_client(&world, address, async move |shard, client| {
+        create(client).await;
+        let mut next = 0;
+        while next < 60 {
+            let began = shard.now();
+            let request = produce_request(0, TIMEOUT_MS, batch(9, next, 32_000));
+            client.send(&request, PRODUCE_VERSION).await.expect("sent");
+            let (error, offset) = answer(client).await;
+            match error {
+                0 => {
+                    assert_eq!(offset, i64::from(next));
+                    next += 1;
+                    count.set(next);
+                }
+                _ => {
+                    let took = shard.now().saturating_since(began);
+                    assert!(took < Duration::from_millis(TIMEOUT_MS as u64), "{took:?}");
+                    errors.borrow_mut().push(error);
                 }
             }
         }
@@ -163,26 +141,21 @@ fn who_waits_in_vain_is_told_in_time_and_taken_later() {
 #[test]
 fn a_batch_does_not_overtake_one_that_has_waited_in_vain() {
     let (world, node, address, _) = world(7);
-    let (sent, is_refused, done) = (Rc::new(Cell::new(0)), Rc::default(), Rc::default());
-    let flags: (_, Rc<Cell<bool>>, Rc<Cell<bool>>) =
-        (sent.clone(), Rc::clone(&is_refused), Rc::clone(&done));
-    world.add_node("producer", 1, move |shard: Shard| {
-        let (sent, is_refused, done) = flags.clone();
-        async move {
-            let mut client = connect(&shard, address).await;
-            let mut produce = async |sequence| {
-                talk::produce(&mut client, batch(9, sequence, 32_000)).await.error_code
-            };
-            while produce(sent.get()).await == 0 {
-                sent.set(sent.get() + 1);
-            }
-            is_refused.set(true);
-            shard.sleep(Duration::from_secs(10)).await;
-            let failed = sent.get();
-            for (sequence, code) in [(failed + 1, 19), (failed, 0), (failed + 1, 0)] {
-                assert_eq!(produce(sequence).await, code, "{sequence}, after {failed} failed");
-            }
-            done.set(true);
+    let (sent, is_refused) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));
+    let flags = (sent.clone(), is_refused.clone());
+    let producer = begin_client(&world, address, async move |shard, client| {
+        let (sent, is_refused) = flags;
+        create(client).await;
+        let mut produce =
+            async |sequence| talk::produce(client, batch(9, sequence, 32_000)).await.error_code;
+        while produce(sent.get()).await == 0 {
+            sent.set(sent.get() + 1);
+        }
+        is_refused.set(true);
+        shard.sleep(Duration::from_secs(10)).await;
+        let failed = sent.get();
+        for (sequence, code) in [(failed + 1, 19), (failed, 0), (failed + 1, 0)] {
+            assert_eq!(produce(sequence).await, code, "{sequence}, after {failed} failed");
         }
     });
     assert!(world.run_until(|_| sent.get() > 0, LIMIT), "produce hangs");
@@ -190,7 +163,7 @@ fn a_batch_does_not_overtake_one_that_has_waited_in_vain() {
     world.disk(node).set_capacity(space.total_bytes - space.available_bytes);
     assert!(world.run_until(|_| is_refused.get(), LIMIT), "nobody is refused");
     world.disk(node).set_capacity(DISK_BYTES);
-    assert!(world.run_until(|_| done.get(), LIMIT), "produce hangs");
+    producer.finish(&world, LIMIT);
 }
 
 /// A log whose files are of another size with every start.
@@ -198,44 +171,32 @@ fn world_of_files(partitions: &str) -> (World, NodeId, SocketAddr, Rc<Cell<u64>>
     let world = World::new(11, WorldOptions::default());
     let file_bytes = Rc::new(Cell::new(128 << 10));
     let (wanted, partitions) = (file_bytes.clone(), partitions.to_owned());
-    let node = world.add_node("broker", 1, move |shard| {
-        let mut options = options();
+    let options = move || {
+        let mut options = options(&partitions);
         options.wal_file_bytes = Some(wanted.get());
         options.wal_budget_bytes = 4 * wanted.get();
-        options.settings = options.settings.with("num.partitions", &partitions).expect("known");
-        async move {
-            let started = bootstrap::start(&shard, &Arc::new(options), |_| {}).await;
-            let _broker = started.expect("the node starts");
-            std::future::pending::<()>().await
-        }
-    });
-    let address = SocketAddr::new(world.address(node), PORT);
+        options
+    };
+    let (node, address) = add_broker(&world, 1, options, async |_| {});
     (world, node, address, file_bytes)
 }
 
 /// Produces such batches, one after the other, each until it is taken.
 fn pour(world: &World, address: SocketAddr, batches: Vec<(i32, usize)>) {
-    let done = Rc::new(Cell::new(false));
-    let over = done.clone();
-    world.add_node("producer", 1, move |shard: Shard| {
-        let (over, batches) = (over.clone(), batches.clone());
-        async move {
-            let mut client = connect(&shard, address).await;
-            for (partition, bytes) in batches {
-                loop {
-                    let records = batch(-1, -1, bytes);
-                    let request = produce_request(partition, TIMEOUT_MS, records);
-                    client.send(&request, PRODUCE_VERSION).await.expect("sent");
-                    match answer(&mut client).await {
-                        (0, _) => break,
-                        told => assert_eq!(told.0, 19, "NOT_ENOUGH_REPLICAS"),
-                    }
+    run_client(world, address, async move |_, client| {
+        create(client).await;
+        for (partition, bytes) in batches {
+            loop {
+                let records = batch(-1, -1, bytes);
+                let request = produce_request(partition, TIMEOUT_MS, records);
+                client.send(&request, PRODUCE_VERSION).await.expect("sent");
+                match answer(client).await {
+                    (0, _) => break,
+                    told => assert_eq!(told.0, 19, "NOT_ENOUGH_REPLICAS"),
                 }
             }
-            over.set(true);
         }
     });
-    assert!(world.run_until(|_| done.get(), LIMIT), "produce is refused for ever");
 }
 
 /// The last batch of a partition stays in the log while a part of it fills no block. Here it is

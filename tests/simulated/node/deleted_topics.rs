@@ -5,31 +5,23 @@
 //! offset of a later topic of that name.
 
 use std::cell::Cell;
-use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{
-    DeleteTopicsRequest, FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{FindCoordinatorRequest, OffsetFetchRequest};
 use net::builder::BatchBuilder;
 use net::client::Client;
 use rt::sim::{CrashKind, DiskImage, NodeId, World, WorldOptions};
 use rt::Shard;
-use shards::config::Options;
 use shards::lifecycle;
-use shards::metadata;
 
-use crate::node::talk::{connect, create, produce, topic, LIMIT, PORT};
+use crate::node::talk::{
+    self, add_broker, begin_client, create, produce, run_client, LIMIT, TOPIC,
+};
 
+const GROUP: &str = "g";
 const DISK_BYTES: u64 = 1 << 30;
 /// More than the log keeps of a partition for want of a whole block.
 const METADATA: usize = 4000;
@@ -39,68 +31,26 @@ fn world(seed: u64) -> (World, NodeId, SocketAddr, Rc<Cell<bool>>) {
     let options = WorldOptions { disk_bytes: DISK_BYTES, ..WorldOptions::default() };
     let (world, stop) = (World::new(seed, options), Rc::new(Cell::new(false)));
     let asked = stop.clone();
-    let node = world.add_node("broker", 1, move |shard| {
-        let mut options = Options::new(metadata::NodeId(1), PathBuf::from("/data"));
-        let settings = options.settings.with("offsets.topic.num.partitions", "1");
-        options.settings = settings.expect("a known setting");
+    let options = || {
+        let mut options = talk::options(&[("offsets.topic.num.partitions", "1")]);
         options.wal_file_bytes = Some(128 << 10);
         options.wal_budget_bytes = 512 << 10;
-        options.disk_reserve_bytes = 0;
-        let stop = asked.clone();
-        async move {
-            let started = bootstrap::start(&shard, &Arc::new(options), |_| {}).await;
-            let broker = started.expect("the node starts");
-            while !stop.get() {
-                shard.sleep(Duration::from_millis(10)).await;
-            }
-            lifecycle::stop(broker, Duration::from_secs(2)).await;
-            stop.set(false);
-            std::future::pending::<()>().await
+        options
+    };
+    let (node, address) = add_broker(&world, 1, options, async move |broker| {
+        while !asked.get() {
+            broker.shard().sleep(Duration::from_millis(10)).await;
         }
+        lifecycle::stop(broker.clone(), Duration::from_secs(2)).await;
+        asked.set(false);
     });
-    let address = SocketAddr::new(world.address(node), PORT);
     (world, node, address, stop)
-}
-
-/// A client that does this, and whether it has.
-fn client<F: Future<Output = ()> + 'static>(
-    world: &World,
-    address: SocketAddr,
-    talk: impl Fn(Shard, Client) -> F + Clone + 'static,
-) -> Rc<Cell<bool>> {
-    let done = Rc::new(Cell::new(false));
-    let over = done.clone();
-    world.add_node("client", 1, move |shard: Shard| {
-        let (talk, over) = (talk.clone(), over.clone());
-        async move {
-            let client = connect(&shard, address).await;
-            talk(shard, client).await;
-            over.set(true);
-        }
-    });
-    done
-}
-
-fn ends(world: &World, done: &Cell<bool>, what: &str) {
-    assert!(world.run_until(|_| done.get(), LIMIT), "{what} hangs");
-}
-
-fn group() -> GroupId {
-    GroupId(StrBytes::from_static_str("g"))
 }
 
 /// Commits an offset of partition 0, with so much metadata, once there is a coordinator.
 async fn commit(shard: &Shard, client: &mut Client, offset: i64, metadata: usize) {
-    let find = FindCoordinatorRequest::default().with_key(group().0);
-    let partition = OffsetCommitRequestPartition::default()
-        .with_committed_offset(offset)
-        .with_committed_metadata(Some("m".repeat(metadata).into()));
-    let topic =
-        OffsetCommitRequestTopic::default().with_name(topic()).with_partitions(vec![partition]);
-    let request = OffsetCommitRequest::default()
-        .with_group_id(group())
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(vec![topic]);
+    let find = FindCoordinatorRequest::default().with_key(GROUP.into());
+    let request = requests::commit(GROUP, TOPIC, [(0, offset)], &"m".repeat(metadata));
     loop {
         client.call(&find, 3).await.expect("an answer");
         let answer = client.call(&request, 8).await.expect("an answer");
@@ -113,10 +63,7 @@ async fn commit(shard: &Shard, client: &mut Client, offset: i64, metadata: usize
 
 /// The committed offset of partition 0, -1 for none, once the coordinator has loaded.
 async fn committed(shard: &Shard, client: &mut Client) -> i64 {
-    let topic =
-        OffsetFetchRequestTopic::default().with_name(topic()).with_partition_indexes(vec![0]);
-    let request =
-        OffsetFetchRequest::default().with_group_id(group()).with_topics(Some(vec![topic]));
+    let request = requests::offset_fetch(GROUP, TOPIC, 0, 6);
     loop {
         let answer = client.call(&request, 6).await.expect("an answer");
         if answer.error_code == 0 {
@@ -128,8 +75,7 @@ async fn committed(shard: &Shard, client: &mut Client) -> i64 {
 
 /// The error code.
 async fn delete(client: &mut Client) -> i16 {
-    let request =
-        DeleteTopicsRequest::default().with_topic_names(vec![topic()]).with_timeout_ms(5000);
+    let request = requests::delete_topic(TOPIC, 5000, 5);
     client.call(&request, 5).await.expect("an answer").responses[0].error_code
 }
 
@@ -138,14 +84,13 @@ async fn delete(client: &mut Client) -> i16 {
 #[test]
 fn a_group_begins_anew_wherever_the_deletion_of_its_topic_was_cut_off() {
     let (world, node, address, _) = world(1);
-    let committed_once = client(&world, address, |shard, mut client| async move {
-        create(&mut client).await;
-        commit(&shard, &mut client, 5, 0).await;
-        assert_eq!(committed(&shard, &mut client).await, 5);
+    run_client(&world, address, async |shard, client| {
+        create(client).await;
+        commit(shard, client, 5, 0).await;
+        assert_eq!(committed(shard, client).await, 5);
     });
-    ends(&world, &committed_once, "a commit");
-    let deleted = client(&world, address, |_, mut client| async move {
-        assert_eq!(delete(&mut client).await, 0);
+    let deleted = begin_client(&world, address, async |_, client| {
+        assert_eq!(delete(client).await, 0);
     });
     let mut cuts: Vec<DiskImage> = vec![world.disk(node).after(CrashKind::PowerCut, 0)];
     let (mut operations, mut later) = (world.disk(node).operations(), 0);
@@ -154,41 +99,34 @@ fn a_group_begins_anew_wherever_the_deletion_of_its_topic_was_cut_off() {
         if world.disk(node).operations() != operations {
             operations = world.disk(node).operations();
             cuts.push(world.disk(node).after(CrashKind::PowerCut, operations));
-            later += u32::from(deleted.get());
+            later += u32::from(deleted.is_done());
         }
     }
-    let deletions = Rc::new(Cell::new(0));
+    let mut deletions = 0;
     for (number, cut) in cuts.iter().enumerate() {
         let (world, node, address, _) = self::world(100 + number as u64);
         world.disk(node).replace(cut);
-        let deletions = deletions.clone();
-        let read = client(&world, address, move |shard, mut client| {
-            let deletions = deletions.clone();
-            async move {
-                // 3: the deletion had taken place.
-                let code = delete(&mut client).await;
-                assert!(code == 0 || code == 3, "{code}");
-                deletions.set(deletions.get() + u32::from(code == 3));
-                create(&mut client).await;
-                assert_eq!(committed(&shard, &mut client).await, -1, "cut {number}");
-            }
+        deletions += run_client(&world, address, async move |shard, client| {
+            // 3: the deletion had taken place.
+            let code = delete(client).await;
+            assert!(code == 0 || code == 3, "{code}");
+            create(client).await;
+            assert_eq!(committed(shard, client).await, -1, "cut {number}");
+            usize::from(code == 3)
         });
-        ends(&world, &read, "the group");
     }
-    let deletions = deletions.get() as usize;
     assert!(0 < deletions && deletions < cuts.len(), "{deletions} of {}", cuts.len());
 }
 
 #[test]
 fn a_topic_is_deleted_while_the_groups_cannot_be_read() {
     let (world, node, address, stop) = world(2);
-    let committed_all = client(&world, address, |shard, mut client| async move {
-        create(&mut client).await;
+    run_client(&world, address, async |shard, client| {
+        create(client).await;
         for offset in 0..5 {
-            commit(&shard, &mut client, offset, METADATA).await;
+            commit(shard, client, offset, METADATA).await;
         }
     });
-    ends(&world, &committed_all, "a commit");
     stop.set(true);
     assert!(world.run_until(|_| !stop.get(), LIMIT), "the node does not stop");
     world.crash(node, CrashKind::Kill);
@@ -199,21 +137,15 @@ fn a_topic_is_deleted_while_the_groups_cannot_be_read() {
     assert_eq!(segments.len(), 1, "only the groups have written anything: {segments:?}");
     assert!(world.disk(node).flip_bits(&segments[0], METADATA as u64 + 1000, 1));
     world.restart(node);
-    let changed = client(&world, address, |_, mut client| async move {
-        assert_eq!(delete(&mut client).await, 0);
-        create(&mut client).await;
+    run_client(&world, address, async |_, client| {
+        assert_eq!(delete(client).await, 0);
+        create(client).await;
     });
-    ends(&world, &changed, "the metadata");
     // It is the damage that this is about.
-    let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(None);
-    let asked = client(&world, address, move |_, mut client| {
-        let request = request.clone();
-        async move {
-            let answer = client.call(&request, 6).await.expect("an answer");
-            assert_eq!(answer.error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
-        }
-    });
-    ends(&world, &asked, "the group");
+    let request =
+        OffsetFetchRequest::default().with_group_id(requests::text(GROUP)).with_topics(None);
+    let answer = run_client(&world, address, async move |_, client| client.call(&request, 6).await);
+    assert_eq!(answer.expect("an answer").error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
 }
 
 /// Nothing leaves the log while the disk is full, so it takes no data, of groups neither. The deletion of
@@ -225,21 +157,20 @@ fn a_full_disk_is_freed_by_the_deletion_of_a_topic() {
         let value = vec![7; bytes];
         BatchBuilder::new().record(1_000, None, Some(&value)).build().expect("a batch").bytes
     };
-    let filled = client(&world, address, move |shard, mut client| async move {
-        create(&mut client).await;
+    run_client(&world, address, async move |shard, client| {
+        create(client).await;
         for _ in 0..60 {
-            assert_eq!(produce(&mut client, produce_one(32_000)).await.error_code, 0);
+            assert_eq!(produce(client, produce_one(32_000)).await.error_code, 0);
         }
-        commit(&shard, &mut client, 5, 0).await;
+        commit(shard, client, 5, 0).await;
     });
-    ends(&world, &filled, "a produce");
     let space = world.disk(node).space();
     world.disk(node).set_capacity(space.total_bytes - space.available_bytes);
-    let refused = client(&world, address, move |_, mut client| async move {
+    run_client(&world, address, async move |_, client| {
         // Down to less than what removes an offset.
         for bytes in [32_000, 1_000, 1] {
             let refused = loop {
-                match produce(&mut client, produce_one(bytes)).await.error_code {
+                match produce(client, produce_one(bytes)).await.error_code {
                     0 => {}
                     code => break code,
                 }
@@ -247,19 +178,16 @@ fn a_full_disk_is_freed_by_the_deletion_of_a_topic() {
             assert_eq!(refused, 19, "NOT_ENOUGH_REPLICAS");
         }
     });
-    ends(&world, &refused, "a produce on a full disk");
     let before = world.disk(node).space().available_bytes;
-    let deleted = client(&world, address, |_, mut client| async move {
-        assert_eq!(delete(&mut client).await, 0);
+    run_client(&world, address, async |_, client| {
+        assert_eq!(delete(client).await, 0);
     });
-    ends(&world, &deleted, "the deletion");
     let freed = |world: &World| world.disk(node).space().available_bytes > before + 1_000_000;
     assert!(world.run_until(freed, LIMIT), "the files stay");
-    let used_again = client(&world, address, move |shard, mut client| async move {
-        create(&mut client).await;
-        while produce(&mut client, produce_one(32_000)).await.error_code != 0 {}
-        commit(&shard, &mut client, 1, 0).await;
-        assert_eq!(committed(&shard, &mut client).await, 1);
+    run_client(&world, address, async move |shard, client| {
+        create(client).await;
+        while produce(client, produce_one(32_000)).await.error_code != 0 {}
+        commit(shard, client, 1, 0).await;
+        assert_eq!(committed(shard, client).await, 1);
     });
-    ends(&world, &used_again, "the new topic");
 }

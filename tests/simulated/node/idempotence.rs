@@ -1,29 +1,19 @@
 //! What a partition remembers of its producers: whatever their clocks say, however many there are,
 //! through restarts, and for as long as the configuration says now.
 
-use std::cell::Cell;
-use std::future::Future;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{IncrementalAlterConfigsRequest, ProduceRequest};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
 use net::client::Client;
+use requests::ALL_BROKERS;
 use rt::sim::{CrashKind, NodeId, World, WorldOptions};
 use rt::Shard;
-use shards::config::{Options, Settings};
-use shards::metadata;
 
 use crate::node::talk::{
-    self, connect, create, produce_request, told, LIMIT, PORT, PRODUCE_VERSION,
+    self, add_broker, create, produce_request, run_client, told, PRODUCE_VERSION,
 };
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -33,43 +23,28 @@ const OUT_OF_ORDER: i16 = 45;
 struct Stage {
     world: World,
     node: NodeId,
+    address: SocketAddr,
 }
 
 impl Stage {
     /// A broker whose partitions forget producers after an hour.
     fn new() -> Stage {
         let world = World::new(1, WorldOptions::default());
-        let node = world.add_node("broker", 1, |shard| async move {
-            let mut options = Options::new(metadata::NodeId(1), PathBuf::from("/data"));
-            let settings = Settings::new(metadata::NodeId(1));
-            let hour = settings.with("producer.id.expiration.ms", "3600000");
-            options.settings = hour.expect("a known setting");
+        let options = || {
+            let mut options = talk::options(&[("producer.id.expiration.ms", "3600000")]);
             options.wal_file_bytes = Some(128 << 10);
             options.wal_budget_bytes = 1 << 20;
-            options.disk_reserve_bytes = 0;
-            let started = bootstrap::start(&shard, &Arc::new(options), |_| {}).await;
-            let _broker = started.expect("the node starts");
-            std::future::pending::<()>().await
-        });
-        let stage = Stage { world, node };
-        stage.talk(|_, mut client| async move { create(&mut client).await });
+            options
+        };
+        let (node, address) = add_broker(&world, 1, options, async |_| {});
+        let stage = Stage { world, node, address };
+        stage.talk(async |_, client| create(client).await);
         stage
     }
 
     /// Has a client of its own say something, and waits until it is through.
-    fn talk<F: Future<Output = ()>>(&self, what: impl Fn(Shard, Client) -> F + 'static) {
-        let address = SocketAddr::new(self.world.address(self.node), PORT);
-        let (done, what) = (Rc::new(Cell::new(false)), Rc::new(what));
-        let over = done.clone();
-        self.world.add_node("client", 1, move |shard: Shard| {
-            let (over, what) = (over.clone(), what.clone());
-            async move {
-                let client = connect(&shard, address).await;
-                what(shard, client).await;
-                over.set(true);
-            }
-        });
-        assert!(self.world.run_until(|_| done.get(), LIMIT), "the conversation hangs");
+    fn talk<T: 'static>(&self, what: impl AsyncFnOnce(&Shard, &mut Client) -> T + 'static) -> T {
+        run_client(&self.world, self.address, what)
     }
 
     fn restart(&self, kind: CrashKind) {
@@ -79,33 +54,16 @@ impl Stage {
 
     /// Code and offset of a batch with one record, told to partition 0.
     fn produce(&self, producer: i64, sequence: i32, timestamp_ms: i64) -> (i16, i64) {
-        let answer = Rc::new(Cell::new((0, 0)));
-        let told = answer.clone();
-        self.talk(move |_, mut client| {
-            let told = told.clone();
-            async move {
-                let answer = talk::produce(&mut client, batch(producer, sequence, timestamp_ms));
-                let answer = answer.await;
-                told.set((answer.error_code, answer.base_offset));
-            }
-        });
-        answer.get()
+        let batch = batch(producer, sequence, timestamp_ms);
+        let answer = self.talk(async move |_, client| talk::produce(client, batch).await);
+        (answer.error_code, answer.base_offset)
     }
 
     /// Sets it for all brokers while they run.
     fn expire_after(&self, time: &'static str) {
-        self.talk(move |_, mut client| async move {
-            const BROKER_RESOURCE: i8 = 4;
-            let config = AlterableConfig::default()
-                .with_name(StrBytes::from_static_str("producer.id.expiration.ms"))
-                .with_value(Some(StrBytes::from_static_str(time)));
-            let resource = AlterConfigsResource::default()
-                .with_resource_type(BROKER_RESOURCE)
-                .with_configs(vec![config]);
-            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-            let answer = client.call(&request, 0).await.expect("an answer");
-            assert_eq!(answer.responses[0].error_code, 0);
-        });
+        let request = requests::set_config(ALL_BROKERS, "producer.id.expiration.ms", time);
+        let answer = self.talk(async move |_, client| client.call(&request, 0).await);
+        assert_eq!(answer.expect("an answer").responses[0].error_code, 0);
     }
 }
 
@@ -187,7 +145,7 @@ fn many_producers_stop_nothing() {
     const PRODUCERS: i64 = 800;
     const IN_FLIGHT: usize = 100;
     let stage = Stage::new();
-    stage.talk(|_, mut client| async move {
+    stage.talk(async |_, client| {
         let batches = (0..5).flat_map(|sequence| (0..PRODUCERS).map(move |id| (id, sequence)));
         let mut in_flight = 0;
         for (id, sequence) in batches {
@@ -195,12 +153,12 @@ fn many_producers_stop_nothing() {
             client.send(&request, PRODUCE_VERSION).await.expect("sent");
             in_flight += 1;
             if in_flight == IN_FLIGHT {
-                answered(&mut client).await;
+                answered(client).await;
                 in_flight -= 1;
             }
         }
         for _ in 0..in_flight {
-            answered(&mut client).await;
+            answered(client).await;
         }
     });
     for kind in [CrashKind::PowerCut, CrashKind::Kill] {

@@ -3,42 +3,29 @@
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::panic::{catch_unwind, AssertUnwindSafe};
-use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 use net::builder::BatchBuilder;
 use net::client::Client;
 use net::compress::DECOMPRESSED_MAX_BYTES;
 use net::records::DecompressedRecords;
 use rt::sim::{CrashKind, World, WorldOptions};
-use rt::Shard;
 use shards::config::{Acknowledge, Options};
-use shards::metadata::{NodeId, META_OWNER};
+use shards::metadata::META_OWNER;
 use shards::partition::backlog::Begun;
 use shards::partition::AppendError;
 use shards::{lifecycle, Broker};
 
-use crate::node::talk::{self, connect, create, delete_records, topic, LIMIT, PORT};
+use crate::node::talk::{
+    self, add_broker, begin_client, connect, create, delete_records, run_client, LIMIT, PORT, TOPIC,
+};
 
-async fn start(shard: &Shard, acknowledge: Acknowledge) -> Broker {
-    let mut options = Options::new(NodeId(1), PathBuf::from("/data"));
-    options.wal_budget_bytes = 64 << 20;
-    options.disk_reserve_bytes = 0;
+fn options(acknowledge: Acknowledge) -> Options {
+    let mut options = talk::options(&[]);
     options.acknowledge = acknowledge;
-    let started = bootstrap::start(shard, &Arc::new(options), |_| {}).await;
-    started.expect("the node starts")
-}
-
-async fn broker(shard: Shard, acknowledge: Acknowledge) {
-    let _broker = start(&shard, acknowledge).await;
-    std::future::pending::<()>().await
+    options
 }
 
 async fn produce(client: &mut Client, value: &str) -> (i16, i64) {
@@ -49,20 +36,8 @@ async fn produce(client: &mut Client, value: &str) -> (i16, i64) {
 }
 
 async fn fetch(client: &mut Client, offset: i64) -> Bytes {
-    let partition = FetchPartition::default()
-        .with_partition(0)
-        .with_fetch_offset(offset)
-        .with_current_leader_epoch(-1)
-        .with_last_fetched_epoch(-1)
-        .with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default().with_topic(topic()).with_partitions(vec![partition]);
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_wait_ms(500)
-        .with_min_bytes(1)
-        .with_max_bytes(1 << 20)
-        .with_session_epoch(-1)
-        .with_topics(vec![topic]);
+    let request = requests::fetch(TOPIC, 0, offset, 1 << 20);
+    let request = request.with_max_wait_ms(500).with_min_bytes(1).with_max_bytes(1 << 20);
     let response = client.call(&request, 12).await.expect("an answer");
     let partition = &response.responses[0].partitions[0];
     assert_eq!(partition.error_code, 0);
@@ -95,8 +70,7 @@ fn world_that_answers(
     acknowledge: Acknowledge,
 ) -> (World, rt::sim::NodeId, SocketAddr) {
     let world = World::new(seed, WorldOptions::default());
-    let node = world.add_node("broker", shards, move |shard| broker(shard, acknowledge));
-    let address = SocketAddr::new(world.address(node), PORT);
+    let (node, address) = add_broker(&world, shards, move || options(acknowledge), async |_| {});
     (world, node, address)
 }
 
@@ -104,42 +78,25 @@ fn world_that_answers(
 fn what_was_acknowledged_is_read_back_after_a_power_cut() {
     for seed in 0..4 {
         let (world, node, address) = world(seed, 2);
-        let acknowledged = Arc::new(AtomicU64::new(0));
-        let count = acknowledged.clone();
-        world.add_node("producer", 1, move |shard: Shard| {
-            let count = count.clone();
-            async move {
-                let mut client = connect(&shard, address).await;
-                create(&mut client).await;
-                for n in 0..50 {
-                    let (error, offset) = produce(&mut client, &format!("value {n}")).await;
-                    assert_eq!((error, offset), (0, n));
-                    count.fetch_add(1, Ordering::SeqCst);
-                }
+        run_client(&world, address, async |_, client| {
+            create(client).await;
+            for n in 0..50 {
+                assert_eq!(produce(client, &format!("value {n}")).await, (0, n));
             }
         });
-        let done = acknowledged.clone();
-        assert!(world.run_until(|_| done.load(Ordering::SeqCst) == 50, LIMIT), "produce hangs");
         world.crash(node, CrashKind::PowerCut);
         world.run_for(Duration::from_millis(100));
         world.restart(node);
-        let read = Arc::new(AtomicU64::new(0));
-        let reading = read.clone();
-        world.add_node("consumer", 1, move |shard: Shard| {
-            let read = reading.clone();
-            async move {
-                let mut client = connect(&shard, address).await;
-                while read.load(Ordering::SeqCst) < 50 {
-                    let offset = read.load(Ordering::SeqCst) as i64;
-                    for found in values(fetch(&mut client, offset).await) {
-                        let next = read.fetch_add(1, Ordering::SeqCst);
-                        assert_eq!(found, (next as i64, format!("value {next}")));
-                    }
+        run_client(&world, address, async |_, client| {
+            let mut next = 0;
+            while next < 50 {
+                for found in values(fetch(client, next).await) {
+                    assert_eq!(found, (next, format!("value {next}")));
+                    next += 1;
                 }
             }
+            assert_eq!(next, 50);
         });
-        let all = read.clone();
-        assert!(world.run_until(|_| all.load(Ordering::SeqCst) == 50, LIMIT), "records missing");
     }
 }
 
@@ -147,17 +104,7 @@ fn what_was_acknowledged_is_read_back_after_a_power_cut() {
 fn the_port_is_reachable_only_when_the_node_serves() {
     let (world, _, address) = world(1, 1);
     assert_eq!(address.ip().is_ipv4(), IpAddr::V4(Ipv4Addr::LOCALHOST).is_ipv4());
-    let served = Arc::new(AtomicU64::new(0));
-    let flag = served.clone();
-    world.add_node("client", 1, move |shard: Shard| {
-        let flag = flag.clone();
-        async move {
-            let mut client = connect(&shard, address).await;
-            create(&mut client).await;
-            flag.store(1, Ordering::SeqCst);
-        }
-    });
-    assert!(world.run_until(|_| served.load(Ordering::SeqCst) == 1, LIMIT));
+    run_client(&world, address, async |_, client| create(client).await);
 }
 
 /// How long one write to the disk takes in the test below.
@@ -170,39 +117,25 @@ fn produce_on_a_slow_disk(
     node: rt::sim::NodeId,
     address: SocketAddr,
 ) -> (Duration, usize) {
-    // 0: not yet. 1: the first record is in. 2: the disk is slow. 3: done.
-    let stage = Arc::new(AtomicU64::new(0));
-    let (took_ns, readable) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let shared = (stage.clone(), took_ns.clone(), readable.clone());
-    world.add_node("producer", 1, move |shard: Shard| {
-        let (stage, took_ns, readable) = shared.clone();
-        async move {
-            let mut client = connect(&shard, address).await;
-            create(&mut client).await;
-            assert_eq!(produce(&mut client, "before").await, (0, 0));
-            stage.store(1, Ordering::SeqCst);
-            while stage.load(Ordering::SeqCst) < 2 {
-                shard.sleep(Duration::from_millis(1)).await;
-            }
-            let began = shard.now();
-            assert_eq!(produce(&mut client, "slow").await, (0, 1));
-            took_ns.store((shard.now() - began).as_nanos() as u64, Ordering::SeqCst);
-            readable.store(fetch(&mut client, 1).await.len() as u64, Ordering::SeqCst);
-            stage.store(3, Ordering::SeqCst);
+    let (has_produced, is_slow) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
+    let (produced, slow) = (has_produced.clone(), is_slow.clone());
+    let producer = begin_client(world, address, async move |shard, client| {
+        create(client).await;
+        assert_eq!(produce(client, "before").await, (0, 0));
+        produced.set(true);
+        while !slow.get() {
+            shard.sleep(Duration::from_millis(1)).await;
         }
+        let began = shard.now();
+        assert_eq!(produce(client, "slow").await, (0, 1));
+        (shard.now() - began, fetch(client, 1).await.len())
     });
-    let reached = |wanted| {
-        let stage = stage.clone();
-        move |_: &World| stage.load(Ordering::SeqCst) == wanted
-    };
-    assert!(world.run_until(reached(1), LIMIT), "the first produce hangs");
+    assert!(world.run_until(|_| has_produced.get(), LIMIT), "the first produce hangs");
     let mut faults = world.disk(node).faults();
     faults.slow_by_ns = SLOW.as_nanos() as u64;
     world.disk(node).set_faults(faults);
-    stage.store(2, Ordering::SeqCst);
-    assert!(world.run_until(reached(3), LIMIT), "the produce hangs");
-    let took = Duration::from_nanos(took_ns.load(Ordering::SeqCst));
-    (took, readable.load(Ordering::SeqCst) as usize)
+    is_slow.set(true);
+    producer.finish(world, LIMIT)
 }
 
 #[test]
@@ -224,29 +157,20 @@ fn a_durable_answer_waits_for_the_disk_and_a_relaxed_one_does_not() {
         // The answered record may be lost. What is there afterwards is a log without a gap.
         world.crash(node, CrashKind::PowerCut);
         world.restart(node);
-        let read = Arc::new(AtomicU64::new(0));
-        let reading = read.clone();
-        world.add_node("reader", 1, move |shard: Shard| {
-            let read = reading.clone();
-            async move {
-                let mut client = connect(&shard, address).await;
-                let (error, next) = produce(&mut client, "after").await;
-                assert!(error == 0 && (next == 1 || next == 2), "{error} {next}");
-                let mut found = Vec::new();
-                while found.len() as i64 <= next {
-                    found.extend(values(fetch(&mut client, found.len() as i64).await));
-                }
-                let mut written = vec!["before", "slow", "after"];
-                if next == 1 {
-                    written.remove(1);
-                }
-                let written = (0..).zip(written.into_iter().map(str::to_owned));
-                assert_eq!(found, written.collect::<Vec<_>>());
-                read.store(1, Ordering::SeqCst);
+        run_client(&world, address, async |_, client| {
+            let (error, next) = produce(client, "after").await;
+            assert!(error == 0 && (next == 1 || next == 2), "{error} {next}");
+            let mut found = Vec::new();
+            while found.len() as i64 <= next {
+                found.extend(values(fetch(client, found.len() as i64).await));
             }
+            let mut written = vec!["before", "slow", "after"];
+            if next == 1 {
+                written.remove(1);
+            }
+            let written = (0..).zip(written.into_iter().map(str::to_owned));
+            assert_eq!(found, written.collect::<Vec<_>>());
         });
-        let done = read.clone();
-        assert!(world.run_until(|_| done.load(Ordering::SeqCst) == 1, LIMIT), "seed {seed}");
     }
 }
 
@@ -255,45 +179,19 @@ fn a_durable_answer_waits_for_the_disk_and_a_relaxed_one_does_not() {
 #[test]
 fn deleted_records_stay_deleted_after_a_power_cut() {
     let (world, node, address) = world(2, 1);
-    let deleted = Arc::new(AtomicU64::new(0));
-    let flag = deleted.clone();
-    world.add_node("deleter", 1, move |shard: Shard| {
-        let flag = flag.clone();
-        async move {
-            let mut client = connect(&shard, address).await;
-            create(&mut client).await;
-            for offset in 0..3 {
-                assert_eq!(produce(&mut client, "value").await, (0, offset));
-            }
-            let answer = delete_records(&mut client, 2).await;
-            assert_eq!((answer.error_code, answer.low_watermark), (0, 2));
-            flag.store(1, Ordering::SeqCst);
+    run_client(&world, address, async |_, client| {
+        create(client).await;
+        for offset in 0..3 {
+            assert_eq!(produce(client, "value").await, (0, offset));
         }
+        let answer = delete_records(client, 2).await;
+        assert_eq!((answer.error_code, answer.low_watermark), (0, 2));
     });
-    assert!(world.run_until(|_| deleted.load(Ordering::SeqCst) == 1, LIMIT));
     world.crash(node, CrashKind::PowerCut);
     world.restart(node);
-    let flag = deleted.clone();
-    world.add_node("reader", 1, move |shard: Shard| {
-        let flag = flag.clone();
-        async move {
-            let mut client = connect(&shard, address).await;
-            assert_eq!(log_start(&mut client).await, 2);
-            flag.store(2, Ordering::SeqCst);
-        }
-    });
-    assert!(world.run_until(|_| deleted.load(Ordering::SeqCst) == 2, LIMIT));
-}
-
-async fn log_start(client: &mut Client) -> i64 {
-    let partition = ListOffsetsPartition::default().with_timestamp(-2);
-    let topic = ListOffsetsTopic::default().with_name(topic()).with_partitions(vec![partition]);
-    let request =
-        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-    let response = client.call(&request, 5).await.expect("an answer");
-    let answer = &response.topics[0].partitions[0];
-    assert_eq!(answer.error_code, 0);
-    answer.offset
+    let request = requests::list_offsets(TOPIC, &[0], -2);
+    let start = run_client(&world, address, async move |_, client| client.call(&request, 5).await);
+    assert_eq!(requests::listed(&start.expect("an answer")), (0, 2));
 }
 
 /// The broker of a node that has stopped.
@@ -303,19 +201,19 @@ type Stopped = Rc<Cell<Option<Broker>>>;
 fn world_that_stops() -> (World, rt::sim::NodeId, Rc<Cell<bool>>, Stopped) {
     let world = World::new(5, WorldOptions::default());
     let (asked, stopped) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(None)));
-    let (stop, broker) = (asked.clone(), stopped.clone());
-    let node = world.add_node("broker", 1, move |shard| {
-        let (stop, stopped) = (stop.clone(), broker.clone());
-        async move {
-            let broker = start(&shard, Acknowledge::Durable).await;
+    let (stop, slot) = (asked.clone(), stopped.clone());
+    let (node, _) = add_broker(
+        &world,
+        1,
+        || options(Acknowledge::Durable),
+        async move |broker| {
             while !stop.get() {
-                shard.sleep(Duration::from_millis(10)).await;
+                broker.shard().sleep(Duration::from_millis(10)).await;
             }
             lifecycle::stop(broker.clone(), Duration::from_secs(2)).await;
-            stopped.set(Some(broker));
-            std::future::pending::<()>().await
-        }
-    });
+            slot.set(Some(broker.clone()));
+        },
+    );
     (world, node, asked, stopped)
 }
 
@@ -337,73 +235,50 @@ fn what_was_taken_just_before_a_stop_in_order_is_there_after_it() {
     let world = World::new(6, WorldOptions::default());
     let (asked, stopped) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
     let (stop, done) = (asked.clone(), stopped.clone());
-    let node = world.add_node("broker", 1, move |shard| {
-        let (stop, done) = (stop.clone(), done.clone());
-        async move {
-            let broker = start(&shard, Acknowledge::Relaxed).await;
-            while !stop.get() {
-                shard.sleep(Duration::from_millis(10)).await;
-            }
-            let partition = broker.partition_table().partitions().remove(0);
-            let batch = BatchBuilder::new().record(1_000, None, Some(b"last")).build();
-            let begun = broker.backlog().append(&partition, &batch.expect("a batch"));
-            assert!(matches!(begun, Ok(Begun::Appended(at)) if at.base_offset == 1));
-            lifecycle::stop(broker.clone(), Duration::from_secs(2)).await;
-            let late = BatchBuilder::new().record(1_000, None, Some(b"late")).build();
-            let refused = broker.backlog().append(&partition, &late.expect("a batch"));
-            assert!(matches!(refused, Err(AppendError::NotLeader)));
-            done.set(true);
-            std::future::pending::<()>().await
+    let relaxed = || options(Acknowledge::Relaxed);
+    let (node, address) = add_broker(&world, 1, relaxed, async move |broker| {
+        while !stop.get() {
+            broker.shard().sleep(Duration::from_millis(10)).await;
         }
+        let partition = broker.partition_table().partitions().remove(0);
+        let batch = BatchBuilder::new().record(1_000, None, Some(b"last")).build();
+        let begun = broker.backlog().append(&partition, &batch.expect("a batch"));
+        assert!(matches!(begun, Ok(Begun::Appended(at)) if at.base_offset == 1));
+        lifecycle::stop(broker.clone(), Duration::from_secs(2)).await;
+        let late = BatchBuilder::new().record(1_000, None, Some(b"late")).build();
+        let refused = broker.backlog().append(&partition, &late.expect("a batch"));
+        assert!(matches!(refused, Err(AppendError::NotLeader)));
+        done.set(true);
     });
-    let address = SocketAddr::new(world.address(node), PORT);
-    let steps = Arc::new(AtomicU64::new(0));
-    let reached = |step| {
-        let steps = steps.clone();
-        move |_: &World| steps.load(Ordering::SeqCst) == step
-    };
-    let flag = steps.clone();
-    world.add_node("client", 1, move |shard: Shard| {
-        let flag = flag.clone();
-        async move {
-            let mut client = connect(&shard, address).await;
-            create(&mut client).await;
-            assert_eq!(produce(&mut client, "first").await, (0, 0));
-            flag.store(1, Ordering::SeqCst);
-            while flag.load(Ordering::SeqCst) == 1 {
-                shard.sleep(Duration::from_millis(10)).await;
-            }
-            let mut client = connect(&shard, address).await;
-            assert_eq!(values(fetch(&mut client, 1).await), [(1, "last".to_owned())]);
-            flag.store(3, Ordering::SeqCst);
+    let is_waiting = Rc::new(Cell::new(false));
+    let waits = is_waiting.clone();
+    let client = begin_client(&world, address, async move |shard, client| {
+        create(client).await;
+        assert_eq!(produce(client, "first").await, (0, 0));
+        waits.set(true);
+        while waits.get() {
+            shard.sleep(Duration::from_millis(10)).await;
         }
+        values(fetch(&mut connect(shard, address).await, 1).await)
     });
-    assert!(world.run_until(reached(1), LIMIT));
+    assert!(world.run_until(|_| is_waiting.get(), LIMIT));
     asked.set(true);
     assert!(world.run_until(|_| stopped.get(), LIMIT), "the node does not stop");
     world.crash(node, CrashKind::PowerCut);
     asked.set(false);
     world.restart(node);
-    steps.store(2, Ordering::SeqCst);
-    assert!(world.run_until(reached(3), LIMIT), "the record is not served");
+    is_waiting.set(false);
+    assert_eq!(client.finish(&world, LIMIT), [(1, "last".to_owned())]);
 }
 
 #[test]
 fn a_flush_that_does_not_end_in_time_does_not_harm_the_stop() {
     let (world, node, asked, stopped) = world_that_stops();
     let address = SocketAddr::new(world.address(node), PORT);
-    let produced = Arc::new(AtomicU64::new(0));
-    let flag = produced.clone();
-    world.add_node("producer", 1, move |shard: Shard| {
-        let flag = flag.clone();
-        async move {
-            let mut client = connect(&shard, address).await;
-            create(&mut client).await;
-            assert_eq!(produce(&mut client, &"x".repeat(9000)).await, (0, 0));
-            flag.store(1, Ordering::SeqCst);
-        }
+    run_client(&world, address, async |_, client| {
+        create(client).await;
+        assert_eq!(produce(client, &"x".repeat(9000)).await, (0, 0));
     });
-    assert!(world.run_until(|_| produced.load(Ordering::SeqCst) == 1, LIMIT));
     let mut faults = world.disk(node).faults();
     faults.slow_by_ns = 3 * SLOW.as_nanos() as u64;
     world.disk(node).set_faults(faults);

@@ -1,10 +1,7 @@
 //! Produce requests that overlap on one connection keep their order, their own results and their own time limits.
 
 use std::cell::Cell;
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,10 +12,10 @@ use net::client::Client;
 use net::compress::Codec;
 use rt::sim::{DiskState, World, WorldOptions};
 use rt::Shard;
-use shards::config::{Options, Settings};
-use shards::metadata::NodeId;
 
-use crate::node::talk::{self, produce_request, told, LIMIT, PORT, PRODUCE_VERSION};
+use crate::node::talk::{
+    self, add_broker, begin_client, create, produce_request, told, LIMIT, PRODUCE_VERSION, TOPIC,
+};
 
 const PARTITIONS: i32 = 4;
 
@@ -28,30 +25,20 @@ fn converse(
     conversation: impl AsyncFn(&Shard, &mut Client, &Cell<DiskState>) + Copy + 'static,
 ) {
     let world = World::new(seed, WorldOptions::default());
-    let broker = world.add_node("broker", shards, |shard| async move {
-        let mut options = Options::new(NodeId(1), PathBuf::from("/data"));
-        options.settings = Settings::new(NodeId(1)).with("num.partitions", "4").unwrap();
-        (options.wal_budget_bytes, options.disk_reserve_bytes) = (64 << 20, 0);
-        let _broker = bootstrap::start(&shard, &Arc::new(options), |_| {}).await.unwrap();
-        std::future::pending::<()>().await
-    });
-    let address = SocketAddr::new(world.address(broker), PORT);
+    let options = || talk::options(&[("num.partitions", "4")]);
+    let (broker, address) = add_broker(&world, shards, options, async |_| {});
     let disk = Rc::new(Cell::new(DiskState::Working));
     let wanted = disk.clone();
-    let client = world.add_node("client", 1, move |shard: Shard| {
-        let disk = disk.clone();
-        async move {
-            let mut client = talk::connect(&shard, address).await;
-            talk::create(&mut client).await;
-            shard.sleep(Duration::from_secs(1)).await;
-            conversation(&shard, &mut client, &disk).await;
-        }
+    let client = begin_client(&world, address, async move |shard, client| {
+        create(client).await;
+        shard.sleep(Duration::from_secs(1)).await;
+        conversation(shard, client, &disk).await;
     });
     let is_over = |world: &World| {
         if world.disk(broker).state() != wanted.get() {
             world.disk(broker).set_state(wanted.get());
         }
-        !world.is_running(client)
+        !world.is_running(client.node)
     };
     assert!(world.run_until(is_over, LIMIT), "the conversation hangs");
 }
@@ -71,7 +58,7 @@ fn random_request(shard: &Shard, ends: &mut [i64]) -> (ProduceRequest, Outcome) 
     request.topic_data.clear();
     for _ in 0..below(4) {
         let is_known = below(4) > 0;
-        let name = if is_known { talk::topic() } else { TopicName("unknown".into()) };
+        let name = TopicName(if is_known { TOPIC } else { "unknown" }.into());
         let (mut topic, mut results) =
             (TopicProduceData::default().with_name(name.clone()), vec![]);
         for _ in 0..below(4) {

@@ -1,28 +1,11 @@
 //! What a produce is told by one node in a simulated world, where the answer depends on the log.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::Arc;
-
 use bytes::Bytes;
 use net::builder::BatchBuilder;
 use net::client::Client;
 use rt::sim::{World, WorldOptions};
-use rt::Shard;
-use shards::config::Options;
-use shards::metadata::NodeId;
 
-use crate::node::talk::{self, connect, create, delete_records, LIMIT, PORT};
-
-async fn broker(shard: Shard) {
-    let mut options = Options::new(NodeId(1), PathBuf::from("/data"));
-    options.wal_budget_bytes = 64 << 20;
-    options.disk_reserve_bytes = 0;
-    let started = bootstrap::start(&shard, &Arc::new(options), |_| {}).await;
-    let _broker = started.expect("the node starts");
-    std::future::pending::<()>().await
-}
+use crate::node::talk::{self, add_broker, create, delete_records, run_client};
 
 /// Error code, base offset and log start.
 async fn produce(client: &mut Client, batch: Bytes) -> (i16, i64, i64) {
@@ -64,16 +47,6 @@ async fn conversation(client: &mut Client) {
 #[test]
 fn a_refusal_tells_the_log_start_when_kafkas_does() {
     let world = World::new(1, WorldOptions::default());
-    let node = world.add_node("broker", 2, broker);
-    let address = SocketAddr::new(world.address(node), PORT);
-    let over = Arc::new(AtomicBool::new(false));
-    let flag = over.clone();
-    world.add_node("client", 1, move |shard: Shard| {
-        let flag = flag.clone();
-        async move {
-            conversation(&mut connect(&shard, address).await).await;
-            flag.store(true, Ordering::SeqCst);
-        }
-    });
-    assert!(world.run_until(|_| over.load(Ordering::SeqCst), LIMIT), "the conversation hangs");
+    let (_, address) = add_broker(&world, 2, || talk::options(&[]), async |_| {});
+    run_client(&world, address, async |_, client| conversation(client).await);
 }

@@ -4,9 +4,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use net::client::Client;
 use rt::Shard;
 
+use crate::connection::Connection;
 use crate::simulation::history::{Rule, Shared};
 use crate::simulation::wire::{self, Broken, DELETED, NO_ERROR};
 
@@ -25,7 +25,7 @@ pub async fn deleter(shard: Shard, address: SocketAddr, history: Shared) {
     history.borrow_mut().finished += 1;
 }
 
-async fn deletions(shard: &Shard, client: &mut Client, history: &Shared) -> Result<(), Broken> {
+async fn deletions(shard: &Shard, client: &mut Connection, history: &Shared) -> Result<(), Broken> {
     while !history.borrow().finish {
         shard.sleep(Duration::from_millis(20 + shard.random() % 200)).await;
         let floor = history.borrow().floor(DELETED);
@@ -35,7 +35,7 @@ async fn deletions(shard: &Shard, client: &mut Client, history: &Shared) -> Resu
         }
         let offset = floor.log_start + (shard.random() % left as u64) as i64;
         history.borrow_mut().asks_to_delete(DELETED, offset);
-        let told = wire::delete_records(shard, client, DELETED, offset).await?;
+        let told = wire::delete_records(client, DELETED, offset).await?;
         let mut history = history.borrow_mut();
         match told {
             Ok(log_start) if log_start < offset => {
@@ -69,7 +69,7 @@ pub async fn churner(shard: Shard, address: SocketAddr, history: Shared) {
 
 async fn churn(
     shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     history: &Shared,
     number: &mut u32,
 ) -> Result<(), Broken> {
@@ -77,7 +77,7 @@ async fn churn(
         let known = history.borrow().topics.clone();
         let names: Vec<&str> = known.keys().map(String::as_str).collect();
         if !names.is_empty() {
-            let there = wire::topics(shard, client, &names).await?;
+            let there = wire::topics(client, &names).await?;
             for (name, exists) in &known {
                 if there.contains(name) != *exists {
                     let what = format!("topic {name}: acknowledged {exists}, now {}", !exists);
@@ -90,8 +90,8 @@ async fn churn(
         history.borrow_mut().topics.remove(&name);
         let create = !known.get(&name).copied().unwrap_or(false);
         let code = match create {
-            true => wire::create_topic(shard, client, &name, 2, &[]).await?,
-            false => wire::delete_topic(shard, client, &name).await?,
+            true => wire::create_topic(client, &name, 2, &[]).await?,
+            false => client.delete_topic(&name).await?,
         };
         match code {
             NO_ERROR => {}
@@ -124,17 +124,17 @@ pub async fn committer(shard: Shard, address: SocketAddr, history: Shared) {
 
 async fn commits(
     shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     history: &Shared,
     next: &mut i64,
 ) -> Result<(), Broken> {
-    let code = wire::coordinator(shard, client, PLAIN_GROUP).await?;
+    let code = client.find_coordinator(PLAIN_GROUP).await?;
     if code != NO_ERROR {
         history.borrow_mut().refused = format!("coordinator {code}");
         return Err(Broken);
     }
     loop {
-        read_offset(shard, client, history, PLAIN_GROUP, 0).await?;
+        read_offset(client, history, PLAIN_GROUP, 0).await?;
         if history.borrow().finish {
             return Ok(());
         }
@@ -145,7 +145,7 @@ async fn commits(
                 let life = history.lives;
                 history.offsets.attempt(PLAIN_GROUP, 0, *next, life)
             };
-            let code = wire::commit(shard, client, PLAIN_GROUP, None, (0, *next)).await?;
+            let code = wire::commit(client, PLAIN_GROUP, None, (0, *next)).await?;
             if code != NO_ERROR {
                 history.borrow_mut().refused = format!("commit {code}");
                 return Err(Broken);
@@ -158,15 +158,14 @@ async fn commits(
 
 /// A group's offset of a partition, checked against what it may be.
 pub async fn read_offset(
-    shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     history: &Shared,
     group: &'static str,
     place: wire::Place,
 ) -> Result<i64, Broken> {
     let life = history.borrow().lives;
     let view = history.borrow().offsets.view(group, place, life);
-    let offset = wire::committed(shard, client, group, place).await?;
+    let offset = wire::committed(client, group, place).await?;
     let mut history = history.borrow_mut();
     let outcome = history.offsets.fetched(group, place, &view, offset);
     history.check(outcome);

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use net::client::Client;
 use rt::Shard;
 
+use crate::connection::Connection;
+use crate::simulation::admin::read_offset;
 use crate::simulation::history::{Floor, Rule, Seen, Shared, Value, Violation};
 use crate::simulation::readers::parts;
 use crate::simulation::wire::{self, name_of, Broken, Place, DELETED, NO_ERROR, PLACES};
@@ -76,7 +77,7 @@ pub async fn run(shard: Shard, address: SocketAddr, history: Shared) {
     }
 }
 
-async fn audit(shard: &Shard, client: &mut Client, history: &Shared) -> Result<Audit, Broken> {
+async fn audit(shard: &Shard, client: &mut Connection, history: &Shared) -> Result<Audit, Broken> {
     let mut places = Vec::new();
     for place in 0..PLACES {
         places.push(whole(shard, client, place, history).await?);
@@ -84,12 +85,7 @@ async fn audit(shard: &Shard, client: &mut Client, history: &Shared) -> Result<A
     let keys = history.borrow().offsets.keys();
     let mut offsets = BTreeMap::new();
     for (group, place) in keys {
-        let life = history.borrow().lives;
-        let view = history.borrow().offsets.view(group, place, life);
-        let offset = wire::committed(shard, client, group, place).await?;
-        let mut history = history.borrow_mut();
-        let outcome = history.offsets.fetched(group, place, &view, offset);
-        history.check(outcome);
+        let offset = read_offset(client, history, group, place).await?;
         offsets.insert((group, place), offset);
     }
     let known = history.borrow().topics.clone();
@@ -97,14 +93,14 @@ async fn audit(shard: &Shard, client: &mut Client, history: &Shared) -> Result<A
     // No names would mean all topics.
     let topics = match names.is_empty() {
         true => Vec::new(),
-        false => wire::topics(shard, client, &names).await?,
+        false => wire::topics(client, &names).await?,
     };
     Ok(Audit { places, offsets, topics })
 }
 
 async fn whole(
     shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     place: Place,
     history: &Shared,
 ) -> Result<Whole, Broken> {
@@ -113,7 +109,7 @@ async fn whole(
     loop {
         let floor: Floor = history.borrow().floor(place);
         let asked = [(place, position)];
-        let answer = wire::fetch(shard, client, &asked, (0, -1), READ_MAX_BYTES).await?;
+        let answer = wire::fetch(client, &asked, (0, -1), READ_MAX_BYTES).await?;
         let part = parts(&answer, &asked, &[floor], &mut history.borrow_mut()).pop();
         let part = part.ok_or(Broken)?;
         history.borrow_mut().audit_progress.insert(place, (part.next, part.code));
@@ -121,7 +117,7 @@ async fn whole(
             NO_ERROR => {}
             OUT_OF_RANGE => {
                 // Deleted up to here; also while this reads.
-                let Ok(start) = wire::log_start(shard, client, place).await? else { continue };
+                let Ok(start) = wire::log_start(client, place).await? else { continue };
                 position = history.borrow_mut().out_of_range(place, position, start);
                 whole = Whole { start, ..Whole::default() };
                 continue;

@@ -4,17 +4,16 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+    HeartbeatRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use net::client::Client;
+use requests::text;
 use rt::Shard;
 
+use crate::connection::Connection;
 use crate::simulation::admin::read_offset;
 use crate::simulation::history::Shared;
 use crate::simulation::offsets::Owners;
@@ -72,8 +71,8 @@ pub async fn run(shard: Shard, address: SocketAddr, history: Shared) {
 }
 
 impl Member {
-    async fn life(&mut self, client: &mut Client) -> Result<(), Broken> {
-        if wire::coordinator(&self.shard, client, GROUP).await? != NO_ERROR {
+    async fn life(&mut self, client: &mut Connection) -> Result<(), Broken> {
+        if client.find_coordinator(GROUP).await? != NO_ERROR {
             return Err(Broken);
         }
         self.found(client).await?;
@@ -95,7 +94,7 @@ impl Member {
 
     /// Gives the group an offset once: a group without one is forgotten when its last member has
     /// gone, and would begin again with generation 1.
-    async fn found(&mut self, client: &mut Client) -> Result<(), Broken> {
+    async fn found(&mut self, client: &mut Connection) -> Result<(), Broken> {
         if self.founded {
             return Ok(());
         }
@@ -104,7 +103,7 @@ impl Member {
             let life = history.lives;
             history.offsets.attempt(GROUP, 0, 0, life)
         };
-        let code = wire::commit(&self.shard, client, GROUP, None, (0, 0)).await?;
+        let code = wire::commit(client, GROUP, None, (0, 0)).await?;
         match code {
             NO_ERROR => self.history.borrow_mut().offsets.acknowledged(GROUP, 0, number),
             // Another one has done this, and has joined.
@@ -120,19 +119,11 @@ impl Member {
     }
 
     /// Joins, and is told what it owns. None: to be tried again.
-    async fn join(&mut self, client: &mut Client) -> Result<Option<Membership>, Broken> {
-        let protocol = JoinGroupRequestProtocol::default()
-            .with_name("range".into())
-            .with_metadata(Bytes::from_static(b"all"));
-        let request = JoinGroupRequest::default()
-            .with_group_id(wire::group_id(GROUP))
-            .with_session_timeout_ms(SESSION_MS)
-            .with_rebalance_timeout_ms(REBALANCE_MS)
-            .with_member_id(self.id.clone())
-            .with_protocol_type("consumer".into())
-            .with_protocols(vec![protocol]);
+    async fn join(&mut self, client: &mut Connection) -> Result<Option<Membership>, Broken> {
+        let request = requests::join_group(GROUP, b"all", SESSION_MS, REBALANCE_MS)
+            .with_member_id(self.id.clone());
         let newest = self.newest();
-        let joined = wire::call(&self.shard, client, &request, 5).await?;
+        let joined = client.call(&request, 5).await?;
         match joined.error_code {
             NO_ERROR => {}
             MEMBER_ID_REQUIRED => {
@@ -152,17 +143,17 @@ impl Member {
 
     async fn sync(
         &mut self,
-        client: &mut Client,
+        client: &mut Connection,
         joined: &JoinGroupResponse,
     ) -> Result<Option<Membership>, Broken> {
         let generation = joined.generation_id;
         let request = SyncGroupRequest::default()
-            .with_group_id(wire::group_id(GROUP))
+            .with_group_id(text(GROUP))
             .with_generation_id(generation)
             .with_member_id(self.id.clone())
             .with_assignments(assign(joined));
         let newest = self.newest();
-        let synced = wire::call(&self.shard, client, &request, 3).await?;
+        let synced = client.call(&request, 3).await?;
         match synced.error_code {
             NO_ERROR => {}
             REBALANCE_IN_PROGRESS | ILLEGAL_GENERATION => return Ok(None),
@@ -181,10 +172,10 @@ impl Member {
     }
 
     /// Commits on from where the group stands, and beats, until the generation ends.
-    async fn work(&self, client: &mut Client, membership: &Membership) -> Result<Next, Broken> {
+    async fn work(&self, client: &mut Connection, membership: &Membership) -> Result<Next, Broken> {
         let mut positions = Vec::new();
         for place in &membership.places {
-            let from = read_offset(&self.shard, client, &self.history, GROUP, *place).await?;
+            let from = read_offset(client, &self.history, GROUP, *place).await?;
             positions.push((*place, from.max(0)));
         }
         loop {
@@ -219,7 +210,7 @@ impl Member {
 
     async fn commit(
         &self,
-        client: &mut Client,
+        client: &mut Connection,
         generation: i32,
         place: Place,
         offset: i64,
@@ -230,7 +221,7 @@ impl Member {
             (history.owners.newest(), history.offsets.attempt(GROUP, place, offset, life))
         };
         let membership = Some((generation, &*self.id));
-        let code = wire::commit(&self.shard, client, GROUP, membership, (place, offset)).await?;
+        let code = wire::commit(client, GROUP, membership, (place, offset)).await?;
         let mut history = self.history.borrow_mut();
         match code {
             NO_ERROR => {
@@ -248,13 +239,13 @@ impl Member {
         Ok(code)
     }
 
-    async fn beat(&self, client: &mut Client, generation: i32) -> Result<i16, Broken> {
+    async fn beat(&self, client: &mut Connection, generation: i32) -> Result<i16, Broken> {
         let request = HeartbeatRequest::default()
-            .with_group_id(wire::group_id(GROUP))
+            .with_group_id(text(GROUP))
             .with_generation_id(generation)
             .with_member_id(self.id.clone());
         let newest = self.newest();
-        let code = wire::call(&self.shard, client, &request, 3).await?.error_code;
+        let code = client.call(&request, 3).await?.error_code;
         match code {
             NO_ERROR => {
                 let outcome = Owners::granted("a heartbeat", generation, newest);
@@ -266,16 +257,15 @@ impl Member {
         Ok(code)
     }
 
-    async fn leave(&mut self, client: &mut Client) -> Result<(), Broken> {
+    async fn leave(&mut self, client: &mut Connection) -> Result<(), Broken> {
         if self.id.is_empty() {
             return Ok(());
         }
         let id = std::mem::take(&mut self.id);
         let member = MemberIdentity::default().with_member_id(id);
-        let request = LeaveGroupRequest::default()
-            .with_group_id(wire::group_id(GROUP))
-            .with_members(vec![member]);
-        wire::call(&self.shard, client, &request, 3).await.map(|_| ())
+        let request =
+            LeaveGroupRequest::default().with_group_id(text(GROUP)).with_members(vec![member]);
+        Ok(client.call(&request, 3).await.map(drop)?)
     }
 
     fn refused(&self, what: &str, code: i16) -> Result<(), Broken> {

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::builder::BatchBuilder;
-use net::client::Client;
 use rt::Shard;
 
+use crate::connection::Connection;
 use crate::simulation::history::{Shared, Value};
 use crate::simulation::wire::{self, name_of, Broken, Place, NO_ERROR};
 
@@ -63,7 +63,7 @@ pub async fn run(shard: Shard, address: SocketAddr, number: u32, history: Shared
     loop {
         let mut client = wire::connect(&shard, address).await;
         if idempotent && producer.id.is_none() {
-            producer.id = wire::init_producer(&shard, &mut client).await.ok();
+            producer.id = client.init_producer().await.ok();
             if producer.id.is_none() {
                 continue;
             }
@@ -82,7 +82,7 @@ impl Producer {
     }
 
     /// Sends what is unanswered again, then more, until the clients are to finish.
-    async fn pump(&mut self, client: &mut Client) -> Result<(), Broken> {
+    async fn pump(&mut self, client: &mut Connection) -> Result<(), Broken> {
         self.lanes.iter_mut().for_each(|lane| lane.sent = 0);
         let mut requests = 0;
         loop {
@@ -91,14 +91,13 @@ impl Producer {
                 if batches.is_empty() {
                     break;
                 }
-                let request = wire::produce(batches);
-                client.send(&request, wire::PRODUCE_VERSION).await.map_err(|_| Broken)?;
+                client.send(&wire::produce(batches)).await?;
                 requests += 1;
             }
             if requests == 0 {
                 return Ok(());
             }
-            let told = wire::produced(&self.shard, client).await?;
+            let told = wire::produced(client).await?;
             requests -= 1;
             self.answered(&told)?;
             if self.random(4) == 0 {

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchResponse;
-use net::client::Client;
 use rt::Shard;
 
+use crate::connection::Connection;
 use crate::simulation::history::{Floor, History, Shared, Value};
 use crate::simulation::wire::{self, Broken, Place, NO_ERROR, PLACES};
 
@@ -19,7 +19,7 @@ pub async fn run(shard: Shard, address: SocketAddr, number: u32, history: Shared
     loop {
         let mut client = wire::connect(&shard, address).await;
         let mut session = (0, if with_session { 0 } else { -1 });
-        while let Ok(next) = turn(&shard, &mut client, &mut positions, session, &history).await {
+        while let Ok(next) = turn(&mut client, &mut positions, session, &history).await {
             if with_session {
                 session = next;
             }
@@ -36,15 +36,14 @@ pub async fn run(shard: Shard, address: SocketAddr, number: u32, history: Shared
 
 /// One fetch; the session to go on with.
 async fn turn(
-    shard: &Shard,
-    client: &mut Client,
+    client: &mut Connection,
     positions: &mut [i64; PLACES],
     session: (i32, i32),
     history: &Shared,
 ) -> Result<(i32, i32), Broken> {
     let floors: Vec<Floor> = (0..PLACES).map(|place| history.borrow().floor(place)).collect();
     let asked: Vec<(Place, i64)> = positions.iter().copied().enumerate().collect();
-    let answer = wire::fetch(shard, client, &asked, session, READ_MAX_BYTES).await?;
+    let answer = wire::fetch(client, &asked, session, READ_MAX_BYTES).await?;
     if answer.error_code != NO_ERROR {
         return Err(Broken);
     }
@@ -53,7 +52,7 @@ async fn turn(
         positions[part.place] = part.next;
         if part.code == OUT_OF_RANGE {
             let place = part.place;
-            if let Ok(start) = wire::log_start(shard, client, place).await? {
+            if let Ok(start) = wire::log_start(client, place).await? {
                 let mut history = history.borrow_mut();
                 positions[place] = history.out_of_range(place, part.next, start);
             }

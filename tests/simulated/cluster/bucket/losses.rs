@@ -6,7 +6,6 @@ use rt::sim::{BucketFaults, CrashKind};
 
 use super::tiering::{with_topics, PLAIN, TIERED};
 use super::{consistent_points, newest, points, require_whole, Plan, Site};
-use crate::cluster::client::produce_request;
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -159,10 +158,7 @@ fn a_time_finds_its_point_after_the_clock_was_wrong() {
         |it: &&Summary| (it.time_ms - all[0].time_ms).abs() < DAY_MS && it.number >= usable[0];
     for point in all.iter().filter(is_right).filter(|it| it.number > 10) {
         let path = format!("/backup/points?limit=1&at_ms={}", point.time_ms);
-        let found = site.ask(move |client| {
-            let path = path.clone();
-            async move { client.request(1, "GET", &path).await }
-        });
+        let found = site.ask(move |client| async move { client.request(1, "GET", &path).await });
         let listed = found.split_once(r#""points":"#).unwrap().1;
         assert!(listed.contains(&format!(r#""number":{},"#, point.number)), "{point:?}: {listed}");
     }
@@ -174,7 +170,7 @@ fn a_restore_names_what_the_default_retention_would_delete() {
     old.ask(|client| async move {
         client.create(1, "spread", 1, 1).await;
         let batch = BatchBuilder::new().record(client.shard.wall_ms(), None, Some(b"record"));
-        client.call(1, &produce_request("spread", 0, batch.build().unwrap().bytes), 9).await
+        client.produce_batch(1, "spread", 0, batch).await
     });
     old.await_backup().unwrap();
     let early = newest(&old.bucket);

@@ -6,8 +6,6 @@ mod slow_stores;
 mod strangers;
 mod tiering;
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,17 +13,17 @@ use backup::format::{Quality, Summary};
 use backup::replay::Depth;
 use backup::verify::{self, Damage};
 use backup::{history, Store};
-use kafka_protocol::messages::{DeleteTopicsRequest, ListOffsetsRequest};
 use rt::sim::{Bucket, BucketFaults, World, WorldOptions};
 use rt::Mutation;
 use shards::config::{BucketOptions, ObjectSizes};
 
-use crate::cluster::client::{end_request, name, ClusterClient};
+use crate::cluster::client::ClusterClient;
 use crate::cluster::exactly_once::busy_options;
 use crate::cluster::faults::Stage;
 use crate::cluster::ground::{Cluster, LIMIT};
 use crate::cluster::history::History;
 use crate::cluster::transactional::Record;
+use crate::job::Job;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const LONG_HISTORY: Duration = Duration::from_secs(3600);
@@ -105,18 +103,12 @@ impl Plan {
 impl Site {
     /// Runs a client to its end, and gives its result.
     #[track_caller]
-    fn ask<T: 'static, F>(&self, body: impl Fn(ClusterClient) -> F + 'static) -> T
+    fn ask<T: 'static, F>(&self, body: impl FnOnce(ClusterClient) -> F + 'static) -> T
     where
         F: std::future::Future<Output = T> + 'static,
     {
-        let found = Rc::new(RefCell::new(None));
-        let told = found.clone();
-        self.stage.cluster.begin_client(move |client| {
-            let (told, asking) = (told.clone(), body(client));
-            async move { drop(told.replace(Some(asking.await))) }
-        });
-        self.stage.cluster.world.run_until(|_| found.borrow().is_some(), 2 * LIMIT);
-        found.take().expect("STUCK: a client waits for ever")
+        let cluster = &self.stage.cluster;
+        cluster.job(async move |client| body(client).await).finish(&cluster.world, 2 * LIMIT)
     }
 
     fn lose_point(&self, number: u64) {
@@ -181,17 +173,14 @@ impl Site {
 
     /// Repeats a request while it may succeed later. Gives the whole answer.
     fn post(&self, path: String) -> Result<String, String> {
-        self.ask(move |client| {
-            let path = path.clone();
-            async move {
-                loop {
-                    match client.post(1, &path).await {
-                        answer if answer.starts_with("HTTP/1.1 200") => return Ok(answer),
-                        answer if answer.starts_with("HTTP/1.1 503") => {}
-                        answer => return Err(answer),
-                    }
-                    client.shard.sleep(PAUSE).await;
+        self.ask(move |client| async move {
+            loop {
+                match client.post(1, &path).await {
+                    answer if answer.starts_with("HTTP/1.1 200") => return Ok(answer),
+                    answer if answer.starts_with("HTTP/1.1 503") => {}
+                    answer => return Err(answer),
                 }
+                client.shard.sleep(PAUSE).await;
             }
         })
     }
@@ -246,23 +235,18 @@ fn consistent_points(bucket: &Bucket) -> Vec<u64> {
 
 /// What `backup verify` finds in the history, and in its oldest and its newest point.
 fn damage(bucket: &Bucket) -> Vec<Damage> {
-    let (world, found) = (World::new(0, WorldOptions::default()), Rc::new(RefCell::new(None)));
-    let (told, bucket) = (found.clone(), bucket.client());
-    world.add_node("operator", 1, move |shard| {
-        let (told, store) = (told.clone(), Store::new(&shard, Arc::new(bucket.clone())));
-        async move {
-            let newest = history::newest(&store, None).await.unwrap();
-            let oldest = history::load(&store, newest.summary.oldest.max(1)).await.unwrap();
-            let mut damage = verify::chain(&store, &newest.summary).await.unwrap();
-            for catalog in [&oldest, &*newest] {
-                damage
-                    .extend(verify::contents(&store, catalog, Depth::Batches, drop).await.unwrap());
-            }
-            told.replace(Some(damage));
+    let (world, bucket) = (World::new(0, WorldOptions::default()), bucket.client());
+    let check = Job::start(&world, "operator", async move |shard| {
+        let store = Store::new(&shard, Arc::new(bucket));
+        let newest = history::newest(&store, None).await.unwrap();
+        let oldest = history::load(&store, newest.summary.oldest.max(1)).await.unwrap();
+        let mut damage = verify::chain(&store, &newest.summary).await.unwrap();
+        for catalog in [&oldest, &*newest] {
+            damage.extend(verify::contents(&store, catalog, Depth::Batches, drop).await.unwrap());
         }
+        damage
     });
-    world.run_until(|_| found.borrow().is_some(), LIMIT);
-    found.take().expect("the check ends")
+    check.finish(&world, LIMIT)
 }
 
 fn require_whole(bucket: &Bucket) -> Result<(), String> {
@@ -287,8 +271,7 @@ impl ClusterClient {
 
     /// ListOffsets for partition 0: -1 is the end, -2 the start, and -4 the start of the local part.
     async fn listed_offset(&self, topic: &str, timestamp: i64) -> i64 {
-        let mut request: ListOffsetsRequest = end_request(topic, 0);
-        request.topics[0].partitions[0].timestamp = timestamp;
+        let request = requests::list_offsets(topic, &[0], timestamp);
         loop {
             let leader = self.leaders(1, topic).await[0];
             let found = self.call(leader, &request, 8).await.topics.remove(0).partitions.remove(0);
@@ -300,8 +283,7 @@ impl ClusterClient {
     }
 
     async fn delete_topic(&self, topic: &str) {
-        let request = DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]);
-        let answer = self.call(1, &request.with_timeout_ms(10_000), 4).await;
+        let answer = self.call(1, &requests::delete_topic(topic, 10_000, 4), 4).await;
         assert_eq!(answer.responses[0].error_code, 0);
     }
 }

@@ -7,7 +7,6 @@ use rt::sim::{CrashKind, Link};
 
 use super::load::{Load, Rate};
 use super::{ms, near, seconds, Plan, FAR_MS, TOPIC, TRIANGLE_MS};
-use crate::cluster::client::end_request;
 use crate::disk::said::{heard, Lines};
 use crate::seeds::for_seeds;
 
@@ -46,9 +45,7 @@ fn the_ends_of_many_partitions_take_one_round_trip() {
     const PARTITIONS: usize = 300;
     let time = |plan: Plan| {
         plan.with_topic("fra", PARTITIONS).ask(async |client| {
-            let mut request = end_request(TOPIC, 0);
-            let one = |number| end_request(TOPIC, number).topics.remove(0).partitions.remove(0);
-            request.topics[0].partitions = (0..PARTITIONS).map(one).collect();
+            let request = requests::list_offsets(TOPIC, &Vec::from_iter(0..PARTITIONS as i32), -1);
             let since = client.shard.now();
             let answer = client.call(1, &request, 5).await;
             assert!(answer.topics[0].partitions.iter().all(|it| it.error_code == 0));

@@ -4,16 +4,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TransactionalId,
-};
 use rt::sim::Bucket;
 use shards::config::{BucketOptions, Timings};
 
 use super::{ms, near, seconds, Plan, FAR_MS, TOPIC};
 use crate::cluster::bucket::points;
-use crate::cluster::client::{name, ClusterClient};
+use crate::cluster::client::ClusterClient;
 use crate::cluster::ground::Cluster;
 
 const CONCURRENT_TRANSACTIONS: i16 = 51;
@@ -29,22 +25,12 @@ fn begin_producer(cluster: &Cluster) -> Codes {
 }
 
 async fn commit_for_ever(client: ClusterClient, codes: Codes) {
-    let (node, id) = (client.transaction_coordinator("id").await, TransactionalId("id".into()));
+    let node = client.transaction_coordinator("id").await;
     client.shard.sleep(seconds(2)).await;
-    let init = InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
-    let producer = client.call(node, &init.with_transaction_timeout_ms(60_000), 2).await;
-    let topic =
-        AddPartitionsToTxnTopic::default().with_name(name(TOPIC)).with_partitions(vec![0, 1, 2]);
-    let add = AddPartitionsToTxnRequest::default()
-        .with_v3_and_below_transactional_id(id.clone())
-        .with_v3_and_below_producer_id(producer.producer_id)
-        .with_v3_and_below_producer_epoch(producer.producer_epoch)
-        .with_v3_and_below_topics(vec![topic]);
-    let end = EndTxnRequest::default()
-        .with_transactional_id(id)
-        .with_producer_id(producer.producer_id)
-        .with_producer_epoch(producer.producer_epoch)
-        .with_committed(true);
+    let known = client.call(node, &requests::init_producer(Some("id"), 60_000), 2).await;
+    let producer = ("id", known.producer_id, known.producer_epoch);
+    let add = requests::add_partitions(producer, TOPIC, &[0, 1, 2]);
+    let end = requests::end_transaction(producer, true);
     loop {
         let answer = client.call(node, &add, 3).await;
         let code =

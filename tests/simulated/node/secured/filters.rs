@@ -155,8 +155,7 @@ fn a_denial_of_writes_hides_no_topic_and_leaves_the_rest_of_a_prefix() {
             let idempotent = InitProducerIdRequest::default().with_transactional_id(None);
             let records = batch(1).build().unwrap().bytes;
             node.client("admin").await.call(&creation("tx", 1), 7).await.unwrap();
-            let mut produce = talk::produce_request(0, 5000, records);
-            produce.topic_data[0].name = TopicName("tx".into());
+            let produce = requests::produce("tx", 0, records, 5000);
             for (denied, code) in [("tx", 0), ("*", 31)] {
                 let mut denial = allow(Write, Topic, denied);
                 (denial.grant.principal, denial.grant.allows) = ("User:*".into(), false);
@@ -254,9 +253,7 @@ fn transactions_and_the_topics_of_a_pattern_are_hidden() {
             ])
             .await;
             for id in ["a", "b"] {
-                let init = InitProducerIdRequest::default()
-                    .with_transaction_timeout_ms(1000)
-                    .with_transactional_id(Some(TransactionalId(id.into())));
+                let init = requests::init_producer(Some(id), 1000);
                 assert_eq!(admin.call(&init, 4).await.unwrap().error_code, 0);
             }
             for (client, group, seen) in [(&mut admin, "g", 2), (&mut alice, "h", 1)] {

@@ -15,15 +15,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
+use kafka_protocol::messages::CreateTopicsRequest;
 use net::client::{Client, ClientError};
 use rt::sim::{World, WorldOptions};
 use security::sasl::{Credential, Hash, Mechanism};
 use security::Secret;
 use shards::config::{ListenerOptions, Options, SecurityOptions};
 use shards::metadata::access::{Acl, Change, Grant, Host, Operation, Resource};
-use shards::metadata::{Command, NodeId};
+use shards::metadata::Command;
 
 use crate::node::talk::{connect, PORT};
 
@@ -78,8 +77,7 @@ async fn start(shard: rt::Shard, options: &Arc<Options>) -> Node {
 }
 
 fn options(adjust: impl FnOnce(&mut SecurityOptions)) -> Options {
-    let mut options = Options::new(NodeId(1), "/data".into());
-    (options.wal_budget_bytes, options.disk_reserve_bytes) = (64 << 20, 0);
+    let mut options = crate::node::talk::options(&[]);
     options.admin_port = Some(ADMIN_PORT);
     let listener = |name: &str, port| ListenerOptions {
         name: name.into(),
@@ -151,11 +149,7 @@ fn allow(operation: Operation, resource: Resource, name: &str) -> Acl {
 }
 
 fn creation(name: &'static str, partitions: i32) -> CreateTopicsRequest {
-    let topic = CreatableTopic::default()
-        .with_name(TopicName(name.into()))
-        .with_num_partitions(partitions)
-        .with_replication_factor(1);
-    CreateTopicsRequest::default().with_topics(vec![topic])
+    requests::create_topics([requests::new_topic(name, partitions, 1, &[])], 60_000)
 }
 
 fn batch(value_bytes: usize) -> net::builder::BatchBuilder {
@@ -164,11 +158,7 @@ fn batch(value_bytes: usize) -> net::builder::BatchBuilder {
 
 /// Reads the topic `t` from its beginning.
 fn fetch() -> kafka_protocol::messages::FetchRequest {
-    use kafka_protocol::messages::fetch_request::*;
-    let partitions = vec![FetchPartition::default().with_partition_max_bytes(1 << 20)];
-    FetchRequest::default().with_topics(vec![FetchTopic::default()
-        .with_topic(crate::node::talk::topic())
-        .with_partitions(partitions)])
+    requests::fetch(crate::node::talk::TOPIC, 0, 0, 1 << 20)
 }
 
 /// The same, but it waits for records as long as it can.

@@ -1,16 +1,13 @@
 //! Quotas in virtual time: the throttle times, and the rates that clients get if they ignore them.
 
-use std::cell::Cell;
-use std::rc::Rc;
-
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, ApiVersionsRequest, DeleteTopicsRequest, HeartbeatRequest,
-    MetadataRequest,
+    AlterClientQuotasRequest, ApiVersionsRequest, HeartbeatRequest, MetadataRequest,
 };
 use rt::sim::{DiskFaults, World, WorldOptions};
 
 use super::*;
+use crate::job::Job;
 use crate::node::talk;
 
 /// The entity is `TYPE`, for the default, or `TYPE=NAME`.
@@ -98,16 +95,9 @@ fn partitions_count_if_their_request_times_out_but_not_if_it_is_refused() {
     // No change is durable within a millisecond.
     let disk = DiskFaults { write_ns: (2_000_000, 2_000_000), ..DiskFaults::default() };
     let world = World::new(1, WorldOptions { disk, ..WorldOptions::default() });
-    let done = Rc::new(Cell::new(false));
-    let flag = done.clone();
-    world.add_node("node", 1, move |shard| {
-        let flag = flag.clone();
-        async move {
-            mutate_in_a_hurry(start(shard, &Arc::new(options(|_| {}))).await).await;
-            flag.set(true);
-        }
-    });
-    assert!(world.run_until(|_| done.get(), talk::LIMIT));
+    let test =
+        async |shard| mutate_in_a_hurry(start(shard, &Arc::new(options(|_| {}))).await).await;
+    Job::start(&world, "node", test).finish(&world, talk::LIMIT);
 }
 
 async fn mutate_in_a_hurry(node: Node) {
@@ -122,8 +112,7 @@ async fn mutate_in_a_hurry(node: Node) {
         assert_eq!(create(&mut admin, request).await, code);
     }
     node.shard.sleep(30 * SECOND).await;
-    let names = vec![TopicName("a".into())];
-    let deletion = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(1);
+    let deletion = requests::delete_topic("a", 1, 5);
     assert_eq!(admin.call(&deletion, 5).await.unwrap().responses[0].error_code, 7);
     assert_eq!(create(&mut admin, creation("b", 1)).await, 89);
 }

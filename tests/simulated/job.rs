@@ -1,0 +1,44 @@
+//! A node that runs one task and keeps its result: a client, an operator's command, a check.
+//!
+//! The node has one shard, and is never restarted.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use rt::sim::{NodeId, World};
+use rt::Shard;
+
+pub struct Job<T> {
+    pub node: NodeId,
+    result: Rc<RefCell<Option<T>>>,
+}
+
+impl<T: 'static> Job<T> {
+    /// The task begins when the world runs.
+    pub fn start(world: &World, name: &str, task: impl AsyncFnOnce(Shard) -> T + 'static) -> Self {
+        let (task, result) = (Cell::new(Some(task)), Rc::new(RefCell::new(None)));
+        let slot = result.clone();
+        let node = world.add_node(name, 1, move |shard| {
+            let (task, slot) = (task.take().expect("a job starts once"), slot.clone());
+            async move { drop(slot.replace(Some(task(shard).await))) }
+        });
+        Job { node, result }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.result.borrow().is_some()
+    }
+
+    /// The result, if the task has ended.
+    pub fn take(self) -> Option<T> {
+        self.result.take()
+    }
+
+    /// Runs the world until the task ends, which must be within the limit.
+    #[track_caller]
+    pub fn finish(self, world: &World, limit: Duration) -> T {
+        world.run_until(|_| self.is_done(), limit);
+        self.take().expect("STUCK: a client waits for ever")
+    }
+}
