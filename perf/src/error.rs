@@ -37,3 +37,11 @@ impl PerfError {
         move |error| PerfError::Io { what, error }
     }
 }
+
+/// Fails unless the error code of a response is 0. `what` is what was asked for.
+pub(crate) fn accepted(what: impl ToString, code: i16) -> Result<(), PerfError> {
+    match crate::load::topics::code_of(code) {
+        ErrorCode::None => Ok(()),
+        code => Err(PerfError::Refused { what: what.to_string(), code }),
+    }
+}

@@ -4,14 +4,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::ProduceRequest;
 use net::builder::BatchBuilder;
 use net::ErrorCode;
 
 use crate::connection::Connection;
 use crate::error::PerfError;
-use crate::load::topics::{code_of, topic_name};
+use crate::load::topics::code_of;
 
 const PRODUCE_VERSION: i16 = 9;
 
@@ -32,12 +30,7 @@ pub fn send(
     partition: i32,
     batch: Bytes,
 ) -> Result<ErrorCode, PerfError> {
-    let partition = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
-    let data = TopicProduceData::default()
-        .with_name(topic_name(topic))
-        .with_partition_data(vec![partition]);
-    let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![data]);
+    let request = requests::produce(topic, partition, batch, 10_000);
     let answer = connection.call(&request, PRODUCE_VERSION)?;
     let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
     Ok(code_of(partition.ok_or(PerfError::Malformed("Produce"))?.error_code))

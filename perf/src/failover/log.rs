@@ -4,16 +4,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest};
 use net::batch::{Batch, BatchHeader, HEADER_BYTES};
 use net::records::DecompressedRecords;
-use net::ErrorCode;
 
 use super::{Shared, SILENCE_MAX};
 use crate::connection::Connection;
-use crate::error::PerfError;
-use crate::load::topics::{code_of, topic_name};
+use crate::error::{accepted, PerfError};
 
 const FETCH_VERSION: i16 = 12;
 const FETCH_BYTES_MAX: i32 = 8 << 20;
@@ -56,29 +52,13 @@ fn follow(expected: &mut u64, number: u64) -> Result<(), String> {
 fn fetch(shared: &Shared, partition: usize, offset: i64) -> Result<Bytes, PerfError> {
     let leader = shared.routes.leader(partition, shared.clock.now_ns(), &shared.clock);
     let leader = leader.ok_or_else(|| PerfError::Late(format!("{partition} has no leader")))?;
-    let asked = FetchPartition::default()
-        .with_partition(partition as i32)
-        .with_current_leader_epoch(-1)
-        .with_last_fetched_epoch(-1)
-        .with_fetch_offset(offset)
-        .with_log_start_offset(-1)
-        .with_partition_max_bytes(FETCH_BYTES_MAX);
-    let topic =
-        FetchTopic::default().with_topic(topic_name(&shared.topic)).with_partitions(vec![asked]);
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_wait_ms(100)
-        .with_min_bytes(1)
-        .with_max_bytes(FETCH_BYTES_MAX)
-        .with_session_epoch(-1)
-        .with_topics(vec![topic]);
+    let request = requests::fetch(&shared.topic, partition as i32, offset, FETCH_BYTES_MAX);
+    let request = request.with_max_wait_ms(100).with_min_bytes(1).with_max_bytes(FETCH_BYTES_MAX);
     let answer = Connection::open(&leader)?.call(&request, FETCH_VERSION)?;
     let found = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
     let found = found.ok_or(PerfError::Malformed("Fetch"))?;
-    match code_of(found.error_code) {
-        ErrorCode::None => Ok(found.records.unwrap_or_default()),
-        code => Err(PerfError::Refused { what: format!("reading partition {partition}"), code }),
-    }
+    accepted(format_args!("reading partition {partition}"), found.error_code)?;
+    Ok(found.records.unwrap_or_default())
 }
 
 /// Gives out the number of each record in whole batches; returns the offset behind them.

@@ -3,9 +3,6 @@
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use net::batch::BatchHeader;
 use net::builder::BatchBuilder;
@@ -13,7 +10,7 @@ use net::client::encode_frame;
 
 use super::Shape;
 use crate::error::PerfError;
-use crate::load::topics::{code_of, topic_name};
+use crate::load::topics::code_of;
 
 /// In these versions, all fields up to the records have fixed positions after the topic's name.
 const PRODUCE_VERSION: i16 = 7;
@@ -42,22 +39,13 @@ pub fn batch(shape: &Shape) -> Result<Bytes, PerfError> {
 }
 
 pub fn produce(topic: &str, partition: usize, batch: &Bytes) -> Result<Bytes, PerfError> {
-    let data = PartitionProduceData::default()
-        .with_index(partition as i32)
-        .with_records(Some(batch.clone()));
-    let topic =
-        TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
-    let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000);
-    frame(&request.with_topic_data(vec![topic]), PRODUCE_VERSION)
+    frame(&requests::produce(topic, partition as i32, batch.clone(), 60_000), PRODUCE_VERSION)
 }
 
 pub fn fetch(topic: &str, partition: usize, offset: i64) -> Result<Bytes, PerfError> {
-    let wanted =
-        FetchPartition::default().with_partition(partition as i32).with_fetch_offset(offset);
-    let wanted = vec![wanted.with_partition_max_bytes(FETCH_BYTES)];
-    let topic = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(wanted);
-    let request = FetchRequest::default().with_max_wait_ms(500).with_min_bytes(1);
-    frame(&request.with_max_bytes(FETCH_BYTES).with_topics(vec![topic]), FETCH_VERSION)
+    let request = requests::fetch(topic, partition as i32, offset, FETCH_BYTES);
+    let request = request.with_max_wait_ms(500).with_min_bytes(1).with_max_bytes(FETCH_BYTES);
+    frame(&request, FETCH_VERSION)
 }
 
 fn frame(request: &impl Request, version: i16) -> Result<Bytes, PerfError> {
@@ -119,7 +107,7 @@ mod tests {
     fn an_error_code_ends_the_load() {
         let response = |code| {
             let partition = PartitionProduceResponse::default().with_index(7).with_error_code(code);
-            let topic = TopicProduceResponse::default().with_name(topic_name("some"));
+            let topic = TopicProduceResponse::default().with_name(requests::text("some"));
             let topics = vec![topic.with_partition_responses(vec![partition])];
             encoded(&ProduceResponse::default().with_responses(topics), PRODUCE_VERSION)
         };
@@ -137,7 +125,7 @@ mod tests {
         let whole = Bytes::from([batch(5), batch(6)].concat());
         for (length, end) in [(whole.len(), Some(7)), (whole.len() - 1, Some(6)), (0, None)] {
             let partition = PartitionData::default().with_records(Some(whole.slice(..length)));
-            let topic = FetchableTopicResponse::default().with_topic(topic_name("some"));
+            let topic = FetchableTopicResponse::default().with_topic(requests::text("some"));
             let response = FetchResponse::default()
                 .with_responses(vec![topic.with_partitions(vec![partition])]);
             assert_eq!(fetched_to(&encoded(&response, FETCH_VERSION)).unwrap(), end);

@@ -6,18 +6,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hdrhistogram::Histogram;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest};
+use kafka_protocol::messages::FetchRequest;
 use net::batch::{BatchHeader, HEADER_BYTES};
 use net::reader::{LengthWidth, Malformed, Reader};
-use net::ErrorCode;
 
 use super::clock::Clock;
 use super::histogram;
 use super::options::Options;
-use super::topics::{self, code_of, topic_name, End};
+use super::topics::{self, End};
 use crate::connection::Connection;
-use crate::error::PerfError;
+use crate::error::{accepted, PerfError};
 
 /// The newest version that names topics.
 const FETCH_VERSION: i16 = 12;
@@ -171,25 +169,14 @@ impl<'a> Consumer<'a> {
     fn request(&self) -> FetchRequest {
         let options = self.plan.options;
         let topics = self.positions.chunk_by(|a, b| a.topic == b.topic).map(|positions| {
-            let partitions = positions.iter().map(|position| {
-                FetchPartition::default()
-                    .with_partition(position.partition)
-                    .with_current_leader_epoch(-1)
-                    .with_last_fetched_epoch(-1)
-                    .with_fetch_offset(position.offset)
-                    .with_log_start_offset(-1)
-                    .with_partition_max_bytes(options.partition_max_bytes)
-            });
-            FetchTopic::default()
-                .with_topic(topic_name(&self.plan.topics[positions[0].topic]))
-                .with_partitions(partitions.collect())
+            let topic = &self.plan.topics[positions[0].topic];
+            let positions = positions.iter().map(|it| (it.partition, it.offset));
+            requests::fetch_topic(topic, positions, options.partition_max_bytes)
         });
         FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(options.max_wait.as_millis() as i32)
             .with_min_bytes(1)
             .with_max_bytes(options.fetch_max_bytes)
-            .with_session_epoch(-1)
             .with_topics(topics.collect())
     }
 }
@@ -211,7 +198,7 @@ impl Arrival<'_> {
         reader.i32().map_err(|_| MALFORMED)?;
         reader.skip_tagged_fields().map_err(|_| MALFORMED)?;
         reader.i32().map_err(|_| MALFORMED)?;
-        refuse("a fetch", reader.i16().map_err(|_| MALFORMED)?)?;
+        accepted("a fetch", reader.i16().map_err(|_| MALFORMED)?)?;
         reader.i32().map_err(|_| MALFORMED)?;
         // Topics and partitions come in the order of the request.
         let mut positions = positions.iter_mut();
@@ -219,7 +206,7 @@ impl Arrival<'_> {
             reader.nullable_bytes(LengthWidth::Compact).map_err(|_| MALFORMED)?;
             for _ in 0..count(reader)? {
                 let (index, code, records) = partition(reader).map_err(|_| MALFORMED)?;
-                refuse("a fetch", code)?;
+                accepted("a fetch", code)?;
                 let position =
                     positions.by_ref().find(|p| p.partition == index).ok_or(MALFORMED)?;
                 self.batches(records, position).map_err(|_| MALFORMED)?;
@@ -284,11 +271,4 @@ fn partition<'a>(reader: &mut Reader<'a>) -> Result<(i32, i16, &'a [u8]), Malfor
     let records = reader.nullable_bytes(LengthWidth::Compact)?.unwrap_or_default();
     reader.skip_tagged_fields()?;
     Ok((index, code, records))
-}
-
-fn refuse(what: &str, code: i16) -> Result<(), PerfError> {
-    match code_of(code) {
-        ErrorCode::None => Ok(()),
-        code => Err(PerfError::Refused { what: what.to_owned(), code }),
-    }
 }

@@ -4,10 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::MetadataRequest;
-
-use super::topics::topic_name;
 use crate::connection::Connection;
 use crate::error::PerfError;
 
@@ -37,12 +33,7 @@ impl Leaders {
         topics: &[String],
         partitions: usize,
     ) -> Result<Leaders, PerfError> {
-        let asked = topics
-            .iter()
-            .map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
-        let request = MetadataRequest::default()
-            .with_topics(Some(asked.collect()))
-            .with_allow_auto_topic_creation(false);
+        let request = requests::metadata(topics).with_allow_auto_topic_creation(false);
         let answer = connection.call(&request, METADATA_VERSION)?;
         let address = |host: &str, port: i32| format!("{host}:{port}");
         let brokers =

@@ -3,19 +3,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdRequest, ListOffsetsRequest,
-    MetadataRequest, TopicName,
-};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest, TopicName};
 use net::ErrorCode;
 
 use super::leaders::Leaders;
 use super::options::Options;
 use crate::connection::Connection;
-use crate::error::PerfError;
+use crate::error::{accepted, PerfError};
 
 const CREATE_TOPICS_VERSION: i16 = 5;
 const DELETE_TOPICS_VERSION: i16 = 5;
@@ -58,26 +52,13 @@ pub fn create(
     configs: &[(String, String)],
 ) -> Result<Leaders, PerfError> {
     let mut connection = Connection::open(broker)?;
-    let config = |(name, value): &(String, String)| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_string(name.clone()))
-            .with_value(Some(StrBytes::from_string(value.clone())))
-    };
-    let topic = |name: &String| {
-        CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(partitions as i32)
-            .with_replication_factor(replicas)
-            .with_configs(configs.iter().map(config).collect())
-    };
+    let configs = Vec::from_iter(configs.iter().map(|(name, value)| (&**name, &**value)));
+    let topic = |name: &String| requests::new_topic(name, partitions as i32, replicas, &configs);
     for names in names.chunks((CREATED_MAX / (partitions + 1)).max(1)) {
-        let topics = names.iter().map(topic).collect();
-        let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(60_000);
+        let request = requests::create_topics(names.iter().map(topic), 60_000);
         for topic in connection.call(&request, CREATE_TOPICS_VERSION)?.topics {
-            let code = code_of(topic.error_code);
-            if code != ErrorCode::None && code != ErrorCode::TopicAlreadyExists {
-                let what = format!("creating topic {}", topic.name.0);
-                return Err(PerfError::Refused { what, code });
+            if code_of(topic.error_code) != ErrorCode::TopicAlreadyExists {
+                accepted(format_args!("creating topic {}", topic.name.0), topic.error_code)?;
             }
         }
     }
@@ -102,10 +83,7 @@ pub fn delete_all(broker: &str) -> Result<(), PerfError> {
     let request =
         DeleteTopicsRequest::default().with_topic_names(names.collect()).with_timeout_ms(60_000);
     for topic in connection.call(&request, DELETE_TOPICS_VERSION)?.responses {
-        let code = code_of(topic.error_code);
-        if code != ErrorCode::None {
-            return Err(PerfError::Refused { what: "deleting the topics of a turn".into(), code });
-        }
+        accepted("deleting the topics of a turn", topic.error_code)?;
     }
     Ok(())
 }
@@ -179,24 +157,12 @@ fn offsets_now(
     partitions: &[i32],
     end: End,
 ) -> Result<Vec<i64>, PerfError> {
-    let asked = partitions.iter().map(|index| {
-        ListOffsetsPartition::default()
-            .with_partition_index(*index)
-            .with_current_leader_epoch(-1)
-            .with_timestamp(end as i64)
-    });
-    let asked =
-        ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(asked.collect());
-    let request =
-        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
+    let request = requests::list_offsets(topic, partitions, end as i64);
     let answer = connection.call(&request, LIST_OFFSETS_VERSION)?;
     let mut found = vec![0; partitions.len()];
     for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-        let code = code_of(partition.error_code);
-        if code != ErrorCode::None {
-            let what = format!("offsets of {topic}-{}", partition.partition_index);
-            return Err(PerfError::Refused { what, code });
-        }
+        let what = format_args!("offsets of {topic}-{}", partition.partition_index);
+        accepted(what, partition.error_code)?;
         let place = partitions.iter().position(|index| *index == partition.partition_index);
         found[place.ok_or(PerfError::Malformed("ListOffsets"))?] = partition.offset;
     }
@@ -205,20 +171,16 @@ fn offsets_now(
 
 /// A producer id of one's own, with its epoch.
 pub fn producer_id(connection: &mut Connection) -> Result<(i64, i16), PerfError> {
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(None)
-        .with_transaction_timeout_ms(60_000);
+    let request = requests::init_producer(None, 60_000);
     when_ready(|| {
         let answer = connection.call(&request, INIT_PRODUCER_ID_VERSION)?;
-        match code_of(answer.error_code) {
-            ErrorCode::None => Ok((answer.producer_id.0, answer.producer_epoch)),
-            code => Err(PerfError::Refused { what: "a producer id".to_owned(), code }),
-        }
+        accepted("a producer id", answer.error_code)?;
+        Ok((answer.producer_id.0, answer.producer_epoch))
     })
 }
 
 pub fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_owned()))
+    requests::text(name)
 }
 
 #[cfg(test)]

@@ -3,21 +3,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{
-    EndTxnRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest, ProduceRequest,
-    TransactionalId,
-};
 use net::builder::BatchBuilder;
 
 use super::endurance::produced;
 use super::peak::{measure_on, Load, DEFAULTS};
 use super::{figure, Figure};
 use crate::connection::Connection;
-use crate::error::PerfError;
+use crate::error::{accepted, PerfError};
 use crate::load::topics;
 use crate::runs::lab::Turn;
 use crate::runs::metrics;
@@ -67,11 +59,8 @@ pub fn transactions(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 /// Runs transactions with a record for each of six partitions. Returns the durations of EndTxn, and those
 /// of the whole transactions, which also wait for the markers of the one before.
 fn commit(broker: &str, count: u64) -> Result<(Vec<Duration>, Vec<Duration>), PerfError> {
-    let (mut connection, name) = (Connection::open(broker)?, TransactionalId("timed".into()));
-    let init = InitProducerIdRequest::default()
-        .with_transactional_id(Some(name.clone()))
-        .with_transaction_timeout_ms(60_000);
-    let known = connection.call(&init, 4)?;
+    let (mut connection, name) = (Connection::open(broker)?, "timed");
+    let known = connection.call(&requests::init_producer(Some(name), 60_000), 4)?;
     accepted("a producer id", known.error_code)?;
     let (mut id, mut epoch) = (known.producer_id, known.producer_epoch);
     let (mut commits, mut wholes) = (Vec::new(), Vec::new());
@@ -82,17 +71,8 @@ fn commit(broker: &str, count: u64) -> Result<(Vec<Duration>, Vec<Duration>), Pe
             Some(&[7; 1024]),
         );
         let batch = batch.build().expect("it has one short record").bytes;
-        let partitions = (0..6).map(|index| {
-            PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()))
-        });
-        let data = TopicProduceData::default()
-            .with_name(topics::topic_name("short"))
-            .with_partition_data(partitions.collect());
-        let produce = ProduceRequest::default()
-            .with_transactional_id(Some(name.clone()))
-            .with_acks(-1)
-            .with_timeout_ms(10_000)
-            .with_topic_data(vec![data]);
+        let produce = requests::produce_each("short", (0..6).map(|it| (it, batch.clone())), 10_000)
+            .with_transactional_id(Some(requests::text(name)));
         let begin = Instant::now();
         loop {
             let answers = connection
@@ -107,11 +87,7 @@ fn commit(broker: &str, count: u64) -> Result<(Vec<Duration>, Vec<Duration>), Pe
                 break accepted("a transactional record", code)?;
             }
         }
-        let end = EndTxnRequest::default()
-            .with_transactional_id(name.clone())
-            .with_producer_id(id)
-            .with_producer_epoch(epoch)
-            .with_committed(true);
+        let end = requests::end_transaction((name, id, epoch), true);
         let asked = Instant::now();
         let ended = connection.call(&end, 5)?;
         commits.push(asked.elapsed());
@@ -180,24 +156,10 @@ pub(super) fn one_p99_us(turn: &mut Turn<'_>, broker: &str) -> Result<f64, PerfE
 }
 
 fn start_compaction(broker: &str, topic: &'static str) -> Result<Instant, PerfError> {
-    const TOPIC: i8 = 2;
-    let policy = AlterableConfig::default()
-        .with_name("cleanup.policy".into())
-        .with_value(Some("compact".into()));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(topic.into())
-        .with_configs(vec![policy]);
-    let (request, begin) =
-        (IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), Instant::now());
+    let request =
+        requests::set_config((requests::TOPIC_RESOURCE, topic), "cleanup.policy", "compact");
+    let begin = Instant::now();
     let answers = Connection::open(broker)?.call(&request, 1)?.responses;
     answers.iter().try_for_each(|answer| accepted("cleanup.policy=compact", answer.error_code))?;
     Ok(begin)
-}
-
-fn accepted(what: &str, code: i16) -> Result<(), PerfError> {
-    match code {
-        0 => Ok(()),
-        _ => Err(PerfError::Refused { what: what.to_owned(), code: topics::code_of(code) }),
-    }
 }

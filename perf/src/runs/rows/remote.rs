@@ -3,18 +3,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 use net::batch::BatchHeader;
-use net::ErrorCode;
 use rustix::process::{getrlimit, setrlimit, Resource, Rlimit, Signal};
 
 use super::backup::{wait_until, DISTANT};
 use super::{figure, Figure};
 use crate::connection::Connection;
-use crate::error::PerfError;
-use crate::load::topics::{code_of, topic_name};
+use crate::error::{accepted, PerfError};
 use crate::runs::lab::Turn;
 use crate::runs::metrics;
 use crate::runs::record::{Figures, Spread};
@@ -115,18 +110,11 @@ fn read_until(
 ) -> Result<usize, PerfError> {
     let mut bytes = 0;
     while offset < end && Instant::now() < deadline {
-        let asked =
-            FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
-        let asked =
-            FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![asked]);
-        let request = FetchRequest::default().with_max_wait_ms(500).with_min_bytes(1);
-        let answer = connection.call(&request.with_topics(vec![asked]), 12)?;
+        let request = requests::fetch(TOPIC, 0, offset, 1 << 20);
+        let answer = connection.call(&request.with_max_wait_ms(500).with_min_bytes(1), 12)?;
         let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
         let partition = partition.ok_or(PerfError::Malformed("Fetch"))?;
-        let code = code_of(partition.error_code);
-        if code != ErrorCode::None {
-            return Err(PerfError::Refused { what: "a remote read".to_owned(), code });
-        }
+        accepted("a remote read", partition.error_code)?;
         let mut records = partition.records.as_deref().unwrap_or_default();
         while let Ok(header) = BatchHeader::parse(records) {
             let Some(rest) = records.get(header.size_bytes()..) else { break };
@@ -139,11 +127,7 @@ fn read_until(
 
 /// The first offset that is on the disk.
 fn local_start(broker: &str) -> Result<i64, PerfError> {
-    let asked = vec![ListOffsetsPartition::default().with_timestamp(-4)];
-    let asked = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(asked);
-    let request =
-        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-    let answer = Connection::open(broker)?.call(&request, 8)?;
+    let answer = Connection::open(broker)?.call(&requests::list_offsets(TOPIC, &[0], -4), 8)?;
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.ok_or(PerfError::Malformed("ListOffsets"))?.offset)
 }

@@ -10,25 +10,17 @@ pub mod links;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-};
-use kafka_protocol::protocol::StrBytes;
-use net::ErrorCode;
+use kafka_protocol::messages::ElectLeadersRequest;
 
 use super::cluster::{Cluster, NODES};
 use super::lab::{number, Turn};
 use super::seat::{Seat, SITES};
 use super::subject::{Brokers, Subject};
 use crate::connection::Connection;
-use crate::error::PerfError;
+use crate::error::{accepted, PerfError};
 use crate::failover::Stream;
 use crate::load::leaders::Leaders;
-use crate::load::topics::{self, code_of, topic_name};
+use crate::load::topics;
 use links::Links;
 
 pub const FRA: i32 = 1;
@@ -45,7 +37,6 @@ pub const PARTITIONS: usize = 6;
 const ALTER_CONFIGS_VERSION: i16 = 1;
 const CREATE_TOPICS_VERSION: i16 = 5;
 const ELECT_LEADERS_VERSION: i16 = 2;
-const BROKER_RESOURCE: i8 = 4;
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// In which a cluster must have done what it does by itself.
 const LIMIT: Duration = Duration::from_secs(300);
@@ -101,20 +92,10 @@ impl Sites {
 
     /// Creates a topic whose first replicas are in fra, and waits until they lead.
     pub fn create_in_fra(&self, name: &str) -> Result<(), PerfError> {
-        let assignment = |index| {
-            CreatableReplicaAssignment::default()
-                .with_partition_index(index)
-                .with_broker_ids([FRA, AMS, LON].map(BrokerId).to_vec())
-        };
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1)
-            .with_assignments((0..PARTITIONS as i32).map(assignment).collect());
-        let request =
-            CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
+        let topic = requests::placed_topic(name, PARTITIONS as i32, &[FRA, AMS, LON]);
+        let request = requests::create_topics([topic], 60_000);
         let answer = Connection::open(&self.address(FRA))?.call(&request, CREATE_TOPICS_VERSION)?;
-        answer.topics.iter().try_for_each(|it| accepted(it.error_code, "creating a topic"))?;
+        answer.topics.iter().try_for_each(|it| accepted("creating a topic", it.error_code))?;
         self.wait_until_fra_leads(name)?;
         // The topic exists, so this only waits until its leaders answer.
         topics::create(&self.address(FRA), &[name.to_owned()], PARTITIONS, 3, &[]).map(drop)
@@ -197,16 +178,10 @@ impl Sites {
 
     /// Sets a configuration for the whole cluster.
     fn set_default(&self, name: &'static str, value: &'static str) -> Result<(), PerfError> {
-        let config = AlterableConfig::default()
-            .with_name(StrBytes::from_static_str(name))
-            .with_value(Some(StrBytes::from_static_str(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(BROKER_RESOURCE)
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let request = requests::set_config(requests::ALL_BROKERS, name, value);
         let answer = Connection::open(&self.address(FRA))?.call(&request, ALTER_CONFIGS_VERSION)?;
         let what = format!("setting {name} for the cluster");
-        answer.responses.iter().try_for_each(|it| accepted(it.error_code, &what))
+        answer.responses.iter().try_for_each(|it| accepted(&what, it.error_code))
     }
 }
 
@@ -227,11 +202,4 @@ pub fn others(site: i32) -> impl Iterator<Item = i32> {
 fn set_delays(links: &mut Links, are_on: bool) -> Result<(), PerfError> {
     let set = |(a, b, ms)| links.set_round_trip(a, b, if are_on { ms } else { 0 });
     ROUND_TRIPS_MS.into_iter().try_for_each(set)
-}
-
-fn accepted(error_code: i16, what: &str) -> Result<(), PerfError> {
-    match code_of(error_code) {
-        ErrorCode::None => Ok(()),
-        code => Err(PerfError::Refused { what: what.to_owned(), code }),
-    }
 }
