@@ -5,6 +5,7 @@
 //! them, and serves no client.
 
 mod cli;
+mod closed_output;
 mod config;
 mod failure;
 mod folder;

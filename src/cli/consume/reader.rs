@@ -40,7 +40,7 @@ pub struct Reader {
 
 impl Reader {
     pub fn new(job: Job, fetcher: Fetcher, member: Option<Member>) -> Result<Reader, Failure> {
-        // The standard library's handle would search all output for line ends.
+        // The standard library's handle would search all output for line ends, and ignore EBADF.
         let out = io::stdout().as_fd().try_clone_to_owned();
         let out = File::from(out.map_err(|error| unwritable(&error))?);
         let printer = Printer {
@@ -253,6 +253,10 @@ impl Sink {
                 Ok(Err(Enough)) => return Ok(Err(Enough)),
                 Err(Problem::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                     return Ok(Err(Enough))
+                }
+                Err(Problem::Output(error)) if error.raw_os_error() == Some(libc::EBADF) => {
+                    return Err(Failure::new(Exit::Failed, "standard output is closed")
+                        .hint("to discard the records, redirect the output to /dev/null"));
                 }
                 Err(Problem::Output(error)) => return Err(unwritable(&error)),
                 Err(problem) => {

@@ -1,6 +1,6 @@
 //! `consume --group`: what it commits, and how it shares partitions.
 
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -44,7 +44,21 @@ fn a_group_commits_only_what_was_written_out() {
         drop(reader);
         let ended = subject.command(&words("consume t -g g")).stdout(closed).output().unwrap();
         assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
+        let redirected = |group: &str, redirection: &str| {
+            let inner = subject.command(&["consume", "t", "--from-beginning", "-e", "-g", group]);
+            let mut shell = Command::new("sh");
+            shell.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
+            shell.args(["-c", &format!("exec \"$@\" {redirection}"), "sh"]);
+            crate::support::output(shell.arg(inner.get_program()).args(inner.get_args()))
+        };
+        for redirection in [">&-", "<&- >&-"] {
+            let (code, said) = refusal(redirected("g", redirection));
+            assert!(code == 1 && said.contains("standard output is closed"), "{said}");
+        }
         assert_eq!(read(subject, "t -g g"), "2\n3\n4\n");
+        // This is how Python and Node open `/dev/null`, and how Rust replaces a closed descriptor.
+        assert!(redirected("discarding", "1<>/dev/null").status.success());
+        assert_eq!(read(subject, "t -g discarding"), "");
         assert_eq!(read(subject, "t -g g"), "");
         // Only a group whose members have all left can be deleted.
         run(subject, "group delete g");
