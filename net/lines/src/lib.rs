@@ -1,5 +1,5 @@
 //! Lines of text as records, and records as lines: what the commands `produce` and `consume` do for
-//! each record. The console chooses partitions and reads records with it too.
+//! each record. The console chooses partitions, and reads batches and JSON records, with it too.
 //!
 //! It opens no connection and knows no broker.
 

@@ -1,7 +1,8 @@
 //! Cuts an input into lines, however an editor saved it and in whichever pieces it arrives.
 //!
-//! A byte order mark is removed, UTF-16 that has one becomes UTF-8, and empty last lines are left
-//! out. All other bytes stay. Lines end with LF or CRLF. A CR alone ends lines only in an input that
+//! A byte order mark is removed from the start of every line, because `cat` may have joined files.
+//! UTF-16 that begins with one becomes UTF-8, and empty last lines are left out.
+//! All other bytes stay. Lines end with LF or CRLF. A CR alone ends lines only in an input that
 //! has no LF as far as the longest line may reach; in any other it is part of its line.
 //! It reads nothing itself, and has no clock.
 
@@ -10,8 +11,9 @@ use std::ops::Range;
 
 use crate::input::{BATCH_BYTES, LINE_MAX_BYTES};
 
+pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 const MARKS: [(&[u8], Encoding); 5] = [
-    (b"\xef\xbb\xbf", Encoding::Bytes),
+    (UTF8_MARK, Encoding::Bytes),
     (b"\xff\xfe\0\0", Encoding::Utf32),
     (b"\0\0\xfe\xff", Encoding::Utf32),
     (b"\xff\xfe", Encoding::Utf16 { is_big_endian: false }),
@@ -38,6 +40,8 @@ pub enum Unreadable {
     Utf16(u64),
     #[error("line 1 begins with the byte order mark of UTF-32")]
     Utf32,
+    #[error("line {0} begins with the byte order mark of another encoding than line 1 has")]
+    MixedEncodings(u64),
 }
 
 /// What may be wrong with an input that is taken as it is.
@@ -60,6 +64,10 @@ pub struct Block {
 }
 
 impl Block {
+    pub(crate) fn starting_at(first_line: u64) -> Block {
+        Block { first_line, text: Vec::new(), ends: Vec::new() }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
@@ -82,7 +90,7 @@ impl Block {
         self.text.len() + self.ends.len() < BATCH_BYTES
     }
 
-    fn push(&mut self, line: &[u8]) {
+    pub(crate) fn push(&mut self, line: &[u8]) {
         self.text.extend_from_slice(line);
         self.ends.push(self.text.len());
     }
@@ -174,8 +182,18 @@ impl Splitter {
         self.choose_ends();
         let text = Vec::with_capacity((self.text.len() - self.scanned).min(BATCH_BYTES));
         let mut block = Block { first_line: self.delivered_lines + 1, text, ends: Vec::new() };
+        let mut is_mixed = false;
         while block.has_room() {
-            let Some((line, next)) = self.next_line() else { break };
+            let Some((mut line, next)) = self.next_line() else { break };
+            if self.kind != Kind::Raw {
+                while self.text[line.clone()].starts_with(UTF8_MARK) {
+                    line.start += UTF8_MARK.len();
+                }
+                is_mixed = self.has_foreign_mark(&self.text[line.clone()]);
+                if is_mixed {
+                    break;
+                }
+            }
             if line.is_empty() && self.kind == Kind::Saved {
                 self.held_lines += 1;
             } else if self.held_lines > 0 {
@@ -195,6 +213,7 @@ impl Splitter {
         let line = self.delivered_lines + self.held_lines + 1;
         match self.encoding {
             _ if !block.is_empty() => Ok(block),
+            _ if is_mixed => Err(Unreadable::MixedEncodings(line)),
             _ if self.is_too_long() => Err(Unreadable::TooLong(line)),
             Encoding::BrokenUtf16 => Err(Unreadable::Utf16(line)),
             Encoding::Utf32 => Err(Unreadable::Utf32),
@@ -236,6 +255,19 @@ impl Splitter {
         let (mark, encoding) = found.unwrap_or((b"", Encoding::Bytes));
         self.encoding = encoding;
         self.undecoded.drain(..mark.len());
+    }
+
+    /// Whether a decoded line is the start of a file in another encoding.
+    #[inline]
+    fn has_foreign_mark(&self, line: &[u8]) -> bool {
+        let Encoding::Utf16 { is_big_endian } = self.encoding else {
+            // The mark alone could be binary data, so a character of ASCII must follow it.
+            return matches!(line, [0xff, 0xfe, 1..=0x7f, 0, ..] | [0xfe, 0xff, 0, 1..=0x7f, ..]);
+        };
+        let start = String::from_utf8_lossy(&line[..line.len().min(8)]);
+        let bytes = if is_big_endian { u16::to_be_bytes } else { u16::to_le_bytes };
+        start.starts_with('\u{fffe}')
+            || start.encode_utf16().flat_map(bytes).take(3).eq(UTF8_MARK.iter().copied())
     }
 
     fn decode(&mut self, is_big_endian: bool) {
@@ -367,6 +399,23 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn joined_files_lose_their_marks_unless_their_encodings_differ() {
+        let joined = "\u{feff}a\r\n\u{feff}\u{feff}b\u{feff}\r\n\u{feff}";
+        let little = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        let big = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_be_bytes));
+        let encodings: [&dyn Fn(&str) -> Vec<u8>; 3] = [&|text| text.into(), &little, &big];
+        for (index, first) in encodings.iter().enumerate() {
+            check(Kind::Saved, &first(joined), &[b"a", "b\u{feff}".as_bytes()], Ok(()));
+            for (_, second) in encodings.iter().enumerate().filter(|(other, _)| *other != index) {
+                let input = [first("\u{feff}a\n"), second("\u{feff}bc\n")].concat();
+                check(Kind::Saved, &input, &[b"a"], Err(Unreadable::MixedEncodings(2)));
+            }
+        }
+        check(Kind::Raw, b"a\n\xef\xbb\xbfb", &[b"a", b"\xef\xbb\xbfb"], Ok(()));
+        check(Kind::Saved, b"a\n\xff\xfe\x80\x81", &[b"a", b"\xff\xfe\x80\x81"], Ok(()));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub fn command() -> Command {
             "Produce each line of standard input as a record to a topic, in order. The first \
              record creates the topic if the broker allows auto-creation. The command exits at \
              the end of the input, once all records are acknowledged according to --acks.\n\nThe \
-             input can have a byte order mark (UTF-8 or UTF-16) and LF, CRLF or CR line endings. \
+             input can have byte order marks (UTF-8 or UTF-16) and LF, CRLF or CR line endings. \
              Trailing empty lines are ignored. The maximum line length is 64 MiB. On failure, the \
              command prints the line to resume from.",
         )
@@ -118,8 +118,8 @@ fn input_flags() -> [Arg; 4] {
             .ignore_case(true)
             .help(
                 "The input format. With json, each line is an object with value and optionally \
-                 key, headers, partition and timestamp_ms, as printed by `consume --output json` \
-                 [default: text]",
+                 key, headers, partition and timestamp_ms, as printed by `consume --output json`, \
+                 the HTTP API or `kcat -J` [default: text]",
             ),
         Arg::new("ignore-partitions")
             .long("ignore-partitions")

@@ -10,6 +10,7 @@ mod writer;
 
 use clap::ArgMatches;
 use lines::input::BATCH_BYTES;
+use lines::json::{NoRecord, Unpacker};
 use lines::pack::{BadLine, Packer, Round, Syntax};
 use lines::resume::Resume;
 use lines::splitter::Block;
@@ -31,7 +32,9 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         // This also reports problems with the topic before the first line is typed.
         let writer = Writer::open(session, job.target.clone()).await?;
         let resume = job.from.clone();
-        let mut import = Import { job, writer, resume, batch_bytes: BATCH_BYTES, needs_keys };
+        let unpacker = matches!(job.syntax, Syntax::Json { .. }).then(Unpacker::default);
+        let mut import =
+            Import { job, writer, resume, unpacker, batch_bytes: BATCH_BYTES, needs_keys };
         match import.write_all().await {
             Ok(()) => Ok(import.writer.written()),
             Err(failure) => Err(import.with_way_on(failure)),
@@ -60,6 +63,8 @@ struct Import {
     job: Job,
     writer: Writer,
     resume: Resume,
+    /// Only for JSON.
+    unpacker: Option<Unpacker>,
     /// It shrinks when the topic refuses a batch for its size.
     batch_bytes: usize,
     needs_keys: bool,
@@ -71,7 +76,10 @@ impl Import {
         let mut lines = 0;
         loop {
             source.show_progress(self.writer.written());
-            let Some(block) = source.next().await? else { break };
+            let Some(mut block) = source.next().await? else { break };
+            if let Some(unpacker) = &mut self.unpacker {
+                block = unpacker.unpack(&block);
+            }
             self.write(&block).await?;
             lines = block.next_line() - 1;
         }
@@ -148,6 +156,10 @@ impl Import {
         let later = resume.last_line_ahead().map(|last| {
             format!(", and other partitions have stored some later lines, up to line {last}, so keys and partitions must stay the same")
         });
+        let failure = match self.unpacker.as_ref().is_some_and(Unpacker::has_added_lines) {
+            true => failure.detail("if a line has several records, each of them counts as a line"),
+            false => failure,
+        };
         failure.detail(earlier + &later.unwrap_or_default()).detail(format!(
             "to go on at line {line}, give the same input with --from-line {resume}"
         ))
@@ -159,6 +171,12 @@ fn bad_line(line: u64, cause: &BadLine) -> Failure {
         BadLine::NoKey(_) => "correct the line, or leave out --key-separator if lines have no keys",
         BadLine::NoPartition(_) => "add partitions with `topic add-partitions`, or spread the records by key with --ignore-partitions",
         BadLine::Keyless => "give the line a key",
+        BadLine::Json(NoRecord::Truncated(_)) => "read the record again without max_field_bytes",
+        BadLine::Json(NoRecord::IncompleteHeaders) => "read the record with `consume --output json`",
+        BadLine::Json(NoRecord::NotUtf8) => "save the file as UTF-8, and write binary data as base64",
+        BadLine::Json(NoRecord::Syntax(_)) => {
+            "write each object on one line, as `jq -c` does; without --input json the whole line is the value"
+        }
         BadLine::Json(_) => {
             "a line is one object such as {\"key\":\"k\",\"value\":\"v\"}, and may have headers, partition and \
              timestamp_ms; without --input json the whole line is the value"

@@ -133,6 +133,9 @@ fn unreadable(error: io::Error) -> Failure {
 fn refusal(cause: Unreadable) -> Failure {
     Failure::new(Exit::Failed, format!("standard input: {cause}")).hint(match cause {
         Unreadable::TooLong(_) => "each line is one record; check that this is the right file",
+        Unreadable::MixedEncodings(_) => {
+            "save all files as UTF-8 before you join them, or produce them one at a time"
+        }
         Unreadable::Utf16(_) | Unreadable::Utf32 => {
             "save the file as UTF-8, or pass its bytes as they are with --raw"
         }

@@ -22,6 +22,12 @@ fn input_gives_the_same_records_however_it_was_saved() {
         ];
         files.iter().for_each(|file| write(subject, "saved -k :", file));
         assert_eq!(read(subject, "saved -k ="), "k=ä\nl=b\n".repeat(4));
+        write(subject, "joined -k :", "\u{feff}k:ä\r\nl:b\r\n".repeat(2));
+        write(subject, "joined -k :", files[2].repeat(2));
+        write(subject, "joined --input json", "\u{feff}{\"key\":\"m\",\"value\":\"c\"}".repeat(2));
+        assert_eq!(read(subject, "joined -k ="), "k=ä\nl=b\n".repeat(4) + "m=c\nm=c\n");
+        let (_, said) = refusal(feed(subject, "mixed", [b"a\n".as_slice(), &files[2]].concat()));
+        assert!(said.contains("line 2 begins with the byte order mark of another"), "{said}");
 
         let odd = b"\xef\xbb\xbfa\rb\xe9\r\n\n";
         write(subject, "odd", odd);
