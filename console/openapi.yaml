@@ -155,24 +155,33 @@ paths:
       operationId: records
       summary: Reads or searches records.
       description: One request scans at most about 16 MiB or one second, and returns at most about 4 MiB. To read on, to search on or to follow the topic,
-        repeat it with the cursor of the answer. The server keeps nothing between requests.
+        repeat it with the cursor of the answer. To page backwards, repeat it with the before of the answer. The server keeps nothing between requests.
+        An answer without max_field_bytes is also an export. POST on this path and `chronik-server produce --input json` read it back unchanged.
       parameters:
       - {$ref: '#/components/parameters/name'}
       - {name: from, in: query, schema: {type: string, enum: [newest, oldest, end, offset, time, group]}, description: 'Where to begin. The default is newest,
-          which gives the last records and a cursor at the end. A search cannot begin there, and its default is oldest.'}
+          which gives the last records or matches, and a cursor at the end. The default of a search is oldest.'}
       - {name: offset, in: query, schema: {type: integer}, description: 'With from=offset, for each partition. One that has not reached it yet gives no
           record before it.'}
       - {name: time_ms, in: query, schema: {type: integer}, description: With from=time.}
+      - {name: time, in: query, schema: {type: string}, description: 'With from=time, instead of time_ms: a time as the command line takes it, such as
+          2026-03-01T14:30 (UTC unless it has a zone) or 15m (ago).'}
       - {name: group, in: query, schema: {type: string}, description: 'With from=group: at the offsets of this group, or else at the oldest record.'}
       - {name: partitions, in: query, schema: {type: string}, description: 'One partition or a range, such as 3 or 0-499. The default is all. A request
           reads at most 500.'}
       - {name: cursor, in: query, schema: {type: string}, description: 'From an earlier answer. It excludes all parameters above. The status is 409 if it
           lacks the end of a partition that from=newest could not read.'}
+      - {name: before, in: query, schema: {type: string}, description: 'From an earlier answer: reads the newest records or matches before these offsets.
+          The offset -1 is the end of a partition. It excludes all parameters above, wait_ms and max_lag.'}
+      - {name: max_lag, in: query, schema: {type: integer, minimum: 1}, description: 'If more offsets than this are left to read forwards, the partitions
+          that lag most skip ahead, but each keeps at least one offset. By default nothing is skipped.'}
       - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 50}}
       - {name: wait_ms, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 0}, description: How long to wait if there is no record
           yet.}
-      - {name: search, in: query, schema: {type: string}, description: Only records that contain this text. The case of ASCII letters is ignored.}
-      - {name: search_in, in: query, schema: {type: string, enum: [both, key, value]}}
+      - {name: search, in: query, schema: {type: string}, description: 'Only records that contain this text, of at most 1,024 bytes. Case is ignored in
+          every script. Text that JSON has written with \u escapes is found too.'}
+      - {name: search_in, in: query, schema: {type: string, enum: [both, key, value, headers, all]}, description: 'The default is both: key and value.
+          The names and values of headers are searched with headers and all.'}
       - {name: isolation, in: query, schema: {type: string, enum: [read_committed, read_uncommitted]}, description: The default is read_committed.}
       - {name: max_field_bytes, in: query, schema: {type: integer}, description: 'Cuts longer keys, values and headers. By default they are whole.'}
       responses:
@@ -183,11 +192,17 @@ paths:
     post:
       operationId: produce
       summary: Writes records with acks=all. The status is 200 only if all are written.
+      description: With NewRecords, the records of each partition form one atomic batch. The body may also be any sequence of answers of GET, single records,
+        and lines of `chronik-server consume --output json` or `kcat -J`, with at most 1,000 records in all. Those are written in batches of about 512 KiB,
+        and a partition stops at its first batch that fails. A record that is truncated or has headers_incomplete is rejected, and nothing is written.
       parameters:
       - {$ref: '#/components/parameters/name'}
+      - {name: ignore_partitions, in: query, schema: {type: boolean, default: false}, description: 'Chooses partitions by key, whichever the records name.'}
       requestBody:
         required: true
-        content: {application/json: {schema: {$ref: '#/components/schemas/NewRecords'}}}
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/NewRecords'}}
+          application/x-ndjson: {schema: {type: string, description: Printed records or answers. The server tells the forms apart by their content.}}
       responses:
         '200':
           description: The answer.
@@ -700,14 +715,18 @@ components:
         key: {oneOf: [{$ref: '#/components/schemas/Data'}, {type: 'null'}]}
         value: {oneOf: [{$ref: '#/components/schemas/Data'}, {type: 'null'}]}
         headers: {type: array, items: {$ref: '#/components/schemas/Header'}}
+        headers_incomplete: {type: boolean, description: 'Present and true if headers are left out, or a name is not UTF-8.'}
     Records:
       type: object
-      required: [records, cursor, remaining, scanned_records, scanned_bytes, notes]
+      required: [records, cursor, remaining, before, remaining_before, skipped, scanned_records, scanned_bytes, notes]
       properties:
         records: {type: array, items: {$ref: '#/components/schemas/Record'}, description: 'In the order of their times, but always in the order of offsets
-            within a partition.'}
+            within a partition. The oldest is first, also on a backward page.'}
         cursor: {type: string, description: 'Where the next request continues, as PARTITION:OFFSET pairs with commas between them.'}
         remaining: {type: integer, description: How many offsets lie between the cursor and the ends of the partitions that were read.}
+        before: {type: string, description: 'Where a request for the preceding records continues, in the form of a cursor.'}
+        remaining_before: {type: integer, description: How many offsets lie between the starts of the partitions that were read and before.}
+        skipped: {type: integer, description: How many offsets max_lag has skipped.}
         scanned_records: {type: integer}
         scanned_bytes: {type: integer}
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
@@ -717,6 +736,8 @@ components:
       properties:
         encoding: {type: string, enum: [text, base64, hex]}
         data: {type: string}
+        size_bytes: {type: integer, description: 'As in Data. Without truncated, shorter data is rejected.'}
+        truncated: {type: boolean, description: As in Data. True is rejected.}
     Content:
       description: Text, bytes in an encoding, or null.
       oneOf:

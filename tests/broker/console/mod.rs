@@ -5,6 +5,8 @@ mod cluster;
 mod connections;
 mod exposure;
 mod groups;
+mod record_forms;
+mod record_pages;
 mod records;
 mod rules;
 mod transactions;

@@ -2,23 +2,48 @@
 //!
 //! Forwards, a lane passes an offset only when its record is in the answer or does not match. So
 //! the next request neither skips nor repeats one. Backwards, it reads ever wider windows, because
-//! compaction and aborted transactions leave offsets without records.
+//! compaction and aborted transactions leave offsets without records. It passes a window only when
+//! all of it is scanned. The first window has one offset, so every request makes progress.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use lines::output::Place;
 
-/// The answer takes no more records when it has this size.
-pub const ANSWER_MAX_BYTES: usize = 4 << 20;
+/// Of the records of an answer, unless it has only one. With its other fields, an answer then fits
+/// into the body of a request, so it can be written to a topic as it is.
+pub const ANSWER_MAX_BYTES: usize = (4 << 20) - (64 << 10);
 const FIRST_WIDTH: i64 = 1;
 const WIDTH_FACTOR: i64 = 4;
+/// After a window that had records, and no match among them.
+const SEARCH_WIDTH_FACTOR: i64 = 16;
 
 /// A record that may go into the answer.
 pub struct Found {
     pub offset: i64,
     pub timestamp_ms: i64,
     pub json: Vec<u8>,
+}
+
+/// The result of scanning some offsets of a lane.
+#[derive(Default)]
+pub struct Scanned {
+    pub found: Vec<Found>,
+    /// Of all records, whether they match or not.
+    pub bytes: usize,
+    /// The timestamp of the first of them.
+    pub first_ms: Option<i64>,
+}
+
+/// How much a lane should find next.
+#[derive(Clone, Copy)]
+pub struct Demand {
+    /// The answer has room for so many more records.
+    pub wanted: usize,
+    /// Forwards: the lane's share of those.
+    pub share: usize,
+    /// Backwards: about how much a window should hold. An unfinished window is scanned in vain.
+    pub window_bytes: usize,
 }
 
 pub struct Lane {
@@ -38,7 +63,9 @@ struct Window {
     /// The offsets before it.
     earlier: Range<i64>,
     width: i64,
-    found: Vec<Found>,
+    scanned: Scanned,
+    /// The timestamp of the earliest record of the finished windows.
+    reached_ms: Option<i64>,
 }
 
 impl Lane {
@@ -57,10 +84,14 @@ impl Lane {
     }
 
     pub fn backwards(partition: i32, offsets: Range<i64>) -> Lane {
-        let mut lane = Lane::forwards(partition, offsets.end..offsets.end);
-        lane.window = Some(Window { earlier: offsets, width: FIRST_WIDTH, found: Vec::new() });
-        lane.add(Vec::new(), 1);
-        lane
+        let next = (offsets.end - FIRST_WIDTH).max(offsets.start);
+        let window = Window {
+            earlier: offsets.start..next,
+            width: FIRST_WIDTH,
+            scanned: Scanned::default(),
+            reached_ms: None,
+        };
+        Lane { window: Some(window), ..Lane::forwards(partition, next..offsets.end) }
     }
 
     pub fn is_backwards(&self) -> bool {
@@ -77,23 +108,56 @@ impl Lane {
         self.ready.front().map_or(self.place.next, |found| found.offset)
     }
 
-    /// Takes what a scan has found up to `place`. The answer has room for `wanted` more records.
-    pub fn add(&mut self, found: Vec<Found>, wanted: usize) {
-        let Some(window) = &mut self.window else { return self.ready.extend(found) };
-        window.found.extend(found);
+    /// Backwards: the next request continues before this offset.
+    pub fn before_offset(&self) -> i64 {
+        let unscanned_end = self.place.end.unwrap_or(self.place.next);
+        self.ready.front().map_or(unscanned_end, |found| found.offset + 1)
+    }
+
+    /// Takes what a scan has found up to `place`.
+    pub fn add(&mut self, scanned: Scanned, demand: Demand) {
+        let Some(window) = &mut self.window else { return self.ready.extend(scanned.found) };
+        window.scanned.found.extend(scanned.found);
+        window.scanned.bytes += scanned.bytes;
+        window.scanned.first_ms = window.scanned.first_ms.or(scanned.first_ms);
         if !self.place.is_done() {
             return;
         }
-        if !window.found.is_empty() {
-            let wanted = (wanted / window.found.len()).max(1) as i64;
-            window.width =
-                window.width.min((window.width / WIDTH_FACTOR).max(1).saturating_mul(wanted));
-        }
-        self.ready.extend(window.found.drain(..).rev());
+        let Scanned { found, bytes, first_ms } = std::mem::take(&mut window.scanned);
+        let factor = match demand.wanted.checked_div(found.len()) {
+            Some(factor) => (factor as i64).clamp(1, WIDTH_FACTOR),
+            None if bytes > 0 => SEARCH_WIDTH_FACTOR,
+            None => WIDTH_FACTOR,
+        };
+        let fitting = window.width.saturating_mul(demand.window_bytes as i64) / bytes.max(1) as i64;
+        window.width = window.width.saturating_mul(factor).min(fitting).max(1);
+        window.reached_ms = first_ms.or(window.reached_ms);
+        self.ready.extend(found.into_iter().rev());
         let next = window.earlier.end.saturating_sub(window.width).max(window.earlier.start);
         self.place = Place { next, end: Some(window.earlier.end) };
-        (window.earlier.end, window.width) = (next, window.width.saturating_mul(WIDTH_FACTOR));
+        window.earlier.end = next;
     }
+
+    /// Whether it may still find a record that the answer should take before one of this time.
+    fn may_precede(&self, timestamp_ms: i64) -> bool {
+        let reached_ms = self.window.as_ref().and_then(|window| window.reached_ms);
+        self.is_hungry() && reached_ms.is_none_or(|reached_ms| reached_ms > timestamp_ms)
+    }
+}
+
+/// How many offsets each partition may keep so that their lags add up to at most `total_max`, or to
+/// one each. None if they already do.
+pub fn lag_limit(mut lags: Vec<i64>, total_max: i64) -> Option<i64> {
+    lags.sort_unstable();
+    let mut room = total_max;
+    for (index, lag) in lags.iter().enumerate() {
+        let share = (room / (lags.len() - index) as i64).max(1);
+        if *lag > share {
+            return Some(share);
+        }
+        room -= lag;
+    }
+    None
 }
 
 /// The records of an answer.
@@ -119,19 +183,21 @@ impl Merge {
 
     /// Takes records in the order of their times. If `is_final`, it waits for no lane.
     pub fn take(&mut self, lanes: &mut [Lane], is_final: bool) {
-        while self.wanted() > 0 && (is_final || !lanes.iter().any(Lane::is_hungry)) {
-            let filled = lanes.iter_mut().filter(|lane| !lane.ready.is_empty());
-            let first = filled.min_by_key(|lane| {
-                let time = lane.ready[0].timestamp_ms;
-                if lane.is_backwards() {
-                    time.saturating_neg()
-                } else {
-                    time
-                }
+        while self.wanted() > 0 {
+            let fronts =
+                lanes.iter().enumerate().filter_map(|(at, lane)| Some((at, lane.ready.front()?)));
+            let first = fronts.min_by_key(|(at, found)| match lanes[*at].is_backwards() {
+                true => found.timestamp_ms.saturating_neg(),
+                false => found.timestamp_ms,
             });
-            let Some(found) = first.and_then(|lane| lane.ready.pop_front()) else { return };
+            let Some((at, found)) = first else { return };
+            if !is_final && lanes.iter().any(|lane| lane.may_precede(found.timestamp_ms)) {
+                return;
+            }
             self.bytes += found.json.len();
-            self.records.push(found.json);
+            if self.bytes <= ANSWER_MAX_BYTES || self.records.is_empty() {
+                self.records.extend(lanes[at].ready.pop_front().map(|found| found.json));
+            }
         }
     }
 }
@@ -155,7 +221,10 @@ mod tests {
                     timestamp_ms: offset,
                     json: offset.to_le_bytes().into(),
                 };
-                lane.add(some.into_iter().map(found).collect(), merge.wanted());
+                let (bytes, first_ms) = (some.len(), some.first().copied());
+                let found = some.into_iter().map(found).collect();
+                let demand = Demand { wanted: merge.wanted(), share: 3, window_bytes: 100 };
+                lane.add(Scanned { found, bytes, first_ms }, demand);
             }
             merge.take(lanes, false);
         }
@@ -173,6 +242,30 @@ mod tests {
             cursor = lanes.map(|lane| lane.next_offset());
         }
         assert_eq!((all, cursor), (Vec::from_iter(0..100), [100, 100]));
+    }
+
+    #[test]
+    fn backward_pages_neither_skip_nor_repeat_a_record_across_gaps() {
+        let all = Vec::from_iter((3..90).map(|it| it * it * it));
+        let logs = [true, false]
+            .map(|side| Vec::from_iter(all.iter().copied().filter(|it| (it % 5 < 2) == side)));
+        for limit in [1, 4, 100] {
+            let (mut before, mut found) = ([1_000_000; 2], Vec::new());
+            for _ in 0..100 {
+                let mut lanes = before.map(|end| Lane::backwards(0, 9..end));
+                found.extend(merged(&logs, &mut lanes, limit));
+                before = lanes.map(|lane| lane.before_offset());
+            }
+            found.reverse();
+            assert_eq!((&found, before), (&all, [9, 9]));
+        }
+    }
+
+    #[test]
+    fn only_the_partitions_with_the_most_lag_skip_ahead() {
+        assert_eq!(lag_limit(vec![900, 0, 10, 500], 100), Some(45));
+        assert_eq!(lag_limit(vec![90, 0, 10], 100), None);
+        assert_eq!(lag_limit(vec![5, 5, 5], 1), Some(1));
     }
 
     #[test]

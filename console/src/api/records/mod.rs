@@ -6,6 +6,7 @@
 mod lane;
 mod read;
 mod scan;
+mod search;
 mod start;
 mod write;
 

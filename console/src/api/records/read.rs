@@ -4,6 +4,7 @@
 //! occupy a link between nodes. A partition that cannot be read keeps its place in the cursor.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -15,9 +16,9 @@ use net::{ApiKey, ErrorCode};
 use serde_json::json;
 use shards::metadata::{NodeId, Topic};
 
-use super::lane::{Lane, Merge};
+use super::lane::{lag_limit, Demand, Lane, Merge};
 use super::scan::{unreadable, Scan};
-use super::start::{cursor, Start};
+use super::start::{cursor, Direction, Start};
 use super::{check_partition, leader_of, LATEST};
 use crate::api::Call;
 use crate::error::{checked, Error, Result};
@@ -28,13 +29,15 @@ use crate::observe::positions::{self, Asked, Position};
 const LIMIT: i64 = 50;
 const LIMIT_MAX: i64 = 1000;
 const WAIT_MAX_MS: i64 = 10_000;
-/// No round begins after this time. The newest records get more, because no request continues them.
+/// No round begins after this time. The newest records get more, because few callers continue them.
 const READING_TIME: Duration = Duration::from_secs(1);
 const NEWEST_TIME: Duration = Duration::from_secs(5);
 const TURN_PATIENCE: Duration = Duration::from_secs(10);
 /// Of one Fetch, and what a partition first gets of it if nothing is searched.
 const FETCH_MAX_BYTES: usize = 2 << 20;
 const PARTITION_BYTES: usize = 32 << 10;
+/// What the windows of all lanes should hold together.
+const WINDOWS_BYTES: usize = 4 << 20;
 /// Records that only the bucket has need a moment.
 const FETCH_WAIT_MS: i32 = 500;
 
@@ -44,6 +47,10 @@ struct Reading {
     scan: Scan,
     merge: Merge,
     lanes: Vec<Lane>,
+    /// The readable offsets of each partition that has a lane.
+    logs: BTreeMap<i32, Range<i64>>,
+    /// The number of offsets that `max_lag` has passed.
+    skipped: i64,
     /// At most two for each partition. None is dropped, because they tell of missing records.
     notes: BTreeSet<String>,
     failure: Option<Error>,
@@ -53,6 +60,7 @@ pub async fn read(call: Call) -> Result<Reply> {
     let (query, console, shard) = (&call.query, &call.console, call.console.shard());
     let (topic, scan) = (call.topic(ApiKey::Fetch, &call.name)?, Scan::of(query)?);
     let wait_ms = query.number("wait_ms", 0..=WAIT_MAX_MS)?.unwrap_or(0);
+    let max_lag = query.number("max_lag", 1..=i64::MAX)?;
     let isolation = query.choice("isolation", &["read_committed", "read_uncommitted"])?;
     let mut reading = Reading {
         merge: Merge::of(query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize),
@@ -60,10 +68,15 @@ pub async fn read(call: Call) -> Result<Reply> {
         is_committed_only: isolation == "read_committed",
         scan,
         lanes: Vec::new(),
+        logs: BTreeMap::new(),
+        skipped: 0,
         notes: BTreeSet::new(),
         failure: None,
     };
     reading.wait(&call, &topic, Duration::from_millis(wait_ms as u64)).await?;
+    if let Some(max_lag) = max_lag {
+        reading.skip_ahead(max_lag);
+    }
     if !reading.is_hungry() {
         return reading.answer();
     }
@@ -72,7 +85,7 @@ pub async fn read(call: Call) -> Result<Reply> {
     reading.lanes.rotate_left(first);
     let turn = shard.timeout(TURN_PATIENCE, console.budgets.reads.acquire(1)).await;
     let _turn = turn.map_err(|_| Error::busy())?;
-    let until = shard.now() + if reading.start.is_newest { NEWEST_TIME } else { READING_TIME };
+    let until = shard.now() + if reading.lists_newest() { NEWEST_TIME } else { READING_TIME };
     while reading.is_hungry() && !reading.scan.is_exhausted() && shard.now() < until {
         let fetched = reading.fetch(&call, &topic).await;
         reading = console.aside(move || reading.digest(fetched)).await?;
@@ -83,6 +96,11 @@ pub async fn read(call: Call) -> Result<Reply> {
 impl Reading {
     fn is_hungry(&self) -> bool {
         self.merge.wanted() > 0 && self.lanes.iter().any(Lane::is_hungry)
+    }
+
+    /// Whether it must return as many of the newest records as it can, even out of order.
+    fn lists_newest(&self) -> bool {
+        self.start.direction == Direction::Newest && !self.scan.searches()
     }
 
     /// Opens the lanes, again and again until one has records or the time is over.
@@ -102,12 +120,12 @@ impl Reading {
                 failures.into_iter().next().unwrap_or(ErrorCode::LeaderNotAvailable.into());
             let lacks_end = self.start.offsets.values().any(|offset| *offset == LATEST);
             // An end that is found later would pass the records in between.
-            if lacks_end && !self.start.is_newest {
+            if lacks_end && self.start.direction == Direction::Forwards {
                 return Err(failure);
             }
             if !self.is_hungry() && !lacks_end && shard.now() < until {
                 // All records from now on are new, however many they are.
-                (self.start.is_newest, self.start.is_progress) = (false, true);
+                (self.start.direction, self.start.is_progress) = (Direction::Forwards, true);
                 (found, failures) = polls::next(&call.console, &asked, until).await;
                 continue;
             }
@@ -130,10 +148,11 @@ impl Reading {
             it.filter(|it| *offset > it.high_watermark).map(|_| *number)
         });
         if let Some(partitions) = listed(beyond) {
-            self.note(format!(
-                "The offset lies beyond the end of {partitions}. \
-                 New records before that offset are left out."
-            ));
+            let effect = match self.start.direction {
+                Direction::Before => "Nothing is read there. The offset -1 stands for the end.",
+                _ => "New records before that offset are left out.",
+            };
+            self.note(format!("The offset lies beyond the end of {partitions}. {effect}"));
         }
     }
 
@@ -152,10 +171,30 @@ impl Reading {
         // The high watermark of a new leader may be too low, so it never lowers an offset.
         let next = if asked == LATEST { end } else { asked.max(start) };
         self.start.offsets.insert(number, next);
-        match self.start.is_newest {
-            true => Lane::backwards(number, start..end),
-            false => Lane::forwards(number, next..end),
+        let is_held = self.start.direction == Direction::Before && next > high_watermark;
+        let log = if is_held { next..next } else { start..end };
+        self.logs.insert(number, log.clone());
+        match self.start.direction {
+            Direction::Forwards => Lane::forwards(number, next..end),
+            Direction::Newest => Lane::backwards(number, log),
+            Direction::Before => Lane::backwards(number, log.start..next.min(log.end)),
         }
+    }
+
+    /// Moves the forward lanes that lag most, until at most `max_lag` offsets are left to read.
+    fn skip_ahead(&mut self, max_lag: i64) {
+        let lag = |lane: &Lane| match lane.place.end {
+            Some(end) if !lane.is_backwards() => (end - lane.place.next).max(0),
+            _ => 0,
+        };
+        let Some(limit) = lag_limit(self.lanes.iter().map(lag).collect(), max_lag) else { return };
+        for lane in &mut self.lanes {
+            let excess = (lag(lane) - limit).max(0);
+            lane.place.next += excess;
+            self.skipped += excess;
+            self.start.offsets.insert(lane.partition, lane.place.next);
+        }
+        self.note("Records arrived faster than they were read, so some were skipped.".into());
     }
 
     /// One Fetch at each leader of hungry lanes. Returns these lanes' places in `lanes`.
@@ -213,7 +252,12 @@ impl Reading {
 
     fn digest(mut self, fetched: Vec<(usize, Result<PartitionData>)>) -> Reading {
         let wanted = self.merge.wanted();
-        let share = (4 * wanted).div_ceil(fetched.len().max(4));
+        let hungry = self.lanes.iter().filter(|lane| lane.is_hungry()).count();
+        let demand = Demand {
+            wanted,
+            share: (4 * wanted).div_ceil(fetched.len().max(4)),
+            window_bytes: (WINDOWS_BYTES / hungry.max(1)).max(PARTITION_BYTES),
+        };
         for (at, data) in fetched {
             if self.scan.is_exhausted() {
                 break;
@@ -225,8 +269,8 @@ impl Reading {
                 lane.fetches += usize::from(!records.is_empty());
                 let aborted = data.aborted_transactions.unwrap_or_default();
                 let fetched = Fetched { partition, records: records.clone(), aborted };
-                let fed = self.scan.feed(lane, fetched, (share, wanted));
-                fed.map_err(|problem| unreadable(&problem, records, partition, lane.place.next))
+                let fed = self.scan.feed(lane, fetched, demand);
+                fed.map_err(|problem| unreadable(&problem, records, lane))
             });
             if let Err(error) = outcome {
                 lane.has_failed = true;
@@ -243,27 +287,28 @@ impl Reading {
         if let Some(failure) = self.failure.take().filter(|_| self.scan.records == 0) {
             return Err(failure);
         }
-        if self.start.is_newest && self.is_hungry() {
-            self.note(
-                "Some of the newest records may be missing. Choose fewer records or partitions."
-                    .into(),
-            );
-        }
         if self.scan.lacks_headers {
             self.note("Some headers are left out: they are malformed, or exceed a limit.".into());
         }
-        self.merge.take(&mut self.lanes, true);
-        let mut remaining = 0;
-        for lane in self.lanes.iter().filter(|lane| !lane.is_backwards()) {
-            self.start.offsets.insert(lane.partition, lane.next_offset());
-            remaining += lane.place.end.map_or(0, |end| (end - lane.next_offset()).max(0));
-        }
-        if self.start.is_newest {
-            self.merge.records.reverse();
+        self.finish_merge();
+        let (mut before, mut remaining, mut remaining_before) = (self.start.offsets.clone(), 0, 0);
+        for lane in &self.lanes {
+            let (log, start) = (&self.logs[&lane.partition], self.start.offsets[&lane.partition]);
+            let (first, next) = match lane.is_backwards() {
+                true => (lane.before_offset(), start),
+                false => (start.min(log.end), lane.next_offset()),
+            };
+            before.insert(lane.partition, first);
+            self.start.offsets.insert(lane.partition, next);
+            remaining += (log.end - next).max(0);
+            remaining_before += (first - log.start).max(0);
         }
         let rest = json!({
             "cursor": cursor(&self.start.offsets),
             "remaining": remaining,
+            "before": cursor(&before),
+            "remaining_before": remaining_before,
+            "skipped": self.skipped,
             "scanned_records": self.scan.records,
             "scanned_bytes": self.scan.bytes,
             "notes": self.notes,
@@ -275,6 +320,26 @@ impl Reading {
         pieces.extend([&b"],"[..], &rest.as_bytes()[1..], b"\n"]);
         let body = pieces.concat();
         Ok(Reply::of("application/json", body.into()))
+    }
+
+    /// Takes the records that wait for other lanes, or leaves them to the next request. Afterwards
+    /// the oldest record is first.
+    fn finish_merge(&mut self) {
+        if self.start.direction == Direction::Forwards {
+            return self.merge.take(&mut self.lanes, true);
+        }
+        let has_moved = |lane: &Lane| lane.before_offset() < self.start.offsets[&lane.partition];
+        if self.lists_newest() || !self.lanes.iter().any(has_moved) {
+            let (is_cut_short, in_order) = (self.is_hungry(), self.merge.records.len());
+            self.merge.take(&mut self.lanes, true);
+            if is_cut_short && (self.lists_newest() || self.merge.records.len() > in_order) {
+                self.note(
+                    "Some of the newest records may be missing. They follow on the next pages."
+                        .into(),
+                );
+            }
+        }
+        self.merge.records.reverse();
     }
 
     fn note(&mut self, text: String) {

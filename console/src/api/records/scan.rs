@@ -6,37 +6,32 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use lines::output::{visit, Enough, Fetched, Problem};
-use memchr::memmem::Finder;
 use net::batch::Batches;
 use net::compress::CompressError;
 use net::records::{Record, RecordError};
 use net::ErrorCode;
 use serde::Serialize;
 
-use super::lane::{Found, Lane, ANSWER_MAX_BYTES};
+use super::lane::{Demand, Found, Lane, Scanned, ANSWER_MAX_BYTES};
+use super::search::Search;
 use crate::error::{Error, Result};
 use crate::http::query::Query;
 
 const SCANNED_MAX_BYTES: usize = 16 << 20;
 /// What a record or a header counts besides its key and value.
 const RECORD_BYTES: usize = 16;
-const SEARCH_MAX_BYTES: usize = 1024;
 /// Further headers of a record are left out.
 const HEADERS_MAX: usize = 1000;
 const HEADER_NAME_MAX_BYTES: usize = 4096;
 
 pub struct Scan {
-    /// In lower case.
-    needle: Option<Finder<'static>>,
-    in_keys: bool,
-    in_values: bool,
+    search: Option<Search>,
     field_max_bytes: usize,
     pub records: usize,
     pub bytes: usize,
     /// Of all JSON that was made.
     kept_bytes: usize,
     pub lacks_headers: bool,
-    lowered: Vec<u8>,
 }
 
 #[derive(Serialize)]
@@ -47,6 +42,9 @@ struct Shown<'a> {
     key: Option<Data<'a>>,
     value: Option<Data<'a>>,
     headers: Vec<Header<'a>>,
+    /// Inputs reject such a record, because its copy would differ.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    headers_incomplete: bool,
 }
 
 #[derive(Serialize)]
@@ -65,73 +63,57 @@ struct Data<'a> {
 
 impl Scan {
     pub fn of(query: &Query) -> Result<Scan> {
-        let search = query.text("search").filter(|text| !text.is_empty());
-        if search.is_some_and(|text| text.len() > SEARCH_MAX_BYTES) {
-            return Err(Error::invalid("search takes at most 1,024 bytes."));
-        }
-        let within = query.choice("search_in", &["both", "key", "value"])?;
         Ok(Scan {
-            needle: search.map(|text| Finder::new(&text.to_ascii_lowercase()).into_owned()),
-            in_keys: within != "value",
-            in_values: within != "key",
+            search: Search::of(query)?,
             field_max_bytes: query.number("max_field_bytes", 0..=i64::MAX)?.unwrap_or(i64::MAX)
                 as usize,
             records: 0,
             bytes: 0,
             kept_bytes: 0,
             lacks_headers: false,
-            lowered: Vec::new(),
         })
     }
 
     pub fn searches(&self) -> bool {
-        self.needle.is_some()
+        self.search.is_some()
     }
 
     pub fn is_exhausted(&self) -> bool {
         self.bytes.max(self.kept_bytes) >= SCANNED_MAX_BYTES
     }
 
-    /// Gives a lane its next records: up to `share` of them, of the `wanted` ones of all lanes.
+    /// Gives a lane its next records.
     pub fn feed(
         &mut self,
         lane: &mut Lane,
         fetched: Fetched,
-        (share, wanted): (usize, usize),
+        demand: Demand,
     ) -> std::result::Result<(), Problem> {
         let (partition, is_backwards, mut found) =
             (lane.partition, lane.is_backwards(), Vec::new());
+        let (earlier_bytes, mut first_ms) = (self.bytes, None);
         let kept_max_bytes = self.kept_bytes + ANSWER_MAX_BYTES;
         let outcome = visit(fetched, &mut lane.place, &mut |record| {
-            let has_enough = found.len() >= share || self.kept_bytes >= kept_max_bytes;
+            let has_enough = found.len() >= demand.share || self.kept_bytes >= kept_max_bytes;
             if self.is_exhausted() || (has_enough && !is_backwards) {
                 return Err(Enough);
             }
             let length = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
+            first_ms.get_or_insert(record.timestamp);
             self.records += 1;
             self.bytes += RECORD_BYTES + length(record.key) + length(record.value);
             let headers = record.headers().map_while(|header| header.ok());
             self.bytes +=
                 headers.map(|it| RECORD_BYTES + it.key.len() + length(it.value)).sum::<usize>();
-            if self.matches(record) {
+            if self.search.as_mut().is_none_or(|search| search.matches(record)) {
                 let json = self.json(partition, record);
                 self.kept_bytes += json.len();
                 found.push(Found { offset: record.offset, timestamp_ms: record.timestamp, json });
             }
             Ok(())
         });
-        lane.add(found, wanted);
+        lane.add(Scanned { found, bytes: self.bytes - earlier_bytes, first_ms }, demand);
         outcome
-    }
-
-    fn matches(&mut self, record: &Record<'_>) -> bool {
-        let Some(needle) = &self.needle else { return true };
-        let fields = [record.key.filter(|_| self.in_keys), record.value.filter(|_| self.in_values)];
-        fields.into_iter().flatten().any(|field| {
-            field.clone_into(&mut self.lowered);
-            self.lowered.make_ascii_lowercase();
-            needle.find(&self.lowered).is_some()
-        })
     }
 
     fn json(&mut self, partition: i32, record: &Record<'_>) -> Vec<u8> {
@@ -143,37 +125,47 @@ impl Scan {
             .take_while(|it| it.key.len() <= HEADER_NAME_MAX_BYTES);
         let headers = readable
             .map(|it| Header { key: String::from_utf8_lossy(it.key), value: it.value.map(data) });
+        let headers = Vec::from_iter(headers);
+        // A name that is not UTF-8 is shown with replacement characters.
+        let headers_incomplete = record.headers().nth(headers.len()).is_some()
+            || headers.iter().any(|it| matches!(it.key, Cow::Owned(_)));
+        self.lacks_headers |= headers_incomplete;
         let shown = Shown {
             partition,
             offset: record.offset,
             timestamp_ms: record.timestamp,
             key: record.key.map(data),
             value: record.value.map(data),
-            headers: headers.collect(),
+            headers,
+            headers_incomplete,
         };
-        self.lacks_headers |= record.headers().nth(shown.headers.len()).is_some();
         serde_json::to_vec(&shown).expect("all keys are strings")
     }
 }
 
-/// Says why a scan of these batches has stopped at an offset, and where the next batch begins.
-pub fn unreadable(problem: &Problem, batches: Bytes, partition: i32, offset: i64) -> Error {
-    let mut ends = Batches::new(batches).map_while(|it| Some(it.ok()?.header.next_offset()));
-    let next = ends.find(|end| *end > offset);
-    let next = next.map_or("a later offset".into(), |next| format!("offset {next}"));
+/// Says why the scan of a lane has stopped in these batches, and how to get past that place.
+pub fn unreadable(problem: &Problem, batches: Bytes, lane: &Lane) -> Error {
+    let (partition, offset) = (lane.partition, lane.place.next);
+    let mut headers = Batches::new(batches).map_while(|it| Some(it.ok()?.header));
+    let next = match (headers.find(|it| it.next_offset() > offset), lane.is_backwards()) {
+        (Some(header), false) => format!("from offset {}", header.next_offset()),
+        (Some(header), true) => format!("before offset {}", header.base_offset),
+        (None, false) => "from a later offset".into(),
+        (None, true) => "before an earlier offset".into(),
+    };
     match problem {
         Problem::Record(RecordError::Compress(CompressError::TooLarge { limit_bytes })) => {
             let text = format!(
                 "The batch at offset {offset} of partition {partition} has more than \
                  {limit_bytes} bytes after decompression. Read it with `chronik-server consume`, \
-                 or read on from {next} in this partition."
+                 or read on {next} in this partition."
             );
             Error::new(409, ErrorCode::RecordListTooLarge.name(), text)
         }
         _ => {
             let text = format!(
                 "At offset {offset} of partition {partition}, {problem}. \
-                 Read on from {next} in this partition."
+                 Read on {next} in this partition."
             );
             Error::new(409, ErrorCode::CorruptMessage.name(), text)
         }

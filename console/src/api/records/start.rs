@@ -1,11 +1,13 @@
-//! Where a read begins: the parameters `from`, `partitions` and `cursor`.
+//! Where a read begins: the parameters `from`, `partitions`, `cursor` and `before`.
 //!
 //! A cursor has an offset for each partition. One whose leader was not reached yet still has
 //! [`EARLIEST`] or [`LATEST`], so no partition drops out of a cursor. With [`LATEST`] the cursor is
-//! refused: an end that is found later would pass the records in between.
+//! refused: an end that is found later would pass the records in between. A backward read cannot
+//! pass a record that way, so `before` may have it.
 
 use std::collections::BTreeMap;
 
+use admin::moment;
 use shards::metadata::Topic;
 
 use super::{check_partition, list_offsets, EARLIEST, LATEST};
@@ -18,37 +20,47 @@ const PARTITIONS_MAX: usize = 500;
 
 pub struct Start {
     pub offsets: BTreeMap<i32, i64>,
-    /// The read goes backwards from the ends.
-    pub is_newest: bool,
+    pub direction: Direction,
     /// The offsets are somebody's progress, so records that were deleted before them are worth a note.
     pub is_progress: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    Forwards,
+    /// Backwards from the ends.
+    Newest,
+    /// Backwards from the offsets.
+    Before,
 }
 
 impl Start {
     pub async fn of(call: &Call, topic: &Topic, searches: bool) -> Result<Start> {
         let query = &call.query;
-        if let Some(cursor) = query.text("cursor") {
-            let others = ["from", "offset", "time_ms", "group", "partitions"];
-            if let Some(name) = others.iter().find(|name| query.text(name).is_some()) {
-                return Err(Error::invalid(format!("Give either cursor or {name}.")));
+        let starts = ["from", "offset", "time", "time_ms", "group", "partitions"];
+        for (name, direction, excluded) in [
+            ("before", Direction::Before, &["cursor", "wait_ms", "max_lag"][..]),
+            ("cursor", Direction::Forwards, &[]),
+        ] {
+            let Some(cursor) = query.text(name) else { continue };
+            if let Some(other) = starts.iter().chain(excluded).find(|it| query.text(it).is_some()) {
+                return Err(Error::invalid(format!("Give either {name} or {other}.")));
             }
-            return Ok(Start {
-                offsets: parse_cursor(cursor, topic)?,
-                is_newest: false,
-                is_progress: true,
-            });
+            let offsets = parse_cursor(cursor, topic, direction)?;
+            return Ok(Start { offsets, direction, is_progress: direction == Direction::Forwards });
         }
-        let from = query.choice(
-            "from",
-            &["newest", "oldest", "end", "offset", "time", "group"][usize::from(searches)..],
-        )?;
-        for (way, name) in [("offset", "offset"), ("time", "time_ms"), ("group", "group")] {
+        let from = match query.text("from") {
+            None if searches => "oldest",
+            _ => query.choice("from", &["newest", "oldest", "end", "offset", "time", "group"])?,
+        };
+        let time = if query.text("time").is_some() { "time" } else { "time_ms" };
+        for (way, name) in [("offset", "offset"), ("time", time), ("group", "group")] {
             if (from == way) != query.text(name).is_some() {
                 return Err(Error::invalid(format!("Give from={way} and {name} together.")));
             }
         }
         let numbers = parse_range(query.text("partitions"), topic)?;
-        let offsets = if let Some(time_ms) = query.number("time_ms", 0..=i64::MAX)? {
+        let offsets = if let Some(time_ms) = time_ms(call)? {
             // The ends come first, so that a record between the two is not passed.
             let ends = list_offsets(call, topic, &numbers, LATEST).await?;
             let timed = list_offsets(call, topic, &numbers, time_ms).await?;
@@ -65,7 +77,18 @@ impl Start {
             vec![query.number("offset", 0..=i64::MAX)?.unwrap_or(end); numbers.len()]
         };
         let offsets = numbers.into_iter().zip(offsets).collect();
-        Ok(Start { offsets, is_newest: from == "newest", is_progress: from == "group" })
+        let direction = if from == "newest" { Direction::Newest } else { Direction::Forwards };
+        Ok(Start { offsets, direction, is_progress: from == "group" })
+    }
+}
+
+fn time_ms(call: &Call) -> Result<Option<i64>> {
+    match (call.query.text("time"), call.query.number("time_ms", 0..=i64::MAX)?) {
+        (Some(_), Some(_)) => Err(Error::invalid("Give either time or time_ms.")),
+        (Some(text), None) => moment::at(text, call.console.shard().wall_ms())
+            .map(Some)
+            .map_err(|error| Error::invalid(format!("{error}."))),
+        (None, time_ms) => Ok(time_ms),
     }
 }
 
@@ -73,7 +96,7 @@ pub fn cursor(offsets: &BTreeMap<i32, i64>) -> String {
     Vec::from_iter(offsets.iter().map(|(number, offset)| format!("{number}:{offset}"))).join(",")
 }
 
-fn parse_cursor(text: &str, topic: &Topic) -> Result<BTreeMap<i32, i64>> {
+fn parse_cursor(text: &str, topic: &Topic, direction: Direction) -> Result<BTreeMap<i32, i64>> {
     let mistake = || {
         Error::invalid("A cursor has PARTITION:OFFSET once for each partition, such as 0:15,1:7.")
     };
@@ -82,7 +105,7 @@ fn parse_cursor(text: &str, topic: &Topic) -> Result<BTreeMap<i32, i64>> {
         let pair = pair.split_once(':').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
         let Some((number, offset @ EARLIEST..)) = pair else { return Err(mistake()) };
         check_partition(topic, number)?;
-        if offset == LATEST {
+        if offset == LATEST && direction == Direction::Forwards {
             let text = format!(
                 "The cursor lacks the end of partition {number}, and could skip records. \
                  Begin again with from=newest or from=end."

@@ -1,143 +1,145 @@
-//! Writes records with acks=all: one batch for each partition, which is stored whole or not at all.
+//! Writes records with acks=all. `lines::json` reads them, as it does for `produce`.
 //!
+//! A plain request has one batch for each partition, which is stored whole or not at all. Printed
+//! records may exceed one batch, so they fill several, and a partition stops at its first failure.
 //! The producer is not idempotent, so nothing is sent twice. The answer tells apart what is
 //! written, what is certainly not, and what may be.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::ProduceRequest;
-use lines::input::Spread;
+use lines::input::{Spread, BATCH_BYTES};
+use lines::json::{Input, Listed, NoRecord};
 use net::builder::BatchBuilder;
 use net::ApiKey;
-use serde::Deserialize;
 use serde_json::{json, Value};
 use shards::metadata::{NodeId, Topic};
 
 use super::{check_partition, leader_of};
 use crate::api::Call;
 use crate::error::{checked, only, Error, Result};
-use crate::http::json::{parse, Object};
 use crate::http::reply::Reply;
 use crate::kafka::TIMEOUT_MS;
 
 const RECORDS_MAX: usize = 1000;
 const ACKS_ALL: i16 = -1;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewRecords {
-    records: Vec<Object<NewRecord>>,
-}
+/// A round and a partition. Each round sends at most one batch to each partition.
+type Slot = (usize, i32);
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewRecord {
-    partition: Option<i32>,
-    key: Option<Content>,
-    /// Null deletes a key from a compacted topic, so it must be written.
-    #[serde(deserialize_with = "Option::deserialize")]
-    value: Option<Content>,
-    #[serde(default)]
-    headers: Vec<Object<NewHeader>>,
-    timestamp_ms: Option<i64>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewHeader {
-    key: String,
-    value: Option<Content>,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-#[serde(expecting = "a key or value is a string, null, or an object with encoding and data")]
-enum Content {
-    Text(String),
-    Encoded(Object<Encoded>),
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Encoded {
-    encoding: String,
-    data: String,
-}
-
+#[derive(Default)]
 struct Packed {
-    batches: BTreeMap<i32, Bytes>,
-    /// For each record: its partition, and its place in that batch.
-    places: Vec<(i32, i32)>,
+    rounds: Vec<Vec<(i32, Bytes)>>,
+    /// For each record: its batch, and its place in that batch.
+    places: Vec<(Slot, i32)>,
 }
 
-/// The first offset of each partition's batch.
-type Outcomes = BTreeMap<i32, Result<i64>>;
+/// The first offset of each batch.
+type Outcomes = BTreeMap<Slot, Result<i64>>;
 
 pub async fn write(call: Call) -> Result<Reply> {
     let (topic, shard) = (call.topic(ApiKey::Produce, &call.name)?, call.console.shard());
+    let ignores_partitions = call.query.choice("ignore_partitions", &["false", "true"])? == "true";
     let (count, first) = (topic.partitions.len(), shard.random() as u32 as usize);
     let mut candidates = (first..first + count).map(|number| (number % count) as i32);
     let keyless = candidates.find(|number| leader_of(&call, &topic, *number).is_ok()).unwrap_or(0);
     let (body, own, now_ms) = (call.body.clone(), topic.clone(), shard.wall_ms());
-    let Packed { batches, places } =
-        call.console.aside(move || pack(&body, &own, keyless, now_ms)).await??;
-    let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
-    for (number, batch) in batches {
-        let data = PartitionProduceData::default().with_index(number).with_records(Some(batch));
-        by_leader.entry(leader_of(&call, &topic, number)?).or_default().push(data);
+    let pack = move || pack(&body, &own, keyless, ignores_partitions, now_ms);
+    let Packed { rounds, places } = call.console.aside(pack).await??;
+    let mut outcomes = Outcomes::new();
+    for (round, batches) in rounds.into_iter().enumerate() {
+        let mut by_leader = BTreeMap::<NodeId, Vec<_>>::new();
+        for (number, batch) in batches {
+            let earlier = round.checked_sub(1).map_or(Ok(0), |it| outcomes[&(it, number)].clone());
+            let data = PartitionProduceData::default().with_index(number).with_records(Some(batch));
+            match earlier.and_then(|_| leader_of(&call, &topic, number)) {
+                Ok(node) => by_leader.entry(node).or_default().push(data),
+                Err(error) if round == 0 => return Err(error),
+                Err(error) => {
+                    outcomes.insert((round, number), Err(Error { is_uncertain: false, ..error }));
+                }
+            }
+        }
+        let sending = by_leader.into_iter().map(|(node, data)| send(&call, &topic, node, data));
+        let sent = rt::join_all(sending).await.into_iter().flatten();
+        outcomes.extend(sent.map(|(number, outcome)| ((round, number), outcome)));
     }
-    let sending = by_leader.into_iter().map(|(node, batches)| send(&call, &topic, node, batches));
-    let outcomes: Outcomes = rt::join_all(sending).await.into_iter().flatten().collect();
     call.console.aside(move || answer(&places, &outcomes)).await
 }
 
-fn pack(body: &[u8], topic: &Topic, keyless: i32, now_ms: i64) -> Result<Packed> {
-    let NewRecords { records } = parse(body)?;
-    if !(1..=RECORDS_MAX).contains(&records.len()) {
+fn pack(
+    body: &[u8],
+    topic: &Topic,
+    keyless: i32,
+    ignores_partitions: bool,
+    now_ms: i64,
+) -> Result<Packed> {
+    let Listed { records, is_request, has_response } =
+        Listed::of(body, RECORDS_MAX + 1).map_err(|cause| bad_body(body, &cause))?;
+    if !(usize::from(!has_response)..=RECORDS_MAX).contains(&records.len()) {
         return Err(Error::invalid("Give from 1 to 1,000 records."));
     }
     let spread = Spread::ByKey { partitions: topic.partitions.len(), keyless };
-    let (mut builders, mut places) = (BTreeMap::<i32, BatchBuilder>::new(), Vec::new());
-    for Object(record) in &records {
-        let (key, value) = (bytes_of(&record.key)?, bytes_of(&record.value)?);
-        let number = record.partition.unwrap_or_else(|| spread.partition(key.as_deref()));
-        check_partition(topic, number)?;
-        let timestamp @ 0.. = record.timestamp_ms.unwrap_or(now_ms) else {
-            return Err(Error::invalid("timestamp_ms counts from 1970 on, and is not negative."));
-        };
-        let values: Vec<_> =
-            record.headers.iter().map(|it| bytes_of(&it.0.value)).collect::<Result<_>>()?;
-        let headers =
-            record.headers.iter().zip(&values).map(|(it, value)| (&*it.0.key, value.as_deref()));
-        let builder = builders.entry(number).or_default();
-        places.push((number, builder.record_count()));
-        builder.push(timestamp, key.as_deref(), value.as_deref(), &Vec::from_iter(headers));
+    let (mut builders, mut packed) = (BTreeMap::<i32, Vec<BatchBuilder>>::new(), Packed::default());
+    for (index, text) in records.into_iter().enumerate() {
+        let record = Input::Http.record(text).map_err(|cause| bad_record(index + 1, &cause))?;
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let named = record.partition.filter(|_| !ignores_partitions);
+        let number = named.unwrap_or_else(|| spread.partition(key));
+        check_partition(topic, number).map_err(|error| {
+            let advice = "To choose partitions by key, add ignore_partitions=true.";
+            Error { message: format!("{} {advice}", error.message), ..error }
+        })?;
+        let own = builders.entry(number).or_default();
+        if !own.last().is_some_and(|it| is_request || it.size_bytes() + text.len() <= BATCH_BYTES) {
+            own.push(BatchBuilder::new());
+        }
+        let round = own.len() - 1;
+        packed.places.push(((round, number), own[round].record_count()));
+        let headers = record.headers.iter().map(|(name, value)| (&**name, value.as_deref()));
+        own[round].push(
+            record.timestamp_ms.unwrap_or(now_ms),
+            key,
+            value,
+            &Vec::from_iter(headers),
+        );
     }
-    let batches = builders.into_iter().map(|(number, builder)| {
-        Ok((number, builder.build().map_err(|error| Error::invalid(error.to_string()))?.bytes))
-    });
-    Ok(Packed { batches: batches.collect::<Result<_>>()?, places })
+    packed.rounds.resize(builders.values().map(Vec::len).max().unwrap_or(0), Vec::new());
+    for (number, own) in builders {
+        for (round, builder) in packed.rounds.iter_mut().zip(own) {
+            let batch = builder.build().map_err(|error| Error::invalid(error.to_string()))?;
+            round.push((number, batch.bytes));
+        }
+    }
+    Ok(packed)
 }
 
-fn bytes_of(content: &Option<Content>) -> Result<Option<Cow<'_, [u8]>>> {
-    let (name, data) = match content {
-        None => return Ok(None),
-        Some(Content::Text(text)) => ("text", text),
-        Some(Content::Encoded(Object(Encoded { encoding, data }))) => (encoding.as_str(), data),
+fn bad_body(body: &[u8], cause: &NoRecord) -> Error {
+    Error::invalid(match cause {
+        NoRecord::Syntax(position) => {
+            let lines = body[..body.len().min(*position)].split(|it| *it == b'\n');
+            let (line, column) = lines.fold((0, 0), |(count, _), line| (count + 1, line.len()));
+            format!("The body is not valid JSON in UTF-8 at line {line}, column {column}.")
+        }
+        _ => {
+            format!("The body {cause}. Send {{\"records\": [...]}}, or one object for each record.")
+        }
+    })
+}
+
+fn bad_record(number: usize, cause: &NoRecord) -> Error {
+    let advice = match cause {
+        NoRecord::NoObject => r#": expected an object such as {"value": "v"}"#,
+        NoRecord::NoValue => ". Add the missing field `value`, which is null for a tombstone",
+        NoRecord::Unknown(_) => ". A record has value, key, headers, partition and timestamp_ms",
+        NoRecord::NotUtf8 => ". Write binary data as base64",
+        NoRecord::Truncated(_) => ". Read it again without max_field_bytes",
+        NoRecord::IncompleteHeaders => ". Read it with `chronik-server consume --output json`",
+        _ => "",
     };
-    let encoding = match name {
-        "text" => return Ok(Some(data.as_bytes().into())),
-        "base64" => BASE64,
-        "hex" => HEXLOWER_PERMISSIVE,
-        _ => return Err(Error::invalid("encoding takes one of text, base64, hex.")),
-    };
-    let decoded = encoding.decode(String::from_iter(data.split_whitespace()).as_bytes());
-    let mistake = |error| Error::invalid(format!("The data is not {name}: {error}."));
-    decoded.map(|bytes| Some(bytes.into())).map_err(mistake)
+    Error::invalid(format!("Record {number} {cause}{advice}. Nothing is written."))
 }
 
 async fn send(
@@ -145,7 +147,7 @@ async fn send(
     topic: &Topic,
     node: NodeId,
     batches: Vec<PartitionProduceData>,
-) -> Outcomes {
+) -> Vec<(i32, Result<i64>)> {
     let numbers = Vec::from_iter(batches.iter().map(|it| it.index));
     let data = TopicProduceData::default().with_topic_id(topic.id.0).with_partition_data(batches);
     let request = ProduceRequest::default()
@@ -162,9 +164,9 @@ async fn send(
     numbers.into_iter().map(|number| (number, outcome(number))).collect()
 }
 
-fn answer(places: &[(i32, i32)], outcomes: &Outcomes) -> Reply {
-    let results = Value::from_iter(places.iter().map(|(number, place)| {
-        let (offset, outcome, error) = match &outcomes[number] {
+fn answer(places: &[(Slot, i32)], outcomes: &Outcomes) -> Reply {
+    let results = Value::from_iter(places.iter().map(|(slot @ (_, number), place)| {
+        let (offset, outcome, error) = match &outcomes[slot] {
             Ok(first) => (Some(first + i64::from(*place)), "written", None),
             Err(error) if error.is_uncertain => (None, "unknown", Some(&error.name)),
             Err(error) => (None, "refused", Some(&error.name)),

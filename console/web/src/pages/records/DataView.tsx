@@ -62,7 +62,7 @@ function Content({ data, file }: { data: Data; file: string }) {
   );
 }
 
-function download(content: BlobPart, file: string) {
+export function download(content: BlobPart, file: string) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
   link.download = file;

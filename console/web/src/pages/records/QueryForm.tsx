@@ -10,10 +10,17 @@ const STARTS = {
   oldest: "Oldest",
   offset: "An offset",
   time: "A time",
+  ago: "Some time ago",
   group: "A group's offsets",
   end: "Now (live tail)",
 };
-const PLACES = { both: "Key and value", key: "Key", value: "Value" };
+const PLACES = {
+  all: "Everything",
+  both: "Key and value",
+  key: "Key",
+  value: "Value",
+  headers: "Headers",
+};
 const ISOLATIONS = { read_committed: "Committed", read_uncommitted: "Uncommitted" };
 
 interface Props {
@@ -28,7 +35,8 @@ export function QueryForm({ query, partitions, onSubmit }: Props) {
   function submit(event: Event, from = values.from) {
     event.preventDefault();
     setQuery({
-      from,
+      from: from === "ago" ? "time" : from,
+      time: from === "ago" ? values.ago : undefined,
       offset: from === "offset" ? values.offset : undefined,
       time_ms: from === "time" ? new Date(values.time).getTime() : undefined,
       group: from === "group" ? values.group : undefined,
@@ -50,6 +58,9 @@ export function QueryForm({ query, partitions, onSubmit }: Props) {
       )}
       {values.from === "time" && (
         <Input label="Local time" type="datetime-local" step={1} required {...field("time")} />
+      )}
+      {values.from === "ago" && (
+        <Input label="How long ago" placeholder="15m, 2h or 7d" required {...field("ago")} />
       )}
       {values.from === "group" && <Input label="Group" required {...field("group")} />}
       <Input
@@ -77,13 +88,14 @@ export function QueryForm({ query, partitions, onSubmit }: Props) {
 
 function fieldsOf(query: RecordQuery) {
   return {
-    from: query.from ?? "newest",
+    from: (query.time ? "ago" : (query.from ?? "newest")) as keyof typeof STARTS,
+    ago: query.time ?? "",
     offset: String(query.offset ?? 0),
     time: timeInput(query.time_ms ?? Date.now() - 3_600_000),
     group: query.group ?? "",
     partitions: query.partitions ?? "",
     search: query.search ?? "",
-    searchIn: query.search_in ?? "both",
+    searchIn: query.search_in ?? "all",
     isolation: query.isolation ?? "read_committed",
   };
 }

@@ -12,6 +12,7 @@ import { Badge } from "../../ui/marks";
 import { Empty, Notes, Notice } from "../../ui/states";
 import { Table, type Column } from "../../ui/Table";
 import { Text } from "../../ui/Text";
+import { Export } from "./Export";
 import { Progress } from "./Progress";
 import { recordQuery } from "./query";
 import { QueryForm } from "./QueryForm";
@@ -90,6 +91,7 @@ function Rows({ reader }: { reader: Reader }) {
   return (
     <div class="records">
       <Progress reader={reader} />
+      <Export reader={reader} />
       {error &&
         (state === "failed" ? (
           <Notice tone="critical" text={error} />

@@ -7,18 +7,38 @@ export type RecordQuery = NonNullable<operations["records"]["parameters"]["query
 /** One request reads at most so many partitions. */
 export const PARTITIONS_MAX = 500;
 
+const PLACES = ["all", "both", "key", "value", "headers"] as const;
+
 export function recordQuery(address: URLSearchParams, partitions: number): RecordQuery {
   const search = address.get("search") || undefined;
-  const from = oneOf(address.get("from"), ["newest", "oldest", "end", "offset", "time", "group"]);
+  const start = address.get("from") ?? (search ? "oldest" : null);
+  const from = oneOf(start, ["newest", "oldest", "end", "offset", "time", "group"]);
+  const time = (from === "time" && address.get("time")) || undefined;
   const firstRange = partitions > PARTITIONS_MAX ? `0-${PARTITIONS_MAX - 1}` : undefined;
   return {
-    from: search && from === "newest" ? "oldest" : from,
+    from,
     offset: from === "offset" ? Number(address.get("offset")) : undefined,
-    time_ms: from === "time" ? Number(address.get("time_ms")) : undefined,
+    time,
+    time_ms: from === "time" && !time ? Number(address.get("time_ms")) : undefined,
     group: from === "group" ? (address.get("group") ?? "") : undefined,
     partitions: address.get("partitions") || firstRange,
     search,
-    search_in: search ? oneOf(address.get("search_in"), ["both", "key", "value"]) : undefined,
+    search_in: search ? oneOf(address.get("search_in"), PLACES) : undefined,
     isolation: oneOf(address.get("isolation"), ["read_committed", "read_uncommitted"]),
   };
 }
+
+/** The parameters that every request with a cursor repeats. */
+export const filterOf = ({ search, search_in, isolation }: RecordQuery) => ({
+  search,
+  search_in,
+  isolation,
+});
+
+/** The offset of each partition. */
+export type Offsets = Map<number, number>;
+
+export const offsetsOf = (cursor: string): Offsets =>
+  new Map(cursor.split(",").map((pair) => pair.split(":").map(Number) as [number, number]));
+
+export const cursorOf = (offsets: Offsets) => [...offsets].map((pair) => pair.join(":")).join(",");

@@ -1,0 +1,174 @@
+//! Decides whether a record contains a text, without regard to case in any script. Pure.
+//!
+//! Both sides get Unicode's full case folding, so `STRASSE` finds `Straße`. In addition, the dotted
+//! and dotless I of Turkish count as `i`. Bytes that are not UTF-8 are compared as they are.
+//! A field with JSON escapes is searched twice: as it is written, and with the escapes resolved.
+
+use memchr::memmem::Finder;
+use net::records::Record;
+
+use crate::error::{Error, Result};
+use crate::http::query::Query;
+
+const SEARCH_MAX_BYTES: usize = 1024;
+/// A field is folded in pieces of this size, because folding can triple its length.
+const PIECE_BYTES: usize = 64 << 10;
+const DOT_ABOVE: char = '\u{307}';
+
+pub struct Search {
+    /// Folded, and not empty.
+    needle: Finder<'static>,
+    in_keys: bool,
+    in_values: bool,
+    in_headers: bool,
+    folded: Vec<u8>,
+}
+
+impl Search {
+    /// None if the request searches for nothing.
+    pub fn of(query: &Query) -> Result<Option<Search>> {
+        let within = query.choice("search_in", &["both", "key", "value", "headers", "all"])?;
+        match query.text("search").unwrap_or_default() {
+            "" => Ok(None),
+            text if text.len() <= SEARCH_MAX_BYTES => Ok(Some(Search::new(text, within))),
+            _ => Err(Error::invalid("search takes at most 1,024 bytes.")),
+        }
+    }
+
+    fn new(text: &str, within: &str) -> Search {
+        let mut needle = Vec::new();
+        fold(text.as_bytes(), &mut needle);
+        Search {
+            needle: Finder::new(&needle).into_owned(),
+            in_keys: matches!(within, "key" | "both" | "all"),
+            in_values: matches!(within, "value" | "both" | "all"),
+            in_headers: matches!(within, "headers" | "all"),
+            folded: Vec::new(),
+        }
+    }
+
+    pub fn matches(&mut self, record: &Record<'_>) -> bool {
+        let pair = [record.key.filter(|_| self.in_keys), record.value.filter(|_| self.in_values)];
+        let headers = self.in_headers.then(|| record.headers()).into_iter().flatten();
+        let headers = headers.map_while(|it| it.ok()).flat_map(|it| [Some(it.key), it.value]);
+        pair.into_iter().chain(headers).flatten().any(|field| self.is_in(field))
+    }
+
+    fn is_in(&mut self, field: &[u8]) -> bool {
+        self.is_in_folded(field) || unescaped(field).is_some_and(|field| self.is_in_folded(&field))
+    }
+
+    fn is_in_folded(&mut self, mut rest: &[u8]) -> bool {
+        self.folded.clear();
+        while !rest.is_empty() {
+            // A piece does not end within a character, and a match may begin in the previous piece.
+            let continuation =
+                rest.iter().skip(PIECE_BYTES).take(3).take_while(|it| **it >> 6 == 2);
+            let piece;
+            (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES + continuation.count()));
+            self.folded.drain(..self.folded.len().saturating_sub(self.needle.needle().len()));
+            fold(piece, &mut self.folded);
+            if self.needle.find(&self.folded).is_some() {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Appends the folded bytes.
+fn fold(bytes: &[u8], out: &mut Vec<u8>) {
+    if bytes.is_ascii() {
+        let start = out.len();
+        out.extend_from_slice(bytes);
+        return out[start..].make_ascii_lowercase();
+    }
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '\0'..='\x7f' => out.push(character.to_ascii_lowercase() as u8),
+                // These ranges have the scripts of East Asia, which have no case.
+                '\u{2e00}'..='\u{a63f}' | '\u{ac00}'..='\u{faff}' => push(character, out),
+                // The way through upper case joins `ß` with `ss`, and `ς` with `σ`.
+                _ => character
+                    .to_lowercase()
+                    .flat_map(char::to_uppercase)
+                    .flat_map(char::to_lowercase)
+                    .for_each(|folded| {
+                        if folded != DOT_ABOVE || out.last() != Some(&b'i') {
+                            push(folded, out);
+                        }
+                    }),
+            }
+        }
+        out.extend_from_slice(chunk.invalid());
+    }
+}
+
+fn push(character: char, out: &mut Vec<u8>) {
+    out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+}
+
+/// Resolves the escapes `\uXXXX`, `\/`, `\"` and `\\`. None if the field has no backslash.
+fn unescaped(field: &[u8]) -> Option<Vec<u8>> {
+    memchr::memchr(b'\\', field)?;
+    let (mut out, mut rest) = (Vec::with_capacity(field.len()), field);
+    while let Some(at) = memchr::memchr(b'\\', rest) {
+        out.extend_from_slice(&rest[..at]);
+        rest = &rest[at..];
+        let units = rest.chunks_exact(6).map_while(|escape| {
+            let digits = str::from_utf8(escape.strip_prefix(b"\\u")?).ok()?;
+            u16::from_str_radix(digits, 16).ok()
+        });
+        let (character, length) = match (char::decode_utf16(units).next(), rest) {
+            (Some(Ok(character)), _) => (character, 6 * character.len_utf16()),
+            (_, [_, escaped @ (b'/' | b'"' | b'\\'), ..]) => (char::from(*escaped), 2),
+            _ => ('\\', 1),
+        };
+        push(character, &mut out);
+        rest = &rest[length..];
+    }
+    out.extend_from_slice(rest);
+    Some(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn finds(text: &str, field: impl AsRef<[u8]>) -> bool {
+        Search::new(text, "all").is_in(field.as_ref())
+    }
+
+    #[test]
+    fn every_character_is_folded_as_its_other_cases_are() {
+        let folded = |text: String| {
+            let mut out = Vec::new();
+            fold(text.as_bytes(), &mut out);
+            out
+        };
+        for character in '\0'..='\u{1ffff}' {
+            let others = [character.to_lowercase().collect(), character.to_uppercase().collect()];
+            assert!(
+                others.map(folded).iter().all(|it| *it == folded(character.into())),
+                "{character}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_match_may_cross_the_end_of_a_piece() {
+        for padding in PIECE_BYTES - 12..PIECE_BYTES + 2 {
+            assert!(finds("i𐐨öß", "x".repeat(padding) + "İ𐐀ÖSS"), "{padding}");
+        }
+    }
+
+    #[test]
+    fn escapes_are_searched_as_written_and_resolved() {
+        let field = r#"\u00d6z \ud83d\ude00 a\/b \\u00c4 \ud83d \u12 \"#;
+        for text in ["öz", r"\U00D6", "😀", "a/b", r"\ud83d \u12 \"] {
+            assert!(finds(text, field), "{text}");
+        }
+        assert!(!finds("ä", field) && !finds("oz", field));
+    }
+}
