@@ -71,8 +71,8 @@ routes! {
     DELETE "/topics/{name}" "confirm id" topic_changes::delete;
     POST "/topics/{name}/preview" "" topic_changes::preview;
     GET "/topics/{name}/partitions" "page per_page" topics::partitions;
-    GET "/topics/{name}/records" "from offset time time_ms group partitions cursor before limit \
-                                  wait_ms max_lag search search_in isolation max_field_bytes"
+    GET "/topics/{name}/records" "from offset time_ms time group partitions cursor before max_lag \
+                                  limit wait_ms search search_in isolation max_field_bytes"
                                   records::read;
     POST "/topics/{name}/records" "ignore_partitions" records::write;
     GET "/groups" "page per_page filter sort topic" groups::list;
