@@ -171,9 +171,11 @@ fn the_audit_log_says_who_has_changed_what() {
         let headers = format!("Host: localhost\r\nAuthorization: Bearer {token}\r\n");
         request_with(broker.port(), "POST", "/admin/rebalance", &headers).status
     };
-    assert!((0..50).all(|_| post("guessed") == 401));
     post("confidential-token");
+    assert_eq!(post("guessed"), 401);
+    assert!((0..50).all(|_| [401, 429].contains(&post("guessed"))));
     broker.wait_for_line("principal=\"admin token\"");
+    broker.wait_for_line("the admin token is wrong");
 
     let log = broker.log();
     for change in [
