@@ -670,7 +670,7 @@ components:
           description: Null if the change deletes no record.
           required: [records, text]
           properties:
-            records: {type: integer}
+            records: {type: [integer, 'null'], description: Null if the number is unknown.}
             text: {type: string, description: 'The count with its certainty: 12 records, about 12 records, up to 12 records, or an unknown number of records.'}
     Partition:
       type: object

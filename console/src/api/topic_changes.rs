@@ -83,8 +83,11 @@ pub async fn preview(call: Call) -> Result<Reply> {
         configs::alter(&call.client, Scope::Topic(&call.name), &changes, true).await?;
     }
     let deletion =
-        admin::deletions::forecast(&call.client, &call.name, Source::Topic, &changes).await?;
-    let deletes = deletion.map(|it| json!({ "records": it.records, "text": it.to_string() }));
+        admin::deletions::forecast(&call.client, &call.name, Source::Topic, &changes).await;
+    let deletes = deletion.map(|it| {
+        let records = (it.certainty != admin::deletions::Certainty::Unknown).then_some(it.records);
+        json!({ "records": records, "text": it.to_string() })
+    });
     Ok(Reply::json(&json!({ "settings": BTreeMap::from_iter(changes), "deletes": deletes })))
 }
 

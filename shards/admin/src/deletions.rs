@@ -13,12 +13,14 @@ use crate::offsets::{self, Offsets, EARLIEST, EARLIEST_LOCAL, LATEST};
 use crate::replicas;
 
 /// The configurations of a topic that can delete records, each with Kafka's default.
-const RULES: [(&str, &str); 5] = [
+const RULES: [(&str, &str); 7] = [
     ("retention.ms", "604800000"),
     ("retention.bytes", "-1"),
     ("cleanup.policy", "delete"),
     ("remote.storage.enable", "false"),
     ("remote.log.delete.on.disable", "false"),
+    ("min.compaction.lag.ms", "0"),
+    ("delete.retention.ms", "86400000"),
 ];
 
 /// From the most certain to the least.
@@ -27,7 +29,7 @@ pub enum Certainty {
     Exact,
     /// A limit in bytes: the records count as equally long.
     Estimate,
-    /// Compaction: only those go whose key has a later record.
+    /// Compaction removes only those whose key has a later record, and the size of remote records is not known.
     AtMost,
     /// A partition does not respond, or the caller may not ask.
     Unknown,
@@ -44,7 +46,8 @@ pub struct Deletion {
 struct Rules {
     age_max_ms: Option<u64>,
     size_max_bytes: Option<u64>,
-    compacts: bool,
+    /// If it compacts: how long a replaced record stays, and how long a tombstone.
+    compaction_delays_ms: Option<[u64; 2]>,
     drops_remote_records: bool,
 }
 
@@ -55,19 +58,20 @@ pub async fn forecast<C: Cluster>(
     topic: &str,
     source: Source,
     changes: &Changes,
-) -> Result<Option<Deletion>, C::Error> {
+) -> Option<Deletion> {
     if !changes.iter().any(|(name, _)| RULES.iter().any(|(rule, _)| rule == name)) {
-        return Ok(None);
+        return None;
     }
-    let settings = configs::describe(cluster, Scope::Topic(topic), false).await?;
+    let unknown = Deletion { records: 0, certainty: Certainty::Unknown };
+    let Ok(settings) = configs::describe(cluster, Scope::Topic(topic), false).await else {
+        return Some(unknown);
+    };
     let rules = Rules::of(&settings, source, changes).beyond(Rules::of(&settings, source, &[]));
     if rules == Rules::default() {
-        return Ok(None);
+        return None;
     }
-    let deletion = count(cluster, topic, rules)
-        .await
-        .unwrap_or(Deletion { records: 0, certainty: Certainty::Unknown });
-    Ok(Some(deletion).filter(|it| it.records > 0 || it.certainty == Certainty::Unknown))
+    let deletion = count(cluster, topic, rules).await.unwrap_or(unknown);
+    Some(deletion).filter(|it| it.records > 0 || it.certainty == Certainty::Unknown)
 }
 
 async fn count<C: Cluster>(cluster: &C, topic: &str, rules: Rules) -> Option<Deletion> {
@@ -104,10 +108,11 @@ async fn count<C: Cluster>(cluster: &C, topic: &str, rules: Rules) -> Option<Del
                 if size > 0 {
                     raise(partition, end.saturating_sub(fitting as i64), Certainty::Estimate);
                 }
+                raise(partition, locals[&partition], Certainty::AtMost);
             }
         }
     }
-    if rules.compacts {
+    if rules.compaction_delays_ms.is_some() {
         ends.iter().for_each(|(partition, end)| {
             raise(*partition, end.saturating_sub(1), Certainty::AtMost)
         });
@@ -129,21 +134,24 @@ async fn all_offsets<C: Cluster>(
 
 impl Rules {
     fn of(settings: &Settings, source: Source, changes: &Changes) -> Rules {
-        let [age, size, policy, is_tiered, deletes_remote] = RULES.map(|(name, default)| {
-            let value = settings.get(name).and_then(|it| {
-                match changes.iter().find(|(changed, _)| changed == name) {
-                    Some((_, new)) => it.value_with(source, new.as_deref()),
-                    None => it.value.as_deref(),
-                }
+        let [age, size, policy, is_tiered, deletes_remote, lag, tombstones] =
+            RULES.map(|(name, default)| {
+                let value = settings.get(name).and_then(|it| {
+                    match changes.iter().find(|(changed, _)| changed == name) {
+                        Some((_, new)) => it.value_with(source, new.as_deref()),
+                        None => it.value.as_deref(),
+                    }
+                });
+                value.unwrap_or(default).trim().to_ascii_lowercase()
             });
-            value.unwrap_or(default).trim().to_ascii_lowercase()
-        });
         // A negative limit is none.
         let limit = |value: &str| value.parse().ok().filter(|_| policy.contains("delete"));
         Rules {
             age_max_ms: limit(&age),
             size_max_bytes: limit(&size),
-            compacts: policy.contains("compact"),
+            compaction_delays_ms: policy
+                .contains("compact")
+                .then(|| [lag, tombstones].map(|it| it.parse().unwrap_or(0))),
             drops_remote_records: is_tiered == "false" && deletes_remote == "true",
         }
     }
@@ -155,7 +163,9 @@ impl Rules {
         Rules {
             age_max_ms: stricter(self.age_max_ms, before.age_max_ms),
             size_max_bytes: stricter(self.size_max_bytes, before.size_max_bytes),
-            compacts: self.compacts && !before.compacts,
+            compaction_delays_ms: self.compaction_delays_ms.filter(|new| {
+                before.compaction_delays_ms.is_none_or(|old| new[0] < old[0] || new[1] < old[1])
+            }),
             drops_remote_records: self.drops_remote_records && !before.drops_remote_records,
         }
     }

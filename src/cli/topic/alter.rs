@@ -135,12 +135,12 @@ async fn configure(session: &Session, change: &Change) -> Result<(), Failure> {
         altered.map_err(|failure| with_nearest(failure, &options))
     };
     alter(true).await?;
-    if let Some(deletion) =
-        admin::deletions::forecast(session, name, Source::Topic, &changes).await?
+    if let Some(deletion) = admin::deletions::forecast(session, name, Source::Topic, &changes).await
     {
         note(&format!("warning: this change deletes {deletion} of topic {name}"));
-        // Scripts have always made this change without `--yes`.
-        if !change.is_confirmed && std::io::stdin().is_terminal() {
+        // Scripts make this change without `--yes`, and nobody would see a prompt in their log file.
+        if !change.is_confirmed && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+        {
             let refusal = Failure::new(Exit::Failed, format!("topic `{name}` was not changed"));
             confirm::ask(
                 "Make the change?",

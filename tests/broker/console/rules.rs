@@ -58,6 +58,10 @@ fn a_change_that_deletes_records_says_how_many() {
         "{refused:?}"
     );
 
+    assert!(command(&broker, "broker config set log.retention.bytes=1 --yes")
+        .contains("deletes about 10 records"));
+    command(&broker, "broker config unset log.retention.bytes --yes");
+
     api.expect(204, "PATCH /topics/t", json!({ "settings": { "retention.ms": "forever" } }));
     command(&broker, "broker config set log.retention.ms=1d --yes");
     assert_eq!(preview("retention.ms", Value::Null)["deletes"]["records"], 6);
@@ -85,6 +89,41 @@ fn a_change_that_deletes_records_says_how_many() {
         command(&broker, "topic alter t --config retention.ms=1d").contains("deletes 6 records")
     );
     assert!(command(&broker, "topic describe t").contains("retention.ms = 86400000"));
+}
+
+#[test]
+fn shorter_delays_of_compaction_count_as_deletions() {
+    let (broker, api) = filled();
+    command(
+        &broker,
+        "topic alter t --config cleanup.policy=compact --config min.compaction.lag.ms=7d",
+    );
+    for name in ["min.compaction.lag.ms", "delete.retention.ms"] {
+        let deletes = |value: &str| {
+            api.expect(200, "POST /topics/t/preview", json!({ "settings": { name: value } }))
+                ["deletes"]
+                .clone()
+        };
+        assert_eq!(deletes("7")["text"], "up to 9 records", "{name}");
+        assert_eq!(deletes("8d"), Value::Null, "{name}");
+    }
+}
+
+#[test]
+fn a_limit_in_bytes_counts_the_records_in_the_bucket() {
+    let bucket = tempfile::tempdir().unwrap();
+    let flags = "--object-store-backend local --object-store-interval-ms 200 --log-retention-check-interval-ms 200 --object-store-path";
+    let broker =
+        Broker::start_with(&Vec::from_iter(flags.split(' ').chain(bucket.path().to_str())));
+    let api = Api::at(broker.port());
+    command(&broker, "topic create t -p 1 --config remote.storage.enable=true --config local.retention.ms=1 --config segment.ms=100");
+    api.write("t", vec![json!({ "value": "tiered" }); 6].into());
+    // The disk has far less than this, so only records in the bucket can count.
+    let change = json!({ "settings": { "retention.bytes": "1GB" } });
+    eventually("the records in the bucket count", || {
+        api.expect(200, "POST /topics/t/preview", change.clone())["deletes"]["text"]
+            == "up to 6 records"
+    });
 }
 
 #[test]

@@ -73,10 +73,11 @@ impl Change {
         self.check_names(&nodes, &before)?;
         self.send(&session, true).await?;
         let mut risks = self.risks(&nodes);
-        if !risks.is_empty() {
-            if !confirm::is_given(&matches) {
-                risks.extend(self.deletion(&session).await.map(|it| format!("This deletes {it}.")));
-            }
+        let deletion = self.deletion(&session).await;
+        if risks.is_empty() || confirm::is_given(&matches) {
+            deletion.iter().for_each(|it| note(&format!("warning: this change deletes {it}")));
+        } else {
+            risks.extend(deletion.map(|it| format!("This deletes {it}.")));
             ask(&matches, &risks.join("\n"), &format!("Change {}?", Scope::Broker(self.node)))?;
         }
         self.send(&session, false).await?;
@@ -124,13 +125,12 @@ impl Change {
     /// What the change deletes in the topics that have no values of their own, as far as the caller may see them.
     async fn deletion(&self, session: &Session) -> Option<Deletion> {
         let of_topics = self.values.iter().filter_map(|(name, value)| {
-            Some((name.strip_prefix("log.")?.to_owned(), value.clone()))
+            let name = name.strip_prefix("log.cleaner.").or(name.strip_prefix("log."))?;
+            Some((name.to_owned(), value.clone()))
         });
         let (changes, mut all) = (Vec::from_iter(of_topics), Vec::new());
         for topic in session.metadata(None, false).await.ok()?.topics {
-            all.extend(
-                deletions::forecast(session, &topic.name?, self.source(), &changes).await.ok()?,
-            );
+            all.extend(deletions::forecast(session, &topic.name?, self.source(), &changes).await);
         }
         all.into_iter().reduce(Deletion::and)
     }
