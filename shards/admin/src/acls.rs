@@ -8,7 +8,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use metadata::access::{Host, Operation, Resource};
 
-use crate::names::{check_new, BadName};
+use crate::names::{check_new, BadName, USER_PREFIX};
 
 /// In each field of a filter.
 pub const ANY: i8 = 1;
@@ -29,6 +29,10 @@ pub enum Useless {
     Host(String),
     #[error("`*` in `{0}` would match only a star")]
     Star(String),
+    #[error("no topic can have `{0}` in its name")]
+    Topic(String),
+    #[error("`{0}` would match only a user of exactly this name")]
+    Principal(String),
     /// With the operations that the type of its resource has.
     #[error("this type of resource has only the operations {0:?}")]
     Operation(Vec<Operation>),
@@ -58,10 +62,26 @@ impl Acl {
         if self.name.contains('*') && !(is_meant && self.pattern == LITERAL) {
             return Err(Useless::Star(self.name.clone()));
         }
+        if self.permission == DENY {
+            self.check_denies()?;
+        }
         let possible = Resource::from_code(self.resource).map_or(&[][..], operations_on);
         match possible.iter().any(|it| *it as i8 == self.operation) {
             true => Ok(()),
             false => Err(Useless::Operation(possible.to_vec())),
+        }
+    }
+
+    /// An ACL that allows nothing is soon noticed, but one that denies nothing is not.
+    fn check_denies(&self) -> Result<(), Useless> {
+        let user = self.principal.strip_prefix(USER_PREFIX).unwrap_or_default();
+        if (user.ends_with('*') && user != "*") || user.starts_with(USER_PREFIX) {
+            return Err(Useless::Principal(self.principal.clone()));
+        }
+        let is_legal = |it: &char| it.is_ascii_alphanumeric() || "._-*".contains(*it);
+        match self.name.chars().find(|it| !is_legal(it)) {
+            Some(odd) if self.resource == Resource::Topic as i8 => Err(Useless::Topic(odd.into())),
+            _ => Ok(()),
         }
     }
 

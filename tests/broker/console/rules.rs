@@ -171,7 +171,10 @@ fn what_could_never_apply_is_corrected_or_refused() {
     for (field, value) in [
         ("principal", "User:bob "),
         ("principal", "Usr:bob"),
+        ("principal", "User:bo*"),
+        ("principal", "User:User:bob"),
         ("resource_name", "t*"),
+        ("resource_name", "t,u"),
         ("host", "db1"),
         ("operation", "ClusterAction"),
     ] {

@@ -66,6 +66,8 @@ pub async fn create(call: Call) -> Result<Reply> {
             Useless::Star(_) => {
                 "Use the pattern Prefixed without a star, or a literal * alone for all names"
             }
+            Useless::Topic(_) => "Name one topic in each ACL",
+            Useless::Principal(_) => "Write User:NAME for one user, or User:* for all",
             Useless::Operation(_) => "Choose one of them",
         };
         Error::invalid(format!(

@@ -226,6 +226,10 @@ impl Target {
                 .hint(format!(
                     "write `--{flag} PREFIX --prefixed`, or `--{flag} '*'` alone for all names"
                 )),
+            Useless::Topic(_) => usage(useless.to_string()).hint("check the name after `--topic`"),
+            Useless::Principal(_) => {
+                usage(useless.to_string()).hint("write User:NAME for one user, or 'User:*' for all")
+            }
             Useless::Operation(possible) => {
                 let words = Vec::from_iter(possible.iter().map(|it| word(OPERATIONS, *it as i8)))
                     .join(", ");
