@@ -135,7 +135,9 @@ impl HttpPort<'_> {
 
     /// What a stranger on another machine may do here besides reading metrics and status.
     fn open_to_network(&self) -> Option<String> {
-        let rights = self.anonymous_rights();
+        let (config, mut rights) = (self.config, self.anonymous_rights());
+        let is_lenient = !config.is_anonymous_unlimited() && config.security.allows_without_acl;
+        rights.extend((is_lenient && self.console_is_anonymous()).then(|| config.within_acls()));
         (!self.ip.is_loopback() && !rights.is_empty()).then(|| rights.join(", and "))
     }
 
@@ -227,6 +229,7 @@ mod tests {
             ("bind_addr=::1 admin_port=1 admin_addr=:: admin_token_file=a", "on this machine"),
             ("bind_addr=::1 admin_port=1 admin_addr=:: console=false", "network may administer"),
             ("acls_enabled=true super_users=User:ANONYMOUS", "OPEN: anybody"),
+            ("bind_addr=::1 admin_port=1 admin_addr=:: acls_enabled=true super_users=User:a allow_everyone_if_no_acl_found=true", "OPEN: on the admin port"),
         ] {
             let line = with(settings).unwrap().access();
             assert!(line.contains(expected), "{settings}: {line}");
