@@ -5,6 +5,7 @@
 use admin::reset::Target;
 use clap::{Arg, ArgGroup, ArgMatches, Command};
 
+use crate::cli::output::note;
 use crate::cli::topic::flags::{switch, within};
 use crate::input::amounts;
 use crate::input::moment::{self, NoMoment};
@@ -68,7 +69,12 @@ pub fn with_flags(command: Command) -> Command {
 
 pub fn read(matches: &ArgMatches) -> Target {
     let end = if matches.get_flag("to-earliest") { Target::Earliest } else { Target::Latest };
-    WITH_VALUE.iter().find_map(|flag| matches.get_one(flag).copied()).unwrap_or(end)
+    let target = WITH_VALUE.iter().find_map(|flag| matches.get_one(flag).copied()).unwrap_or(end);
+    // Scripts may pass any number after `@`, so a date or microseconds there cannot be rejected.
+    if let Target::Timestamp(ms @ (1..1_000_000_000_000 | 10_000_000_000_000..)) = target {
+        note(&format!("warning: {ms} milliseconds since 1970 is before 2001 or after 2286"));
+    }
+    target
 }
 
 fn parse(text: &str) -> Result<Target, NoTarget> {

@@ -138,6 +138,9 @@ fn times_and_lags_are_the_same_everywhere() {
         );
         assert_eq!(plan["offsets"][0]["offset"], 6, "{value}");
     }
+    assert!(
+        command(&broker, "group reset-offsets g --topic t --to @20261229").contains("before 2001")
+    );
     command(&broker, &format!("group reset-offsets g --topic t --to @{seconds}"));
     command(&broker, "topic trim t --before-offset 9 --yes");
     let described: Value = command(&broker, "group describe g --output json").parse().unwrap();
