@@ -406,7 +406,7 @@ mod tests {
         let joined = "\u{feff}a\r\n\u{feff}\u{feff}b\u{feff}\r\n\u{feff}";
         let little = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
         let big = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_be_bytes));
-        let encodings: [&dyn Fn(&str) -> Vec<u8>; 3] = [&|text| text.into(), &little, &big];
+        let encodings = [|text: &str| Vec::from(text), little, big];
         for (index, first) in encodings.iter().enumerate() {
             check(Kind::Saved, &first(joined), &[b"a", "b\u{feff}".as_bytes()], Ok(()));
             for (_, second) in encodings.iter().enumerate().filter(|(other, _)| *other != index) {
