@@ -1,7 +1,7 @@
 //! The nodes of the cluster as one shard knows them: how to reach them, and what they lead.
 //!
 //! A node that stands alone has the same type, with nobody in it. Who leads what comes from the nodes
-//! themselves ([`super::node_requests`]); of two that claim a partition the higher term is right.
+//! themselves (`node::node_requests`); of two that claim a partition the higher term is right.
 
 pub(crate) mod batch_limits;
 pub(crate) mod clocks;
