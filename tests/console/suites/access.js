@@ -36,7 +36,7 @@ export function access({ tab, test }) {
         Matches: "Names with this prefix",
         Operation: "Describe",
       },
-      { "Resource name": MARKUP, Permission: "Deny" },
+      { "Resource type": "Group", "Resource name": MARKUP, Permission: "Deny" },
     ]) {
       await tab.begin("Create ACL");
       if (acl.Matches) await tab.inspect("acl-create");

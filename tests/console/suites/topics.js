@@ -54,6 +54,22 @@ export function topics({ tab, test, get }) {
     await tab.counts(tab.rows("This topic"), 0);
   });
 
+  test("a setting that deletes records needs the name of the topic", async () => {
+    const url = `${tab.origin}/api/v1/topics/returns/records`;
+    const body = JSON.stringify({ records: [{ value: "old", timestamp_ms: Date.now() - 60_000 }] });
+    const headers = { "Content-Type": "application/json" };
+    assert.equal((await fetch(url, { method: "POST", headers, body })).status, 200);
+    await tab.begin("Change", tab.rows(/^retention\.ms/));
+    await tab.fill({ Value: "7" });
+    await tab.press("Save");
+    await tab.sees("deletes 1 record of returns");
+    assert(await tab.role("button", "Save and delete records").isDisabled());
+    await tab.submit("Save and delete records", {
+      "Type the name of the topic to confirm": "returns",
+    });
+    await tab.counts(tab.rows("This topic"), 1);
+  });
+
   test("partitions are added, and come in pages", async () => {
     await tab.follow("Partitions");
     await tab.begin("Add partitions");
