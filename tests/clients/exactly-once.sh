@@ -84,6 +84,8 @@ start_copier() {
         --transaction-size "$1" --transaction-timeout 15000 --enable-random-aborts
 }
 
+has_ended() { ! kill -0 "$(<"$folder/$1.pid")" && rm "$folder/$1.pid"; }
+
 # The copier prints the same count again after an abort or an empty poll.
 copier_rounds() { grep -o '"remaining":[0-9]*' "$folder/copier.log" | uniq | wc -l; }
 copier_passed() { [ "$(copier_rounds)" -gt "$1" ] || grep '"remaining":0' "$folder/copier.log"; }
