@@ -12,7 +12,7 @@ use crate::error::PerfError;
 use crate::light::{Load, Shape};
 use crate::load::topics;
 use crate::process;
-use crate::runs::fio::{self, Writes};
+use crate::runs::fio::{self, Pattern};
 use crate::runs::lab::{run, Turn};
 use crate::runs::metrics;
 use crate::runs::record::Figures;
@@ -46,6 +46,8 @@ const FIGURES: &[Figure] = &[
     figure("fio_mb_s", "fio MB/s", 0),
     figure("kept_mb_s", "fio, kept WAL files", 0),
     figure("staged_mb_s", "fio, staged runs", 0),
+    figure("segment_read_mb_s", "fio, segment reads", 0),
+    figure("kept_read_mb_s", "fio, kept WAL reads", 0),
     figure("broker_cores", "broker cores", 2),
     figure("client_cores", "client cores", 2),
     figure("is_sustained", "sustained", 0),
@@ -63,11 +65,14 @@ const MANY: Shape = Shape {
 };
 
 /// The disk's limit for a WAL with such frames, and for the two ways to write small batches only once.
-fn limits(frame: &'static str, runs: Writes) -> [(&'static str, Writes); 3] {
+/// A frame has `extent_kib` of one partition.
+fn limits(frame: &'static str, extent_kib: u32, runs: Pattern) -> [(&'static str, Pattern); 5] {
     [
-        ("fio_mb_s", Writes::Frames(frame)),
-        ("kept_mb_s", Writes::KeptFrames(frame)),
+        ("fio_mb_s", Pattern::Frames(frame)),
+        ("kept_mb_s", Pattern::KeptFrames(frame)),
         ("staged_mb_s", runs),
+        ("segment_read_mb_s", Pattern::SegmentReads),
+        ("kept_read_mb_s", Pattern::KeptReads(extent_kib)),
     ]
 }
 
@@ -104,7 +109,7 @@ pub const ONE_PRODUCER: Row = row(
         measure(
             turn,
             Shape { partitions: 1, producers: 1, ..MANY },
-            &limits("40k", Writes::StagedRuns("40k", 1)),
+            &limits("40k", 40, Pattern::StagedRuns("40k", 1)),
         )
     },
 );
@@ -112,7 +117,7 @@ pub const MANY_PRODUCERS: Row = row(
     ("core-16-producers", "one core, 16 producers"),
     "16 partitions, batches of 16 KB, 5 in flight for each",
     ">= 1.6 x release 0.2.0 at half its CPU-s/GB; written/payload <= 1.2; p99 <= 4 x p50",
-    |turn| measure(turn, MANY, &limits("600k", Writes::StagedRuns("76k", 16))),
+    |turn| measure(turn, MANY, &limits("600k", 76, Pattern::StagedRuns("76k", 16))),
 );
 pub const WIDE: Row = row(
     ("core-500-producers", "one core, 500 producers"),
@@ -122,7 +127,7 @@ pub const WIDE: Row = row(
         measure(
             turn,
             Shape { partitions: 500, producers: 500, in_flight: 1, ..MANY },
-            &limits("2M", Writes::StagedRuns("16k", 100)),
+            &limits("2M", 16, Pattern::StagedRuns("16k", 100)),
         )
     },
 );
@@ -134,7 +139,7 @@ pub const LARGE_BATCHES: Row = row(
         measure(
             turn,
             Shape { partitions: 4, producers: 4, records: 960, ..MANY },
-            &[("fio_mb_s", Writes::Bulk)],
+            &[("fio_mb_s", Pattern::Bulk)],
         )
     },
 );
@@ -157,13 +162,13 @@ pub const TAIL: Row = row(
 fn measure(
     turn: &mut Turn<'_>,
     shape: Shape,
-    limits: &[(&str, Writes)],
+    limits: &[(&str, Pattern)],
 ) -> Result<Figures, PerfError> {
     let (broker, subject, scale) = (turn.node()?, turn.subject, turn.scale);
     let [client_cpu, broker_cpu] = two_cpus()?;
     let mut figures = Figures::new();
-    for (name, writes) in limits.iter().filter(|_| subject == Subject::Chronik) {
-        figures.insert((*name).to_owned(), fio::rate(turn, *writes)? / MB);
+    for (name, pattern) in limits.iter().filter(|_| subject == Subject::Chronik) {
+        figures.insert((*name).to_owned(), fio::rate(turn, *pattern)? / MB);
     }
     // A JVM compiles faster with all CPUs.
     if !turn.stage.is_cold(subject) {
