@@ -267,6 +267,7 @@ const ROOMS: &[&str] = &[
     "fetch",
     "shard",
     "cluster",
+    "queues",
     "metrics",
     "api",
     "http",
@@ -300,8 +301,17 @@ fn the_folders_of_the_broker_import_downwards() {
 #[test]
 fn only_the_admin_crate_builds_administrative_requests() {
     let of_records = ["Produce", "Fetch", "ApiVersions", "InitProducerId"];
-    let of_members =
-        ["JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup", "OffsetCommit", "OffsetFetch"];
+    let of_members = [
+        "ShareGroupHeartbeat",
+        "ShareFetch",
+        "ShareAcknowledge",
+        "JoinGroup",
+        "SyncGroup",
+        "Heartbeat",
+        "LeaveGroup",
+        "OffsetCommit",
+        "OffsetFetch",
+    ];
     let mut problems = Vec::new();
     for (name, source) in sources(|it| it.starts_with("src/") || it.starts_with("console/src/")) {
         let code = shipped(&source);

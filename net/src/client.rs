@@ -18,6 +18,7 @@ use security::tls::Transport;
 use security::Secret;
 
 use crate::registry::FRAME_MAX_BYTES;
+use crate::schema;
 
 /// Why a call has failed.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +57,17 @@ pub fn encode_frame<R: Request>(
     let mut frame = BytesMut::new();
     frame.put_i32(0);
     encode_request_header_into_buffer(&mut frame, &header).map_err(|e| encode_error(&e))?;
-    request.encode(&mut frame, version).map_err(|e| encode_error(&e))?;
+    match crate::registry::find(R::KEY)
+        .filter(|api| (api.codec_max + 1..=api.max).contains(&version))
+    {
+        None => request.encode(&mut frame, version).map_err(|e| encode_error(&e))?,
+        Some(api) => {
+            let mut body = BytesMut::new();
+            request.encode(&mut body, api.codec_max).map_err(|e| encode_error(&e))?;
+            let body = schema::newer::request_from_codec(api, version, &body);
+            frame.put(body.map_err(|_| encode_error(&"it lacks the fields of its definition"))?);
+        }
+    }
     let length = i32::try_from(frame.len() - 4).map_err(|e| encode_error(&e))?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     Ok(frame.freeze())
@@ -204,9 +215,14 @@ impl Client {
             return Err(ClientError::WrongCorrelation { expected, actual });
         }
         let api = crate::registry::find(R::KEY);
-        api.and_then(|api| crate::schema::responses::check(api, version, &frame).ok())
+        let checked = |api| {
+            schema::responses::check(api, version, &frame).ok()?;
+            schema::newer::response_for_codec(api, version, frame).ok()
+        };
+        let mut body = api
+            .and_then(checked)
             .ok_or_else(|| ClientError::Decode("a length or a count in it is wrong".into()))?;
-        R::Response::decode(&mut frame, version)
+        R::Response::decode(&mut body, api.map_or(version, |api| version.min(api.codec_max)))
             .map_err(|error| ClientError::Decode(error.to_string()))
     }
 

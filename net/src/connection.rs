@@ -441,9 +441,9 @@ impl Connection {
         if let Some(until) = self.context.muted_until.take() {
             Box::pin(self.stay_muted(until)).await?;
         }
-        if api.key == ApiKey::Fetch {
+        if api.is_fetch() {
             self.context.affinity.borrow_mut().fetched();
-            if self.pipeline.borrow().hung_up {
+            if self.pipeline.borrow().hung_up && api.key == ApiKey::Fetch {
                 // It would end at once, but its reads on other shards would continue.
                 return Ok(());
             }
@@ -613,7 +613,7 @@ impl Connection {
             }
             let bytes = responses.bytes();
             let has_state =
-                written.iter().any(|it| ![ApiKey::Produce, ApiKey::Fetch].contains(&it.api.key));
+                written.iter().any(|it| it.api.key != ApiKey::Produce && !it.api.is_fetch());
             let held = has_state.then(|| self.network.answers.charge(bytes));
             self.send(responses.take(), bytes).await;
             drop(held);
@@ -646,7 +646,7 @@ impl Connection {
     /// Waits for the answer. If the client is gone, a Fetch is dropped, and all other requests run
     /// to their end.
     async fn respond(&self, entry: &mut Entry, responses: &mut Responses) {
-        let is_fetch = entry.api.key == ApiKey::Fetch;
+        let is_fetch = entry.api.is_fetch();
         let is_overdraft = entry.charge.is_overdraft();
         let added = poll_fn(|context| match entry.state {
             State::Running(_) if is_fetch && self.pipeline.borrow().hung_up => {

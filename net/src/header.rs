@@ -142,7 +142,7 @@ mod tests {
         let error = |key, version| decode_request_header(&mut frame(key, version)).unwrap_err();
         assert_eq!(error(9999, 0), HeaderError::UnknownKey(9999));
         assert_eq!(error(-1, 0), HeaderError::UnknownKey(-1));
-        assert_eq!(error(78, 1), HeaderError::Refused { correlation_id: 5 });
+        assert_eq!(error(80, 1), HeaderError::Refused { correlation_id: 5 });
         let produce = HeaderError::UnknownVersion { key: ApiKey::Produce, version: 2 };
         assert_eq!(error(0, 2), produce);
         let future = HeaderError::UnknownApiVersions { version: 99, correlation_id: 5 };

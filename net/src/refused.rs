@@ -38,12 +38,11 @@ pub struct RefusedApi {
 enum Layout {
     Top(fn(i16) -> Vec<u8>),
     PerGroup(fn(i16) -> Vec<u8>),
-    GroupOffsets,
-    /// Only brokers with share groups send these, and their answers are empty.
+    /// Only Kafka's brokers send these, and their answers are empty.
     BetweenBrokers,
 }
 
-const SHARE: &str = "Share groups (KIP-932) are not supported.";
+const SHARE: &str = "Only Kafka's brokers send this API. Here the group coordinator stores the state of share groups.";
 const STREAMS: &str = "Streams groups (KIP-1071) are not supported; use group.protocol=classic.";
 const KRAFT: &str = "Chronik has its own metadata quorum, which this API cannot change.";
 const BARE: Layout = Layout::Top(|_| Vec::new());
@@ -51,10 +50,6 @@ const BARE: Layout = Layout::Top(|_| Vec::new());
 /// By key.
 #[rustfmt::skip]
 pub static REFUSED: &[RefusedApi] = &[
-    row(76, "ShareGroupHeartbeat", 1..=1, SHARE, Layout::Top(|_| [&[NULL][..], &[0; 8], &[ABSENT]].concat())),
-    row(77, "ShareGroupDescribe", 1..=1, SHARE, Layout::PerGroup(|_| described(EMPTY, &[]))),
-    row(78, "ShareFetch", 1..=2, SHARE, Layout::Top(|_| without_partitions(true))),
-    row(79, "ShareAcknowledge", 1..=2, SHARE, Layout::Top(|version| without_partitions(version >= 2))),
     row(80, "AddRaftVoter", 0..=1, KRAFT, BARE),
     row(81, "RemoveRaftVoter", 0..=0, KRAFT, BARE),
     row(83, "InitializeShareGroupState", 0..=0, SHARE, Layout::BetweenBrokers),
@@ -64,9 +59,6 @@ pub static REFUSED: &[RefusedApi] = &[
     row(87, "ReadShareGroupStateSummary", 0..=1, SHARE, Layout::BetweenBrokers),
     row(88, "StreamsGroupHeartbeat", 0..=1, STREAMS, Layout::Top(streams_heartbeat)),
     row(89, "StreamsGroupDescribe", 0..=1, STREAMS, Layout::PerGroup(streams_group)),
-    row(90, "DescribeShareGroupOffsets", 0..=1, SHARE, Layout::GroupOffsets),
-    row(91, "AlterShareGroupOffsets", 0..=0, SHARE, Layout::Top(|_| vec![EMPTY])),
-    row(92, "DeleteShareGroupOffsets", 0..=0, SHARE, Layout::Top(|_| vec![EMPTY])),
     row(93, "StreamsGroupTopologyDescriptionUpdate", 0..=0, STREAMS, BARE),
     row(94, "UnregisterController", 0..=0, KRAFT, BARE),
 ];
@@ -79,11 +71,6 @@ const fn row(
     layout: Layout,
 ) -> RefusedApi {
     RefusedApi { key, name, versions, reason, layout }
-}
-
-/// The lock time-out, the topics and the nodes.
-fn without_partitions(has_timeout: bool) -> Vec<u8> {
-    [&[0; 4][..4 * usize::from(has_timeout)], &[EMPTY, EMPTY]].concat()
 }
 
 /// The state, two epochs, the assignor or topology, the members and the authorized operations.
@@ -130,7 +117,6 @@ pub(crate) fn answer(frame: &[u8]) -> Result<Bytes, Malformed> {
             echo.put_tags();
             Ok(())
         })?,
-        Layout::GroupOffsets => echo.each(Echo::group_offsets)?,
     }
     echo.put_tags();
     Ok(echo.out.freeze())
@@ -144,19 +130,6 @@ struct Echo<'a> {
 }
 
 impl Echo<'_> {
-    fn group_offsets(&mut self) -> Result<(), Malformed> {
-        self.copy_string()?;
-        for _ in 0..self.count()? {
-            self.request.nullable_bytes(LengthWidth::Compact)?;
-            let partitions = self.count()?;
-            self.request.skip(4 * partitions)?;
-            self.request.skip_tagged_fields()?;
-        }
-        self.out.put_u8(EMPTY);
-        self.put_error();
-        self.end_struct()
-    }
-
     fn each(
         &mut self,
         element: impl Fn(&mut Self) -> Result<(), Malformed>,
@@ -225,6 +198,6 @@ mod tests {
     #[test]
     fn a_request_with_countless_groups_gets_no_answer() {
         let groups = [&[NO_TAGS, 0xff, 0x7f][..], &[EMPTY; 1 << 14]].concat();
-        assert!(answer(&frame(77, 1, &groups)).is_err());
+        assert!(answer(&frame(89, 1, &groups)).is_err());
     }
 }

@@ -43,6 +43,11 @@ impl Api {
         (self.served_min..=self.max).contains(&version)
     }
 
+    /// Whether its requests wait for records, and may have a session on the shard of their connection.
+    pub(crate) fn is_fetch(&self) -> bool {
+        matches!(self.key, ApiKey::Fetch | ApiKey::ShareFetch)
+    }
+
     /// Whether header and body of this version use compact lengths and tagged fields.
     pub fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from
@@ -116,6 +121,13 @@ pub static APIS: &[Api] = &[
     row(ApiKey::ConsumerGroupDescribe, 0, 1, 0),
     row(ApiKey::ListConfigResources, 0, 1, 0),
     row(ApiKey::DescribeTopicPartitions, 0, 0, 0),
+    row(ApiKey::ShareGroupHeartbeat, 1, 1, 0),
+    row(ApiKey::ShareGroupDescribe, 1, 1, 0),
+    row(ApiKey::ShareFetch, 1, 2, 0).codec_until(1),
+    row(ApiKey::ShareAcknowledge, 1, 2, 0).codec_until(1),
+    row(ApiKey::DescribeShareGroupOffsets, 0, 1, 0).codec_until(0),
+    row(ApiKey::AlterShareGroupOffsets, 0, 0, 0),
+    row(ApiKey::DeleteShareGroupOffsets, 0, 0, 0),
 ];
 
 const fn row(key: ApiKey, min: i16, max: i16, flexible_from: i16) -> Api {

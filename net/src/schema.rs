@@ -219,7 +219,20 @@ static REQUESTS: &[(ApiKey, &[Field])] = &[
     (ApiKey::ListConfigResources, &[fixed_array(1).from(1)]),
     (ApiKey::DescribeTopicPartitions, &[array(&[string()]), fixed(4), maybe(&[string(),
         fixed(4)])]),
+    (ApiKey::ShareGroupHeartbeat, &[string(), string(), fixed(4), string(), strings()]),
+    (ApiKey::ShareGroupDescribe, &[strings(), fixed(1)]),
+    (ApiKey::ShareFetch, &[string(), string(), fixed(4), fixed(4), fixed(4), fixed(4), fixed(4),
+        fixed(4), fixed(1).from(2), fixed(1).from(2), array(ACKNOWLEDGED_TOPIC),
+        array(&[fixed(16), fixed_array(4)])]),
+    (ApiKey::ShareAcknowledge, &[string(), string(), fixed(4), fixed(1).from(2),
+        array(ACKNOWLEDGED_TOPIC)]),
+    (ApiKey::DescribeShareGroupOffsets, &[array(&[string(), array(&[string(), fixed_array(4)])])]),
+    (ApiKey::AlterShareGroupOffsets, &[string(), array(&[string(), array(&[fixed(4), fixed(8)])])]),
+    (ApiKey::DeleteShareGroupOffsets, &[string(), array(&[string()])]),
 ];
+
+const ACKNOWLEDGED_TOPIC: &[Field] =
+    &[fixed(16), array(&[fixed(4), array(&[fixed(8), fixed(8), fixed_array(1)])])];
 
 /// The fields of a request; `None` for an API that is not served.
 fn request(key: ApiKey) -> Option<&'static [Field]> {

@@ -4,9 +4,11 @@
 //! which returns an [`Answer`]. All of this stays on the shard of the connection: the service sends
 //! copies to other shards if they need data.
 
+use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -63,7 +65,7 @@ pub trait Service {
     /// polled once when the request starts, so everything that must keep the order (such as sending
     /// batches to shards) must happen before its first await, or else while it has set
     /// [`ConnectionContext::delays_next_request`]. After that it is polled when its
-    /// request is the oldest unanswered one. If the client goes away, a Fetch is dropped at an
+    /// request is the oldest unanswered one. If the client goes away, a Fetch or ShareFetch is dropped at an
     /// await. All other requests run to their end for a limited time, and their answer is
     /// discarded.
     fn call(&self, request: Request) -> LocalFuture<Answer>;
@@ -114,6 +116,7 @@ pub struct ConnectionContext {
     /// None until the client has authenticated.
     principal: OnceCell<String>,
     pub(crate) affinity: RefCell<Affinity>,
+    sessions: AssertUnwindSafe<OnceCell<Box<dyn Any>>>,
 }
 
 /// The part of a [`ConnectionContext`] that moves with its connection.
@@ -142,7 +145,17 @@ impl ConnectionContext {
             audited_commit: RefCell::default(),
             principal,
             affinity: RefCell::default(),
+            sessions: AssertUnwindSafe::default(),
         }
+    }
+
+    /// The broker's sessions that end with this connection. Only a fetch may open one, because they do not move.
+    ///
+    /// # Panics
+    /// If an earlier call had another type.
+    pub fn sessions<T: Any + Default>(&self) -> &T {
+        let sessions = self.sessions.get_or_init(|| Box::new(T::default()));
+        sessions.downcast_ref().expect("a connection has sessions of one type")
     }
 
     /// Notes a Produce request. `other` is set if all its partitions are on this one other shard.
@@ -158,6 +171,7 @@ impl ConnectionContext {
             local: _,
             listener: _,
             affinity: _,
+            sessions: _,
             request_bytes: _,
             delays_next_request: _,
             audited_commit: _,

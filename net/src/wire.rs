@@ -5,6 +5,8 @@
 //! left out, so handlers can always set all fields. Tests compare the bytes with those of the
 //! codec. Pure; on the shard of the connection.
 
+pub mod share;
+
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -358,23 +360,24 @@ impl Writer<'_> {
         }
     }
 
+    fn endpoints(&mut self, endpoints: &[NodeEndpoint]) {
+        self.count(endpoints.len());
+        for endpoint in endpoints {
+            self.head.put_i32(endpoint.node_id);
+            self.string(Some(&endpoint.host));
+            self.head.put_i32(endpoint.port);
+            self.string(endpoint.rack.as_deref());
+            self.tags(0);
+        }
+    }
+
     /// Writes the last field of the message.
     fn node_endpoints(&mut self, endpoints: &[NodeEndpoint], has_field: bool) {
         if endpoints.is_empty() || !has_field {
             return self.tags(0);
         }
         let mut field = BytesMut::new();
-        put_unsigned_varint(&mut field, endpoints.len() as u32 + 1);
-        for endpoint in endpoints {
-            field.put_i32(endpoint.node_id);
-            put_compact(&mut field, &endpoint.host);
-            field.put_i32(endpoint.port);
-            match &endpoint.rack {
-                None => field.put_u8(0),
-                Some(rack) => put_compact(&mut field, rack),
-            }
-            field.put_u8(0);
-        }
+        Writer::new(&mut field, true).endpoints(endpoints);
         self.tags(1);
         self.head.put_u8(0);
         put_unsigned_varint(self.head, field.len() as u32);

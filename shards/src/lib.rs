@@ -13,6 +13,7 @@ pub mod http;
 pub mod metrics;
 pub mod node;
 pub mod partition;
+mod queues;
 pub mod repair;
 pub mod shard;
 

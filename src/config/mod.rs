@@ -479,13 +479,23 @@ fn group_contradictions(number: &dyn Fn(&str) -> i64) -> Vec<String> {
         ("group_min_session_timeout_ms", "group_max_session_timeout_ms"),
         ("group_consumer_min_session_timeout_ms", "group_consumer_max_session_timeout_ms"),
         ("group_consumer_min_heartbeat_interval_ms", "group_consumer_max_heartbeat_interval_ms"),
+        ("group_share_min_session_timeout_ms", "group_share_max_session_timeout_ms"),
+        ("group_share_min_heartbeat_interval_ms", "group_share_max_heartbeat_interval_ms"),
+        ("group_share_min_record_lock_duration_ms", "group_share_max_record_lock_duration_ms"),
+        ("group_share_min_delivery_count_limit", "group_share_max_delivery_count_limit"),
+        (
+            "group_share_min_partition_max_record_locks",
+            "group_share_max_partition_max_record_locks",
+        ),
     ];
     let empty = ranges.into_iter().filter(|&(min, max)| number(min) > number(max));
     let mut found: Vec<String> = empty.map(|(min, max)| format!("{min} is above {max}")).collect();
-    let beat = "group_consumer_heartbeat_interval_ms";
-    let session = "group_consumer_session_timeout_ms";
-    if number(beat) >= number(session) {
-        found.push(format!("{beat} is not below {session}: every member would be removed"));
+    for protocol in ["consumer", "share"] {
+        let beat = format!("group_{protocol}_heartbeat_interval_ms");
+        let session = format!("group_{protocol}_session_timeout_ms");
+        if number(&beat) >= number(&session) {
+            found.push(format!("{beat} is not below {session}: every member would be removed"));
+        }
     }
     found
 }

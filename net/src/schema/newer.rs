@@ -29,6 +29,7 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
     (ApiKey::DescribeLogDirs, &[fixed(6), array(&[fixed(2), string(), array(&[string(),
         array(&[fixed(21)])]), fixed(16), fixed(1).from(5)])]),
     (ApiKey::DeleteGroups, &[fixed(4), array(&[string(), fixed(2), string().from(3)])]),
+    (ApiKey::DescribeShareGroupOffsets, super::responses::SHARE_GROUP_OFFSETS),
 ];
 
 /// Removes a request from `body`, which [`super::check`] must have accepted.
@@ -55,6 +56,19 @@ pub fn encode_response(
         out.put(newer.map_err(|_| "it does not have the fields of its definition")?);
     }
     Ok(())
+}
+
+/// For clients: a request in a newer version than the codec's, with the new fields where handlers find them.
+pub(crate) fn request_from_codec(api: &Api, version: i16, body: &[u8]) -> Result<Bytes, Malformed> {
+    translate(request(api.key).ok_or(Malformed)?, body, api.codec_max, version)
+}
+
+/// For clients: a response in the codec's last version, with its new fields as handlers set them.
+pub(crate) fn response_for_codec(api: &Api, version: i16, body: Bytes) -> Result<Bytes, Malformed> {
+    match RESPONSES.iter().find(|(key, _)| *key == api.key && version > api.codec_max) {
+        Some((_, fields)) => translate(fields, &body, version, api.codec_max),
+        None => Ok(body),
+    }
 }
 
 fn translate(fields: &[Field], body: &[u8], from: i16, to: i16) -> Result<Bytes, Malformed> {

@@ -132,7 +132,27 @@ static RESPONSES: &[(ApiKey, &[Field])] = &[
     (ApiKey::DescribeTopicPartitions, &[fixed(4), array(&[fixed(2), string(), fixed(17),
         array(&[fixed(14), fixed_array(4), fixed_array(4), fixed_array(4), fixed_array(4),
         fixed_array(4)]), fixed(4)]), maybe(&[string(), fixed(4)])]),
+    (ApiKey::ShareGroupHeartbeat, &[fixed(6), string(), string(), fixed(8),
+        maybe(&[array(&[fixed(16), fixed_array(4)])])]),
+    (ApiKey::ShareGroupDescribe, &[fixed(4), array(&[fixed(2), string(), string(), string(),
+        fixed(8), string(), array(&[string(), string(), fixed(4), string(), string(), strings(),
+        structure(&[array(&[fixed(16), string(), fixed_array(4)])])]), fixed(4)])]),
+    (ApiKey::ShareFetch, &[fixed(6), string(), fixed(4), array(&[fixed(16), array(&[fixed(6),
+        string(), fixed(2), string(), structure(&[fixed(8)]), bytes(), array(&[fixed(18)])])]),
+        array(&[fixed(4), string(), fixed(4), string()])]),
+    (ApiKey::ShareAcknowledge, &[fixed(6), string(), fixed(4).from(2), array(&[fixed(16),
+        array(&[fixed(6), string(), structure(&[fixed(8)])])]), array(&[fixed(4), string(),
+        fixed(4), string()])]),
+    (ApiKey::DescribeShareGroupOffsets, SHARE_GROUP_OFFSETS),
+    (ApiKey::AlterShareGroupOffsets, &[fixed(6), string(), array(&[string(), fixed(16),
+        array(&[fixed(6), string()])])]),
+    (ApiKey::DeleteShareGroupOffsets, &[fixed(6), string(), array(&[string(), fixed(18),
+        string()])]),
 ];
+
+#[rustfmt::skip]
+pub(super) const SHARE_GROUP_OFFSETS: &[Field] = &[fixed(4), array(&[string(), array(&[string(),
+    fixed(16), array(&[fixed(16), fixed(8).from(1), fixed(2), string()])]), fixed(2), string()])];
 
 pub(super) fn fields(key: ApiKey) -> Option<&'static [Field]> {
     RESPONSES.iter().find(|(known, _)| *known == key).map(|(_, fields)| *fields)
@@ -146,5 +166,6 @@ pub fn check(api: &Api, version: i16, body: &[u8]) -> Result<(), Malformed> {
 /// Checks a body, and decodes it.
 pub fn decode(api: &Api, version: i16, body: &mut Bytes) -> Result<ResponseKind, Malformed> {
     check(api, version, body.chunk())?;
-    ResponseKind::decode(api.key, body, version).map_err(|_| Malformed)
+    *body = super::newer::response_for_codec(api, version, std::mem::take(body))?;
+    ResponseKind::decode(api.key, body, version.min(api.codec_max)).map_err(|_| Malformed)
 }

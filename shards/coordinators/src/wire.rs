@@ -30,6 +30,17 @@ impl Writer {
         Writer(BytesMut::new())
     }
 
+    /// A value of version 0 with these fields, or a tombstone.
+    pub(crate) fn value<T>(
+        value: &Option<T>,
+        fields: impl FnOnce(&mut Writer, &T),
+    ) -> Option<Bytes> {
+        let mut out = Writer::new();
+        out.i16(0);
+        fields(&mut out, value.as_ref()?);
+        Some(out.finish())
+    }
+
     pub(crate) fn finish(self) -> Bytes {
         self.0.freeze()
     }
@@ -128,6 +139,23 @@ impl<'a> Reader<'a> {
     /// A reader of a structure without compact lengths.
     pub(crate) fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader { bytes: net::reader::Reader::new(bytes), compact: false }
+    }
+
+    /// Reads what [`Writer::value`] has written for a key of this kind.
+    pub(crate) fn value<T>(
+        key: i16,
+        value: Option<&'a [u8]>,
+        fields: impl FnOnce(&mut Reader<'a>) -> Result<T, RecordError>,
+    ) -> Result<Option<T>, RecordError> {
+        let Some(mut reader) = value.map(Reader::new) else { return Ok(None) };
+        match reader.i16("value version")? {
+            0 => fields(&mut reader).map(Some),
+            version => Err(RecordError::UnknownValue { key, version }),
+        }
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.bytes.remaining() == 0
     }
 
     /// From here on lengths are compact.

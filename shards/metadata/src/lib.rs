@@ -41,8 +41,8 @@ pub use image::{
     Topic, FEATURE_LEVEL, META_GROUP, META_OWNER, RAFT_ENDPOINT,
 };
 pub use level::{
-    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, OWNERSHIP_LEVEL, SCALING_LEVEL,
-    SITES_LEVEL,
+    enabled_between, BUCKET_LEVEL, FORMAT_LEVEL, HEALING_LEVEL, OWNERSHIP_LEVEL, QUEUES_LEVEL,
+    SCALING_LEVEL, SITES_LEVEL,
 };
 pub use restore::{Restore, RestoreStep, RestoredTopic};
 pub use shard_choice::ShardChoice;

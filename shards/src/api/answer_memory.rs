@@ -68,7 +68,11 @@ fn estimate(broker: &Broker, request: &Request) -> usize {
                     .sum(),
             )
         }
-        Q::ListGroups(_) | Q::DescribeGroups(_) | Q::ConsumerGroupDescribe(_) => groups(),
+        Q::ListGroups(_)
+        | Q::DescribeGroups(_)
+        | Q::ConsumerGroupDescribe(_)
+        | Q::ShareGroupDescribe(_)
+        | Q::DescribeShareGroupOffsets(_) => groups(),
         Q::ListTransactions(_) | Q::DescribeTransactions(_) => kept.transactions.used() as usize,
         Q::DescribeProducers(_) => kept.producers.used() as usize * PRODUCER_BYTES,
         Q::DescribeTopicPartitions(_)

@@ -292,6 +292,22 @@ fn asked_of_groups<'a>(
             }
             return Some(&q.group_id);
         }
+        Q::AlterShareGroupOffsets(q) => {
+            for topic in &q.topics {
+                for it in &topic.partitions {
+                    note(
+                        &topic.topic_name,
+                        it.partition_index,
+                        &format_args!("to {}", it.start_offset),
+                    );
+                }
+            }
+            return Some(&q.group_id);
+        }
+        Q::DeleteShareGroupOffsets(q) => {
+            q.topics.iter().for_each(|it| note(&it.topic_name, WHOLE, &()));
+            return Some(&q.group_id);
+        }
         Q::OffsetCommit(q) if q.generation_id_or_member_epoch < 0 => {
             let (group, now) = (q.group_id.as_str(), broker.shard().now());
             let mut last = context.audited_commit.borrow_mut();
@@ -350,6 +366,15 @@ fn answered_of_topics(response: &ResponseKind, note: &mut Tell<'_>) {
         R::AlterPartitionReassignments(r) => partitions!(&r.responses),
         R::WriteTxnMarkers(r) => partitions!(r.markers.iter().flat_map(|it| &it.topics)),
         R::OffsetDelete(r) => partitions!(&r.topics),
+        R::AlterShareGroupOffsets(r) => r.responses.iter().for_each(|topic| {
+            topic
+                .partitions
+                .iter()
+                .for_each(|it| note(&topic.topic_name, it.partition_index, it.error_code));
+        }),
+        R::DeleteShareGroupOffsets(r) => {
+            r.responses.iter().for_each(|it| note(&it.topic_name, WHOLE, it.error_code))
+        }
         R::OffsetCommit(r) => r.topics.iter().for_each(|topic| {
             let best =
                 topic.partitions.iter().map(|it| it.error_code).min_by_key(|code| code.abs());

@@ -56,6 +56,9 @@ fn of_the_whole(response: &ResponseKind) -> Option<i16> {
         R::ExpireDelegationToken(r) => r.error_code,
         R::DescribeDelegationToken(r) => r.error_code,
         R::ConsumerGroupHeartbeat(r) => r.error_code,
+        R::ShareGroupHeartbeat(r) => r.error_code,
+        R::AlterShareGroupOffsets(r) => r.error_code,
+        R::DeleteShareGroupOffsets(r) => r.error_code,
         _ => return None,
     })
 }
@@ -89,6 +92,7 @@ fn of_partitions(response: &ResponseKind, note: &mut impl FnMut(i16)) {
             }
         }
         R::OffsetDelete(r) => partitions!(r.topics),
+        R::AlterShareGroupOffsets(r) => partitions!(r.responses),
         R::TxnOffsetCommit(r) => partitions!(r.topics),
         R::WriteTxnMarkers(r) => r.markers.iter().for_each(|marker| partitions!(marker.topics)),
         R::AddPartitionsToTxn(r) => {
@@ -128,6 +132,9 @@ fn of_things(response: &ResponseKind, note: &mut impl FnMut(i16)) {
         R::LeaveGroup(r) => things!(r.members),
         R::DescribeGroups(r) => things!(r.groups),
         R::ConsumerGroupDescribe(r) => things!(r.groups),
+        R::ShareGroupDescribe(r) => things!(r.groups),
+        R::DescribeShareGroupOffsets(r) => things!(r.groups),
+        R::DeleteShareGroupOffsets(r) => things!(r.responses),
         R::DeleteGroups(r) => things!(r.results),
         R::CreateTopics(r) => things!(r.topics),
         R::DeleteTopics(r) => things!(r.responses),

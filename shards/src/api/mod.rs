@@ -23,6 +23,7 @@ pub(crate) mod quotas;
 pub mod records;
 pub mod scatter;
 pub mod security;
+pub(crate) mod share;
 pub(crate) mod table;
 pub mod topics;
 pub mod transactions;

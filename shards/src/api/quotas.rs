@@ -221,7 +221,7 @@ fn raise_throttle_time(answer: &mut Answer, ms: i32) {
     raise! {
         Metadata ListOffsets OffsetForLeaderEpoch FindCoordinator JoinGroup SyncGroup Heartbeat LeaveGroup
         ConsumerGroupHeartbeat OffsetCommit OffsetFetch InitProducerId AddPartitionsToTxn AddOffsetsToTxn
-        TxnOffsetCommit EndTxn DescribeGroups ListGroups DescribeConfigs
+        TxnOffsetCommit EndTxn ShareGroupHeartbeat DescribeGroups ListGroups DescribeConfigs
     }
 }
 

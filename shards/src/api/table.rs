@@ -12,7 +12,9 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use net::{Answer, ApiKey, ConnectionContext, LocalFuture, Request, StrBytes};
 
 use super::groups::Groups;
-use super::{audit, cluster, configs, error_codes, groups, records, topics, transactions, Admin};
+use super::{
+    audit, cluster, configs, error_codes, groups, records, share, topics, transactions, Admin,
+};
 use crate::shard::Broker;
 
 /// Starts to handle a request. The order of Produce requests is fixed as [`net::Service::call`] describes.
@@ -21,6 +23,9 @@ pub fn answer(broker: Broker, mut request: Request) -> LocalFuture<Answer> {
     match body {
         RequestKind::Produce(body) => records::produce::handle(broker, request, body),
         RequestKind::Fetch(body) => Box::pin(records::fetch::handle(broker, request, body)),
+        body @ (RequestKind::ShareFetch(_) | RequestKind::ShareAcknowledge(_)) => {
+            Box::pin(share::fetch::handle(broker, request, body))
+        }
         body => match audit::Changes::of(&broker, &request, &body) {
             None => answer_as_message(broker, request, body),
             Some(changes) => {
@@ -89,7 +94,11 @@ async fn groups_and_admin(broker: Broker, request: Request, body: RequestKind) -
         Ok(response) => return Answer::Message(response),
         Err(body) => body,
     };
-    match answer_of_metadata(&broker, context, version, body).await {
+    let body = match answer_of_metadata(&broker, context, version, body).await {
+        Ok(response) => return Answer::Message(response),
+        Err(body) => body,
+    };
+    match Box::pin(share::answer(&broker, &request, body)).await {
         Ok(response) => Answer::Message(response),
         Err(body) => super::administration::answer(broker, request, body).await,
     }

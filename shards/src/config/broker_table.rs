@@ -44,7 +44,7 @@ const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
 const TIERED: Effect =
     Effect::None("the options of the section object_store govern tiered storage");
-const GROUPS: Effect = Effect::None("share groups and streams groups are not supported");
+const GROUPS: Effect = Effect::None("streams groups are not supported");
 const KERBEROS: Effect = Effect::None("Kerberos is not supported");
 const MAX: Option<&str> = Some("9223372036854775807");
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
@@ -66,8 +66,8 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("dead.node.reassignment.delay.ms", Long, Some("-1"), AtLeast(-1), ClusterWide, "How long a node can be unreachable before its replicas are reassigned to other nodes; -1 disables this. The default is 900000 in clusters created by release 0.3.0 or later. It can only be set cluster-wide. Specific to Chronik."),
     row("default.replication.factor", Int, Some("1"), Between(1, 32_767), ReadOnly, "The default replication factor of new topics."),
     row("delete.topic.enable", Boolean, Some("true"), Any, ReadOnly, "Whether topics can be deleted."),
-    row("errors.deadletterqueue.auto.create.topics.enable", Boolean, Some("false"), Any, ClusterWide, "Whether to create the dead-letter queue topics of share groups automatically.").without(GROUPS),
-    row("errors.deadletterqueue.topic.name.prefix", String, Some("dlq."), Any, ClusterWide, "The name prefix of dead-letter queue topics.").without(GROUPS),
+    row("errors.deadletterqueue.auto.create.topics.enable", Boolean, Some("false"), Any, ClusterWide, "Whether to create the dead-letter topic of a share group when it is first needed."),
+    row("errors.deadletterqueue.topic.name.prefix", String, Some("dlq."), Any, ClusterWide, "The prefix that the name of a dead-letter topic must have."),
     row("fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), ReadOnly, "The maximum size of a fetch response, even if the client requests more."),
     row("follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide, "Whether a new replica skips the records in tiered storage.").without(TIERED),
     row("follower.replication.throttled.rate", Long, MAX, AtLeast(0), ClusterWide, "The maximum fetch rate of throttled followers, in bytes per second."),
@@ -86,7 +86,25 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("group.max.session.timeout.ms", Int, Some("1800000"), AtLeast(1), ReadOnly, "The maximum session timeout that a member of a classic group can request."),
     row("group.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly, "The maximum number of members in a classic consumer group."),
     row("group.min.session.timeout.ms", Int, Some("6000"), AtLeast(1), ReadOnly, "The minimum session timeout that a member of a classic group can request."),
-    row("group.share.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a share group.").without(GROUPS),
+    row("group.share.assignment.interval.ms", Int, Some("0"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a share group. Apache Kafka's default is 1000."),
+    row("group.share.assignors", List, Some("simple"), OneOf(&["simple"]), ReadOnly, "The assignor of share groups."),
+    row("group.share.delivery.count.limit", Int, Some("5"), Between(2, 25), ReadOnly, "How often a share group delivers a record before it gives up."),
+    row("group.share.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly, "The heartbeat interval of a share group's members."),
+    row("group.share.max.delivery.count.limit", Int, Some("10"), Between(2, 25), ReadOnly, "The maximum value of a group's share.delivery.count.limit."),
+    row("group.share.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1), ReadOnly, "The maximum value of a group's share.heartbeat.interval.ms."),
+    row("group.share.max.partition.max.record.locks", Int, Some("4000"), Between(100, 10_000), ReadOnly, "The maximum value of a group's share.partition.max.record.locks."),
+    row("group.share.max.record.lock.duration.ms", Int, Some("60000"), Between(1000, 3_600_000), ReadOnly, "The maximum value of a group's share.record.lock.duration.ms."),
+    row("group.share.max.session.timeout.ms", Int, Some("60000"), AtLeast(1), ReadOnly, "The maximum value of a group's share.session.timeout.ms."),
+    row("group.share.max.share.sessions", Int, Some("2000"), AtLeast(1), ReadOnly, "The maximum number of share sessions on a node."),
+    row("group.share.max.size", Int, Some("200"), Between(1, 1000), ReadOnly, "The maximum number of members in a share group."),
+    row("group.share.min.delivery.count.limit", Int, Some("2"), Between(2, 25), ReadOnly, "The minimum value of a group's share.delivery.count.limit."),
+    row("group.share.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly, "The minimum value of a group's share.heartbeat.interval.ms."),
+    row("group.share.min.partition.max.record.locks", Int, Some("100"), Between(100, 10_000), ReadOnly, "The minimum value of a group's share.partition.max.record.locks."),
+    row("group.share.min.record.lock.duration.ms", Int, Some("15000"), Between(1000, 3_600_000), ReadOnly, "The minimum value of a group's share.record.lock.duration.ms."),
+    row("group.share.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The minimum value of a group's share.session.timeout.ms."),
+    row("group.share.partition.max.record.locks", Int, Some("2000"), Between(100, 10_000), ReadOnly, "The maximum distance from a share group's first unfinished record in a partition to the last delivered one."),
+    row("group.share.record.lock.duration.ms", Int, Some("30000"), Between(1000, 3_600_000), ReadOnly, "How long a member of a share group holds a record before it is delivered again."),
+    row("group.share.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The time without a heartbeat after which a member is removed from its share group."),
     row("group.streams.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a streams group.").without(GROUPS),
     row("leader.racks", List, Some(""), Rule::Racks, ClusterWide, "The preferred racks for leaders: the default for the topic configuration leader.racks, which also applies to internal topics and the controller. It can only be set cluster-wide. Specific to Chronik."),
     row("leader.replication.throttled.rate", Long, MAX, AtLeast(0), ClusterWide, "The maximum rate at which leaders send to throttled followers, in bytes per second."),
@@ -162,7 +180,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("replica.lag.time.max.ms", Long, Some("30000"), Any, ReadOnly, "In Kafka, how long a follower can lag before it is removed from the ISR. Chronik only reports this value; use the setting isr.max_lag_ms instead."),
     row("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "In Kafka, how long a broker waits for a response from another broker. Chronik only reports this value."),
     row("sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, PerBroker, "The interval between attempts to renew a Kerberos ticket.").without(KERBEROS),
-    row("share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524_288), ClusterWide, "The maximum size of a buffer that the share coordinator caches for reuse.").without(GROUPS),
+    row("share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524_288), ClusterWide, "The maximum size of a buffer that the share coordinator caches for reuse.").without(Effect::None("the group coordinator stores the state of share groups")),
     row("socket.request.max.bytes", Int, Some("104857600"), AtLeast(1024), ReadOnly, "The maximum size of a request. The broker closes a connection that sends a larger one."),
     row("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("1000"), AtLeast(1), ReadOnly, "The interval at which timed-out transactions are aborted. Apache Kafka's default is 10000."),
     row("transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1), ReadOnly, "The maximum transaction timeout that a producer can request."),

@@ -1,6 +1,6 @@
 //! Group configurations (KIP-848, 932, 1071) can be set and are validated, stored and described.
 //!
-//! Those of share and streams groups have no effect, because these groups are not supported yet;
+//! Those of streams groups have no effect, because these groups are not supported yet;
 //! librdkafka and tools set them and expect success. Pure functions, any shard.
 
 use metadata::Configs;
@@ -47,18 +47,20 @@ static GROUP_KEYS: [GroupKey; 21] = [
         "Whether a share group's dead-letter records include the original key and value."),
     row("errors.deadletterqueue.topic.name", Type::String, "", Rule::Any, None,
         "The dead-letter queue topic of a share group."),
-    row("share.assignment.interval.ms", Type::Int, "1000", Rule::Between(0, 15_000), None,
+    row("share.assignment.interval.ms", Type::Int, "0", Rule::Between(0, 15_000), None,
         "The minimum interval between assignment updates of a share group."),
     row("share.auto.offset.reset", Type::String, "latest", Rule::Any, None,
-        "The strategy that initializes a share group's start offset in a partition."),
-    row("share.delivery.count.limit", Type::Int, "5", Rule::AtLeast(2), None,
+        "Where a share group starts in a partition: earliest, latest, or by_duration: and an ISO 8601 duration such as PT1H."),
+    row("share.delivery.count.limit", Type::Int, "5", Rule::AtLeast(2),
+        limits(2, "group.share.min.delivery.count.limit", 10, "group.share.max.delivery.count.limit"),
         "The maximum number of delivery attempts for a record in a share group."),
     row("share.heartbeat.interval.ms", Type::Int, "5000", Rule::AtLeast(1),
         limits(5000, "group.share.min.heartbeat.interval.ms", 15_000, "group.share.max.heartbeat.interval.ms"),
         "The heartbeat interval of a share group's members."),
     row("share.isolation.level", Type::String, "read_uncommitted", Rule::OneOf(&["read_committed", "read_uncommitted"]), None,
         "The transaction isolation level of a share group."),
-    row("share.partition.max.record.locks", Type::Int, "2000", Rule::AtLeast(100), None,
+    row("share.partition.max.record.locks", Type::Int, "2000", Rule::AtLeast(100),
+        limits(100, "group.share.min.partition.max.record.locks", 4000, "group.share.max.partition.max.record.locks"),
         "The maximum number of record locks that a share group holds per partition."),
     row("share.record.lock.duration.ms", Type::Int, "30000", Rule::AtLeast(1000),
         limits(15_000, "group.share.min.record.lock.duration.ms", 60_000, "group.share.max.record.lock.duration.ms"),
@@ -96,8 +98,8 @@ const fn row(
     documentation: &'static str,
 ) -> GroupKey {
     let effect = match name.as_bytes() {
-        [b'c', b'o', b'n', ..] => Effect::Full,
-        _ => Effect::None("share groups and streams groups are not supported"),
+        [b's', b't', ..] => Effect::None("streams groups are not supported"),
+        _ => Effect::Full,
     };
     let definition = Definition { name, kind, default: Some(default), rule, effect, documentation };
     GroupKey { definition, limits }
@@ -109,7 +111,6 @@ pub fn definitions() -> impl ExactSizeIterator<Item = &'static Definition> {
 
 /// Checks all configurations of a group and returns their canonical texts.
 pub fn validate(configs: &Configs, brokers: &BrokerView<'_>) -> Result<Configs, ConfigError> {
-    let key = |name: &str| GROUP_KEYS.iter().find(|key| key.definition.name == name);
     if let Some(name) = configs.keys().find(|name| key(name).is_none()) {
         return Err(ConfigError::UnknownGroupConfig(name.clone()));
     }
@@ -119,6 +120,10 @@ pub fn validate(configs: &Configs, brokers: &BrokerView<'_>) -> Result<Configs, 
             let key = key(name).expect("unknown names were refused above");
             let checked = key.definition.check(value)?;
             check_limits(key, &checked, brokers)?;
+            if let Some(why) = super::share::mistake(name, &checked) {
+                let (name, why) = (name.clone(), why.to_owned());
+                return Err(ConfigError::Value { name, value: checked, why });
+            }
             Ok((name.clone(), checked))
         })
         .collect()
@@ -130,14 +135,37 @@ fn check_limits(
     brokers: &BrokerView<'_>,
 ) -> Result<(), ConfigError> {
     let (Some(limits), Ok(number)) = (&key.limits, value.parse::<i64>()) else { return Ok(()) };
-    let name = key.definition.name;
-    let limit =
-        |name, usual| of_broker(brokers, name).and_then(|it| it.parse().ok()).unwrap_or(usual);
-    let (min, max) = (limit(limits.min_name, limits.min), limit(limits.max_name, limits.max));
+    let (name, (min, max)) = (key.definition.name, limits.on(brokers));
     if !(min..=max).contains(&number) {
         return Err(ConfigError::GroupLimit { name, min, max });
     }
     Ok(())
+}
+
+impl Limits {
+    fn on(&self, brokers: &BrokerView<'_>) -> (i64, i64) {
+        let limit =
+            |name, usual| of_broker(brokers, name).and_then(|it| it.parse().ok()).unwrap_or(usual);
+        (limit(self.min_name, self.min), limit(self.max_name, self.max))
+    }
+}
+
+fn key(name: &str) -> Option<&'static GroupKey> {
+    GROUP_KEYS.iter().find(|key| key.definition.name == name)
+}
+
+/// The effective value of a key that has a number. A stored value outside the broker's limits counts as the nearest limit.
+pub(super) fn number(configs: Option<&Configs>, brokers: &BrokerView<'_>, name: &str) -> i32 {
+    let key = key(name).expect("only names of the table are asked for");
+    let number = match configs.and_then(|it| it.get(name)?.parse::<i64>().ok()) {
+        Some(own) => key.limits.as_ref().map_or(Some(own), |limits| {
+            let (min, max) = limits.on(brokers);
+            Some(own.max(min).min(max))
+        }),
+        None => of_broker(brokers, &format!("group.{name}")).and_then(|it| it.parse().ok()),
+    };
+    let number = number.or_else(|| key.definition.default?.parse().ok());
+    number.and_then(|it| i32::try_from(it).ok()).unwrap_or_default()
 }
 
 /// Describes every key of a group.
@@ -159,6 +187,6 @@ pub fn describe(configs: &Configs, brokers: &BrokerView<'_>) -> Vec<Described> {
         .collect()
 }
 
-fn of_broker<'a>(brokers: &'a BrokerView<'_>, name: &str) -> Option<&'a str> {
+pub(super) fn of_broker<'a>(brokers: &BrokerView<'a>, name: &str) -> Option<&'a str> {
     brokers.value(super::broker::definition(name)?)
 }

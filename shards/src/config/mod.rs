@@ -26,6 +26,7 @@ mod layers;
 pub mod leader_racks;
 pub mod options;
 mod security;
+pub(crate) mod share;
 pub mod timings;
 pub mod topic;
 mod topic_table;

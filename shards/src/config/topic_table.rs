@@ -52,7 +52,7 @@ pub static TOPIC_KEYS: [TopicKey; 39] = [
     row("delete.retention.ms", Type::Long, Some("86400000"), Rule::AtLeast(0), &[same("log.cleaner.delete.retention.ms")],
         "How long a compacted topic retains tombstones."),
     row("errors.deadletterqueue.group.enable", Type::Boolean, Some("false"), Rule::Any, &[],
-        "Whether share groups can use this topic as a dead-letter queue.").without(Effect::None("share groups are not supported")),
+        "Whether share groups can use this topic as a dead-letter queue."),
     row("file.delete.delay.ms", Type::Long, Some("60000"), Rule::AtLeast(0), &[same("log.segment.delete.delay.ms")],
         "The delay before a file that was removed from the log is deleted from the file system.").without(FILES),
     row("flush.messages", Type::Long, MAX, Rule::AtLeast(1), &[same("log.flush.interval.messages")],

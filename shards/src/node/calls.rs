@@ -16,6 +16,7 @@
 //! call 13, 14 and 0x8003 to 0x8005  for the backup (`backup/bucket/calls.rs`)
 //! call 15       what the nodes lead that the asking one does not hear (`hearsay.rs`)
 //! call 16 and 0x8006  for the console (its `nodes/mod.rs`)
+//! call 17 to 19 and 0x8007  for share groups (`queues/calls.rs`)
 //! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
 //! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
 //! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
@@ -23,7 +24,7 @@
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
 //! ```
-//! Numbers are little-endian. The outcome of a command is not sent: whoever asked applies the same
+//! Numbers are little-endian. The outcome of a command is not sent, because the caller applies the same
 //! entry and gets the same result. A node does not start if two calls have the same number.
 
 use bytes::Bytes;

@@ -17,12 +17,14 @@ use raft::{Groups, GroupsOptions};
 use rt::{Dir, Mesh, Shard};
 use wal::{Damage, Owner, RecoveredReplica, Wal};
 
+use crate::api::share::create_dead_letter_topic;
 use crate::cluster::healing::{failed_reads, refill};
 use crate::cluster::membership::{
     dead_nodes, draining, growth, members, pace, racks, reassignments, standing_by,
 };
 use crate::config::{Options, ReplicationOptions};
 use crate::node::node_requests::{tell_leaders, NodeRequests};
+use crate::queues::Queues;
 use crate::shard::broker::Parts;
 use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{opening, rebuild, MetaArchive};
@@ -109,6 +111,7 @@ async fn start_parts(start: Start, features: Vec<Rc<dyn Feature>>) -> Result<Bro
     };
     let broker = Broker::new(parts);
     broker.plug_in(Rc::new(super::calls::Core));
+    broker.plug_in(Rc::new(Queues::new(create_dead_letter_topic)));
     features.into_iter().for_each(|feature| broker.plug_in(feature));
     connect(&broker);
     groups.start();

@@ -34,7 +34,7 @@ const ROWS: &[(&str, &str)] = &[
     ("ssl.protocol ssl.enabled.protocols ssl.cipher.suites ssl.endpoint.*", "listeners offer TLS 1.2 and 1.3 with safe ciphers"),
     ("delegation.token.secret.key", "delegation_token_secret_key_file takes its place"),
     ("principal.builder.class", "ssl_principal_mapping_rules makes names of certificates"),
-    ("share.* group.share.*", "there are no share groups"),
+    ("share.* group.share.*", "share groups are always on, and __consumer_offsets has their state"),
     ("jmx.* metric.* metrics.* kafka.metrics.*", "Prometheus reads the metrics from /metrics"),
     ("log4j.* tools.log4j.*", "log_filter sets what is logged"),
     ("heap.opts", "cache_memory_bytes and request_memory_bytes bound the memory"),

@@ -34,7 +34,7 @@ use super::group::Group;
 use super::history::{History, Why};
 use super::records::{GroupValue, OffsetKey, Record};
 use super::types::*;
-use crate::journal::BATCH_OVERHEAD_BYTES;
+use crate::journal::{RawRecord, BATCH_OVERHEAD_BYTES};
 
 /// The broker's settings for groups; with Kafka's names and defaults, except for the delay: 0 as in
 /// the server.properties that Kafka ships.
@@ -100,6 +100,8 @@ pub struct Coordinator {
     pub(super) groups: BTreeMap<Rc<str>, Group>,
     pub(super) alarms: Alarms,
     pub(super) out: Output,
+    /// Further records of the output, which are no [`Record`]s: those of share groups.
+    pub(super) encoded: Vec<RawRecord>,
     /// The keys of pending offsets, by producer id.
     pub(super) open_transactions: BTreeMap<i64, BTreeSet<OffsetKey>>,
     pub(super) catalog: Rc<dyn Catalog>,
@@ -107,8 +109,8 @@ pub struct Coordinator {
     /// The groups whose memory must be counted again, and whether their members may have changed.
     pub(super) touched: BTreeMap<Rc<str>, bool>,
     pub(super) history: History,
-    new_uuid: UuidSource,
-    batch_max_bytes: usize,
+    pub(super) new_uuid: UuidSource,
+    pub(super) batch_max_bytes: usize,
 }
 
 /// One group during one event, with everything that the event may change.
@@ -116,6 +118,7 @@ pub(super) struct Turn<'a> {
     pub(super) group: &'a mut Group,
     pub(super) alarms: &'a mut Alarms,
     pub(super) out: &'a mut Output,
+    pub(super) encoded: &'a mut Vec<RawRecord>,
     pub(super) history: &'a mut History,
     pub(super) config: &'a GroupsConfig,
     pub(super) new_uuid: &'a mut UuidSource,
@@ -136,6 +139,7 @@ impl Coordinator {
             groups,
             alarms,
             out,
+            encoded: Vec::new(),
             open_transactions: BTreeMap::new(),
             catalog,
             new_uuid,
@@ -193,6 +197,7 @@ impl Coordinator {
         for id in ids {
             let mut turn = self.turn(&id, now).expect("listed");
             turn.resume_consumers();
+            turn.resume_share_group();
             for member_id in turn.group.member_ids() {
                 turn.heard_from(&member_id);
             }
@@ -236,7 +241,12 @@ impl Coordinator {
         std::mem::take(&mut self.out)
     }
 
-    /// The records that represent this state, ordered by group id: compaction must keep them. State
+    /// The records that follow those of [`take_output`](Self::take_output).
+    pub(super) fn take_encoded(&mut self) -> Vec<RawRecord> {
+        std::mem::take(&mut self.encoded)
+    }
+
+    /// The records that represent this state, without share groups, ordered by group id: compaction must keep them. State
     /// that exists only in memory is not part of it.
     pub fn live_records(&self) -> impl Iterator<Item = Record> + '_ {
         self.groups.values().flat_map(Group::live_records)
@@ -266,7 +276,8 @@ impl Coordinator {
         // The member id contains the instance id, and all of them must fit into a record.
         let fits = instance_bytes.max(longest).max(request.protocol_type.len())
             <= STRING_MAX_BYTES - super::rebalance::MEMBER_ID_SUFFIX_BYTES;
-        fits.then_some(()).ok_or(GroupError::InconsistentGroupProtocol)?;
+        let is_possible = fits && !self.is_share_group(&request.group);
+        is_possible.then_some(()).ok_or(GroupError::InconsistentGroupProtocol)?;
         self.check_room_for_join(request)
     }
 
@@ -321,7 +332,17 @@ impl Coordinator {
 
     /// A group as DescribeGroups shows it; None: there is no such classic group.
     pub fn describe(&self, group: &str) -> Option<Description> {
-        self.groups.get(group).filter(|group| group.consumers.is_none()).map(Group::description)
+        let is_classic = |it: &&Group| it.consumers.is_none() && it.share_group.is_none();
+        self.groups.get(group).filter(is_classic).map(Group::description)
+    }
+
+    pub(super) fn is_share_group(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|it| it.share_group.is_some())
+    }
+
+    /// For the requests that only consumer groups take.
+    pub(super) fn reject_share_group(&self, group: &str) -> Result<(), GroupError> {
+        (!self.is_share_group(group)).then_some(()).ok_or(GroupError::GroupIdNotFound)
     }
 
     /// All groups by id; those that only keep offsets too.
@@ -346,9 +367,22 @@ impl Coordinator {
         let committed = |(group, topic, partition, offset): (&Rc<str>, &String, i32, i64)| {
             Committed { group: group.to_string(), topic: topic.clone(), partition, offset }
         };
-        let first = all.take(at_most).map(committed).collect();
+        let mut first: Vec<_> = all.take(at_most).map(committed).collect();
         let in_all = self.groups.values().flat_map(|group| group.offsets.values());
-        (first, in_all.map(BTreeMap::len).sum())
+        let mut in_all = in_all.map(BTreeMap::len).sum();
+        for (id, group) in &self.groups {
+            for (topic, offsets) in
+                group.share_group.iter().flat_map(|it| it.progress(&*self.catalog))
+            {
+                in_all += offsets.len();
+                let room = if id.len() <= SHOWN_NAME_MAX_BYTES { at_most - first.len() } else { 0 };
+                let shown = offsets.into_iter().take(room);
+                first.extend(
+                    shown.map(|(partition, offset)| committed((id, &topic, partition, offset))),
+                );
+            }
+        }
+        (first, in_all)
     }
 
     pub(super) fn turn(&mut self, group: &str, now: Now) -> Option<Turn<'_>> {
@@ -358,6 +392,7 @@ impl Coordinator {
             group,
             alarms: &mut self.alarms,
             out: &mut self.out,
+            encoded: &mut self.encoded,
             history: &mut self.history,
             config: &self.config,
             new_uuid: &mut self.new_uuid,
@@ -387,6 +422,9 @@ impl Turn<'_> {
             AlarmKey::Rebalance(_, member_id) => self.consumer_alarm(member_id, key.clone()),
             AlarmKey::Session(_, member_id) if self.group.consumers.is_some() => {
                 self.consumer_alarm(member_id, key.clone())
+            }
+            AlarmKey::Session(_, member_id) if self.group.share_group.is_some() => {
+                self.share_alarm(member_id, key.clone())
             }
             AlarmKey::Session(_, member_id) => {
                 let member_id = member_id.clone();

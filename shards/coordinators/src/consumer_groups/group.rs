@@ -16,6 +16,7 @@ use super::consumer_protocol::ConsumerGroup;
 use super::history::Trace;
 use super::memory::Sizes;
 use super::records::{GroupValue, MemberValue, OffsetValue};
+use super::share_protocol::{ShareGroup, SHARE};
 use super::subscription;
 use super::types::{GroupError, JoinedMember, Listing, Token};
 
@@ -112,6 +113,8 @@ pub(super) struct Group {
     pub(super) pending_offsets: BTreeMap<(String, i32), Vec<(i64, OffsetValue)>>,
     /// The members, if the group uses the consumer protocol. The classic state is then that of a new group.
     pub(super) consumers: Option<Box<ConsumerGroup>>,
+    /// Set for a share group, which has none of the other state.
+    pub(super) share_group: Option<Box<ShareGroup>>,
     /// The group's last record in the log.
     pub(super) stored: Option<GroupValue>,
     pub(super) trace: Trace,
@@ -142,6 +145,7 @@ impl Group {
             offsets: BTreeMap::new(),
             pending_offsets: BTreeMap::new(),
             consumers: None,
+            share_group: None,
             stored: None,
             trace: Trace::default(),
             sizes: Sizes::default(),
@@ -154,18 +158,20 @@ impl Group {
         let old = std::mem::replace(self, Group::new(self.id.clone()));
         (self.offsets, self.pending_offsets, self.consumers) =
             (old.offsets, old.pending_offsets, old.consumers);
+        self.share_group = old.share_group;
         (self.trace, self.sizes, self.share) = (old.trace, old.sizes, old.share);
     }
 
     pub(super) fn listing(&self) -> Listing {
-        let (kind, protocol_type, state) = match &self.consumers {
-            Some(consumers) => (CONSUMER, CONSUMER.to_owned(), consumers.state()),
-            None => ("classic", self.protocol_type.clone().unwrap_or_default(), self.state.name()),
+        let (kind, protocol_type, state) = match (&self.consumers, &self.share_group) {
+            (Some(consumers), _) => (CONSUMER, CONSUMER.to_owned(), consumers.state()),
+            (_, Some(group)) => (SHARE, SHARE.to_owned(), group.state()),
+            _ => ("classic", self.protocol_type.clone().unwrap_or_default(), self.state.name()),
         };
         Listing { group: self.id.to_string(), kind, protocol_type, state }
     }
 
-    /// Whether the group has no members of either protocol.
+    /// Whether the group has no members of any protocol.
     pub(super) fn is_empty(&self) -> bool {
         self.state == State::Empty && self.size() == 0
     }
@@ -173,6 +179,7 @@ impl Group {
     /// The number of members.
     pub(super) fn size(&self) -> usize {
         self.consumers.as_ref().map_or(self.members.len(), |consumers| consumers.size())
+            + self.share_group.as_ref().map_or(0, |group| group.size())
     }
 
     pub(super) fn state(&self) -> State {
@@ -190,9 +197,10 @@ impl Group {
         self.is_deserted() && self.stored.is_none() && self.consumers.is_none()
     }
 
-    /// No members, none expected, no offsets.
+    /// No members, none expected, no offsets. A share group never expires.
     pub(super) fn is_deserted(&self) -> bool {
         self.is_empty()
+            && self.share_group.is_none()
             && self.pending.is_empty()
             && self.offsets.is_empty()
             && self.pending_offsets.is_empty()

@@ -67,6 +67,7 @@ impl Group {
         self.members().values().map(member).chain(subscribed).chain(pending).sum::<usize>()
             + self.stored.as_ref().map_or(0, |stored| stored.size_bytes())
             + self.consumers.as_ref().map_or(0, |consumers| consumers.kept_bytes())
+            + self.share_group.as_ref().map_or(0, |group| group.members_bytes())
             + self.pending.len() * PENDING_MEMBER_BYTES
     }
 }
@@ -90,7 +91,9 @@ impl Coordinator {
                 group.sizes.members = group.members_bytes();
             }
             let first = if group.offsets.is_empty() { 0 } else { FIRST_OFFSET_BYTES };
-            let bytes = GROUP_BYTES + id.len() + first + group.sizes.offsets + group.sizes.members;
+            let windows = group.share_group.as_ref().map_or(0, |it| it.windows_bytes);
+            let parts = first + windows + group.sizes.offsets + group.sizes.members;
+            let bytes = GROUP_BYTES + id.len() + parts;
             group.share.get_or_insert_with(|| self.allowance.share(0)).set(bytes);
         }
     }

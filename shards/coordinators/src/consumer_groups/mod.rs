@@ -3,7 +3,8 @@
 //! A group belongs to one partition of `__consumer_offsets` ([`partition_of`]), and its state lives
 //! on the shard that leads that partition, in a [`coordinator::Coordinator`]: a pure state machine.
 //! [`records`] owns the bytes of the topic, [`runtime`] what lies between the two: loading, requests
-//! and timers. Members use the classic protocol (`rebalance`, `sync`) or [`consumer_protocol`].
+//! and timers. Members use the classic protocol (`rebalance`, `sync`), [`consumer_protocol`] or
+//! [`share_protocol`].
 
 mod alarms;
 mod compat;
@@ -18,6 +19,7 @@ mod pending_offsets;
 mod rebalance;
 pub mod records;
 pub mod runtime;
+pub mod share_protocol;
 pub mod subscription;
 mod sync;
 #[cfg(test)]

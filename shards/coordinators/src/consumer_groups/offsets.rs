@@ -28,6 +28,7 @@ impl Coordinator {
         request: Commit,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         check_group_id(&request.group)?;
+        self.reject_share_group(&request.group)?;
         self.check_room_for_commit(&request, false)?;
         if !self.groups.contains_key(request.group.as_str()) {
             if request.generation >= 0 {
@@ -96,6 +97,7 @@ impl Coordinator {
         topics: &[(String, Vec<i32>)],
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
         check_group_id(group)?;
+        self.reject_share_group(group)?;
         let mut turn = self.turn(group, now).ok_or(GroupError::GroupIdNotFound)?;
         if turn.group.state() != State::Empty && !turn.group.is_consumer_group() {
             return Err(GroupError::NonEmptyGroup);
@@ -145,6 +147,8 @@ impl Coordinator {
             for (topic, partition) in turn.group.offsets_of_deleted(topics) {
                 turn.forget_offset(&topic, partition);
             }
+            let catalog = turn.catalog;
+            turn.forget_windows_where(|topic| catalog.name(topic).is_none());
             self.drop_if_vacant(id);
         }
         ids.last().filter(|_| ids.len() == at_most).cloned()
@@ -229,6 +233,7 @@ impl Turn<'_> {
     /// Writes the tombstone of the group and cancels its alarms. The caller removes the group.
     pub(super) fn delete(&mut self) {
         self.dissolve_consumers();
+        self.dissolve_share_group();
         if self.group.stored.take().is_some() {
             self.out.records.push(Record::Group(self.group.id.to_string(), None));
         }

@@ -8,6 +8,7 @@ use std::ops::Bound;
 use super::coordinator::Coordinator;
 use super::group::Group;
 use super::history::Rebalance;
+use super::share_protocol::ASSIGNOR;
 use super::types::Listing;
 
 #[derive(Clone, Debug)]
@@ -17,7 +18,8 @@ pub struct Overview {
     pub last_rebalance_ms: Option<i64>,
     /// Also known if `offsets` was not asked for.
     pub has_offsets: bool,
-    /// Topics, each with its partitions and their offsets.
+    /// Topics, each with its partitions and their offsets. For a share group, these are the start offsets plus the
+    /// finished records after them.
     pub offsets: Vec<(String, Vec<(i32, i64)>)>,
 }
 
@@ -46,6 +48,7 @@ impl Coordinator {
         let group = self.groups.get(id)?;
         let assignor = match &group.consumers {
             Some(it) => Some(it.assignor(&self.config.consumer.assignors).name().to_owned()),
+            None if group.share_group.is_some() => Some(ASSIGNOR.to_owned()),
             None => group.protocol.clone(),
         };
         let (overview, rebalances) = (self.overview(group, true), self.history.of(group.trace));
@@ -58,11 +61,14 @@ impl Coordinator {
             let live = offsets.iter().filter(|(_, value)| value.is_of(id));
             (topic.clone(), Vec::from_iter(live.map(|(number, value)| (*number, value.offset))))
         });
+        let windows = group.share_group.iter().filter(|_| with_offsets);
+        let topics = topics.chain(windows.flat_map(|it| it.progress(&*self.catalog)));
         Overview {
             listing: group.listing(),
             members: group.size(),
             last_rebalance_ms: group.trace.last_ms,
-            has_offsets: !group.offsets.is_empty(),
+            has_offsets: !group.offsets.is_empty()
+                || group.share_group.as_ref().is_some_and(|it| it.windows_bytes > 0),
             offsets: topics.filter(|(_, offsets)| !offsets.is_empty()).collect(),
         }
     }

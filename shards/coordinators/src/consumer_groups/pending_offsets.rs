@@ -20,6 +20,7 @@ impl Coordinator {
         request: Commit,
     ) -> Result<Vec<Result<Record, GroupError>>, GroupError> {
         check_group_id(&request.group)?;
+        self.reject_share_group(&request.group)?;
         let is_member = request.generation >= 0
             || !request.member_id.is_empty()
             || request.instance_id.is_some();

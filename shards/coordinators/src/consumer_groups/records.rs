@@ -9,8 +9,8 @@
 //! retention under a tag of its own instead.
 //!
 //! A key without a value is a tombstone. Decoding trusts nothing: hostile bytes give an error, and
-//! nothing is allocated from a count that exceeds the bytes left. Keys of kinds that this broker
-//! does not write (share and streams groups) are reported.
+//! nothing is allocated from a count that exceeds the bytes left. Keys of other kinds are reported;
+//! `share_protocol` reads its own.
 
 use bytes::Bytes;
 

@@ -31,6 +31,7 @@ use crate::transactions::Producer;
 
 mod load;
 mod partition_groups;
+mod share;
 #[cfg(test)]
 pub(crate) mod tests;
 

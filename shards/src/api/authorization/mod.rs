@@ -4,7 +4,7 @@
 //! the caller may not touch. Afterwards it adds the denials to the answer, and removes from it what the
 //! caller may not see. A request without a row or without a screen closes its connection.
 //!
-//! Produce and Fetch encode their own answers, so their handlers ask the [`Caller`] themselves.
+//! Produce, Fetch, ShareFetch and ShareAcknowledge encode their own answers, so their handlers ask the [`Caller`] themselves.
 //!
 //! Unknown topic ids pass a screen. So a handler must resolve ids before it first waits, with the same image.
 
@@ -32,6 +32,7 @@ mod caller;
 mod cluster;
 mod groups;
 mod records;
+mod share;
 mod table;
 mod topics;
 mod transactions;
@@ -96,7 +97,7 @@ fn screen(caller: Caller, body: &mut RequestKind) -> Verdict {
     use RequestKind as Q;
     let Some(needs) = table::needs(caller.api) else { return Verdict::Close };
     match body {
-        Q::Produce(_) | Q::Fetch(_) => Verdict::Pass,
+        Q::Produce(_) | Q::Fetch(_) | Q::ShareFetch(_) | Q::ShareAcknowledge(_) => Verdict::Pass,
         Q::Metadata(q) => topics::metadata(caller, q),
         Q::DescribeTopicPartitions(q) => topics::describe_partitions(caller, q),
         Q::CreateTopics(q) => topics::create(caller, q),
@@ -119,6 +120,11 @@ fn screen(caller: Caller, body: &mut RequestKind) -> Verdict {
         Q::OffsetFetch(q) if caller.version < 8 => groups::fetch_of_one(caller, q),
         Q::OffsetFetch(q) => groups::fetch_of_several(caller, q),
         Q::OffsetDelete(q) => groups::delete_offsets(caller, q),
+        Q::ShareGroupHeartbeat(q) => share::heartbeat(caller, q),
+        Q::ShareGroupDescribe(q) => share::describe(caller, q),
+        Q::DescribeShareGroupOffsets(q) => share::describe_offsets(caller, q),
+        Q::AlterShareGroupOffsets(q) => share::alter_offsets(caller, q),
+        Q::DeleteShareGroupOffsets(q) => share::delete_offsets(caller, q),
         Q::InitProducerId(q) => transactions::init(caller, q),
         Q::AddPartitionsToTxn(q) => transactions::add_partitions(caller, q),
         Q::AddOffsetsToTxn(q) => transactions::add_offsets(caller, q),

@@ -38,7 +38,10 @@ pub(super) fn needs(api: Api) -> Option<&'static [(Operation, Resource)]> {
         Api::ConsumerGroupDescribe | Api::OffsetFetch => &[(Describe, Group), (Describe, Topic)],
         Api::DeleteGroups => &[(Delete, Group)],
         Api::OffsetCommit => &[(Read, Group), (Read, Topic)],
-        Api::OffsetDelete => &[(Delete, Group), (Read, Topic)],
+        Api::ShareGroupHeartbeat => &[(Read, Group), (Describe, Topic)],
+        Api::ShareFetch | Api::ShareAcknowledge | Api::AlterShareGroupOffsets => &[(Read, Group), (Read, Topic)],
+        Api::ShareGroupDescribe | Api::DescribeShareGroupOffsets => &[(Describe, Group), (Describe, Topic)],
+        Api::OffsetDelete | Api::DeleteShareGroupOffsets => &[(Delete, Group), (Read, Topic)],
 
         // Without a transactional id: the cluster, or any topic.
         Api::InitProducerId =>

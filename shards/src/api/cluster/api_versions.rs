@@ -10,7 +10,7 @@ use kafka_protocol::messages::api_versions_response::{
 };
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
-use metadata::{FEATURE_LEVEL, FORMAT_LEVEL};
+use metadata::{FEATURE_LEVEL, FORMAT_LEVEL, QUEUES_LEVEL};
 use net::reader::{LengthWidth, Reader};
 use net::schema::newer::FIRST_FIELD;
 use net::{registry, ErrorCode};
@@ -27,6 +27,17 @@ pub(super) const CHRONIK_VERSION: &str = "chronik.version";
 /// Features that are always at their highest level: KIP-848, and KIP-890.
 pub(super) const FIXED_FEATURES: [(&str, i16); 2] =
     [("group.version", 1), ("transaction.version", 2)];
+
+/// The feature of share groups with dead letters, which comes with a format level.
+pub(super) const SHARE_VERSION: (&str, i16) = ("share.version", 2);
+
+pub(super) fn share_version(image: &metadata::Image) -> i16 {
+    if image.format_level() >= QUEUES_LEVEL {
+        SHARE_VERSION.1
+    } else {
+        0
+    }
+}
 
 pub fn handle<A: Admin>(
     admin: &A,
@@ -52,7 +63,7 @@ pub fn handle<A: Admin>(
         .chain(FIXED_FEATURES.map(|(name, level)| (name, level, level, level)));
     let own = (CHRONIK_VERSION, 0, FORMAT_LEVEL as i16, image.format_level() as i16);
     let (mut supported, mut finalized): (Vec<_>, Vec<_>) = features
-        .chain([own])
+        .chain([(SHARE_VERSION.0, 0, SHARE_VERSION.1, share_version(&image)), own])
         .map(|(name, min, max, level)| {
             let name = StrBytes::from_static_str(name);
             (

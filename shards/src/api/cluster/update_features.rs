@@ -7,11 +7,12 @@ use kafka_protocol::messages::update_features_request::{FeatureUpdateKey, Update
 use kafka_protocol::messages::update_features_response::{
     UpdatableFeatureResult, UpdateFeaturesResponse,
 };
-use metadata::{SubmitError, FEATURE_LEVEL};
+use metadata::{SubmitError, FEATURE_LEVEL, QUEUES_LEVEL};
 use net::ErrorCode;
 
 use super::api_versions::{
-    CHRONIK_VERSION, FIXED_FEATURES, METADATA_VERSION, METADATA_VERSION_MIN,
+    share_version, CHRONIK_VERSION, FIXED_FEATURES, METADATA_VERSION, METADATA_VERSION_MIN,
+    SHARE_VERSION,
 };
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
@@ -57,8 +58,8 @@ pub fn handle<A: Admin>(
 }
 
 fn results<'a, A: Admin>(admin: &A, request: &'a UpdateFeaturesRequest) -> Results<'a> {
-    let current = admin.image().feature_level();
-    request.feature_updates.iter().map(|asked| (asked, update(asked, current))).collect()
+    let image = admin.image();
+    request.feature_updates.iter().map(|asked| (asked, update(asked, &image))).collect()
 }
 
 fn response(version: i16, results: Results<'_>) -> UpdateFeaturesResponse {
@@ -86,7 +87,8 @@ fn response(version: i16, results: Results<'_>) -> UpdateFeaturesResponse {
     response.with_results(results.collect())
 }
 
-fn update(asked: &FeatureUpdateKey, current: i16) -> Result<(), Refusal> {
+fn update(asked: &FeatureUpdateKey, image: &metadata::Image) -> Result<(), Refusal> {
+    let current = image.feature_level();
     let (feature, level) = (asked.feature.as_str(), asked.max_version_level);
     let refuse = |why: String| Err(invalid(asked, &why));
     if let Some((_, fixed)) = FIXED_FEATURES.into_iter().find(|(name, _)| *name == feature) {
@@ -94,6 +96,15 @@ fn update(asked: &FeatureUpdateKey, current: i16) -> Result<(), Refusal> {
             Ok(())
         } else {
             refuse(format!("This broker supports only version {fixed}."))
+        };
+    }
+    if feature == SHARE_VERSION.0 {
+        return match level == share_version(image) {
+            true => Ok(()),
+            false => refuse(format!(
+                "It follows {CHRONIK_VERSION}, and is {} from level {QUEUES_LEVEL} on.",
+                SHARE_VERSION.1
+            )),
         };
     }
     if feature == CHRONIK_VERSION {

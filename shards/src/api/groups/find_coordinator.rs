@@ -1,7 +1,7 @@
 //! FindCoordinator (key 10), versions 0 to 6. KIP-699 (several keys from version 4).
 //!
 //! The first request for a coordinator creates `__consumer_offsets` or `__transaction_state` and waits
-//! for it. Share groups are not served; Kafka without them answers INVALID_REQUEST as well.
+//! for it. There is no share coordinator, which only Kafka's brokers look up.
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::transactions::TRANSACTIONS_TOPIC;

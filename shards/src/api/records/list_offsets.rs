@@ -18,13 +18,12 @@ use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::fetch::epoch_error;
-use crate::partition::{confirm_leader, PartitionRef, Remote};
-use crate::shard::replicas::storage::Search;
+use crate::partition::confirm_leader;
+use crate::shard::replicas::time_search::{search, MAX_TIMESTAMP};
 use crate::shard::Broker;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_NOT_TIERED: i64 = -6;
@@ -220,45 +219,4 @@ async fn look_up_one(broker: &Broker, group: GroupId, ask: &OffsetQuery) -> Offs
         Ok(None) => OffsetAnswer::NONE,
         Err(error) => OffsetAnswer::failed(error),
     }
-}
-
-/// Searches the log, and the bucket for the records before it.
-async fn search(
-    partition: &PartitionRef,
-    time: i64,
-    end: i64,
-) -> Result<Option<TimeHit>, ErrorCode> {
-    let log = partition.borrow().log().clone();
-    let local = match time {
-        MAX_TIMESTAMP => log.max_timestamp(&Search).await,
-        time => log.first_at_or_after(time, Offset(end), &Search).await,
-    };
-    let local = local.map_err(|error| {
-        partition.borrow_mut().note_unreadable(&error);
-        ErrorCode::KafkaStorageError
-    })?;
-    // Afterwards, so that it has the records that have left the disk meanwhile.
-    let Some(remote) = partition.borrow().remote() else { return Ok(local) };
-    let earlier = search_bucket(&remote, time, local).await.map_err(|error| {
-        partition.borrow().note_remote_failure(remote.offsets.start, &error);
-        ErrorCode::KafkaStorageError
-    })?;
-    Ok(earlier.or(local))
-}
-
-async fn search_bucket(
-    remote: &Remote,
-    time: i64,
-    local: Option<TimeHit>,
-) -> Result<Option<TimeHit>, backup::Error> {
-    let (reader, key, offsets) = (remote.reader()?, remote.key, remote.offsets.clone());
-    let time = match time {
-        MAX_TIMESTAMP => {
-            let newest = reader.max_timestamp(key, offsets.clone()).await?;
-            newest.filter(|newest| local.is_none_or(|hit| hit.timestamp <= *newest))
-        }
-        time => Some(time),
-    };
-    let Some(time) = time else { return Ok(None) };
-    reader.first_at_or_after(key, offsets, time, &Search).await
 }

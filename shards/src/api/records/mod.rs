@@ -1,6 +1,6 @@
 //! APIs that write, read and delete records, one file each.
 
-mod current_leaders;
+pub(crate) mod current_leaders;
 pub mod delete_records;
 pub mod describe_producers;
 pub mod fetch;

@@ -427,13 +427,13 @@ impl Fill<'_> {
             sources.iter().filter(|(key, _)| key.1 == identity.partition || !is_same(key))
         {
             let groups = old.restored(self.restore, self.source, &mut notes);
-            for (group, offsets) in
+            for group in
                 groups.iter().filter(|(group, _)| partition_of(group, count) == identity.partition)
             {
                 if !offsets::commit(
                     self.broker,
                     identity.partition,
-                    (group, offsets),
+                    group,
                     || self.goes_on(),
                     &mut notes,
                 )

@@ -1,13 +1,18 @@
 //! Brings committed offsets back: reads the batches of the old `__consumer_offsets`, and commits what they add up to.
 //!
 //! Members and generations are not restored, so consumers join anew. Offsets of open transactions are left out.
+//! A share group gets its windows back, so it does not deliver finished records again.
 
 use std::collections::BTreeMap;
 
 use backup::Catalog;
+use coordinators::by_topic;
+use coordinators::consumer_groups::consumer_protocol::PartitionId;
 use coordinators::consumer_groups::records::{OffsetKey, OffsetValue, Record};
+use coordinators::consumer_groups::share_protocol::records::ShareRecord;
+use coordinators::consumer_groups::share_protocol::Window;
 use coordinators::consumer_groups::types::{Commit, CommittedOffset, GroupError};
-use metadata::Restore;
+use metadata::{Restore, TopicId, QUEUES_LEVEL};
 use net::batch::Batch;
 use net::builder::Marker;
 use net::compress::DECOMPRESSED_MAX_BYTES;
@@ -25,6 +30,15 @@ pub(super) struct Offsets {
     committed: BTreeMap<OffsetKey, (i64, Option<OffsetValue>)>,
     /// By producer.
     pending: BTreeMap<i64, Vec<(OffsetKey, i64, Option<OffsetValue>)>>,
+    /// By share group. They are never part of a transaction.
+    windows: BTreeMap<(String, PartitionId), Window>,
+}
+
+/// What one group gets back.
+pub(super) enum Restored {
+    Offsets(Vec<CommittedOffset>),
+    /// Each with its topic and partition.
+    Windows(Vec<(String, (i32, Window))>),
 }
 
 impl Offsets {
@@ -40,7 +54,16 @@ impl Offsets {
         }
         let Ok(records) = DecompressedRecords::new(batch, DECOMPRESSED_MAX_BYTES) else { return };
         for record in records.iter().flatten() {
-            match Record::decode(record.key.unwrap_or_default(), record.value) {
+            let key = record.key.unwrap_or_default();
+            if let Ok((group, ShareRecord::Window(partition, it))) =
+                ShareRecord::decode(key, record.value)
+            {
+                match it {
+                    Some(it) => self.windows.insert((group, partition), it.window),
+                    None => self.windows.remove(&(group, partition)),
+                };
+            }
+            match Record::decode(key, record.value) {
                 Ok(Record::Offset(key, value)) if batch.header.is_transactional() => {
                     self.pending.entry(producer).or_default().push((key, record.offset, value));
                 }
@@ -67,7 +90,7 @@ impl Offsets {
         restore: &Restore,
         source: &Catalog,
         notes: &mut Vec<String>,
-    ) -> BTreeMap<&str, Vec<CommittedOffset>> {
+    ) -> Vec<(&str, Restored)> {
         let by_name: BTreeMap<&str, _> =
             source.topics.iter().map(|(id, topic)| (&*topic.name, *id)).collect();
         let mut groups = BTreeMap::<_, Vec<_>>::new();
@@ -94,7 +117,21 @@ impl Offsets {
                 metadata: Some(value.metadata.clone()),
             });
         }
-        groups
+        let offsets = groups.into_iter().map(|(group, it)| (group, Restored::Offsets(it)));
+        offsets.chain(self.restored_windows(restore, source)).collect()
+    }
+
+    fn restored_windows(&self, restore: &Restore, source: &Catalog) -> Vec<(&str, Restored)> {
+        let windows = self.windows.iter().filter_map(|((group, (id, number)), window)| {
+            let (id, mut window) = (TopicId(*id), window.clone());
+            let name = match &restore.topic {
+                None => &source.topics.get(&id)?.name,
+                Some(one) => Some(&one.name).filter(|_| one.source == id)?,
+            };
+            window.truncate(source.partition((id, *number))?.end);
+            Some((&**group, (name.clone(), (*number, window))))
+        });
+        by_topic(windows).into_iter().map(|(group, it)| (group, Restored::Windows(it))).collect()
     }
 }
 
@@ -102,16 +139,47 @@ impl Offsets {
 pub(super) async fn commit(
     broker: &Broker,
     partition: i32,
-    (group, offsets): (&str, &[CommittedOffset]),
+    (group, restored): &(&str, Restored),
     goes_on: impl Fn() -> bool,
     notes: &mut Vec<String>,
 ) -> bool {
+    let mut is_final = |outcome: Result<(), GroupError>| {
+        let why = match outcome {
+            Ok(()) => return true,
+            Err(
+                GroupError::NotCoordinator
+                | GroupError::CoordinatorLoadInProgress
+                | GroupError::CoordinatorNotAvailable,
+            ) => return false,
+            Err(GroupError::UnknownMemberId | GroupError::NonEmptyGroup) => {
+                "it has members".to_owned()
+            }
+            Err(GroupError::GroupIdNotFound) => "it has another type now".to_owned(),
+            Err(GroupError::InvalidRequest(why)) => why.to_owned(),
+            Err(error) => format!("{error:?}"),
+        };
+        notes.push(format!("group {group:?} does not get all its offsets back: {why}"));
+        true
+    };
+    let offsets = match restored {
+        Restored::Offsets(offsets) => offsets,
+        Restored::Windows(_) if broker.image().format_level() < QUEUES_LEVEL => {
+            return is_final(Err(GroupError::InvalidRequest(
+                "a share group needs a higher format level",
+            )))
+        }
+        Restored::Windows(windows) => {
+            let (group, windows) = ((*group).to_owned(), by_topic(windows.iter().cloned()));
+            return goes_on()
+                && is_final(broker.coordinators().reset_windows(partition, group, windows).await);
+        }
+    };
     for some in offsets.chunks(COMMITTED_AT_ONCE) {
         if !goes_on() {
             return false;
         }
         let request = Commit {
-            group: group.to_owned(),
+            group: (*group).to_owned(),
             generation: -1,
             member_id: String::new(),
             instance_id: None,
@@ -120,17 +188,9 @@ pub(super) async fn commit(
             offsets: some.to_vec(),
         };
         let outcome = broker.coordinators().commit(partition, request).await;
-        let why = match outcome.and_then(|each| each.into_iter().collect::<Result<(), _>>()) {
-            Ok(()) => continue,
-            Err(
-                GroupError::NotCoordinator
-                | GroupError::CoordinatorLoadInProgress
-                | GroupError::CoordinatorNotAvailable,
-            ) => return false,
-            Err(GroupError::UnknownMemberId) => "it has members".to_owned(),
-            Err(error) => format!("{error:?}"),
-        };
-        notes.push(format!("group {group:?} does not get all its offsets back: {why}"));
+        if !is_final(outcome.and_then(|each| each.into_iter().collect())) {
+            return false;
+        }
     }
     true
 }

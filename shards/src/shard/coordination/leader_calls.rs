@@ -1,4 +1,4 @@
-//! Calls to the leader of a partition, on whichever node and shard that is. Transactions use them.
+//! Calls to the leader of a partition, on whichever node and shard that is. Transactions and share groups use them.
 //!
 //! A question begins with the group u64 and the term u64 in which the caller believes it to be led.
 //! A leader of another term does not answer, so a question that was delayed has no effect there.
@@ -13,6 +13,7 @@ use replication::Place;
 use wal::{Fields, GroupId, Term};
 
 use super::{admission, markers};
+use crate::partition::PartitionRef;
 use crate::shard::Broker;
 
 pub(crate) const ADMIT: u16 = 6;
@@ -42,7 +43,7 @@ pub(crate) fn ask(
     if let Some(question) = broker.led_in(group).map(question) {
         return Box::pin(async move {
             let call = broker.call(broker.shard_of(group), async move |broker| {
-                answer(&broker, kind, &question).await
+                (broker.features().call(kind)?.respond)(broker.clone(), question).await
             });
             broker.shard().timeout(PATIENCE, call).await.ok()?
         });
@@ -54,11 +55,21 @@ pub(crate) fn ask(
     })
 }
 
-/// Runs on the partition's shard.
-pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
+/// The partition of a question and its further fields, if this shard leads it in that term.
+pub(crate) fn addressed<'a>(
+    broker: &Broker,
+    question: &'a [u8],
+) -> Option<(PartitionRef, &'a [u8])> {
     let mut fields = Fields::new(question);
     let (group, term) = (GroupId(fields.u64().ok()?), Term(fields.u64().ok()?));
     let partition = broker.partition(group).filter(|it| it.borrow().check_open() == Ok(term))?;
+    Some((partition, fields.bytes(fields.remaining()).ok()?))
+}
+
+/// The calls of transactions. Runs on the partition's shard.
+pub(crate) async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
+    let (partition, fields) =
+        addressed(broker, question).map(|(it, rest)| (it, Fields::new(rest)))?;
     match kind {
         ADMIT => admission::answer(broker, &partition, fields).await.ok(),
         _ => markers::answer(broker, &partition, fields).await.ok(),

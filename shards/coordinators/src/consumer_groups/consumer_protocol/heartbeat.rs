@@ -18,6 +18,7 @@ impl Coordinator {
         request: ConsumerHeartbeat,
     ) -> Result<ConsumerAnswer, GroupError> {
         check_form(&request, &self.config.consumer)?;
+        self.reject_share_group(&request.group)?;
         self.check_expression(&request)?;
         self.check_room_for_heartbeat(&request)?;
         let (group, records) = (request.group.clone(), self.out.records.len());

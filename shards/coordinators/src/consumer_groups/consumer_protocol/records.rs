@@ -97,22 +97,22 @@ impl ConsumerRecord {
             Self::Epoch(it) => (
                 EPOCH,
                 None,
-                write(it, |out, (epoch, hash)| {
+                Writer::value(it, |out, (epoch, hash)| {
                     out.i32(*epoch);
                     out.tagged(&[(0, &hash.to_be_bytes())]);
                 }),
             ),
-            Self::Subscriber(id, it) => (SUBSCRIBER, Some(id), write(it, write_subscriber)),
+            Self::Subscriber(id, it) => (SUBSCRIBER, Some(id), Writer::value(it, write_subscriber)),
             Self::AssignmentEpoch(it) => (
                 ASSIGNMENT_EPOCH,
                 None,
-                write(it, |out, epoch| {
+                Writer::value(it, |out, epoch| {
                     out.i32(*epoch);
                     out.tagged(&[]);
                 }),
             ),
-            Self::Target(id, it) => (TARGET, Some(id), write(it, write_target)),
-            Self::Progress(id, it) => (PROGRESS, Some(id), write(it, write_progress)),
+            Self::Target(id, it) => (TARGET, Some(id), Writer::value(it, write_target)),
+            Self::Progress(id, it) => (PROGRESS, Some(id), Writer::value(it, write_progress)),
         };
         let mut key = Writer::new();
         key.i16(kind);
@@ -147,13 +147,6 @@ impl ConsumerRecord {
         key.finish()?;
         Ok((group, record))
     }
-}
-
-fn write<T>(value: &Option<T>, fields: impl FnOnce(&mut Writer, &T)) -> Option<Bytes> {
-    let mut out = Writer::new();
-    out.i16(0);
-    fields(&mut out, value.as_ref()?);
-    Some(out.finish())
 }
 
 fn write_subscriber(out: &mut Writer, member: &Subscriber) {
@@ -217,11 +210,10 @@ fn read<T>(
     (key, value): (i16, Option<&[u8]>),
     fields: impl FnOnce(&mut Reader<'_>) -> Result<T, RecordError>,
 ) -> Result<Option<T>, RecordError> {
-    let Some(mut reader) = value.map(compact) else { return Ok(None) };
-    match reader.i16("value version")? {
-        0 => fields(&mut reader).map(Some),
-        version => Err(RecordError::UnknownValue { key, version }),
-    }
+    Reader::value(key, value, |reader| {
+        reader.set_compact(true);
+        fields(reader)
+    })
 }
 
 fn compact(bytes: &[u8]) -> Reader<'_> {

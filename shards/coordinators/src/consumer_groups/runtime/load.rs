@@ -6,6 +6,7 @@ use rt::Shard;
 
 use crate::consumer_groups::coordinator::Coordinator;
 use crate::consumer_groups::records::{Record, RecordError};
+use crate::consumer_groups::share_protocol::records::ShareRecord;
 use crate::journal::{read_all, CoordinatorLog};
 use crate::Now;
 
@@ -29,11 +30,17 @@ fn replay(coordinator: &mut Coordinator, batch: &Batch, record: net::records::Re
         }
         return;
     }
-    match Record::decode(record.key.unwrap_or_default(), record.value) {
-        Ok(record) if header.is_transactional() => {
-            coordinator.add_pending(header.producer_id, record)
+    let (key, value) = (record.key.unwrap_or_default(), record.value);
+    let replayed = match Record::decode(key, value) {
+        Err(RecordError::UnknownKey(_)) => ShareRecord::decode(key, value)
+            .map(|(group, record)| coordinator.replay_share(&group, record)),
+        decoded if header.is_transactional() => {
+            decoded.map(|record| coordinator.add_pending(header.producer_id, record))
         }
-        Ok(record) => coordinator.replay(record),
+        decoded => decoded.map(|record| coordinator.replay(record)),
+    };
+    match replayed {
+        Ok(()) => {}
         Err(error @ RecordError::UnknownKey(_)) => tracing::debug!(offset, "skipped a {error}"),
         Err(error) => tracing::error!(offset, "skipped a record of __consumer_offsets: {error}"),
     }

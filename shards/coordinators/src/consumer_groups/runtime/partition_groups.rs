@@ -216,7 +216,8 @@ impl PartitionGroups {
             return;
         }
         let output = self.coordinator.borrow_mut().take_output();
-        self.journal.push(output.records.iter().map(Record::encode).collect());
+        let encoded = self.coordinator.borrow_mut().take_encoded();
+        self.journal.push(output.records.iter().map(Record::encode).chain(encoded).collect());
         for answer in output.answers {
             match answer {
                 Answer::Join(token, answer) => {

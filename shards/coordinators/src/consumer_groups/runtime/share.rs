@@ -1,0 +1,94 @@
+//! The requests to share groups. As for all groups, a result is returned only after its records are committed.
+
+use uuid::Uuid;
+
+use super::Coordinators;
+use crate::consumer_groups::consumer_protocol::{PartitionId, Partitions};
+use crate::consumer_groups::share_protocol::{
+    NamedWindow, ShareDescription, ShareHeartbeat, Window, WindowError,
+};
+use crate::consumer_groups::types::GroupError;
+
+impl Coordinators {
+    /// Returns the member's epoch, and its partitions unless it knows them.
+    pub async fn share_heartbeat(
+        &self,
+        partition: i32,
+        request: ShareHeartbeat,
+    ) -> Result<(i32, Option<Partitions>), GroupError> {
+        let groups = self.groups_of(partition)?;
+        if groups.journal.is_behind() {
+            groups.event_now(|it, now| it.share_heartbeat_refused(now, &request));
+            return Err(GroupError::CoordinatorNotAvailable);
+        }
+        groups.confirmed(groups.event_now(|it, now| it.share_heartbeat(now, request))).await
+    }
+
+    pub async fn describe_share_group(
+        &self,
+        partition: i32,
+        group: String,
+    ) -> Result<ShareDescription, GroupError> {
+        self.groups_of(partition)?.event(|it, _| it.describe_share_group(&group)).await?
+    }
+
+    pub async fn load_window(
+        &self,
+        partition: i32,
+        asked: NamedWindow,
+    ) -> Result<Result<NamedWindow, WindowError>, GroupError> {
+        let groups = self.inner.led.wait_for(partition).await?;
+        if groups.journal.is_behind() {
+            return Err(GroupError::CoordinatorNotAvailable);
+        }
+        groups.event(|it, now| it.load_window(now, asked)).await
+    }
+
+    /// The outcome for each window, in order.
+    pub async fn store_windows(
+        &self,
+        partition: i32,
+        windows: Vec<NamedWindow>,
+    ) -> Result<Vec<Result<(), WindowError>>, GroupError> {
+        let groups = self.inner.led.wait_for(partition).await?;
+        groups
+            .event(|it, now| windows.into_iter().map(|new| it.store_window(now, new)).collect())
+            .await
+    }
+
+    pub async fn windows(
+        &self,
+        partition: i32,
+        group: String,
+    ) -> Result<Vec<(PartitionId, Window)>, GroupError> {
+        let groups = self.inner.led.wait_for(partition).await?;
+        if !groups.journal.log().is_leader().await {
+            return Err(GroupError::NotCoordinator);
+        }
+        groups.event(|it, _| it.windows(&group)).await?
+    }
+
+    pub async fn reset_windows(
+        &self,
+        partition: i32,
+        group: String,
+        windows: Vec<(String, Vec<(i32, Window)>)>,
+    ) -> Result<(), GroupError> {
+        let groups = self.groups_of(partition)?;
+        if groups.journal.is_behind() {
+            return Err(GroupError::CoordinatorNotAvailable);
+        }
+        groups.confirmed(groups.event_now(|it, now| it.reset_windows(now, &group, windows))).await
+    }
+
+    /// Returns for each topic whether the group had windows in it.
+    pub async fn delete_windows(
+        &self,
+        partition: i32,
+        group: String,
+        topics: Vec<Uuid>,
+    ) -> Result<Vec<bool>, GroupError> {
+        let groups = self.groups_of(partition)?;
+        groups.confirmed(groups.event_now(|it, now| it.delete_windows(now, &group, &topics))).await
+    }
+}

@@ -1,0 +1,168 @@
+//! The state of a share group. What is stored changes only by [`Group::replay_share`]. Pure.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use rt::Instant;
+use uuid::Uuid;
+
+use super::records::ShareRecord;
+use super::{DescribedShareMember, FencedWindow, Run, ShareDescription, Subscription};
+use crate::by_topic;
+use crate::consumer_groups::alarms::Alarm;
+use crate::consumer_groups::consumer_protocol::{Catalog, PartitionId, Partitions};
+use crate::consumer_groups::coordinator::{check_group_id, Coordinator, Turn};
+use crate::consumer_groups::group::Group;
+use crate::consumer_groups::memory::{ITEM_BYTES, MEMBER_BYTES};
+use crate::consumer_groups::types::GroupError;
+
+const WINDOW_BYTES: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct ShareGroup {
+    /// Rises whenever the assignor runs.
+    pub(super) epoch: i32,
+    pub(super) members: BTreeMap<Rc<str>, ShareMember>,
+    pub(super) windows: BTreeMap<PartitionId, FencedWindow>,
+    /// An estimate of the memory of `windows`.
+    pub(crate) windows_bytes: usize,
+    /// The subscribed topics that exist, and the version of the catalog that has them.
+    pub(super) topics: BTreeMap<String, (Uuid, i32)>,
+    pub(super) catalog_version: Option<u64>,
+    /// Whether the assignments are for the present members and topics.
+    pub(super) is_assigned: bool,
+    pub(super) assigned_at: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ShareMember {
+    pub subscription: Subscription,
+    pub assigned: Partitions,
+    /// Whether a response has carried `assigned`.
+    pub is_told: bool,
+    /// Its epoch and the previous one; `None` until its first heartbeat at this coordinator.
+    pub epochs: Option<[i32; 2]>,
+    pub session: Alarm,
+}
+
+/// With the name of the group, which each record repeats.
+pub(super) fn window_bytes(group: &str, runs: usize) -> usize {
+    WINDOW_BYTES + group.len() + runs * size_of::<Run>()
+}
+
+impl Subscription {
+    pub(super) fn kept_bytes(&self) -> usize {
+        let texts = self.topics.iter().chain(&self.rack).chain([&self.client_id]);
+        2 * MEMBER_BYTES + texts.map(|text| 2 * (ITEM_BYTES + text.len())).sum::<usize>()
+    }
+}
+
+impl Group {
+    /// Applies a record. Compaction removes records one by one, so any of the earlier ones may be missing.
+    pub(crate) fn replay_share(&mut self, record: ShareRecord) {
+        let is_tombstone =
+            matches!(record, ShareRecord::Window(_, None) | ShareRecord::Member(_, None));
+        if record == ShareRecord::Epoch(None) || is_tombstone && self.share_group.is_none() {
+            self.share_group = None;
+            return;
+        }
+        let group = self.share_group.get_or_insert_default();
+        match record {
+            ShareRecord::Epoch(epoch) => group.epoch = epoch.unwrap_or(0),
+            ShareRecord::Member(id, Some(subscription)) => {
+                group.members.entry(id.into()).or_default().subscription = subscription
+            }
+            ShareRecord::Member(id, None) => drop(group.members.remove(id.as_str())),
+            ShareRecord::Window(partition, new) => {
+                let bytes = |it: &FencedWindow| window_bytes(&self.id, it.window.runs.len());
+                group.windows_bytes += new.as_ref().map_or(0, bytes);
+                let old = match new {
+                    Some(new) => group.windows.insert(partition, new),
+                    None => group.windows.remove(&partition),
+                };
+                group.windows_bytes -= old.as_ref().map_or(0, bytes);
+            }
+        }
+    }
+}
+
+impl ShareGroup {
+    pub fn size(&self) -> usize {
+        self.members.len()
+    }
+
+    pub fn state(&self) -> &'static str {
+        if self.members.is_empty() {
+            "Empty"
+        } else {
+            "Stable"
+        }
+    }
+
+    pub fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    pub fn subscription(&self, id: &str) -> Option<&Subscription> {
+        self.members.get(id).map(|member| &member.subscription)
+    }
+
+    pub fn members_bytes(&self) -> usize {
+        let member =
+            |it: &ShareMember| it.subscription.kept_bytes() + it.assigned.len() * ITEM_BYTES;
+        MEMBER_BYTES + self.members.values().map(member).sum::<usize>()
+    }
+
+    /// For each partition that has a start offset, the committed offset that would give the same lag.
+    pub fn progress(&self, catalog: &dyn Catalog) -> Vec<(String, Vec<(i32, i64)>)> {
+        let windows = self.windows.iter();
+        let all =
+            windows.filter_map(|((id, number), it)| Some((*id, (*number, it.window.progress(0)?))));
+        by_topic(all).into_iter().filter_map(|(id, it)| Some((catalog.name(id)?, it))).collect()
+    }
+
+    pub(super) fn partitions_of(&self, topic: Uuid) -> impl Iterator<Item = PartitionId> + '_ {
+        self.windows.range((topic, i32::MIN)..=(topic, i32::MAX)).map(|(partition, _)| *partition)
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn share_group(&mut self) -> &mut ShareGroup {
+        self.group.share_group.as_mut().expect("it is a share group")
+    }
+
+    /// Changes the group, and writes the change to the log.
+    pub(super) fn write_share(&mut self, record: ShareRecord) {
+        self.encoded.push(record.encode(&self.group.id));
+        self.group.replay_share(record);
+    }
+}
+
+impl Coordinator {
+    pub(crate) fn replay_share(&mut self, group: &str, record: ShareRecord) {
+        self.group_or_new(group).replay_share(record);
+        self.drop_if_vacant(group);
+    }
+
+    /// `None` if the name is free. A group of another type is an error.
+    pub(super) fn find_share_group(&self, group: &str) -> Result<Option<&ShareGroup>, GroupError> {
+        check_group_id(group)?;
+        let found = self.groups.get(group);
+        found.map(|it| it.share_group.as_deref().ok_or(GroupError::GroupIdNotFound)).transpose()
+    }
+
+    pub fn describe_share_group(&self, group: &str) -> Result<ShareDescription, GroupError> {
+        let group = self.find_share_group(group)?.ok_or(GroupError::GroupIdNotFound)?;
+        let members = group.members.iter().map(|(id, member)| DescribedShareMember {
+            member_id: id.to_string(),
+            epoch: member.epochs.map_or(group.epoch, |[epoch, _]| epoch),
+            subscription: member.subscription.clone(),
+            assigned: member.assigned.clone(),
+        });
+        Ok(ShareDescription {
+            state: group.state(),
+            epoch: group.epoch,
+            members: members.collect(),
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! The records of share groups in `__consumer_offsets`, from format level 7 on. Pure.
+//!
+//! ```text
+//! key                                              value, after the version i16 0
+//! 1000, group, topic id [16], partition i32        term u64, token u64, serial u64, start i64 or -1,
+//!                                                  array of { length i64, state u8, delivery count u8 }
+//! 1001, group                                      epoch i32
+//! 1002, group, member id                           rack or null, client id, host, array of topics, session timeout i32
+//! ```
+//! The encoding is Kafka's, without compact lengths. The key types are far from Kafka's, whose tools skip them. One record
+//! has a whole window, so compaction needs no special rule and a repeated write is harmless.
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::{FencedWindow, NamedWindow, RecordState, Run, Subscription, Window};
+use crate::consumer_groups::consumer_protocol::PartitionId;
+use crate::journal::RawRecord;
+use crate::wire::{Reader, RecordError, Writer};
+
+const WINDOW: i16 = 1000;
+const EPOCH: i16 = 1001;
+const MEMBER: i16 = 1002;
+
+/// `None` is a tombstone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ShareRecord {
+    Window(PartitionId, Option<FencedWindow>),
+    /// Its tombstone is the last record of a group.
+    Epoch(Option<i32>),
+    Member(String, Option<Subscription>),
+}
+
+impl ShareRecord {
+    pub fn encode(&self, group: &str) -> RawRecord {
+        let key = |kind: i16, rest: &dyn Fn(&mut Writer)| {
+            let mut out = Writer::new();
+            out.i16(kind);
+            out.string(group);
+            rest(&mut out);
+            out.finish()
+        };
+        match self {
+            Self::Window(partition, it) => (
+                key(WINDOW, &|out| write_partition(out, *partition)),
+                Writer::value(it, write_window),
+            ),
+            Self::Epoch(it) => (key(EPOCH, &|_| ()), Writer::value(it, |out, it| out.i32(*it))),
+            Self::Member(id, it) => {
+                (key(MEMBER, &|out| out.string(id)), Writer::value(it, write_subscription))
+            }
+        }
+    }
+
+    /// Returns the group with the record.
+    pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<(String, ShareRecord), RecordError> {
+        let mut key = Reader::new(key);
+        let kind = key.i16("key version")?;
+        if !(WINDOW..=MEMBER).contains(&kind) {
+            return Err(RecordError::UnknownKey(kind));
+        }
+        let group = key.string("group")?;
+        let record = match kind {
+            WINDOW => {
+                Self::Window(read_partition(&mut key)?, Reader::value(kind, value, read_window)?)
+            }
+            EPOCH => Self::Epoch(Reader::value(kind, value, |it| it.i32("epoch"))?),
+            _ => {
+                Self::Member(key.string("member")?, Reader::value(kind, value, read_subscription)?)
+            }
+        };
+        key.finish().map(|()| (group, record))
+    }
+}
+
+impl NamedWindow {
+    /// The fields of its record, without the key type and the version.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Writer::new();
+        out.string(&self.group);
+        write_partition(&mut out, self.partition);
+        write_window(&mut out, &self.fenced);
+        out.finish()
+    }
+
+    /// Reads any number of consecutive windows.
+    pub fn decode_all(bytes: &[u8]) -> Result<Vec<NamedWindow>, RecordError> {
+        let (mut reader, mut all) = (Reader::new(bytes), Vec::new());
+        while !reader.is_at_end() {
+            let (group, partition) = (reader.string("group")?, read_partition(&mut reader)?);
+            all.push(NamedWindow { group, partition, fenced: read_window(&mut reader)? });
+        }
+        Ok(all)
+    }
+}
+
+fn write_partition(out: &mut Writer, (topic, number): PartitionId) {
+    out.raw(topic.as_bytes());
+    out.i32(number);
+}
+
+fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionId, RecordError> {
+    Ok((Uuid::from_bytes(reader.raw("topic id")?), reader.i32("partition")?))
+}
+
+fn write_window(out: &mut Writer, FencedWindow { term, token, serial, window }: &FencedWindow) {
+    [term, token, serial].into_iter().for_each(|number| out.raw(&number.to_be_bytes()));
+    out.i64(window.start.unwrap_or(-1));
+    out.count(window.runs.len());
+    for run in &window.runs {
+        out.i64(run.length);
+        out.raw(&[run.state as u8, run.delivery_count]);
+    }
+}
+
+fn read_window(reader: &mut Reader<'_>) -> Result<FencedWindow, RecordError> {
+    use RecordState::{Available, Exhausted, Finished, Rejected};
+    let mut number = |field| reader.raw(field).map(u64::from_be_bytes);
+    let (term, token, serial) = (number("term")?, number("token")?, number("serial")?);
+    let start = Some(reader.i64("start offset")?).filter(|start| *start >= 0);
+    let mut end = start;
+    let runs = reader.array("runs", |reader| {
+        let (length, [state, delivery_count]) = (reader.i64("length")?, reader.raw("state")?);
+        end = end.and_then(|end| end.checked_add(length)).filter(|_| length > 0);
+        let state = [Available, Finished, Rejected, Exhausted].get(usize::from(state)).copied();
+        let state = end.and(state).ok_or(RecordError::Malformed("run"))?;
+        Ok(Run { length, state, delivery_count })
+    })?;
+    Ok(FencedWindow { term, token, serial, window: Window { start, runs } })
+}
+
+fn write_subscription(out: &mut Writer, member: &Subscription) {
+    out.nullable(member.rack.as_deref());
+    out.string(&member.client_id);
+    out.string(&member.client_host);
+    out.count(member.topics.len());
+    member.topics.iter().for_each(|topic| out.string(topic));
+    out.i32(member.session_timeout_ms);
+}
+
+fn read_subscription(reader: &mut Reader<'_>) -> Result<Subscription, RecordError> {
+    Ok(Subscription {
+        rack: reader.nullable("rack")?,
+        client_id: reader.string("client id")?,
+        client_host: reader.string("client host")?,
+        topics: reader.array("topics", |reader| reader.string("topic"))?.into_iter().collect(),
+        session_timeout_ms: reader.i32("session timeout")?,
+    })
+}

@@ -1,0 +1,171 @@
+//! The stored windows of a share group: what leaders of partitions and administrators do with them.
+//!
+//! Only the coordinator creates a window. So a leader's write that arrives after a deletion has no effect, and one that
+//! arrives after a reset has the wrong token. Part of the coordinator; pure.
+
+use uuid::Uuid;
+
+use super::group::{window_bytes, ShareGroup};
+use super::records::ShareRecord;
+use super::{FencedWindow, NamedWindow, Window, WindowError};
+use crate::consumer_groups::consumer_protocol::PartitionId;
+use crate::consumer_groups::coordinator::{Coordinator, Turn};
+use crate::consumer_groups::types::{GroupError, Now};
+
+impl Coordinator {
+    /// Gives a window to the leader with the term in `asked`, and fences its earlier writers.
+    pub fn load_window(
+        &mut self,
+        now: Now,
+        asked: NamedWindow,
+    ) -> Result<NamedWindow, WindowError> {
+        let (stored, term) = (self.stored_window(&asked)?, asked.fenced.term);
+        if term < stored.term {
+            return Err(WindowError::Fenced);
+        }
+        let window = stored.window.clone();
+        let fenced = FencedWindow { term, token: self.new_token(), serial: 0, window };
+        let loaded = NamedWindow { fenced, ..asked };
+        self.write_window(now, loaded.clone());
+        Ok(loaded)
+    }
+
+    /// A serial number that is not new only checks the token.
+    pub fn store_window(&mut self, now: Now, new: NamedWindow) -> Result<(), WindowError> {
+        let stored = self.stored_window(&new)?;
+        if new.fenced.token != stored.token {
+            return Err(WindowError::Fenced);
+        }
+        if new.fenced.serial > stored.serial {
+            self.write_window(now, new);
+        }
+        Ok(())
+    }
+
+    /// All windows of a group, by topic id and partition.
+    pub fn windows(&self, group: &str) -> Result<Vec<(PartitionId, Window)>, GroupError> {
+        let windows = self.find_share_group(group)?.into_iter().flat_map(|it| &it.windows);
+        Ok(windows.map(|(partition, it)| (*partition, it.window.clone())).collect())
+    }
+
+    /// Replaces windows of a group without members, which is created if it is missing. Unknown partitions are skipped.
+    pub fn reset_windows(
+        &mut self,
+        now: Now,
+        group: &str,
+        windows: Vec<(String, Vec<(i32, Window)>)>,
+    ) -> Result<(), GroupError> {
+        let none = ShareGroup::default();
+        let found = self.find_empty_share_group(group)?.unwrap_or(&none);
+        let windows =
+            windows.into_iter().filter_map(|(name, it)| Some((self.catalog.topic(&name)?, it)));
+        let windows = Vec::from_iter(windows);
+        let new: usize =
+            windows.iter().map(|(topic, _)| found.missing_windows(*topic).count()).sum();
+        self.check_room(group, new * window_bytes(group, 0))?;
+        let (epoch, token) = (found.epoch, self.new_token());
+        self.group_or_new(group);
+        let mut turn = self.turn(group, now).expect("the group was created above");
+        turn.write_share(ShareRecord::Epoch(Some(epoch)));
+        for ((id, count), windows) in windows {
+            let is_known = turn.share_group().partitions_of(id).next().is_some();
+            for (number, window) in windows.into_iter().filter(|(it, _)| (0..count).contains(it)) {
+                let term = turn.share_group().windows.get(&(id, number)).map_or(0, |it| it.term);
+                let fenced = FencedWindow { term, token, serial: 0, window };
+                turn.write_share(ShareRecord::Window((id, number), Some(fenced)));
+            }
+            if !is_known {
+                // They would otherwise count as partitions that were added later.
+                turn.add_windows((id, count), Window::default());
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the windows of topics in a group without members. Returns for each topic whether it had any.
+    pub fn delete_windows(
+        &mut self,
+        now: Now,
+        group: &str,
+        topics: &[Uuid],
+    ) -> Result<Vec<bool>, GroupError> {
+        self.find_empty_share_group(group)?;
+        let mut turn = self.turn(group, now).ok_or(GroupError::GroupIdNotFound)?;
+        Ok(topics.iter().map(|topic| turn.forget_windows(*topic)).collect())
+    }
+
+    fn find_empty_share_group(&self, group: &str) -> Result<Option<&ShareGroup>, GroupError> {
+        match self.find_share_group(group)? {
+            Some(found) if found.size() > 0 => Err(GroupError::NonEmptyGroup),
+            found => Ok(found),
+        }
+    }
+
+    fn stored_window(&self, named: &NamedWindow) -> Result<&FencedWindow, WindowError> {
+        let group = self.find_share_group(&named.group).ok().flatten();
+        group.and_then(|it| it.windows.get(&named.partition)).ok_or(WindowError::Missing)
+    }
+
+    fn write_window(&mut self, now: Now, NamedWindow { group, partition, fenced }: NamedWindow) {
+        let mut turn = self.turn(&group, now).expect("the group has the window");
+        turn.write_share(ShareRecord::Window(partition, Some(fenced)));
+        self.members_are_unchanged(&group);
+    }
+
+    /// Never 0, which is the token of a window that no leader has loaded.
+    fn new_token(&mut self) -> u64 {
+        u128::from_be_bytes((self.new_uuid)()) as u64 | 1
+    }
+}
+
+impl ShareGroup {
+    /// `topic` is an id and a number of partitions.
+    pub(super) fn missing_windows(
+        &self,
+        topic: (Uuid, i32),
+    ) -> impl Iterator<Item = PartitionId> + '_ {
+        let partitions = (0..topic.1).map(move |number| (topic.0, number));
+        partitions.filter(|partition| !self.windows.contains_key(partition))
+    }
+
+    fn topic_after(&self, topic: Option<Uuid>) -> Option<Uuid> {
+        let from = topic.map_or((Uuid::nil(), i32::MIN), |topic| (topic, i32::MAX));
+        self.windows.range(from..).next().map(|((id, _), _)| *id)
+    }
+}
+
+impl Turn<'_> {
+    /// Gives this window to each partition of the topic that has none.
+    pub(super) fn add_windows(&mut self, topic: (Uuid, i32), window: Window) {
+        let fenced = FencedWindow { window, ..FencedWindow::default() };
+        for partition in Vec::from_iter(self.share_group().missing_windows(topic)) {
+            self.write_share(ShareRecord::Window(partition, Some(fenced.clone())));
+        }
+    }
+
+    fn forget_windows(&mut self, topic: Uuid) -> bool {
+        let partitions = Vec::from_iter(self.share_group().partitions_of(topic));
+        partitions.iter().for_each(|it| self.write_share(ShareRecord::Window(*it, None)));
+        !partitions.is_empty()
+    }
+
+    /// Deletes the windows of the topics that `is_gone` selects, if this is a share group.
+    pub(crate) fn forget_windows_where(&mut self, is_gone: impl Fn(Uuid) -> bool) {
+        let mut last = None;
+        while let Some(topic) = self.group.share_group.as_ref().and_then(|it| it.topic_after(last))
+        {
+            if is_gone(topic) {
+                self.forget_windows(topic);
+            }
+            last = Some(topic);
+        }
+    }
+
+    /// Removes all records of a share group without members.
+    pub(crate) fn dissolve_share_group(&mut self) {
+        if self.group.share_group.is_some() {
+            self.forget_windows_where(|_| true);
+            self.write_share(ShareRecord::Epoch(None));
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The screens of requests to the coordinator of a share group. The group is checked first.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kafka_protocol::messages::*;
+use metadata::access::Resource::{Group, Topic};
+use net::schema::newer::FIRST_FIELD;
+
+use super::caller::{GROUP_DENIED, TOPIC_DENIED};
+use super::{take_denied, Caller, Verdict};
+
+pub(super) fn heartbeat(caller: Caller, request: &ShareGroupHeartbeatRequest) -> Verdict {
+    let mut topics = request.subscribed_topic_names.iter().flatten();
+    let code = match caller.may(Group, &request.group_id) {
+        true if topics.all(|name| caller.may(Topic, name)) => return Verdict::Pass,
+        true => TOPIC_DENIED,
+        false => GROUP_DENIED,
+    };
+    Verdict::refuse(message!(ShareGroupHeartbeatResponse { error_code: code }))
+}
+
+pub(super) fn describe(caller: Caller, request: &mut ShareGroupDescribeRequest) -> Verdict {
+    use share_group_describe_response::DescribedGroup;
+    let refused = |id, code| message!(DescribedGroup { group_id: id, error_code: code });
+    let denied = take_denied(&mut request.group_ids, |id| caller.may(Group, id));
+    amend!(ShareGroupDescribe, |answer| {
+        for group in &mut answer.groups {
+            caller.mask(&mut group.authorized_operations, Group, &group.group_id);
+            let mut topics = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
+            if !topics.all(|it| caller.may(Topic, &it.topic_name)) {
+                *group = refused(group.group_id.clone(), TOPIC_DENIED);
+            }
+        }
+        answer.groups.extend(denied.map(|id| refused(id, GROUP_DENIED)));
+    })
+}
+
+pub(super) fn describe_offsets(
+    caller: Caller,
+    request: &mut DescribeShareGroupOffsetsRequest,
+) -> Verdict {
+    use describe_share_group_offsets_response::*;
+    let groups = take_denied(&mut request.groups, |it| caller.may(Group, &it.group_id)).map(|it| {
+        message!(DescribeShareGroupOffsetsResponseGroup {
+            group_id: it.group_id,
+            error_code: GROUP_DENIED
+        })
+    });
+    let no_lag = (caller.version >= 1).then(|| (FIRST_FIELD, Bytes::from_static(&[0xff; 8])));
+    let partition = |index: &i32| {
+        message!(DescribeShareGroupOffsetsResponsePartition {
+            partition_index: *index,
+            start_offset: -1,
+            error_code: TOPIC_DENIED,
+            unknown_tagged_fields: no_lag.iter().cloned().collect(),
+        })
+    };
+    let mut topics = BTreeMap::<GroupId, Vec<_>>::new();
+    for group in &mut request.groups {
+        let Some(asked) = &mut group.topics else { continue };
+        let denied = take_denied(asked, |it| caller.may(Topic, &it.topic_name)).map(|it| {
+            let partitions = it.partitions.iter().map(partition).collect();
+            message!(DescribeShareGroupOffsetsResponseTopic {
+                topic_name: it.topic_name,
+                partitions: partitions
+            })
+        });
+        topics.entry(group.group_id.clone()).or_default().extend(denied);
+    }
+    amend!(DescribeShareGroupOffsets, |answer| {
+        for group in &mut answer.groups {
+            group.topics.retain(|topic| caller.sees(Topic, &topic.topic_name));
+            group.topics.extend(topics.remove(&group.group_id).unwrap_or_default());
+        }
+        answer.groups.extend(groups);
+    })
+}
+
+pub(super) fn alter_offsets(
+    caller: Caller,
+    request: &mut AlterShareGroupOffsetsRequest,
+) -> Verdict {
+    use alter_share_group_offsets_response::*;
+    if !caller.may(Group, &request.group_id) {
+        return Verdict::refuse(message!(AlterShareGroupOffsetsResponse {
+            error_code: GROUP_DENIED
+        }));
+    }
+    let denied =
+        take_denied(&mut request.topics, |it| caller.may(Topic, &it.topic_name)).map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| {
+                message!(AlterShareGroupOffsetsResponsePartition {
+                    partition_index: it.partition_index,
+                    error_code: TOPIC_DENIED
+                })
+            });
+            message!(AlterShareGroupOffsetsResponseTopic {
+                topic_name: topic.topic_name,
+                partitions: partitions.collect()
+            })
+        });
+    amend!(AlterShareGroupOffsets, |answer| answer.responses.extend(denied))
+}
+
+pub(super) fn delete_offsets(
+    caller: Caller,
+    request: &mut DeleteShareGroupOffsetsRequest,
+) -> Verdict {
+    use delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as Deleted;
+    if !caller.may(Group, &request.group_id) {
+        return Verdict::refuse(message!(DeleteShareGroupOffsetsResponse {
+            error_code: GROUP_DENIED
+        }));
+    }
+    let denied = take_denied(&mut request.topics, |it| caller.may(Topic, &it.topic_name));
+    let denied =
+        denied.map(|it| message!(Deleted { topic_name: it.topic_name, error_code: TOPIC_DENIED }));
+    amend!(DeleteShareGroupOffsets, |answer| answer.responses.extend(denied))
+}

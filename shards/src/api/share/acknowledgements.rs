@@ -1,0 +1,132 @@
+//! Reads ShareFetch and ShareAcknowledge into one form, and checks their acknowledgements. Pure.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use coordinators::consumer_groups::consumer_protocol::PartitionId;
+use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use net::schema::newer::FIRST_FIELD;
+use net::{ErrorCode, StrBytes};
+
+use crate::api::errors::Refusal;
+use crate::queues::delivery::Room;
+use crate::queues::window::{Acknowledgement, Verdict, Wanted};
+
+/// A request of a share session.
+pub struct ShareRequest {
+    pub group: StrBytes,
+    pub member: StrBytes,
+    pub epoch: i32,
+    /// Each partition that has acknowledgements, once.
+    pub acknowledged: Vec<(PartitionId, Result<Vec<Acknowledgement>, ErrorCode>)>,
+    /// None for a ShareAcknowledge.
+    pub fetch: Option<Fetch>,
+}
+
+pub struct Fetch {
+    pub named: Vec<PartitionId>,
+    pub forgotten: BTreeSet<PartitionId>,
+    pub room: Room,
+    pub max_wait: Duration,
+}
+
+/// The first and last offset, and either one type or one for each offset.
+type Batch<'a> = (i64, i64, &'a [i8]);
+
+/// The two APIs have different types with the same fields.
+macro_rules! share_request {
+    ($body:expr, $may_renew:expr, $fetch:expr) => {{
+        let mut batches = std::collections::BTreeMap::<PartitionId, Vec<Batch<'_>>>::new();
+        for topic in &$body.topics {
+            for partition in
+                topic.partitions.iter().filter(|it| !it.acknowledgement_batches.is_empty())
+            {
+                let own = partition.acknowledgement_batches.iter();
+                let own =
+                    own.map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));
+                batches.entry((topic.topic_id, partition.partition_index)).or_default().extend(own);
+            }
+        }
+        let checked = |(partition, it): (_, Vec<_>)| {
+            (partition, read(&it, $may_renew).ok_or(ErrorCode::InvalidRequest))
+        };
+        ShareRequest {
+            group: $body.group_id.clone().unwrap_or_default().0,
+            member: $body.member_id.clone().unwrap_or_default(),
+            epoch: $body.share_session_epoch,
+            acknowledged: batches.into_iter().map(checked).collect(),
+            fetch: $fetch,
+        }
+    }};
+}
+
+impl ShareRequest {
+    pub fn of_fetch(body: &ShareFetchRequest, version: i16) -> Result<ShareRequest, Refusal> {
+        let [mode, is_renewal] =
+            [0, 1].map(|number| new_field(&body.unknown_tagged_fields, number, version));
+        let limits = [body.max_wait_ms, body.min_bytes, body.max_bytes, body.max_records];
+        if is_renewal != 0 && limits != [0; 4] {
+            let message =
+                "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0.";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
+        let wanted = Wanted {
+            records: body.max_records.into(),
+            is_exact: mode == 1,
+            range_records: body.batch_size.into(),
+        };
+        let named = body
+            .topics
+            .iter()
+            .flat_map(|it| it.partitions.iter().map(|one| (it.topic_id, one.partition_index)));
+        let mut forgotten = BTreeSet::new();
+        for topic in &body.forgotten_topics_data {
+            forgotten.extend(topic.partitions.iter().map(|number| (topic.topic_id, *number)));
+        }
+        let fetch = Fetch {
+            named: named.collect(),
+            forgotten,
+            room: Room { wanted, bytes: body.max_bytes.max(0) as usize, is_empty: true },
+            max_wait: Duration::from_millis(body.max_wait_ms.max(0) as u64),
+        };
+        Ok(share_request!(body, is_renewal != 0, Some(fetch)))
+    }
+
+    pub fn of_acknowledge(body: &ShareAcknowledgeRequest, version: i16) -> ShareRequest {
+        share_request!(body, new_field(&body.unknown_tagged_fields, 0, version) != 0, None)
+    }
+}
+
+/// A byte that version 2 has added; 0 in version 1.
+fn new_field(
+    fields: &std::collections::BTreeMap<i32, bytes::Bytes>,
+    number: i32,
+    version: i16,
+) -> u8 {
+    let field = fields.get(&(FIRST_FIELD + number)).filter(|_| version >= 2);
+    field.and_then(|it| it.first().copied()).unwrap_or(0)
+}
+
+/// `None` if the batches are not ascending, or have a wrong type or number of types.
+fn read(batches: &[Batch<'_>], may_renew: bool) -> Option<Vec<Acknowledgement>> {
+    use Verdict::{Accept, Gap, Reject, Release, Renew};
+    let verdicts = &[Gap, Accept, Release, Reject, Renew][..4 + usize::from(may_renew)];
+    let mut all = Vec::<Acknowledgement>::new();
+    for &(first, last, types) in batches {
+        let (end, previous) = (last.checked_add(1)?, all.last().map_or(0, |(it, _)| it.end));
+        (previous <= first && first < end).then_some(())?;
+        let each = if types.len() == 1 {
+            end - first
+        } else {
+            (types.len() as i64 == end - first).then_some(1)?
+        };
+        for (from, kind) in types.iter().enumerate().map(|(at, kind)| (first + at as i64, kind)) {
+            let verdict = *verdicts.get(usize::try_from(*kind).ok()?)?;
+            match all.last_mut().filter(|(offsets, it)| offsets.end == from && *it == verdict) {
+                Some((offsets, _)) => offsets.end = from + each,
+                None => all.push((from..from + each, verdict)),
+            }
+        }
+    }
+    Some(all)
+}

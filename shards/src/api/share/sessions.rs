@@ -1,0 +1,148 @@
+//! Share sessions: which partitions a member fetches from this node, and the epoch of its next request.
+//!
+//! A session belongs to its connection, and ends with it. Its end releases the records that were acquired through it.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::Arc;
+
+use coordinators::consumer_groups::consumer_protocol::PartitionId;
+use indexmap::IndexSet;
+use net::allowances::{Claimant, Share};
+use net::{ConnectionContext, ErrorCode};
+use rt::ShardId;
+
+use crate::api::errors::Refusal;
+use crate::queues::window::Holder;
+use crate::queues::Queues;
+use crate::shard::Broker;
+
+/// The epochs that open and close a session.
+pub const OPEN: i32 = 0;
+pub const CLOSE: i32 = -1;
+
+const SESSION_BYTES: usize = 1024;
+const PARTITION_BYTES: usize = 128;
+
+/// Those of one connection, by group and member.
+#[derive(Default)]
+struct Sessions(RefCell<BTreeMap<Names, Rc<RefCell<Session>>>>);
+
+type Names = (Arc<str>, Arc<str>);
+
+/// What the shards of a node share.
+#[derive(Default)]
+struct NodeSessions {
+    open: AtomicUsize,
+    opened: AtomicU64,
+}
+
+pub struct Session {
+    pub holder: Holder,
+    pub partitions: IndexSet<PartitionId>,
+    /// The shards on which it may hold records.
+    pub shards: BTreeSet<ShardId>,
+    next_epoch: i32,
+    broker: Broker,
+    node: Arc<NodeSessions>,
+    memory: Share,
+}
+
+/// Finds, opens or closes the session of a request. A closed one ends when the caller drops it.
+pub fn enter(
+    broker: &Broker,
+    context: &ConnectionContext,
+    (group, member): (&str, &str),
+    epoch: i32,
+    sessions_max: usize,
+) -> Result<Rc<RefCell<Session>>, Refusal> {
+    let key = (Arc::<str>::from(group), Arc::<str>::from(member));
+    let mut sessions = context.sessions::<Sessions>().0.borrow_mut();
+    if epoch == OPEN && !sessions.contains_key(&key) {
+        sessions
+            .insert(key.clone(), Rc::new(Session::open(broker, key.clone(), sessions_max)?.into()));
+    }
+    let found = if epoch == CLOSE { sessions.remove(&key) } else { sessions.get(&key).cloned() };
+    let unknown = || {
+        Refusal::new(ErrorCode::ShareSessionNotFound, "This connection has no such share session.")
+    };
+    let found = found.ok_or_else(unknown)?;
+    let mut session = found.borrow_mut();
+    match epoch {
+        // The member keeps its records.
+        OPEN => session.partitions.clear(),
+        _ if epoch == CLOSE || epoch == session.next_epoch => {}
+        _ => {
+            let message = format!("The share session expects epoch {}.", session.next_epoch);
+            return Err(Refusal::new(ErrorCode::InvalidShareSessionEpoch, message));
+        }
+    }
+    session.next_epoch = epoch.checked_add(1).unwrap_or(1);
+    drop(session);
+    Ok(found)
+}
+
+impl Session {
+    fn open(broker: &Broker, (group, member): Names, most: usize) -> Result<Session, Refusal> {
+        let (node, allowance) =
+            (broker.shard().common(Arc::<NodeSessions>::default), &broker.allowances().groups);
+        if !allowance.admits(SESSION_BYTES + group.len(), Claimant::Known) {
+            return Err(no_room(allowance.setting()));
+        }
+        let counted =
+            node.open.fetch_update(Relaxed, Relaxed, |open| (open < most).then_some(open + 1));
+        counted.map_err(|_| no_room("group.share.max.share.sessions"))?;
+        Ok(Session {
+            memory: allowance.share(SESSION_BYTES + group.len()),
+            holder: Holder { group, member, session: node.opened.fetch_add(1, Relaxed) },
+            partitions: IndexSet::new(),
+            shards: BTreeSet::new(),
+            next_epoch: OPEN,
+            broker: broker.clone(),
+            node,
+        })
+    }
+
+    /// Returns the partitions that are new in the session.
+    pub fn update(
+        &mut self,
+        named: &[PartitionId],
+        forgotten: &BTreeSet<PartitionId>,
+    ) -> Result<Vec<PartitionId>, Refusal> {
+        let is_new = |it: &&PartitionId| !self.partitions.contains(*it) && !forgotten.contains(it);
+        let (new, allowance) =
+            (Vec::from_iter(named.iter().filter(is_new).copied()), self.memory.allowance());
+        if !allowance.admits(new.len() * PARTITION_BYTES, Claimant::Known) {
+            return Err(no_room(allowance.setting()));
+        }
+        self.partitions.retain(|partition| !forgotten.contains(partition));
+        self.partitions.extend(&new);
+        self.partitions.shrink_to(2 * self.partitions.len());
+        self.memory
+            .set(SESSION_BYTES + self.holder.group.len() + self.partitions.len() * PARTITION_BYTES);
+        Ok(new)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.node.open.fetch_sub(1, Relaxed);
+        for shard in &self.shards {
+            let holder = self.holder.clone();
+            // The synchronous part of a call runs even if nobody awaits it.
+            drop(self.broker.call(*shard, move |broker| {
+                Queues::of(&broker).release(&holder);
+                ready(())
+            }));
+        }
+    }
+}
+
+fn no_room(setting: &str) -> Refusal {
+    let message =
+        format!("The broker has reached {setting}; raise that setting, or run fewer consumers.");
+    Refusal::new(ErrorCode::ShareSessionLimitReached, message)
+}

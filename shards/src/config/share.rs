@@ -1,0 +1,146 @@
+//! The effective settings of one share group: its own configurations over those of the broker.
+//!
+//! Earlier releases have stored values that are invalid now. Such a text counts as the default. Pure; any shard.
+
+use std::time::Duration;
+
+use metadata::{ConfigResource, Configs, Image, Topic};
+
+use super::group::{number, of_broker};
+use super::{BrokerView, Settings};
+
+const OFFSET_RESET: &str = "share.auto.offset.reset";
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The topic configuration that allows dead letters.
+pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
+
+pub struct ShareConfig<'a> {
+    own: Option<&'a Configs>,
+    brokers: BrokerView<'a>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetReset {
+    Earliest,
+    Latest,
+    /// The first record of this many milliseconds before now.
+    ByDuration(i64),
+}
+
+impl<'a> ShareConfig<'a> {
+    pub fn of(settings: &'a Settings, image: &'a Image, group: &str) -> ShareConfig<'a> {
+        let own = image.configs(&ConfigResource::Group(group.to_owned())).map(|it| &**it);
+        ShareConfig { own, brokers: BrokerView::new(settings, image) }
+    }
+
+    /// A group configuration, such as `share.session.timeout.ms`.
+    pub fn number(&self, name: &str) -> i32 {
+        number(self.own, &self.brokers, name)
+    }
+
+    /// A limit that only the broker has, such as `group.share.max.size`.
+    pub fn limit(&self, name: &str) -> usize {
+        of_broker(&self.brokers, name).and_then(|it| it.parse().ok()).unwrap_or_default()
+    }
+
+    pub fn lock_duration(&self) -> Duration {
+        Duration::from_millis(self.number("share.record.lock.duration.ms") as u64)
+    }
+
+    pub fn offset_reset(&self) -> OffsetReset {
+        self.text(OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(OffsetReset::Latest)
+    }
+
+    pub fn reads_committed(&self) -> bool {
+        self.text("share.isolation.level") == Some("read_committed")
+    }
+
+    pub fn allows_renewal(&self) -> bool {
+        self.text("share.renew.acknowledge.enable") != Some("false")
+    }
+
+    pub fn dead_letter_topic(&self) -> Option<&'a str> {
+        self.text(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty())
+    }
+
+    pub fn copies_dead_letters(&self) -> bool {
+        self.text("errors.deadletterqueue.copy.record.enable") == Some("true")
+    }
+
+    pub fn dead_letter_prefix(&self) -> &'a str {
+        of_broker(&self.brokers, "errors.deadletterqueue.topic.name.prefix").unwrap_or_default()
+    }
+
+    pub fn creates_dead_letter_topics(&self) -> bool {
+        of_broker(&self.brokers, "errors.deadletterqueue.auto.create.topics.enable") == Some("true")
+    }
+
+    fn text(&self, name: &str) -> Option<&'a str> {
+        let text = self.own?.get(name)?;
+        mistake(name, text).is_none().then_some(text)
+    }
+}
+
+pub fn takes_dead_letters(topic: &Topic) -> bool {
+    topic.configs.get(DEAD_LETTERS_ENABLE).is_some_and(|it| it == "true")
+}
+
+/// What is wrong with the value of a group configuration, beyond the rule of its definition.
+pub(super) fn mistake(name: &str, value: &str) -> Option<&'static str> {
+    match name {
+        OFFSET_RESET if OffsetReset::parse(value).is_none() => Some(
+            "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
+        ),
+        DEAD_LETTER_TOPIC if value.starts_with("__") => {
+            Some("The name of a dead-letter topic must not begin with __.")
+        }
+        _ => None,
+    }
+}
+
+impl OffsetReset {
+    fn parse(text: &str) -> Option<OffsetReset> {
+        match text {
+            "earliest" => Some(OffsetReset::Earliest),
+            "latest" => Some(OffsetReset::Latest),
+            _ => iso_millis(text.strip_prefix("by_duration:")?).map(OffsetReset::ByDuration),
+        }
+    }
+}
+
+/// A duration of ISO 8601 as Java reads it: days, hours, minutes and seconds.
+fn iso_millis(text: &str) -> Option<i64> {
+    let text = text.to_ascii_uppercase();
+    let rest = text.strip_prefix('P').filter(|it| it.ends_with(['D', 'H', 'M', 'S']))?;
+    let (date, time) = rest.split_once('T').unwrap_or((rest, ""));
+    let mut seconds = 0.0;
+    let times = [('H', 3600.0), ('M', 60.0), ('S', 1.0)];
+    for (mut part, units) in [(date, &[('D', 86_400.0)][..]), (time, &times)] {
+        for (unit, factor) in units {
+            let Some((digits, after)) = part.split_once(*unit) else { continue };
+            let is_plain =
+                digits.bytes().all(|it| it.is_ascii_digit() || it == b'.' && *unit == 'S');
+            seconds += digits.parse::<f64>().ok().filter(|_| is_plain)? * factor;
+            part = after;
+        }
+        part.is_empty().then_some(())?;
+    }
+    Some((seconds * 1e3) as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_read_as_by_java() {
+        let valid =
+            [("PT1H", 3_600_000), ("p1dt1m", 86_460_000), ("PT0.5S", 500), ("P2D", 172_800_000)];
+        valid.into_iter().for_each(|(text, ms)| assert_eq!(iso_millis(text), Some(ms), "{text}"));
+        for text in
+            ["", "P", "PT", "1H", "PT-1H", "P1H", "PT1M1H", "PT1.5H", "PTS", "P1M", "PT1e3S"]
+        {
+            assert_eq!(iso_millis(text), None, "{text}");
+        }
+    }
+}

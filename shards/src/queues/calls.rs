@@ -1,0 +1,129 @@
+//! The calls between the leaders of partitions and the coordinators of share groups, from format level 7 on.
+//!
+//! ```text
+//! call 17      load         a window with the leader's term       0 and the window | 1 missing | 2 fenced
+//! call 18      store        windows                               for each: 0 stored | 1 missing | 2 fenced
+//! call 19      bounds                                             log start offset i64, high watermark i64
+//! call 0x8007  dead letters a record batch                        empty, once it is committed
+//! ```
+//! `leader_calls` adds the partition that is asked. A window has the form of its record (`share_protocol/records.rs`), and
+//! the other numbers are little-endian. A call without a response may have had its effect, and can be repeated.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coordinators::consumer_groups::share_protocol::{FencedWindow, NamedWindow, WindowError};
+use coordinators::consumer_groups::OFFSETS_TOPIC;
+use net::batch::Batch;
+use net::ErrorCode;
+use wal::{Fields, GroupId};
+
+use crate::partition::Outcome;
+use crate::shard::coordination::leader_calls::{addressed, ask, home_of};
+use crate::shard::feature::Call;
+use crate::shard::Broker;
+
+const LOAD: u16 = 17;
+const STORE: u16 = 18;
+const BOUNDS: u16 = 19;
+const DEAD_LETTERS: u16 = replication::BULK_KINDS + 7;
+
+/// The pause before a coordinator is asked again. It adds to the time of a failover.
+pub(super) const RETRY: Duration = Duration::from_millis(25);
+/// Each queue loads by itself, so a long outage must not keep them all busy.
+const LOAD_RETRY_MAX: Duration = Duration::from_millis(200);
+
+pub(super) fn table() -> &'static [Call] {
+    crate::calls! { broker, body;
+        LOAD, Any => respond_to_load(&broker, &body).await;
+        STORE, Any => respond_to_store(&broker, &body).await;
+        BOUNDS, Any => respond_to_bounds(&broker, &body);
+        DEAD_LETTERS, Any => append(&broker, &body).await;
+    }
+}
+
+/// The partition of `__consumer_offsets` that has a group.
+pub(super) fn home(broker: &Broker, group: &str) -> Option<GroupId> {
+    broker.with_image(|image| home_of(image, OFFSETS_TOPIC, group)).map(|(home, _)| home)
+}
+
+/// Asks until the coordinator responds.
+pub(super) async fn load(broker: &Broker, asked: NamedWindow) -> Result<FencedWindow, ErrorCode> {
+    let (question, mut pause) = (asked.encode(), RETRY);
+    loop {
+        let home = home(broker, &asked.group).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        match ask(broker, home, LOAD, &[&question]).await.as_deref() {
+            Some([0, window @ ..]) => {
+                let loaded = NamedWindow::decode_all(window).ok().and_then(|mut it| it.pop());
+                return loaded.map(|it| it.fenced).ok_or(ErrorCode::UnknownServerError);
+            }
+            Some([code]) if *code == WindowError::Fenced as u8 => {
+                return Err(ErrorCode::NotLeaderOrFollower)
+            }
+            Some(_) => return Err(ErrorCode::UnknownTopicOrPartition),
+            None => broker.shard().sleep(pause).await,
+        }
+        pause = (2 * pause).min(LOAD_RETRY_MAX);
+    }
+}
+
+async fn respond_to_load(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let (partition, window) = addressed(broker, question)?;
+    let (number, asked) =
+        (partition.borrow().identity().partition, NamedWindow::decode_all(window).ok()?.pop()?);
+    Some(match broker.coordinators().load_window(number, asked).await.ok()? {
+        Ok(loaded) => [&[0][..], &loaded.encode()].concat().into(),
+        Err(error) => vec![error as u8].into(),
+    })
+}
+
+/// Whether each window is stored.
+pub(super) async fn store(broker: &Broker, home: GroupId, windows: &[Bytes]) -> Option<Vec<bool>> {
+    let fields = Vec::from_iter(windows.iter().map(|window| &window[..]));
+    let codes = ask(broker, home, STORE, &fields).await.filter(|it| it.len() == windows.len())?;
+    Some(codes.iter().map(|code| *code == 0).collect())
+}
+
+async fn respond_to_store(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let (partition, windows) = addressed(broker, question)?;
+    let (number, windows) =
+        (partition.borrow().identity().partition, NamedWindow::decode_all(windows).ok()?);
+    let outcomes = broker.coordinators().store_windows(number, windows).await.ok()?;
+    Some(outcomes.into_iter().map(|it| it.err().map_or(0, |error| error as u8)).collect())
+}
+
+/// The offsets of a partition's log, if its leader responds.
+pub async fn bounds(broker: &Broker, partition: GroupId) -> Option<Range<i64>> {
+    let response = ask(broker, partition, BOUNDS, &[]).await?;
+    let mut fields = Fields::new(&response);
+    Some(fields.i64().ok()?..fields.i64().ok()?)
+}
+
+fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let partition = addressed(broker, question)?.0;
+    let offsets = [partition.borrow().log_start(), partition.borrow().high_watermark()];
+    Some(offsets.map(i64::to_le_bytes).concat().into())
+}
+
+/// Whether the batch is committed.
+pub(super) async fn write_dead_letters(broker: &Broker, partition: GroupId, batch: &Batch) -> bool {
+    ask(broker, partition, DEAD_LETTERS, &[&batch.bytes]).await.is_some()
+}
+
+/// As a produce with `acks=all`.
+async fn append(broker: &Broker, question: &Bytes) -> Option<Bytes> {
+    let (partition, batch) = addressed(broker, question)?;
+    let batch = Batch::split_from(&mut question.slice_ref(batch)).ok()?;
+    batch.check_crc().ok()?;
+    let commit = {
+        let mut partition = partition.borrow_mut();
+        partition.has_min_in_sync().then_some(())?;
+        let appended = partition.append_of_client(&batch).ok()?;
+        let (bytes, records) = (batch.bytes.len() as u64, batch.header.record_count as u64);
+        partition.traffic().appended(bytes, records);
+        broker.stats().appended(bytes, records);
+        partition.wait_for_commit(appended.index)
+    };
+    (commit.await == Outcome::Done).then(Bytes::new)
+}

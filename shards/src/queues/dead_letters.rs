@@ -1,0 +1,222 @@
+//! Writes a record to the group's dead-letter topic for each rejected or exhausted one (KIP-1191).
+//!
+//! A letter is written after the rejection is stored, and its offset is archived after the letter is committed. So a
+//! failover can repeat a letter, but never loses one. Only a wrong configuration archives an offset without a letter.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use coordinators::consumer_groups::share_protocol::RecordState;
+use net::batch::{Batch, Batches};
+use net::builder::BatchBuilder;
+use net::records::DecompressedRecords;
+use net::ErrorCode;
+use wal::GroupId;
+
+use super::queue::Queue;
+use super::{calls, delivery};
+use crate::config::share::{takes_dead_letters, DEAD_LETTERS_ENABLE};
+use crate::fetch;
+
+/// The most letters of a round, and the most bytes that it reads or copies before it stops.
+const LETTERS_MAX: usize = 500;
+const ROUND_BYTES: usize = 1 << 20;
+/// Records of a batch that is larger when it is decompressed are not copied.
+const DECOMPRESSED_MAX_BYTES: usize = 64 << 20;
+const BATCH_MAX_BYTES: usize = replication::BULK_MAX_BYTES - 1024;
+const RETRY: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// An offset, why it is dead, and its delivery count.
+type Letter = (i64, RecordState, u8);
+/// Keys and values by offset.
+type Copies = BTreeMap<i64, [Option<Vec<u8>>; 2]>;
+
+enum Obstacle {
+    Temporary,
+    /// What the operator must change.
+    Configuration(String),
+}
+
+struct Destination {
+    partition: GroupId,
+    batch_max_bytes: usize,
+}
+
+/// Returns when the queue has closed.
+pub(super) async fn write_all(queue: &Rc<Queue>) {
+    let mut pause = RETRY;
+    while queue.is_open() {
+        let letters = queue
+            .look(|it| Vec::from_iter(it.dead_letters().take(LETTERS_MAX)))
+            .unwrap_or_default();
+        if letters.is_empty() {
+            queue.changed.notified().await;
+            continue;
+        }
+        if !queue.stored(queue.version()).await {
+            return;
+        }
+        let done = match write(queue, &letters).await {
+            Ok(count) => {
+                queue.queues.counts.wrote_dead_letters(count);
+                count
+            }
+            Err(Obstacle::Configuration(why)) => {
+                queue.queues.counts.dropped_dead_letters(queue, letters.len(), &why);
+                letters.len()
+            }
+            Err(Obstacle::Temporary) => {
+                queue.broker.shard().sleep(pause).await;
+                pause = (2 * pause).min(RETRY_MAX);
+                continue;
+            }
+        };
+        pause = RETRY;
+        queue.change(|window, _| window.archive(letters[..done].iter().map(|letter| letter.0)));
+    }
+}
+
+/// Writes the first letters, at least one, and returns their number.
+async fn write(queue: &Queue, mut letters: &[Letter]) -> Result<usize, Obstacle> {
+    let (destination, mut copies) = (destination(queue).await?, Copies::new());
+    if queue.with_config(|config| config.copies_dead_letters()) {
+        let end;
+        (copies, end) = read_copies(queue, letters).await?;
+        letters = &letters[..letters.partition_point(|letter| letter.0 < end).max(1)];
+    }
+    let Some(batch) = build(queue, letters, &copies, destination.batch_max_bytes) else {
+        return Err(Obstacle::Configuration(
+            "raise max.message.bytes of the dead-letter topic".to_owned(),
+        ));
+    };
+    let is_written = calls::write_dead_letters(&queue.broker, destination.partition, &batch).await;
+    is_written.then_some(batch.header.record_count as usize).ok_or(Obstacle::Temporary)
+}
+
+async fn destination(queue: &Queue) -> Result<Destination, Obstacle> {
+    let wrong = |why: String| Err(Obstacle::Configuration(why));
+    let (name, prefix, creates) = queue.with_config(|it| {
+        let name = it.dead_letter_topic().unwrap_or_default().to_owned();
+        (name, it.dead_letter_prefix().to_owned(), it.creates_dead_letter_topics())
+    });
+    let (broker, source) = (&queue.broker, queue.partition.borrow().identity().clone());
+    if name.is_empty() || !name.starts_with(&prefix) || name == *source.topic {
+        return wrong(format!("set errors.deadletterqueue.topic.name to another topic whose name begins with {prefix:?}"));
+    }
+    if creates && broker.image().topic(&name).is_none() {
+        match (queue.queues.create_topic)(broker.clone(), name.clone()).await {
+            // Too few nodes may be up for a while.
+            Err(code) if code.is_retriable() || code == ErrorCode::InvalidReplicationFactor => {
+                return Err(Obstacle::Temporary)
+            }
+            _ => {}
+        }
+    }
+    let image = broker.image();
+    let Some(topic) = image.topic(&name).filter(|topic| takes_dead_letters(topic)) else {
+        return wrong(format!("create the topic {name:.255} with {DEAD_LETTERS_ENABLE}=true"));
+    };
+    let config = broker.topic_config(topic.id).ok_or(Obstacle::Temporary)?;
+    if config.cleanup.compact {
+        return wrong(format!("remove compact from cleanup.policy of the topic {name}"));
+    }
+    Ok(Destination {
+        partition: topic.partitions[source.partition as usize % topic.partitions.len()].group,
+        batch_max_bytes: (config.max_message_bytes as usize).min(BATCH_MAX_BYTES),
+    })
+}
+
+/// The records of the letters below the returned offset, as far as the log still has them.
+async fn read_copies(queue: &Queue, letters: &[Letter]) -> Result<(Copies, i64), Obstacle> {
+    let (item, log_start) =
+        (delivery::item(queue, letters[0].0, false), queue.partition.borrow().log_start());
+    if item.ask.fetch_offset < log_start {
+        return Ok((Copies::new(), log_start));
+    }
+    let found = delivery::read(queue, item, ROUND_BYTES).await;
+    if found.is_loading {
+        fetch::wait(&|group| queue.broker.find_partition(group), vec![item]).await;
+    }
+    if found.error != ErrorCode::None || found.records.is_empty() {
+        return Err(Obstacle::Temporary);
+    }
+    let offsets = Vec::from_iter(letters.iter().map(|letter| letter.0));
+    let batches = found.records.into_iter().flat_map(Batches::new).flatten();
+    queue
+        .broker
+        .shard()
+        .blocking(move || copy(batches, &offsets))
+        .await
+        .or(Err(Obstacle::Temporary))
+}
+
+fn copy(batches: impl Iterator<Item = Batch>, offsets: &[i64]) -> (Copies, i64) {
+    let (mut copies, mut end, mut bytes) = (Copies::new(), 0, 0);
+    for batch in batches {
+        end = batch.header.next_offset();
+        let next = offsets.get(offsets.partition_point(|it| *it < batch.header.base_offset));
+        if batch.header.is_control() || next.is_none_or(|next| *next >= end) {
+            continue;
+        }
+        let Ok(records) = DecompressedRecords::new(&batch, DECOMPRESSED_MAX_BYTES) else {
+            continue;
+        };
+        for record in
+            records.iter().flatten().filter(|it| offsets.binary_search(&it.offset).is_ok())
+        {
+            let fields = [record.key, record.value];
+            bytes += fields.iter().flatten().map(|field| field.len()).sum::<usize>();
+            copies.insert(record.offset, fields.map(|field| field.map(<[u8]>::to_vec)));
+            if bytes >= ROUND_BYTES {
+                return (copies, record.offset + 1);
+            }
+        }
+    }
+    (copies, end)
+}
+
+/// A batch of as many letters as fit. One that is too long by itself loses its key and value.
+fn build(queue: &Queue, letters: &[Letter], copies: &Copies, max_bytes: usize) -> Option<Batch> {
+    /// The most that a record takes besides its key, its value, and the values of its headers.
+    const OVERHEAD_BYTES: usize = 200;
+    let (source, now_ms) =
+        (queue.partition.borrow().identity().clone(), queue.broker.shard().wall_ms());
+    let mut builder = BatchBuilder::new();
+    for (offset, state, count) in letters {
+        let message = match state {
+            RecordState::Rejected => "Offset rejected by client.",
+            _ => "Offset delivery count exceeded the threshold.",
+        };
+        let [partition, at, count] =
+            [source.partition.into(), *offset, (*count).into()].map(|it| it.to_string());
+        let headers = [
+            ("__dlq.errors.topic", &*source.topic),
+            ("__dlq.errors.partition", &partition),
+            ("__dlq.errors.offset", &at),
+            ("__dlq.errors.group", &queue.group),
+            ("__dlq.errors.delivery.count", &count),
+            ("__dlq.errors.message", message),
+        ];
+        let bare = builder.size_bytes()
+            + OVERHEAD_BYTES
+            + headers.iter().map(|it| it.1.len()).sum::<usize>();
+        let mut fields = copies
+            .get(offset)
+            .map_or([None, None], |[key, value]| [key.as_deref(), value.as_deref()]);
+        if bare + fields.iter().flatten().map(|field| field.len()).sum::<usize>() > max_bytes {
+            if builder.record_count() > 0 || bare > max_bytes {
+                break;
+            }
+            fields = [None, None];
+        }
+        builder.push(
+            now_ms,
+            fields[0],
+            fields[1],
+            &headers.map(|(name, it)| (name, Some(it.as_bytes()))),
+        );
+    }
+    builder.build().ok()
+}

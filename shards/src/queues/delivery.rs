@@ -1,0 +1,178 @@
+//! Reads records for a ShareFetch and acquires them, on the shard that leads their partitions.
+//!
+//! An offset counts as a gap only if a batch that was read passes over it, or has nothing to deliver. A read that returns
+//! nothing, because it has failed or waits for the bucket, changes nothing.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use net::batch::{Batch, Batches};
+use net::wire::share::AcquiredRecords;
+use net::ErrorCode;
+use wal::GroupId;
+
+use super::queue::Queue;
+use super::window::{Holder, Piece, Wanted};
+use super::Queues;
+use crate::fetch::sessions::Ask;
+use crate::fetch::{self, FetchedPartition, Item};
+use crate::shard::Broker;
+
+/// The size of a read while the size of the records is unknown, and the least size of later ones.
+const FIRST_READ_BYTES: usize = 1 << 20;
+const READ_MIN_BYTES: usize = 16 << 10;
+
+/// What a response still has room for.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    pub wanted: Wanted,
+    pub bytes: usize,
+    /// Whether it has no records yet. Its first batch may exceed `bytes` (KIP-74).
+    pub is_empty: bool,
+}
+
+#[derive(Debug)]
+pub struct Delivery {
+    pub records: Vec<Bytes>,
+    pub acquired: Vec<AcquiredRecords>,
+}
+
+/// The partitions that have records or an error, each by its index in the request.
+pub type Deliveries = Vec<(usize, Result<Delivery, ErrorCode>)>;
+
+impl Room {
+    pub fn is_full(&self) -> bool {
+        self.wanted.records <= 0 || self.bytes == 0
+    }
+}
+
+/// Acquires records from one partition after the other, without waiting for any.
+pub async fn acquire(
+    broker: Broker,
+    holder: Holder,
+    partitions: Vec<(usize, GroupId)>,
+    mut room: Room,
+) -> (Deliveries, Room) {
+    let (queues, mut deliveries) = (Queues::of(&broker), Deliveries::new());
+    for (slot, partition) in partitions {
+        if room.is_full() {
+            break;
+        }
+        let delivered = match queues.open(&broker, &holder.group, partition) {
+            Ok(queue) => deliver(&queue, &holder, &mut room).await,
+            Err(error) => Err(error),
+        };
+        deliveries.extend(delivered.transpose().map(|it| (slot, it)));
+    }
+    (deliveries, room)
+}
+
+async fn deliver(
+    queue: &Rc<Queue>,
+    holder: &Holder,
+    room: &mut Room,
+) -> Result<Option<Delivery>, ErrorCode> {
+    let _turn = queue.reading.acquire(1).await;
+    let Some(from) = queue.next_offset()? else { return Ok(None) };
+    let settings = queue.settings();
+    let records = room.wanted.records.min(settings.rules.window_limit) as usize;
+    let expected = match queue.record_bytes.get() {
+        0 => FIRST_READ_BYTES,
+        each => each * (records + records / 8) + READ_MIN_BYTES,
+    };
+    let mut found =
+        read(queue, item(queue, from, settings.reads_committed), expected.min(room.bytes)).await;
+    match found.error {
+        // Retention has overtaken the read.
+        ErrorCode::OffsetOutOfRange => return Ok(None),
+        error => error.is_none().then_some(()).ok_or(error)?,
+    }
+    fetch::fit(&mut found.records, room.bytes, room.is_empty);
+    let batches =
+        found.records.iter().cloned().flat_map(Batches::new).collect::<Result<Vec<_>, _>>();
+    let batches = batches.or(Err(ErrorCode::KafkaStorageError))?;
+    let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(None) };
+    let offsets = (last.header.next_offset() - first.header.base_offset).max(1) as usize;
+    queue.record_bytes.set(found.bytes().div_ceil(offsets));
+    let (pieces, until) =
+        (pieces(from, &batches, &found), queue.broker.shard().now() + settings.lock_duration);
+    let acquired =
+        queue.change(|window, it| window.acquire(&pieces, (holder, until), room.wanted, it.rules));
+    let Some(acquired) = acquired.filter(|it| !it.is_empty()) else { return Ok(None) };
+    let has_acquired = |batch: &Batch| {
+        let at = acquired.partition_point(|it| it.offsets.end <= batch.header.base_offset);
+        acquired.get(at).is_some_and(|it| it.offsets.start < batch.header.next_offset())
+    };
+    let records = Vec::from_iter(batches.into_iter().filter(has_acquired).map(|it| it.bytes));
+    room.wanted.records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+    room.bytes = room.bytes.saturating_sub(records.iter().map(Bytes::len).sum());
+    room.is_empty = false;
+    Ok(Some(Delivery { records, acquired }))
+}
+
+/// Returns at least one batch, if there is any.
+pub(super) async fn read(queue: &Queue, item: Item, max_bytes: usize) -> FetchedPartition {
+    let find = |group| queue.broker.find_partition(group);
+    fetch::read(&find, vec![item], max_bytes).await.pop().expect("each item has a result")
+}
+
+pub(super) fn item(queue: &Queue, fetch_offset: i64, read_committed: bool) -> Item {
+    let ask =
+        Ask { fetch_offset, current_leader_epoch: -1, last_fetched_epoch: -1, max_bytes: i32::MAX };
+    let group = queue.raft_group();
+    Item { slot: 0, group, ask, read_committed, from_follower: false, may_be_outdated: false }
+}
+
+/// As in Kafka, transaction markers are delivered, and the client reports them as gaps.
+fn pieces(from: i64, batches: &[Batch], found: &FetchedPartition) -> Vec<Piece> {
+    let mut aborted = BTreeMap::new();
+    aborted.extend(
+        found.aborted.iter().map(|it| ((it.producer_id, it.first_offset), it.marker_offset)),
+    );
+    let (mut pieces, mut end) = (Vec::<Piece>::with_capacity(batches.len()), from);
+    for Batch { header, .. } in batches {
+        let (producer, offsets) = (header.producer_id, header.base_offset..header.next_offset());
+        let mut transactions = aborted.range((producer, i64::MIN)..=(producer, offsets.start));
+        let is_gap = match header.is_control() {
+            // The placeholder of a repair.
+            true => !header.has_producer(),
+            false if header.record_count == 0 => true,
+            false => {
+                header.is_transactional()
+                    && transactions.next_back().is_some_and(|(_, it)| offsets.start < *it)
+            }
+        };
+        pieces.extend(
+            (end < offsets.start).then_some(Piece { offsets: end..offsets.start, is_gap: true }),
+        );
+        end = offsets.end;
+        pieces.push(Piece { offsets, is_gap });
+    }
+    pieces
+}
+
+/// Waits until one of the partitions may have records for the group, or must be asked again for another reason.
+pub async fn wait(broker: Broker, holder: Holder, partitions: Vec<(usize, GroupId)>) {
+    let (queues, mut changes, mut items) = (Queues::of(&broker), Vec::new(), Vec::new());
+    for (_, partition) in partitions {
+        let queue = match queues.open(&broker, &holder.group, partition) {
+            Ok(queue) => queue,
+            Err(ErrorCode::UnknownTopicOrPartition) => continue,
+            Err(_) => return,
+        };
+        match queue.next_offset() {
+            Ok(from) => {
+                items.extend(from.map(|it| item(&queue, it, queue.settings().reads_committed)))
+            }
+            Err(ErrorCode::UnknownTopicOrPartition) => {}
+            Err(_) => return,
+        }
+        changes.push(queue.changed.notified());
+    }
+    let find = |group| broker.find_partition(group);
+    match changes.is_empty() {
+        true => std::future::pending().await,
+        false => drop(rt::either(rt::first(changes), fetch::wait(&find, items)).await),
+    }
+}

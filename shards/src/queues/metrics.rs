@@ -1,0 +1,100 @@
+//! The counters of the queues of one shard.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+use rt::Instant;
+
+use super::queue::Queue;
+use super::window::Tally;
+use crate::shard::samples::{Labels, Samples};
+use crate::shard::Broker;
+
+const STORE_MAX_US: u64 = 60_000_000;
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct Counts {
+    records: Cell<Tally>,
+    dead_letters: Cell<u64>,
+    dropped_letters: Cell<u64>,
+    warned_at: Cell<Option<Instant>>,
+    store_us: RefCell<Histogram<u64>>,
+}
+
+impl Default for Counts {
+    fn default() -> Counts {
+        let (records, dead_letters, dropped_letters, warned_at) = Default::default();
+        let store_us =
+            Histogram::new_with_bounds(1, STORE_MAX_US, 1).expect("constant, legal bounds");
+        Counts { records, dead_letters, dropped_letters, warned_at, store_us: store_us.into() }
+    }
+}
+
+impl Counts {
+    pub fn add(&self, more: Tally) {
+        self.records.update(|it| Tally {
+            acquired: it.acquired + more.acquired,
+            accepted: it.accepted + more.accepted,
+            released: it.released + more.released,
+            rejected: it.rejected + more.rejected,
+            expired: it.expired + more.expired,
+            exhausted: it.exhausted + more.exhausted,
+        });
+    }
+
+    pub fn stored(&self, took: Duration) {
+        self.store_us.borrow_mut().saturating_record(took.as_micros() as u64);
+    }
+
+    pub fn wrote_dead_letters(&self, count: usize) {
+        self.dead_letters.update(|it| it + count as u64);
+    }
+
+    pub fn dropped_dead_letters(&self, queue: &Queue, count: usize, remedy: &str) {
+        self.dropped_letters.update(|it| it + count as u64);
+        let now = queue.broker.shard().now();
+        if self.warned_at.get().is_none_or(|at| now > at + WARNING_INTERVAL) {
+            self.warned_at.set(Some(now));
+            let (group, topic) = (&*queue.group, queue.partition.borrow().identity().topic.clone());
+            tracing::warn!(
+                group,
+                topic = &*topic,
+                "records of a share group get no dead letters: {remedy}"
+            );
+        }
+    }
+
+    pub fn add_to(&self, broker: &Broker, samples: &mut Samples, queues: usize) {
+        let (shard, records) = (broker.shard().id().to_string(), self.records.get());
+        for (event, count) in [
+            ("acquired", records.acquired),
+            ("accepted", records.accepted),
+            ("released", records.released),
+            ("rejected", records.rejected),
+            ("expired", records.expired),
+            ("exhausted", records.exhausted),
+        ] {
+            let help = "Records of share groups, by event: acquired, accepted, released, rejected, expired (the lock) or \
+                        exhausted (the delivery count limit).";
+            let labels = Labels::of(&[("shard", &shard), ("event", event)]);
+            samples.counter("chronik_share_records_total", help, &labels, count);
+        }
+        let labels = &Labels::of(&[("shard", &shard)]);
+        let help = "Records that share groups have written to dead-letter topics.";
+        samples.counter("chronik_share_dead_letters_total", help, labels, self.dead_letters.get());
+        let help =
+            "Dead letters that were not written because their topic is missing or unsuitable.";
+        samples.counter(
+            "chronik_share_dead_letters_dropped_total",
+            help,
+            labels,
+            self.dropped_letters.get(),
+        );
+        let help =
+            "Pairs of a share group and a partition whose delivery state the shard has loaded.";
+        samples.gauge("chronik_share_partitions", help, labels, queues as f64);
+        let help = "Time to store acknowledgements at the group coordinator.";
+        samples.latency("chronik_share_store_seconds", help, labels, &self.store_us.borrow());
+    }
+}

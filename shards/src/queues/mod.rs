@@ -1,0 +1,124 @@
+//! The partition leader's side of share groups: which member holds which record.
+//!
+//! A [`queue::Queue`] is one group's window in one partition that this shard leads. It is loaded from the group's
+//! coordinator at the first fetch, and every change is stored there before an acknowledgement is confirmed. Locks are
+//! only in memory. `Partition` knows nothing of queues, so a produce does not pay for them. One instance per shard.
+
+pub mod calls;
+mod dead_letters;
+pub mod delivery;
+mod metrics;
+mod queue;
+mod stores;
+#[cfg(test)]
+mod tests;
+pub mod window;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use net::allowances::Claimant;
+use net::{ErrorCode, LocalFuture};
+use wal::GroupId;
+
+use self::queue::Queue;
+use self::window::{Acknowledgement, Holder};
+use crate::shard::feature::{Call, Feature};
+use crate::shard::samples::Samples;
+use crate::shard::Broker;
+
+/// Creates a dead-letter topic of this name.
+type CreateTopic = fn(Broker, String) -> LocalFuture<Result<(), ErrorCode>>;
+
+/// A share group and a partition.
+type Key = (Arc<str>, GroupId);
+
+pub struct Queues {
+    /// None of them is closed.
+    table: RefCell<BTreeMap<Key, Rc<Queue>>>,
+    stores: stores::Stores,
+    counts: metrics::Counts,
+    create_topic: CreateTopic,
+}
+
+impl Feature for Queues {
+    fn calls(&self) -> &'static [Call] {
+        calls::table()
+    }
+
+    fn metrics(&self, broker: &Broker, samples: &mut Samples) {
+        self.counts.add_to(broker, samples, self.table.borrow().len());
+    }
+}
+
+impl Queues {
+    pub fn new(create_topic: CreateTopic) -> Queues {
+        let (table, stores, counts) = Default::default();
+        Queues { table, stores, counts, create_topic }
+    }
+
+    pub fn of(broker: &Broker) -> Rc<Queues> {
+        broker.feature().expect("every shard has queues")
+    }
+
+    /// A session has added a partition. The group may have been reset or created since its queue was loaded.
+    pub fn check(&self, group: &Arc<str>, partition: GroupId) {
+        self.find(group, partition).into_iter().for_each(|queue| queue.check());
+    }
+
+    /// Applies the acknowledgements of one partition at once. The future resolves when they are stored.
+    pub fn acknowledge(
+        &self,
+        holder: &Holder,
+        partition: GroupId,
+        broker: &Broker,
+        acknowledgements: &[Acknowledgement],
+    ) -> impl Future<Output = Result<(), ErrorCode>> + 'static {
+        let applied = match self.find(&holder.group, partition) {
+            Some(queue) => queue.acknowledge(holder, acknowledgements).map(|it| (queue, it)),
+            None => {
+                queue::led_partition(broker, partition).and(Err(ErrorCode::UnknownTopicOrPartition))
+            }
+        };
+        async move {
+            let (queue, version) = applied?;
+            queue.stored_in_time(version).await
+        }
+    }
+
+    /// A session has ended, so its records are available again.
+    pub fn release(&self, holder: &Holder) {
+        let [first, last] = [0, u64::MAX].map(|it| (holder.group.clone(), GroupId(it)));
+        let queues =
+            Vec::from_iter(self.table.borrow().range(first..=last).map(|(_, it)| it.clone()));
+        queues.iter().for_each(|queue| queue.release(holder));
+    }
+
+    /// The queue, unless it is of an earlier term.
+    fn find(&self, group: &Arc<str>, partition: GroupId) -> Option<Rc<Queue>> {
+        let queue = self.table.borrow().get(&(group.clone(), partition)).cloned()?;
+        queue.is_open().then_some(queue)
+    }
+
+    /// The queue, which begins to load if it is new.
+    fn open(
+        self: &Rc<Self>,
+        broker: &Broker,
+        group: &Arc<str>,
+        partition: GroupId,
+    ) -> Result<Rc<Queue>, ErrorCode> {
+        if let Some(queue) = self.find(group, partition) {
+            return Ok(queue);
+        }
+        let led = queue::led_partition(broker, partition)?;
+        if !broker.allowances().groups.admits(queue::kept_bytes(group, 0), Claimant::Known) {
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        }
+        let queue = Queue::start(broker, self, group, led);
+        self.table.borrow_mut().insert((group.clone(), partition), queue.clone());
+        Ok(queue)
+    }
+}

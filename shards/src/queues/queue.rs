@@ -1,0 +1,386 @@
+//! One share group's window in one partition, for one term of the partition's leader.
+//!
+//! Its task loads the window, expires locks, and writes dead letters. The queue closes when the term ends, when the
+//! coordinator rejects its token, or when it is unused. Nothing is ever rolled back: changes that are not stored by then
+//! are lost with the queue, and none of them was confirmed to a client.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinators::consumer_groups::share_protocol::{self as stored, FencedWindow, NamedWindow};
+use net::allowances::{Claimant, Share};
+use net::ErrorCode;
+use rt::{Instant, Notify, Semaphore};
+use wal::{GroupId, Term};
+
+use super::window::{Acknowledgement, Holder, Rules, Verdict, Window, RUN_BYTES};
+use super::{calls, dead_letters, Queues};
+use crate::config::share::{OffsetReset, ShareConfig};
+use crate::partition::{confirm_leader, PartitionRef};
+use crate::shard::replicas::time_search::search;
+use crate::shard::Broker;
+
+/// An acknowledgement that is not stored within this time gets REQUEST_TIMED_OUT. No record is delivered from then on,
+/// because the next leader would deliver it again.
+const STORE_LIMIT: Duration = Duration::from_secs(5);
+/// After this time without a store, the queue checks its token. After this time without a fetch, it closes.
+const IDLE: Duration = Duration::from_secs(30);
+/// No lock is shorter than this.
+const TICK: Duration = Duration::from_secs(1);
+/// How long a queue that could not be loaded keeps returning its error.
+const FAILURE_KEPT: Duration = Duration::from_millis(250);
+/// The window limit while `groups_max_bytes` is used up.
+const SHORT_WINDOW_LIMIT: i64 = 100;
+const QUEUE_BYTES: usize = 4096;
+
+pub(super) struct Queue {
+    pub broker: Broker,
+    pub queues: Rc<Queues>,
+    pub group: Arc<str>,
+    pub partition: PartitionRef,
+    term: Term,
+    /// None until it is loaded.
+    window: RefCell<Option<Window>>,
+    /// Why it could not be loaded.
+    failure: Cell<Option<ErrorCode>>,
+    is_closed: Cell<bool>,
+    token: Cell<u64>,
+    /// Counts the changes of the window.
+    serial: Cell<u64>,
+    /// Counts changes and checks of the token. `stored <= version`; no record is delivered while `stored < required`.
+    version: Cell<u64>,
+    stored: Cell<u64>,
+    required: Cell<u64>,
+    /// When the last store has succeeded, or the first change after it was made.
+    stored_at: Cell<Instant>,
+    used_at: Cell<Instant>,
+    /// Notified when records may have become available, when a store has succeeded, and at the end.
+    pub changed: Notify,
+    /// Members that read at the same time would all get the same records from the disk.
+    pub reading: Semaphore,
+    /// The bytes for each offset in the last read; 0 before the first one.
+    pub record_bytes: Cell<usize>,
+    pub is_queued_for_store: Cell<bool>,
+    /// With the version of the metadata from which they come.
+    settings: Cell<Option<(u64, Settings)>>,
+    memory: RefCell<Share>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Settings {
+    pub rules: Rules,
+    pub lock_duration: Duration,
+    pub reads_committed: bool,
+    allows_renewal: bool,
+}
+
+pub(super) fn kept_bytes(group: &str, runs: usize) -> usize {
+    QUEUE_BYTES + group.len() + 2 * runs * RUN_BYTES
+}
+
+/// The partition if it can have a queue here, or else the error for the client.
+pub(super) fn led_partition(broker: &Broker, group: GroupId) -> Result<PartitionRef, ErrorCode> {
+    let partition = broker.find_partition(group)?;
+    let error = match partition.borrow() {
+        it if it.is_deleted() => Some(ErrorCode::UnknownTopicOrPartition),
+        it if !it.is_leader() => Some(ErrorCode::NotLeaderOrFollower),
+        it => it.config().is_restoring.then_some(ErrorCode::ReplicaNotAvailable),
+    };
+    error.map_or(Ok(partition), Err)
+}
+
+impl Queue {
+    pub fn start(
+        broker: &Broker,
+        queues: &Rc<Queues>,
+        group: &Arc<str>,
+        partition: PartitionRef,
+    ) -> Rc<Queue> {
+        let (term, now) = (partition.borrow().term(), broker.shard().now());
+        let queue = Rc::new(Queue {
+            broker: broker.clone(),
+            queues: queues.clone(),
+            group: group.clone(),
+            partition,
+            term,
+            window: RefCell::default(),
+            failure: Cell::default(),
+            is_closed: Cell::default(),
+            token: Cell::default(),
+            serial: Cell::default(),
+            version: Cell::default(),
+            stored: Cell::default(),
+            required: Cell::default(),
+            stored_at: Cell::new(now),
+            used_at: Cell::new(now),
+            changed: Notify::new(),
+            reading: Semaphore::new(1),
+            record_bytes: Cell::default(),
+            is_queued_for_store: Cell::default(),
+            settings: Cell::default(),
+            memory: RefCell::new(broker.allowances().groups.share(kept_bytes(group, 0))),
+        });
+        broker.shard().spawn(queue.clone().run()).detach();
+        queue
+    }
+
+    pub fn raft_group(&self) -> GroupId {
+        self.partition.borrow().identity().owner.group
+    }
+
+    /// Closes the queue if its term has ended.
+    pub fn is_open(&self) -> bool {
+        if self.partition.borrow().check_open() != Ok(self.term) {
+            self.close();
+        }
+        !self.is_closed.get()
+    }
+
+    pub fn close(&self) {
+        if !self.is_closed.replace(true) {
+            self.queues.table.borrow_mut().remove(&(self.group.clone(), self.raft_group()));
+            self.changed.notify_all();
+        }
+    }
+
+    pub fn with_config<T>(&self, look: impl FnOnce(ShareConfig<'_>) -> T) -> T {
+        let settings = &self.broker.options().settings;
+        self.broker.with_image(|image| look(ShareConfig::of(settings, image, &self.group)))
+    }
+
+    pub fn settings(&self) -> Settings {
+        let version = self.broker.with_image(|image| image.version());
+        let known = self.settings.get().filter(|(of, _)| *of == version).map(|(_, it)| it);
+        let mut settings = known.unwrap_or_else(|| self.with_config(Settings::of));
+        self.settings.set(Some((version, settings)));
+        if !self.broker.allowances().groups.admits(RUN_BYTES, Claimant::Known) {
+            settings.rules.window_limit = SHORT_WINDOW_LIMIT;
+        }
+        settings
+    }
+
+    /// The offset from which a fetch is to read; `None` if nothing may be delivered now.
+    pub fn next_offset(self: &Rc<Self>) -> Result<Option<i64>, ErrorCode> {
+        let (now, log_start) = (self.broker.shard().now(), self.partition.borrow().log_start());
+        self.used_at.set(now);
+        self.failure.get().map_or(Ok(()), Err)?;
+        self.change(|window, _| window.follow_log_start(log_start));
+        let is_stuck = !self.is_stored() && now > self.stored_at.get() + STORE_LIMIT;
+        let may_deliver = self.is_open() && self.stored.get() >= self.required.get() && !is_stuck;
+        Ok(self.look(|it| it.next_offset(self.settings().rules)).flatten().filter(|_| may_deliver))
+    }
+
+    pub fn look<T>(&self, getter: impl FnOnce(&Window) -> T) -> Option<T> {
+        self.window.borrow().as_ref().map(getter)
+    }
+
+    /// Runs an event, and has the window stored if it has changed. `None` if there is no window.
+    pub fn change<T>(self: &Rc<Self>, event: impl FnOnce(&mut Window, Settings) -> T) -> Option<T> {
+        let mut window = self.window.borrow_mut();
+        let window = window.as_mut().filter(|_| self.is_open())?;
+        let outcome = event(window, self.settings());
+        let (is_changed, tally) = window.take_changes();
+        self.queues.counts.add(tally);
+        self.memory.borrow_mut().set(kept_bytes(&self.group, window.runs()));
+        if is_changed {
+            self.serial.update(|serial| serial + 1);
+            self.store();
+            self.changed.notify_all();
+        }
+        Some(outcome)
+    }
+
+    /// Returns the version that must be stored before the client is told.
+    pub fn acknowledge(
+        self: &Rc<Self>,
+        holder: &Holder,
+        acknowledgements: &[Acknowledgement],
+    ) -> Result<u64, ErrorCode> {
+        let (now, log_start) = (self.broker.shard().now(), self.partition.borrow().log_start());
+        let renewals = acknowledgements.iter().filter(|(_, it)| *it == Verdict::Renew).count();
+        let applied = self.change(|window, settings| {
+            if renewals > 0 && !settings.allows_renewal {
+                return Err(ErrorCode::InvalidRecordState);
+            }
+            window.follow_log_start(log_start);
+            window.acknowledge(
+                holder,
+                acknowledgements,
+                now + settings.lock_duration,
+                settings.rules,
+            )
+        });
+        applied.unwrap_or(Err(ErrorCode::UnknownTopicOrPartition))?;
+        // An offset below the start may be there because of a change that is not stored yet.
+        Ok(if renewals == acknowledgements.len() { 0 } else { self.version.get() })
+    }
+
+    pub fn release(self: &Rc<Self>, holder: &Holder) {
+        self.change(|window, settings| window.release(holder.session, settings.rules));
+    }
+
+    /// Delivers nothing until the coordinator has confirmed the token.
+    pub fn check(self: &Rc<Self>) {
+        if self.failure.get().is_some() {
+            self.close();
+        } else if self.window.borrow().is_some() {
+            self.store();
+            self.required.set(self.version.get());
+        }
+    }
+
+    pub fn version(&self) -> u64 {
+        self.version.get()
+    }
+
+    /// False if the queue has closed before this version was stored.
+    pub async fn stored(&self, version: u64) -> bool {
+        while self.stored.get() < version && !self.is_closed.get() {
+            self.changed.notified().await;
+        }
+        self.stored.get() >= version
+    }
+
+    pub async fn stored_in_time(&self, version: u64) -> Result<(), ErrorCode> {
+        let stored = self.broker.shard().timeout(STORE_LIMIT, self.stored(version)).await;
+        stored
+            .or(Err(ErrorCode::RequestTimedOut))?
+            .then_some(())
+            .ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// What the coordinator gets for a load or a store.
+    pub fn named_window(&self) -> NamedWindow {
+        let partition = self.partition.borrow();
+        let (identity, window) =
+            (partition.identity(), self.look(Window::stored).unwrap_or_default());
+        NamedWindow {
+            group: self.group.to_string(),
+            partition: (identity.topic_id.0, identity.partition),
+            fenced: FencedWindow {
+                term: self.term.0,
+                token: self.token.get(),
+                serial: self.serial.get(),
+                window,
+            },
+        }
+    }
+
+    pub fn note_stored(&self, version: u64) {
+        self.stored.update(|stored| stored.max(version));
+        self.stored_at.set(self.broker.shard().now());
+        self.changed.notify_all();
+    }
+
+    fn is_stored(&self) -> bool {
+        self.stored.get() == self.version.get()
+    }
+
+    fn store(self: &Rc<Self>) {
+        if self.is_stored() {
+            self.stored_at.set(self.broker.shard().now());
+        }
+        self.version.update(|version| version + 1);
+        self.queues.stores.add(self);
+    }
+
+    async fn run(self: Rc<Self>) {
+        let serving = async {
+            match self.load().await {
+                Ok(()) => dead_letters::write_all(&self).await,
+                Err(error) => {
+                    self.failure.set(Some(error));
+                    self.changed.notify_all();
+                    self.broker.shard().sleep(FAILURE_KEPT).await;
+                }
+            }
+        };
+        rt::either(serving, self.keep_time()).await;
+        self.close();
+    }
+
+    async fn load(self: &Rc<Self>) -> Result<(), ErrorCode> {
+        let FencedWindow { token, mut window, .. } =
+            calls::load(&self.broker, self.named_window()).await?;
+        let loaded = window.clone();
+        // A leader that was replaced without knowing it lacks records that the group may have seen.
+        let is_beyond = window.clone().truncate(self.partition.borrow().high_watermark());
+        if (is_beyond || window.start.is_none()) && !confirm_leader(&self.partition).await {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let (identity, end) =
+            (self.partition.borrow().identity().clone(), self.partition.borrow().high_watermark());
+        if window.truncate(end) {
+            let (group, topic, partition) = (&*self.group, &*identity.topic, identity.partition);
+            tracing::warn!(
+                group,
+                topic,
+                partition,
+                "the share group was beyond the end of the log, and continues at offset {end}"
+            );
+        }
+        let start = match window.start {
+            Some(start) => start,
+            None => self.first_offset(end).await?,
+        };
+        self.token.set(token);
+        self.window.replace(Some(Window::new(start, &window.runs)));
+        if (stored::Window { start: Some(start), ..window }) != loaded {
+            // Otherwise the next leader would choose a later start, and skip records.
+            self.serial.set(1);
+            self.check();
+        }
+        self.changed.notify_all();
+        Ok(())
+    }
+
+    async fn first_offset(&self, end: i64) -> Result<i64, ErrorCode> {
+        match self.with_config(|config| config.offset_reset()) {
+            OffsetReset::Earliest => Ok(self.partition.borrow().log_start()),
+            OffsetReset::Latest => Ok(end),
+            OffsetReset::ByDuration(ms) => {
+                let time = self.broker.shard().wall_ms().saturating_sub(ms).max(0);
+                Ok(search(&self.partition, time, end).await?.map_or(end, |hit| hit.offset.0))
+            }
+        }
+    }
+
+    /// Returns when the queue is closed or unused.
+    async fn keep_time(self: &Rc<Self>) {
+        let shard = self.broker.shard();
+        while self.is_open() {
+            let (now, expiry) = (shard.now(), self.look(Window::next_expiry).flatten());
+            let has_letters = self.look(|it| it.dead_letters().next().is_some()) == Some(true);
+            let is_calm = self.is_stored() && expiry.is_none() && !has_letters;
+            if is_calm && now > self.used_at.get() + IDLE {
+                return;
+            }
+            if self.is_stored()
+                && self.window.borrow().is_some()
+                && now > self.stored_at.get() + IDLE
+            {
+                self.store();
+            }
+            shard.sleep_until(expiry.map_or(now + TICK, |it| it.min(now + TICK))).await;
+            self.change(|window, settings| window.expire(shard.now(), settings.rules));
+        }
+    }
+}
+
+impl Settings {
+    fn of(config: ShareConfig<'_>) -> Settings {
+        let rules = Rules {
+            delivery_limit: config.number("share.delivery.count.limit") as u8,
+            window_limit: config.number("share.partition.max.record.locks").into(),
+            has_dead_letters: config.dead_letter_topic().is_some(),
+        };
+        Settings {
+            rules,
+            lock_duration: config.lock_duration(),
+            reads_committed: config.reads_committed(),
+            allows_renewal: config.allows_renewal(),
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Sends changed windows to their coordinators, as a group commit.
+//!
+//! A shard has at most one call in flight to each partition of `__consumer_offsets`. The call carries the present state of
+//! all windows that wait, and a failed one is repeated until its queues close.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use wal::GroupId;
+
+use super::calls::{self, RETRY};
+use super::queue::Queue;
+use super::Queues;
+use crate::shard::Broker;
+
+/// A call takes no further window beyond this size. The longest window has about 230 KB.
+const CALL_BYTES: usize = replication::CALL_MAX_BYTES / 2;
+
+/// A queue, and the version of it that a call carries.
+type Sent = (Rc<Queue>, u64);
+
+#[derive(Default)]
+pub(super) struct Stores {
+    /// By coordinator partition. An entry exists while its task runs.
+    waiting: RefCell<BTreeMap<GroupId, VecDeque<Rc<Queue>>>>,
+}
+
+impl Stores {
+    pub fn add(&self, queue: &Rc<Queue>) {
+        if queue.is_queued_for_store.replace(true) {
+            return;
+        }
+        let Some(home) = calls::home(&queue.broker, &queue.group) else { return queue.close() };
+        let mut waiting = self.waiting.borrow_mut();
+        let waiting = waiting.entry(home).or_insert_with(|| {
+            let sending = send_all(queue.broker.clone(), queue.queues.clone(), home);
+            queue.broker.shard().spawn(sending).detach();
+            VecDeque::new()
+        });
+        waiting.push_back(queue.clone());
+    }
+
+    /// The next queues with their versions, and their windows. `None` ends the task.
+    fn take(&self, home: GroupId) -> Option<(Vec<Sent>, Vec<Bytes>)> {
+        let (mut queues, mut windows, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut waiting = self.waiting.borrow_mut();
+        while bytes < CALL_BYTES {
+            let Some(queue) = waiting.get_mut(&home)?.pop_front() else { break };
+            queue.is_queued_for_store.set(false);
+            if queue.is_open() {
+                let (window, version) = (queue.named_window().encode(), queue.version());
+                bytes += window.len();
+                windows.push(window);
+                queues.push((queue, version));
+            }
+        }
+        if queues.is_empty() {
+            waiting.remove(&home);
+        }
+        (!queues.is_empty()).then_some((queues, windows))
+    }
+}
+
+async fn send_all(broker: Broker, all: Rc<Queues>, home: GroupId) {
+    while let Some((queues, windows)) = all.stores.take(home) {
+        let began = broker.shard().now();
+        let Some(outcomes) = calls::store(&broker, home, &windows).await else {
+            queues.iter().for_each(|(queue, _)| all.stores.add(queue));
+            broker.shard().sleep(RETRY).await;
+            continue;
+        };
+        all.counts.stored(broker.shard().now().saturating_since(began));
+        for ((queue, version), is_stored) in queues.into_iter().zip(outcomes) {
+            if is_stored {
+                queue.note_stored(version)
+            } else {
+                queue.close()
+            }
+        }
+    }
+}

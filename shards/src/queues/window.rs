@@ -1,0 +1,449 @@
+//! The delivery state of one share group in one partition: a state machine without I/O or clock.
+//!
+//! The window reaches from the first unfinished record to the last one that was delivered. It is a list of runs, so
+//! neither a large batch nor a gap in the log costs memory for each offset. A delivery count never falls.
+//!
+//! Events change the window at once. Their caller must not confirm an acknowledgement before it has stored the window.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use coordinators::consumer_groups::share_protocol::{self as stored, RecordState};
+use net::wire::share::AcquiredRecords;
+use net::ErrorCode;
+use rt::Instant;
+
+/// A member's session at this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Holder {
+    pub group: Arc<str>,
+    pub member: Arc<str>,
+    /// Unique on the node. The end of a session releases only its own records.
+    pub session: u64,
+}
+
+/// The group's settings.
+#[derive(Debug, Clone, Copy)]
+pub struct Rules {
+    pub delivery_limit: u8,
+    /// No new record is delivered while the window has this many offsets. It never gets more than twice as many.
+    pub window_limit: i64,
+    pub has_dead_letters: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The offset has no record.
+    Gap,
+    Accept,
+    Release,
+    Reject,
+    Renew,
+}
+
+/// Those of one partition are ascending and disjoint.
+pub type Acknowledgement = (Range<i64>, Verdict);
+
+/// What a fetch still wants.
+#[derive(Debug, Clone, Copy)]
+pub struct Wanted {
+    pub records: i64,
+    /// Whether acquisition stops at `records`, or at the end of that batch (KIP-1206).
+    pub is_exact: bool,
+    /// Acquired ranges are split at the first batch boundary after this many offsets.
+    pub range_records: i64,
+}
+
+/// The offsets of a batch, or those that a read has shown to have nothing to deliver.
+#[derive(Debug, Clone)]
+pub struct Piece {
+    pub offsets: Range<i64>,
+    pub is_gap: bool,
+}
+
+/// Numbers of offsets, for metrics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub acquired: u64,
+    pub accepted: u64,
+    pub released: u64,
+    pub rejected: u64,
+    pub expired: u64,
+    pub exhausted: u64,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Lock {
+    holder: Holder,
+    until: Instant,
+}
+
+#[derive(Debug, Clone)]
+struct Run {
+    offsets: Range<i64>,
+    state: RecordState,
+    delivery_count: u8,
+    /// Set while the records are acquired. Their state is then `Available`.
+    lock: Option<Rc<Lock>>,
+}
+
+/// The runs are consecutive and begin at `start`. Between events, the first one is not finished.
+#[derive(Debug, Default)]
+pub struct Window {
+    start: i64,
+    runs: VecDeque<Run>,
+    /// Retention has deleted the records below it.
+    log_start: i64,
+    /// Whether the stored form has changed since [`Window::take_changes`].
+    is_changed: bool,
+    tally: Tally,
+}
+
+pub const RUN_BYTES: usize = size_of::<Run>();
+
+impl Window {
+    pub fn new(start: i64, runs: &[stored::Run]) -> Window {
+        let mut window = Window { start, ..Window::default() };
+        for &stored::Run { length, state, delivery_count } in runs {
+            let offsets = window.end()..window.end() + length;
+            window.runs.push_back(Run { offsets, state, delivery_count, lock: None });
+        }
+        window.tidy();
+        window
+    }
+
+    /// Acquisitions are not stored, so the next leader offers such records with their previous count.
+    pub fn stored(&self) -> stored::Window {
+        let mut runs = Vec::<stored::Run>::new();
+        for run in &self.runs {
+            let (length, state) = (run.length(), run.state);
+            let delivery_count = run.delivery_count - u8::from(run.lock.is_some());
+            match runs.last_mut() {
+                Some(it) if (it.state, it.delivery_count) == (state, delivery_count) => {
+                    it.length += length
+                }
+                _ => runs.push(stored::Run { length, state, delivery_count }),
+            }
+        }
+        stored::Window { start: Some(self.start), runs }
+    }
+
+    /// Whether the window must be stored, and what has happened to its records, since the last call.
+    pub fn take_changes(&mut self) -> (bool, Tally) {
+        (std::mem::take(&mut self.is_changed), std::mem::take(&mut self.tally))
+    }
+
+    pub fn runs(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// The lowest offset that can be acquired once the log has it.
+    pub fn next_offset(&self, rules: Rules) -> Option<i64> {
+        let again = self.runs.iter().find(|run| run.is_free()).map(|run| run.offsets.start);
+        again.or((self.end() - self.start < rules.window_limit).then(|| self.end()))
+    }
+
+    pub fn next_expiry(&self) -> Option<Instant> {
+        self.runs.iter().filter_map(|run| Some(run.lock.as_ref()?.until)).min()
+    }
+
+    /// The offsets that await their dead letters, each with its state and delivery count.
+    pub fn dead_letters(&self) -> impl Iterator<Item = (i64, RecordState, u8)> + '_ {
+        let dead = self.runs.iter().filter(|run| run.is_dead());
+        dead.flat_map(|run| run.offsets.clone().map(|it| (it, run.state, run.delivery_count)))
+    }
+
+    /// Event: a read from [`Window::next_offset`] has returned these consecutive pieces.
+    pub fn acquire(
+        &mut self,
+        pieces: &[Piece],
+        (holder, until): (&Holder, Instant),
+        wanted: Wanted,
+        rules: Rules,
+    ) -> Vec<AcquiredRecords> {
+        let lock = Rc::new(Lock { holder: holder.clone(), until });
+        let mut taking = Taking { lock, wanted, rules, isolated: None, acquired: Vec::new() };
+        for piece in pieces {
+            // The window may have moved during the read.
+            let offsets = piece.offsets.start.max(self.start)..piece.offsets.end;
+            if offsets.start > self.end() || taking.wanted.records <= 0 {
+                break;
+            }
+            match piece.is_gap {
+                _ if offsets.is_empty() => {}
+                true => self.finish_where(offsets, Run::is_free),
+                false if self.take_batch(offsets, piece, &mut taking) => {}
+                false => break,
+            }
+        }
+        self.tidy();
+        taking.acquired
+    }
+
+    /// Returns whether the next batch may follow.
+    fn take_batch(&mut self, offsets: Range<i64>, batch: &Piece, taking: &mut Taking) -> bool {
+        let mut from = offsets.start;
+        while from < offsets.end {
+            let Some((count, run)) =
+                self.free_from(from, taking).filter(|it| it.1.start < offsets.end)
+            else {
+                return self.end() >= offsets.end;
+            };
+            let (first, batch_length) = (run.start, batch.offsets.end - batch.offsets.start);
+            let most = taking.most(count, (run.end - first).max(batch_length));
+            if most <= 0 {
+                return false;
+            }
+            from = first + most.min(run.end.min(offsets.end) - first);
+            self.extend_to(from);
+            let at = self.split(first..from).start;
+            let run = &mut self.runs[at];
+            (run.lock, run.delivery_count) = (Some(taking.lock.clone()), count.saturating_add(1));
+            self.tally.acquired += run.length() as u64;
+            taking.note(run, first == batch.offsets.start);
+        }
+        true
+    }
+
+    /// The next offsets from `from` on that can be acquired, with their delivery count.
+    fn free_from(&self, from: i64, taking: &Taking) -> Option<(u8, Range<i64>)> {
+        let at = self.runs.partition_point(|run| run.offsets.end <= from);
+        if let Some(run) = self.runs.range(at..).find(|run| run.is_free()) {
+            return Some((run.delivery_count, run.offsets.start.max(from)..run.offsets.end));
+        }
+        let limit = taking.rules.window_limit;
+        let most = if taking.wanted.is_exact { limit } else { 2 * limit };
+        (self.end() - self.start < limit).then(|| (0, self.end()..self.start + most))
+    }
+
+    /// Event: a member has acknowledged records. All acknowledgements take effect, or none. `renewed` is the end of a
+    /// renewed lock.
+    pub fn acknowledge(
+        &mut self,
+        holder: &Holder,
+        acknowledgements: &[Acknowledgement],
+        renewed: Instant,
+        rules: Rules,
+    ) -> Result<(), ErrorCode> {
+        let floor = self.start.max(self.log_start);
+        let open =
+            acknowledgements.iter().map(|(it, verdict)| (it.start.max(floor)..it.end, *verdict));
+        let open = open.filter(|(offsets, _)| !offsets.is_empty());
+        for (offsets, _) in open.clone() {
+            if offsets.end > self.end() && !self.runs.is_empty() {
+                return Err(ErrorCode::InvalidRequest);
+            }
+            let at = self.runs.partition_point(|run| run.offsets.end <= offsets.start);
+            let mut runs = self.runs.range(at..).take_while(|run| run.offsets.start < offsets.end);
+            let is_held =
+                |run: &Run| run.lock.as_ref().is_some_and(|it| it.holder.member == holder.member);
+            if self.runs.is_empty() || !runs.all(is_held) {
+                return Err(ErrorCode::InvalidRecordState);
+            }
+        }
+        let renewed = Rc::new(Lock { holder: holder.clone(), until: renewed });
+        for (offsets, verdict) in open {
+            for at in self.split(offsets) {
+                let (run, tally) = (&mut self.runs[at], &mut self.tally);
+                let length = run.length() as u64;
+                match verdict {
+                    Verdict::Renew => run.lock = Some(renewed.clone()),
+                    Verdict::Release => {
+                        run.release(rules, &mut tally.released, &mut tally.exhausted)
+                    }
+                    Verdict::Reject => run.give_up(RecordState::Rejected, rules),
+                    Verdict::Accept | Verdict::Gap => run.finish(),
+                }
+                tally.accepted += if verdict == Verdict::Accept { length } else { 0 };
+                tally.rejected += if verdict == Verdict::Reject { length } else { 0 };
+                self.is_changed |= verdict != Verdict::Renew;
+            }
+        }
+        self.tidy();
+        Ok(())
+    }
+
+    /// Event: a session has ended.
+    pub fn release(&mut self, session: u64, rules: Rules) {
+        self.tally.released += self.unlock(|lock| lock.holder.session == session, rules);
+    }
+
+    /// Event: time has passed.
+    pub fn expire(&mut self, now: Instant, rules: Rules) {
+        self.tally.expired += self.unlock(|lock| lock.until <= now, rules);
+    }
+
+    /// Event: the log begins at this offset. Dead letters below it are still written, without their records.
+    pub fn follow_log_start(&mut self, log_start: i64) {
+        if log_start > self.start.max(self.log_start) {
+            self.log_start = log_start;
+            self.finish_where(self.start..log_start, |run| !run.is_dead());
+            self.tidy();
+        }
+    }
+
+    /// Event: these dead letters are written, or never will be.
+    pub fn archive(&mut self, offsets: impl Iterator<Item = i64>) {
+        for offset in offsets {
+            self.finish_where(offset.max(self.start)..offset + 1, Run::is_dead);
+        }
+        self.tidy();
+    }
+
+    fn unlock(&mut self, is_over: impl Fn(&Lock) -> bool, rules: Rules) -> u64 {
+        let mut count = 0;
+        for run in self.runs.iter_mut().filter(|run| run.lock.as_deref().is_some_and(&is_over)) {
+            run.release(rules, &mut count, &mut self.tally.exhausted);
+            self.is_changed = true;
+        }
+        self.tidy();
+        count
+    }
+
+    fn finish_where(&mut self, offsets: Range<i64>, is_meant: impl Fn(&Run) -> bool) {
+        self.extend_to(offsets.end);
+        for at in self.split(offsets) {
+            if is_meant(&self.runs[at]) {
+                self.runs[at].finish();
+                self.is_changed = true;
+            }
+        }
+        self.advance();
+    }
+
+    fn end(&self) -> i64 {
+        self.runs.back().map_or(self.start, |run| run.offsets.end)
+    }
+
+    fn extend_to(&mut self, end: i64) {
+        let (offsets, state) = (self.end()..end, RecordState::Available);
+        if !offsets.is_empty() {
+            self.runs.push_back(Run { offsets, state, delivery_count: 0, lock: None });
+        }
+    }
+
+    /// Splits the runs at both ends of these offsets of the window, and returns the indexes of those in between.
+    fn split(&mut self, offsets: Range<i64>) -> Range<usize> {
+        let [first, end] = [offsets.start, offsets.end].map(|offset| {
+            let at = self.runs.partition_point(|run| run.offsets.end <= offset);
+            let Some(run) = self.runs.get_mut(at).filter(|run| run.offsets.start < offset) else {
+                return at;
+            };
+            let rest = Run { offsets: offset..run.offsets.end, ..run.clone() };
+            run.offsets.end = offset;
+            self.runs.insert(at + 1, rest);
+            at + 1
+        });
+        first..end
+    }
+
+    fn advance(&mut self) {
+        while let Some(run) = self.runs.front().filter(|run| run.state == RecordState::Finished) {
+            self.start = run.offsets.end;
+            self.runs.pop_front();
+        }
+    }
+
+    /// Moves the start past finished records, and joins equal runs.
+    fn tidy(&mut self) {
+        self.advance();
+        let (mut runs, mut end) = (Vec::from(std::mem::take(&mut self.runs)), self.start);
+        for run in &runs {
+            assert!(run.offsets.start == end && run.offsets.end > end, "the runs are consecutive");
+            end = run.offsets.end;
+        }
+        runs.dedup_by(|next, run| {
+            let is_equal = (run.state, run.delivery_count, &run.lock)
+                == (next.state, next.delivery_count, &next.lock);
+            run.offsets.end = if is_equal { next.offsets.end } else { run.offsets.end };
+            is_equal
+        });
+        runs.shrink_to(2 * runs.len() + 8);
+        self.runs = runs.into();
+    }
+}
+
+impl Run {
+    fn length(&self) -> i64 {
+        self.offsets.end - self.offsets.start
+    }
+
+    fn is_free(&self) -> bool {
+        self.state == RecordState::Available && self.lock.is_none()
+    }
+
+    fn is_dead(&self) -> bool {
+        matches!(self.state, RecordState::Rejected | RecordState::Exhausted)
+    }
+
+    fn finish(&mut self) {
+        (self.state, self.delivery_count, self.lock) = (RecordState::Finished, 0, None);
+    }
+
+    fn give_up(&mut self, state: RecordState, rules: Rules) {
+        match rules.has_dead_letters {
+            true => (self.state, self.lock) = (state, None),
+            false => self.finish(),
+        }
+    }
+
+    fn release(&mut self, rules: Rules, released: &mut u64, exhausted: &mut u64) {
+        *released += self.length() as u64;
+        self.lock = None;
+        if self.delivery_count >= rules.delivery_limit {
+            *exhausted += self.length() as u64;
+            self.give_up(RecordState::Exhausted, rules);
+        }
+    }
+}
+
+/// One acquisition.
+struct Taking {
+    lock: Rc<Lock>,
+    wanted: Wanted,
+    rules: Rules,
+    /// Set if it has begun with failing records: their delivery count, and how many more may follow.
+    isolated: Option<(u8, i64)>,
+    acquired: Vec<AcquiredRecords>,
+}
+
+impl Taking {
+    /// The most records with this delivery count that may be added. Records that keep failing are delivered without
+    /// others, and half of `size` with each attempt, so that one bad record does not exhaust its neighbours.
+    fn most(&mut self, count: u8, size: i64) -> i64 {
+        let limit = self.rules.delivery_limit;
+        let attempts = count.checked_sub(limit.div_ceil(2).max(2));
+        if let Some(attempts) = attempts.filter(|_| self.acquired.is_empty()) {
+            let is_last = count.saturating_add(1) >= limit;
+            self.isolated =
+                Some((count, if is_last { 1 } else { (size >> (attempts + 1)).max(1) }));
+        }
+        let most = match self.isolated {
+            Some((isolated, left)) if isolated == count => left,
+            None if attempts.is_none() => i64::MAX,
+            _ => 0,
+        };
+        if self.wanted.is_exact {
+            most.min(self.wanted.records)
+        } else {
+            most
+        }
+    }
+
+    fn note(&mut self, run: &Run, begins_batch: bool) {
+        let Run { offsets, delivery_count, .. } = run.clone();
+        self.wanted.records -= run.length();
+        self.isolated.iter_mut().for_each(|(_, left)| *left -= run.length());
+        let may_split = begins_batch && !self.wanted.is_exact;
+        let continues = |last: &&mut AcquiredRecords| {
+            (last.offsets.end, last.delivery_count) == (offsets.start, delivery_count)
+                && !(may_split && offsets.start - last.offsets.start >= self.wanted.range_records)
+        };
+        match self.acquired.last_mut().filter(continues) {
+            Some(last) => last.offsets.end = offsets.end,
+            None => self.acquired.push(AcquiredRecords { offsets, delivery_count }),
+        }
+    }
+}
