@@ -12,7 +12,7 @@ use client::{Cluster, Leaders, Sent};
 use net::{ApiKey, ConnectionContext, ErrorCode, RequestKind, ResponseKind};
 use shards::api::Caller;
 use shards::metadata::access::{Operation, Resource};
-use shards::metadata::{NodeId, Topic};
+use shards::metadata::{NodeId, Topic, QUEUES_LEVEL};
 use shards::shard::leader_calls::home_of;
 
 use crate::access::Identity;
@@ -120,6 +120,11 @@ impl Cluster for Client {
 
     async fn request<R: Sent>(&self, broker: Option<i32>, request: R) -> Result<R::Response> {
         self.send_to(broker.map_or(self.console.broker.node_id(), NodeId), request).await
+    }
+
+    async fn serves(&self, _: i32, _: ApiKey) -> Result<bool> {
+        // The APIs of share groups are the only ones that 0.2.0 lacks.
+        Ok(self.console.broker.image().format_level() >= QUEUES_LEVEL)
     }
 
     async fn leaders(&self, topic: &str) -> Result<Leaders> {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use net::StrBytes;
+use net::{ApiKey, StrBytes};
 
 pub use credentials::Credentials;
 pub use error::{checked, ClusterError, Error, FailedAttempt};
@@ -28,7 +28,7 @@ pub trait Cluster {
     type Error: ClusterError;
     /// The time that a broker gets for a change. The client waits longer, so that it gets the broker's error.
     const TIMEOUT_MS: i32;
-    /// For how long [`with_retries`] goes on.
+    /// How long [`with_retries`] keeps trying.
     const RETRY_LIMIT: Duration;
 
     fn shard(&self) -> &rt::Shard;
@@ -40,11 +40,14 @@ pub trait Cluster {
         request: R,
     ) -> impl Future<Output = Result<R::Response, Self::Error>>;
 
+    /// Whether a broker takes an API that older releases lack. If so, it may still respond with UNSUPPORTED_VERSION.
+    fn serves(&self, broker: i32, api: ApiKey) -> impl Future<Output = Result<bool, Self::Error>>;
+
     /// The current leaders of a topic, which must exist.
     fn leaders(&self, topic: &str) -> impl Future<Output = Result<Leaders, Self::Error>>;
 }
 
-/// Repeats an attempt while it fails for a reason that may pass. It must be safe to repeat, and find its broker anew.
+/// Repeats an attempt while its error is retriable. The attempt must be idempotent, and look up its broker each time.
 pub async fn with_retries<C: Cluster, T>(
     cluster: &C,
     attempt: impl AsyncFn() -> Result<T, C::Error>,

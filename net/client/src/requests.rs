@@ -1,6 +1,7 @@
 //! The requests that a [`crate::Cluster`] sends, and the versions in which their callers' fields mean the same.
 //!
-//! The console uses the highest one without asking, so every release from 0.2.0 on must serve it.
+//! The console uses the highest one without asking, so every release from 0.2.0 on must serve it. Before an API
+//! that 0.2.0 lacks, callers ask [`crate::Cluster::serves`].
 
 use std::ops::RangeInclusive;
 
@@ -48,6 +49,12 @@ sent! {
     ListGroups ListGroupsRequest 4..=5;
     DescribeGroups DescribeGroupsRequest 5..=6;
     ConsumerGroupDescribe ConsumerGroupDescribeRequest 0..=1;
+    ShareGroupHeartbeat ShareGroupHeartbeatRequest 1..=1;
+    ShareGroupDescribe ShareGroupDescribeRequest 1..=1;
+    ShareFetch ShareFetchRequest 2..=2;
+    ShareAcknowledge ShareAcknowledgeRequest 1..=1;
+    DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest 0..=1;
+    AlterShareGroupOffsets AlterShareGroupOffsetsRequest 0..=0;
     DeleteGroups DeleteGroupsRequest 1..=2;
     OffsetFetch OffsetFetchRequest 2..=7;
     OffsetCommit OffsetCommitRequest 5..=9;

@@ -188,6 +188,11 @@ impl<E: ClusterError> Cluster for Session<E> {
         self.exchange(broker, &request, version).await
     }
 
+    async fn serves(&self, broker: i32, api: net::ApiKey) -> Result<bool, E> {
+        let versions = self.exchange(Some(broker), &ApiVersionsRequest::default(), 0).await?;
+        Ok(versions.api_keys.iter().any(|it| it.api_key == api as i16))
+    }
+
     async fn leaders(&self, topic: &str) -> Result<Leaders, E> {
         self.topic(topic).await.map(|topic| leaders_of(&topic))
     }

@@ -1,4 +1,4 @@
-//! Reads and changes the configurations of topics and brokers.
+//! Reads and changes the configurations of topics, brokers and groups.
 //!
 //! A broker describes only itself, and what was set for the whole cluster.
 
@@ -27,12 +27,14 @@ pub enum Scope<'a> {
     Topic(&'a str),
     /// None for all brokers.
     Broker(Option<i32>),
+    Group(&'a str),
 }
 
 /// Where a value comes from. The first one wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     Topic,
+    Group,
     Node,
     Cluster,
     /// The file, the environment or a flag.
@@ -72,7 +74,7 @@ pub async fn describe<C: Cluster>(
         .with_include_documentation(with_documentation);
     let what = match scope {
         Scope::Topic(_) => format!("options of {scope}"),
-        Scope::Broker(_) => format!("the settings of {scope} cannot be read"),
+        Scope::Broker(_) | Scope::Group(_) => format!("the settings of {scope} cannot be read"),
     };
     let result = only(&what, cluster.request(broker, request).await?.results)?;
     checked(&what, result.error_code, result.error_message.as_ref())?;
@@ -102,7 +104,7 @@ pub async fn alter<C: Cluster>(
         .with_validate_only(only_checks);
     let what = match scope {
         Scope::Topic(_) => format!("{scope} was not changed"),
-        Scope::Broker(_) => format!("the settings of {scope} were not changed"),
+        Scope::Broker(_) | Scope::Group(_) => format!("the settings of {scope} were not changed"),
     };
     let result = only(&what, cluster.request(broker, request).await?.responses)?;
     Ok(checked(&what, result.error_code, result.error_message.as_ref())?)
@@ -113,6 +115,7 @@ impl Scope<'_> {
     pub fn source(self) -> Source {
         match self {
             Scope::Topic(_) => Source::Topic,
+            Scope::Group(_) => Source::Group,
             Scope::Broker(node) => node.map_or(Source::Cluster, |_| Source::Node),
         }
     }
@@ -121,6 +124,7 @@ impl Scope<'_> {
     fn resource(self) -> (i8, String, Option<i32>) {
         match self {
             Scope::Topic(name) => (2, name.to_owned(), None),
+            Scope::Group(name) => (32, name.to_owned(), None),
             Scope::Broker(node) => (4, node.map(|id| id.to_string()).unwrap_or_default(), node),
         }
     }
@@ -130,6 +134,7 @@ impl fmt::Display for Scope<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Scope::Topic(name) => write!(out, "topic `{name}`"),
+            Scope::Group(name) => write!(out, "group `{name}`"),
             Scope::Broker(Some(id)) => write!(out, "node {id}"),
             Scope::Broker(None) => out.write_str("the cluster"),
         }
@@ -143,6 +148,7 @@ impl Source {
             2 => Source::Node,
             3 => Source::Cluster,
             4 => Source::Start,
+            8 => Source::Group,
             _ => Source::Default,
         }
     }
@@ -150,6 +156,7 @@ impl Source {
     pub fn word(self) -> &'static str {
         match self {
             Source::Topic => "topic",
+            Source::Group => "group",
             Source::Node => "node",
             Source::Cluster => "cluster",
             Source::Start => "start",

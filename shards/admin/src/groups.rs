@@ -1,4 +1,4 @@
-//! Consumer groups of both protocols, and their committed offsets.
+//! Groups of all types, and their committed offsets. Those of a share group are its start offsets.
 //!
 //! Each function takes the broker that coordinates the group. Offsets are committed as by a consumer that is not a
 //! member, which the coordinator allows while the group has none.
@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use net::ErrorCode;
 
 use crate::offsets::Offsets;
-use crate::only;
+use crate::{only, share_groups};
 
 /// The key types of FindCoordinator.
 #[derive(Clone, Copy)]
@@ -31,6 +31,8 @@ pub enum Coordinated {
 pub type Committed = BTreeMap<String, Offsets>;
 
 pub struct Group {
+    /// As in ListGroups: `classic`, `consumer` or `share`.
+    pub kind: &'static str,
     pub state: String,
     /// Empty if there is none.
     pub assignor: String,
@@ -81,7 +83,7 @@ pub async fn list<C: Cluster>(cluster: &C, broker: i32) -> Result<Vec<ListedGrou
     Ok(response.groups)
 }
 
-/// Each protocol has its own request, which does not find the groups of the other.
+/// Each protocol has its own request, which does not find the groups of the others.
 pub async fn describe<C: Cluster>(
     cluster: &C,
     broker: i32,
@@ -110,7 +112,7 @@ pub async fn describe<C: Cluster>(
             .collect(),
     });
     let (state, assignor) = (found.group_state.to_string(), found.protocol_data.to_string());
-    Ok(Ok(Group { state, assignor, members: members.collect() }))
+    Ok(Ok(Group { kind: "classic", state, assignor, members: members.collect() }))
 }
 
 async fn describe_consumers<C: Cluster>(
@@ -123,7 +125,7 @@ async fn describe_consumers<C: Cluster>(
     let found = only(&what, cluster.request(Some(broker), request).await?.groups)?;
     match ErrorCode::from_code(found.error_code) {
         Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => {
-            return Ok(Err(Undescribed::Unknown))
+            return share_groups::describe(cluster, broker, group).await
         }
         Some(ErrorCode::TopicAuthorizationFailed) => return Ok(Err(Undescribed::Hidden)),
         _ => checked(&what, found.error_code, found.error_message.as_ref())?,
@@ -141,7 +143,7 @@ async fn describe_consumers<C: Cluster>(
         ),
     });
     let (state, assignor) = (found.group_state.to_string(), found.assignor_name.to_string());
-    Ok(Ok(Group { state, assignor, members: members.collect() }))
+    Ok(Ok(Group { kind: "consumer", state, assignor, members: members.collect() }))
 }
 
 pub async fn delete<C: Cluster>(cluster: &C, broker: i32, group: &str) -> Result<(), C::Error> {
@@ -164,6 +166,11 @@ pub async fn committed<C: Cluster>(
         topic.partitions.iter().try_for_each(|it| checked(&what, it.error_code, None))?;
         let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
         all.insert(topic.name.to_string(), offsets.filter(|(_, offset)| *offset >= 0).collect());
+    }
+    if all.is_empty() {
+        for ((topic, number), progress) in share_groups::progress(cluster, broker, group).await? {
+            all.entry(topic).or_default().insert(number, progress.start_offset);
+        }
     }
     Ok(all)
 }
@@ -191,6 +198,13 @@ pub async fn commit<C: Cluster>(
         .with_topics(topics.collect());
     let topics = cluster.request(Some(broker), request).await?.topics;
     let what = format!("the offsets of group `{group}` were not set");
+    if topics
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .any(|it| it.error_code == ErrorCode::GroupIdNotFound.code())
+    {
+        return share_groups::reset(cluster, broker, group, offsets).await;
+    }
     Ok(topics
         .iter()
         .flat_map(|it| &it.partitions)

@@ -16,6 +16,7 @@ pub mod rates;
 pub mod replicas;
 pub mod reset;
 pub mod settings;
+pub mod share_groups;
 pub mod topics;
 pub mod transactions;
 pub mod users;

@@ -22,7 +22,7 @@ pub fn command() -> Command {
         .about("Consume records from topics and print them to standard output")
         .long_about(
             "Consume records from topics and print them to standard output, starting at the \
-             latest offset by default. Offsets are committed only with --group. Ctrl-C exits with \
+             latest offset by default. Offsets are committed only with --group or --share-group. Ctrl-C exits with \
              code 0.\n\nTIME is a date (2026-03-01 or 2026-03-01T14:30:00Z; UTC by default), \
              milliseconds since the Unix epoch, or a duration before now (15m, 2h).",
         )
@@ -82,7 +82,7 @@ fn end_flags() -> [Arg; 3] {
     ]
 }
 
-fn source_flags() -> [Arg; 4] {
+fn source_flags() -> [Arg; 5] {
     [
         Arg::new("partition")
             .long("partition")
@@ -100,6 +100,12 @@ fn source_flags() -> [Arg; 4] {
                 "Join this consumer group, resume from its committed offsets, and commit the \
                  offsets of printed records",
             ),
+        Arg::new("share-group")
+            .long("share-group")
+            .value_name("GROUP")
+            .value_parser(NonEmptyStringValueParser::new())
+            .conflicts_with_all(["group", "partition", "until-end", "until"])
+            .help("Join this share group, and accept each record once it is printed"),
         Arg::new("isolation-level")
             .long("isolation-level")
             .value_name("LEVEL")
@@ -198,6 +204,7 @@ pub struct Job {
     pub topics: Vec<String>,
     pub partition: Option<i32>,
     pub group: Option<String>,
+    pub share_group: Option<String>,
     pub reads_committed: bool,
     pub start: Start,
     pub until_end: bool,
@@ -226,6 +233,7 @@ impl Job {
             topics,
             partition: number("partition").map(|number| number as i32),
             group: matches.get_one("group").cloned(),
+            share_group: matches.get_one("share-group").cloned(),
             reads_committed: matches.get_flag("read-committed")
                 || level.is_some_and(|level| level == READ_COMMITTED),
             start: start.or(period.from_ms.map(Start::Time)).unwrap_or(usual),
@@ -243,6 +251,12 @@ impl Job {
             return wrong(
                 "a group chooses partitions and offsets itself, so --partition, --offset, --last and --from do not apply",
                 "move the group with `chronik-server group reset-offsets`, or leave out --group",
+            );
+        }
+        if self.share_group.is_some() && (self.start != Start::End || self.reads_committed) {
+            return wrong(
+                "the start and the isolation level of a share group are configurations of the group",
+                "`chronik-server group config GROUP share.auto.offset.reset=earliest` or `share.isolation.level=read_committed` sets them",
             );
         }
         if matches!(self.start, Start::Offset(_)) && self.partition.is_none() {

@@ -128,7 +128,7 @@ impl Link {
     }
 }
 
-fn by_connection(failure: Failure) -> Setback {
+pub fn by_connection(failure: Failure) -> Setback {
     match failure.is_disconnect {
         true => Setback::Passing(failure),
         false => Setback::Lasting(failure),

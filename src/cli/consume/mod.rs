@@ -1,6 +1,6 @@
 //! `chronik-server consume`: prints the records of topics on standard output.
 //!
-//! Reads alone and commits nothing, or as a member of a consumer group. Ends at a signal, when the
+//! Reads alone and commits nothing, or as a member of a consumer or share group. Ends at a signal, when the
 //! reader of the output has gone, at the end that the topics had at the start (`--until-end`), at a
 //! time, or after `--count` records. The work for each record is in the crate `lines`.
 
@@ -11,6 +11,8 @@ mod job;
 mod link;
 mod member;
 mod reader;
+mod share;
+mod sink;
 
 use std::collections::BTreeMap;
 
@@ -37,6 +39,10 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let stop = stop_at_signals()?;
     let bootstrap = bootstrap();
     in_session(move |session| async move {
+        if let Some(group) = job.share_group.clone() {
+            let link = Link::new(open(session.shard().clone(), &bootstrap).await?, &group);
+            return share::Worker::new(job, session, link)?.run(&stop).await;
+        }
         let member = match &job.group {
             // With connections of its own, so that a heartbeat never waits behind a fetch.
             Some(group) => {

@@ -4,13 +4,10 @@
 //! output is slow. A signal never interrupts that, so only whole records are printed.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::future::Future;
-use std::io::{self, IsTerminal};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 
-use lines::output::{Enough, Fetched, Place, Printer, Problem};
+use lines::output::{Enough, Place};
 use net::ErrorCode;
 use rt::thread_channel::ThreadReceiver;
 use rt::Either;
@@ -18,9 +15,10 @@ use rt::Either;
 use super::fetcher::{records_of, Answers, Fetcher};
 use super::job::{Job, Start};
 use super::member::Member;
+use super::sink::{unwritable, Sink};
 use super::{bounds, named, Partition, Places};
 use crate::cli::{output, progress};
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 
 pub struct Reader {
     job: Job,
@@ -40,15 +38,7 @@ pub struct Reader {
 
 impl Reader {
     pub fn new(job: Job, fetcher: Fetcher, member: Option<Member>) -> Result<Reader, Failure> {
-        // The standard library's handle would search all output for line ends, and ignore EBADF.
-        let out = io::stdout().as_fd().try_clone_to_owned();
-        let out = File::from(out.map_err(|error| unwritable(&error))?);
-        let printer = Printer {
-            style: job.style.clone(),
-            is_terminal: out.is_terminal(),
-            period: job.period,
-        };
-        let (sink, left) = (Arc::new(Sink { printer, out }), job.count);
+        let (sink, left) = (Arc::new(Sink::new(&job)?), job.count);
         Ok(Reader {
             job,
             fetcher,
@@ -230,56 +220,10 @@ impl Reader {
     }
 }
 
-/// Standard output, and how records are printed to it.
-struct Sink {
-    printer: Printer,
-    out: File,
-}
-
-impl Sink {
-    /// Prints the records of each partition, and notes in `reached` how far they are written.
-    fn print(
-        &self,
-        work: Vec<(Partition, Place, Result<Fetched, Failure>)>,
-        reached: &mut Places,
-        left: &mut Option<u64>,
-    ) -> Result<Result<(), Enough>, Failure> {
-        for (partition, mut place, fetched) in work {
-            let printed =
-                self.printer.print(&partition.0, fetched?, &mut place, left, &mut &self.out);
-            reached.insert(partition.clone(), place);
-            match printed {
-                Ok(Ok(())) => {}
-                Ok(Err(Enough)) => return Ok(Err(Enough)),
-                Err(Problem::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-                    return Ok(Err(Enough))
-                }
-                Err(Problem::Output(error)) if error.raw_os_error() == Some(libc::EBADF) => {
-                    return Err(Failure::new(Exit::Failed, "standard output is closed")
-                        .hint("to discard the records, redirect the output to /dev/null"));
-                }
-                Err(Problem::Output(error)) => return Err(unwritable(&error)),
-                Err(problem) => {
-                    return Err(Failure::new(
-                        Exit::Failed,
-                        format!("{}: {problem}", named(&partition)),
-                    ))
-                }
-            }
-        }
-        Ok(Ok(()))
-    }
-}
-
 /// Awaits `work`, during which a member stays in its group.
 async fn beside<T>(member: &mut Option<Member>, work: impl Future<Output = T>) -> T {
     match member {
         Some(member) => member.beside(work).await,
         None => work.await,
     }
-}
-
-fn unwritable(error: &dyn std::fmt::Display) -> Failure {
-    Failure::new(Exit::Failed, format!("standard output: {error}"))
-        .hint("the output is incomplete; make room, or write it elsewhere")
 }

@@ -1,12 +1,15 @@
 //! `group describe`: the state, the members, the offsets and the lag of a group.
 //!
-//! Groups of the classic protocol and of the consumer protocol (KIP-848) are shown alike.
+//! Groups of all types are shown alike. The offset of a share group is its start offset, and the table names
+//! only the first member of each of its partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::groups::{self, coordinator, Committed, Coordinated, Group, Member};
 use admin::offsets::{self, Offsets};
+use admin::share_groups;
 use serde_json::{json, Value};
+use shards::coordinators::consumer_groups::share_protocol::SHARE;
 use shards::coordinators::consumer_groups::types::lag;
 
 use crate::cli::client::connect::{Session, EARLIEST, LATEST};
@@ -27,17 +30,30 @@ const COLUMNS: [(&str, &str); 8] = [
 
 pub async fn describe(session: Session, group: String, format: Format) -> Result<(), Failure> {
     let node = coordinator(&session, Coordinated::Group, &group).await?;
-    let dead = Group { state: "Dead".into(), assignor: String::new(), members: Vec::new() };
+    let dead = Group {
+        kind: "classic",
+        state: "Dead".into(),
+        assignor: String::new(),
+        members: Vec::new(),
+    };
     let found = groups::describe(&session, node, &group).await?.unwrap_or(dead);
     let offsets = groups::committed(&session, node, &group).await?;
     if found.state == "Dead" && offsets.is_empty() {
         return Err(Failure::new(Exit::Failed, format!("there is no group `{group}`"))
             .hint("`chronik-server group list` shows the groups"));
     }
-    let partitions = partitions(&session, &found.members, &offsets).await?;
+    let mut partitions = partitions(&session, &found.members, &offsets).await?;
+    if found.kind == SHARE {
+        let progress = share_groups::progress(&session, node, &group).await?;
+        for ((topic, number), row) in &mut partitions {
+            row["lag"] = json!(progress.get(&(topic.clone(), *number)).and_then(|it| it.lag));
+        }
+    }
+    let partitions = Vec::from_iter(partitions.into_iter().map(|(_, row)| row));
     let assignor = Some(found.assignor.as_str()).filter(|name| !name.is_empty());
+    let kind = if found.kind == SHARE { "  type         share\n" } else { "" };
     let text = format!(
-        "group {}\n  state        {}\n  coordinator  {node}\n  assignor     {}\n  members      {}\n{}",
+        "group {}\n{kind}  state        {}\n  coordinator  {node}\n  assignor     {}\n  members      {}\n{}",
         net::text::line(&group),
         found.state,
         or_dash(assignor),
@@ -46,6 +62,7 @@ pub async fn describe(session: Session, group: String, format: Format) -> Result
     );
     let document = json!({
         "name": group,
+        "type": found.kind,
         "state": found.state,
         "coordinator": node,
         "assignor": assignor,
@@ -61,7 +78,7 @@ async fn partitions(
     session: &Session,
     members: &[Member],
     offsets: &Committed,
-) -> Result<Vec<Value>, Failure> {
+) -> Result<Vec<((String, i32), Value)>, Failure> {
     let owners = owners(members);
     let topics: BTreeSet<String> =
         offsets.keys().cloned().chain(owners.keys().map(|(topic, _)| topic.clone())).collect();
@@ -76,14 +93,15 @@ async fn partitions(
             let offset = committed.and_then(|offsets| offsets.get(&number)).copied();
             let (first, end) =
                 (firsts.get(&number).copied().unwrap_or(0), ends.get(&number).copied());
-            let owner = owners.get(&(topic.clone(), number));
-            let mut row = member(owner.copied());
+            let owners = owners.get(&(topic.clone(), number)).map_or(&[][..], Vec::as_slice);
+            let mut row = member(owners.first().copied());
+            row["member_ids"] = owners.iter().map(|it| it.member_id.as_str()).collect();
             row["topic"] = json!(topic);
             row["partition"] = json!(number);
             row["offset"] = json!(offset);
             row["end_offset"] = json!(end);
             row["lag"] = json!(offset.zip(end).map(|(offset, end)| lag(offset, first..end)));
-            rows.push(row);
+            rows.push(((topic.clone(), number), row));
         }
     }
     Ok(rows)
@@ -111,11 +129,13 @@ async fn bounds(session: &Session, topic: &str) -> Result<[Offsets; 2], Failure>
 }
 
 /// Who consumes which partition.
-fn owners(members: &[Member]) -> BTreeMap<(String, i32), &Member> {
-    let mut owners = BTreeMap::new();
+fn owners(members: &[Member]) -> BTreeMap<(String, i32), Vec<&Member>> {
+    let mut owners = BTreeMap::<_, Vec<_>>::new();
     for member in members {
         for (topic, numbers) in &member.assignment {
-            owners.extend(numbers.iter().map(|number| ((topic.clone(), *number), member)));
+            numbers
+                .iter()
+                .for_each(|it| owners.entry((topic.clone(), *it)).or_default().push(member));
         }
     }
     owners

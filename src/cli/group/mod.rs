@@ -1,9 +1,10 @@
-//! `chronik-server group`: list, describe and delete consumer groups, and reset their offsets.
+//! `chronik-server group`: list, describe, configure and delete groups, and reset their offsets.
 //!
 //! Requests about a group go to its coordinator, which every command looks up again. Offsets are
 //! written as by a consumer that is not a member, which the coordinator allows while the group has
 //! no members.
 
+mod config;
 mod describe;
 mod reset;
 mod target;
@@ -22,7 +23,7 @@ use crate::failure::Failure;
 
 pub fn command() -> Command {
     with_bootstrap(Command::new("group"))
-        .about("List, describe and delete consumer groups, and reset their offsets")
+        .about("List, describe, configure and delete consumer and share groups, and reset their offsets")
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
@@ -44,6 +45,7 @@ pub fn command() -> Command {
                 ),
         )
         .subcommand(reset::command())
+        .subcommand(config::command())
 }
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
@@ -60,6 +62,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             in_session(move |session| delete(session, groups, format))
         }
         "reset-offsets" => reset::run(matches),
+        "config" => config::run(matches),
         other => unreachable!("clap knows no such subcommand: {other}"),
     }
 }

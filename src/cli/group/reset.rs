@@ -48,6 +48,7 @@ pub fn command() -> Command {
                 .help("Comma-separated partitions to reset [default: all]"),
         );
     target::with_flags(command)
+        .arg(switch("share-group", "If the group does not exist, create it as a share group"))
         .arg(switch("dry-run", "Show the new offsets without committing them"))
         .arg(switch("execute", "Commit the new offsets (the default)").conflicts_with("dry-run"))
 }
@@ -58,6 +59,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         topics: many(matches, "topic"),
         partitions: many(matches, "partition"),
         to: target::read(matches),
+        is_share_group: matches.get_flag("share-group"),
         dry_run: matches.get_flag("dry-run"),
         format: Format::of(matches),
     };
@@ -70,6 +72,7 @@ struct Reset {
     /// For the topics that name none of their own.
     partitions: Vec<i32>,
     to: Target,
+    is_share_group: bool,
     dry_run: bool,
     format: Format,
 }
@@ -103,10 +106,11 @@ async fn reset_offsets(session: Session, reset: Reset) -> Result<(), Failure> {
         }
     }
     if !reset.dry_run {
-        groups::commit(&session, node, group, &after)
-            .await?
-            .into_iter()
-            .try_for_each(|outcome| outcome)?;
+        let outcomes = match reset.is_share_group {
+            true => admin::share_groups::reset(&session, node, group, &after).await?,
+            false => groups::commit(&session, node, group, &after).await?,
+        };
+        outcomes.into_iter().try_for_each(|outcome| outcome)?;
     }
     let remark = if reset.dry_run { "dry run: no offsets were set\n" } else { "" };
     let document = json!({ "group": group, "dry_run": reset.dry_run, "partitions": rows });

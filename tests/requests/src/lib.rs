@@ -4,6 +4,8 @@
 //! The caller chooses the broker and the version, and sees the raw error code. A change of a
 //! field changes what the seeds of the simulations do, and what `perf` measures.
 
+pub mod share;
+
 use bytes::Bytes;
 pub use client::text;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use admin::groups::Committed;
+use admin::share_groups::{self, Progress};
 use net::{ApiKey, ErrorCode};
 use serde_json::json;
 
@@ -22,6 +23,14 @@ pub async fn committed(call: &Call, group: &str) -> Result<Committed> {
     let node = super::or_empty(super::coordinator(call, ApiKey::OffsetFetch, group).map(Some))?;
     let Some(node) = node else { return Ok(Committed::new()) };
     admin::groups::committed(&call.client, node.0, group).await
+}
+
+/// The lags of a share group, which leave out its finished records. Empty for other groups.
+async fn share_lags(call: &Call) -> Result<BTreeMap<(String, i32), Progress>> {
+    let node =
+        super::or_empty(super::coordinator(call, ApiKey::OffsetFetch, &call.name).map(Some))?;
+    let Some(node) = node else { return Ok(BTreeMap::new()) };
+    share_groups::progress(&call.client, node.0, &call.name).await
 }
 
 pub async fn list(call: Call) -> Result<Reply> {
@@ -57,8 +66,10 @@ pub async fn list(call: Call) -> Result<Reply> {
              If that lasts, reset it, or the group may miss records."
         )
     }));
+    let shared = share_lags(&call).await?;
     let rows = known.iter().zip(ends).map(|((key, asked), position)| {
         let lag = position.zip(asked.offset).map(|(it, offset)| it.lag(offset));
+        let lag = shared.get(&(key.0.clone(), key.1)).map_or(lag, |it| it.lag);
         ((Reverse(lag), key), (key, Asked { reads_disk: true, ..*asked }, position, lag))
     });
     let shown = Vec::from_iter(paging.sorted(rows.collect()));

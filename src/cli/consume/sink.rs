@@ -1,0 +1,69 @@
+//! Writes the records of `consume` to standard output, and says how far they are written.
+
+use std::fs::File;
+use std::io::{self, IsTerminal};
+use std::os::fd::AsFd;
+
+use lines::output::{Enough, Fetched, Place, Printer, Problem};
+
+use super::job::Job;
+use super::{named, Partition, Places};
+use crate::failure::{Exit, Failure};
+
+/// Standard output, and how records are printed to it.
+pub struct Sink {
+    pub printer: Printer,
+    out: File,
+}
+
+impl Sink {
+    pub fn new(job: &Job) -> Result<Sink, Failure> {
+        // The standard library's handle would search all output for line ends, and ignore EBADF.
+        let out = io::stdout().as_fd().try_clone_to_owned();
+        let out = File::from(out.map_err(|error| unwritable(&error))?);
+        let printer = Printer {
+            style: job.style.clone(),
+            is_terminal: out.is_terminal(),
+            period: job.period,
+        };
+        Ok(Sink { printer, out })
+    }
+
+    /// Prints the records of each partition, and notes in `reached` how far they are written.
+    pub fn print(
+        &self,
+        work: Vec<(Partition, Place, Result<Fetched, Failure>)>,
+        reached: &mut Places,
+        left: &mut Option<u64>,
+    ) -> Result<Result<(), Enough>, Failure> {
+        for (partition, mut place, fetched) in work {
+            let printed =
+                self.printer.print(&partition.0, fetched?, &mut place, left, &mut &self.out);
+            reached.insert(partition.clone(), place);
+            match printed {
+                Ok(Ok(())) => {}
+                Ok(Err(Enough)) => return Ok(Err(Enough)),
+                Err(Problem::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+                    return Ok(Err(Enough))
+                }
+                Err(Problem::Output(error)) if error.raw_os_error() == Some(libc::EBADF) => {
+                    return Err(Failure::new(Exit::Failed, "standard output is closed")
+                        .hint("to discard the records, redirect the output to /dev/null"));
+                }
+                Err(Problem::Output(error)) => return Err(unwritable(&error)),
+                Err(problem) => {
+                    return Err(Failure::new(
+                        Exit::Failed,
+                        format!("{}: {problem}", named(&partition)),
+                    ))
+                }
+            }
+        }
+        Ok(Ok(()))
+    }
+}
+
+pub fn unwritable(error: &dyn std::fmt::Display) -> Failure {
+    Failure::new(Exit::Failed, format!("standard output: {error}"))
+        .hint("the output is incomplete; make room, or write it elsewhere")
+}

@@ -1,0 +1,56 @@
+//! `group config`: shows and changes the configurations of a group, which need not exist yet.
+
+use admin::configs::{self, Scope, Source};
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use serde_json::json;
+
+use super::{names, one_group};
+use crate::cli::client::connect::in_session;
+use crate::cli::topic::flags::{many, switch};
+use crate::cli::topic::results::{table, Format};
+use crate::cli::topic::settings::name_and_value;
+use crate::failure::Failure;
+
+pub fn command() -> Command {
+    Command::new("config")
+        .about("Show and change the configurations of a group, such as share.auto.offset.reset")
+        .arg(one_group())
+        .arg(
+            Arg::new("set")
+                .value_name("NAME=VALUE")
+                .num_args(1..)
+                .value_parser(name_and_value)
+                .help("The configurations to set. Durations accept units: share.record.lock.duration.ms=45s"),
+        )
+        .arg(
+            Arg::new("unset")
+                .long("unset")
+                .value_name("NAME")
+                .action(ArgAction::Append)
+                .help("A configuration to reset to its default; can be repeated"),
+        )
+        .arg(switch("all", "Also show the configurations that the group has not set"))
+}
+
+pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let (group, format, shows_all) =
+        (names(matches).remove(0), Format::of(matches), matches.get_flag("all"));
+    let set = many::<(String, String)>(matches, "set")
+        .into_iter()
+        .map(|(name, value)| (name, Some(value)));
+    let changes =
+        Vec::from_iter(set.chain(many(matches, "unset").into_iter().map(|name| (name, None))));
+    in_session(move |session| async move {
+        if !changes.is_empty() {
+            configs::alter(&session, Scope::Group(&group), &changes, false).await?;
+        }
+        let settings = configs::describe(&session, Scope::Group(&group), false).await?;
+        let shown = settings.iter().filter(|(_, it)| shows_all || it.source == Source::Group);
+        let rows = Vec::from_iter(shown.map(
+            |(name, it)| json!({ "name": name, "value": it.value, "source": it.source.word() }),
+        ));
+        let columns = [("NAME", "name"), ("SOURCE", "source"), ("VALUE", "value")];
+        format.show(&table(columns, &rows), &json!({ "group": group, "configs": rows }));
+        Ok(())
+    })
+}
