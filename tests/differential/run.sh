@@ -22,10 +22,14 @@ fetch_kafka
 
 # Both brokers get these, so that no case has to wait long or needs many members.
 settings=(
+    errors.deadletterqueue.topic.name.prefix=share-
     group.consumer.assignment.interval.ms=0
     group.consumer.max.size=4
     group.consumer.min.heartbeat.interval.ms=100
     group.consumer.min.session.timeout.ms=1000
+    group.share.assignment.interval.ms=0
+    group.share.max.size=3
+    group.share.min.record.lock.duration.ms=1000
     log.cleaner.backoff.ms=100
     transaction.abort.timed.out.transaction.cleanup.interval.ms=100
     transaction.remove.expired.transaction.cleanup.interval.ms=100
@@ -55,6 +59,9 @@ log.dirs=$folder/kafka-$id
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
+share.coordinator.state.topic.num.partitions=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 P
     printf '%s\n' "${settings[@]}" >>"$folder/$id.properties"

@@ -35,6 +35,7 @@ mod moves;
 mod operators;
 mod orders;
 mod outdated;
+mod queues;
 mod random_operator;
 mod read_errors;
 mod records;

@@ -15,8 +15,10 @@ mod consumers;
 mod line;
 mod logs;
 mod newest;
+mod share;
 mod transactions;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -62,10 +64,13 @@ fn step(pair: &mut Pair, sides: &mut Both<Side>, what: &str, line: &Line) {
         sides.iter_mut().for_each(|side| drop(side.ask(line)));
     }
     // Both at once, so that the time limits of one do not run out while the other is awaited.
-    let [kafka, here] = std::thread::scope(|scope| {
+    let [mut kafka, mut here] = std::thread::scope(|scope| {
         let threads = sides.each_mut().map(|side| scope.spawn(|| side.perform(line)));
         threads.map(|thread| logs::tidied(thread.join().expect(what)))
     });
+    if sides[KAFKA].case.starts_with("share-") {
+        [&mut kafka, &mut here].into_iter().for_each(share::tidy);
+    }
     let mut codes = values(&kafka, "error_code").into_iter();
     let code = codes.find(|code| code != "0").unwrap_or("0".into());
     if code != line.code || !line.is_met_by(&kafka) {
@@ -127,6 +132,8 @@ struct Side {
     /// Ids of producers and classic members, and the last member epoch, by [`Side::name`].
     ids: BTreeMap<String, String>,
     cluster_id: String,
+    /// The next epoch of each share session.
+    session_epochs: RefCell<BTreeMap<String, i32>>,
 }
 
 impl Side {
@@ -161,7 +168,7 @@ impl Side {
         let (who, field) = match line.command {
             "init" => (line.text("by", "x"), "producer_id"),
             "join" => (line.word(0), "member_id"),
-            "beat" => ("last", "member_epoch"),
+            "beat" | "share-beat" => ("last", "member_epoch"),
             "cluster" => return self.cluster_id = values(answer, "cluster_id").concat(),
             _ => return,
         };
@@ -192,7 +199,13 @@ impl Side {
     }
 
     fn question(&self, line: &Line) -> Question {
-        let kinds = [transactions::question, logs::question, consumers::question, newest::question];
+        let kinds = [
+            transactions::question,
+            logs::question,
+            consumers::question,
+            newest::question,
+            share::question,
+        ];
         kinds.iter().find_map(|kind| kind(self, line)).expect("a known command")
     }
 

@@ -42,7 +42,7 @@ fn put_text(body: &mut BytesMut, text: &str) {
     body.put_slice(text.as_bytes());
 }
 
-fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
+pub fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
     let layout = match key {
         ApiKey::ApiVersions => {
             // The answer is that of version 4, whose lists the section `versions` compares.
@@ -73,6 +73,14 @@ fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
              is_cordoned:1 ]"
         }
         ApiKey::DeleteGroups => "throttle:4 results:[ group_id:s error_code:2 error_message:s ]",
+        ApiKey::ShareAcknowledge => {
+            "throttle:4 error_code:2 error_message:s lock_timeout:4 responses:[ topic_id:id \
+             partitions:[ index:4 error_code:2 error_message:s leader:8 tags:1 ] ] nodes:[ ]"
+        }
+        ApiKey::DescribeShareGroupOffsets => {
+            "throttle:4 groups:[ group_id:s topics:[ name:s topic_id:id partitions:[ index:4 \
+             start_offset:8 epoch:4 lag:8 error_code:2 error_message:s ] ] error_code:2 error_message:s ]"
+        }
         _ => panic!("{key:?} has no layout"),
     };
     structure(layout.split_whitespace(), body)

@@ -51,6 +51,7 @@ pub const ALL: &[(&str, Script)] = &[
     ("partitions", |pair| run(pair, "partitions", include_str!("../../cases/partitions.txt"))),
     ("compaction", |pair| run(pair, "compaction", include_str!("../../cases/compaction.txt"))),
     ("consumers", |pair| run(pair, "consumers", include_str!("../../cases/consumers.txt"))),
+    ("share", |pair| run(pair, "share", include_str!("../../cases/share.txt"))),
     ("newest", |pair| run(pair, "newest", include_str!("../../cases/newest.txt"))),
 ];
 

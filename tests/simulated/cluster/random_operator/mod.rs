@@ -5,7 +5,7 @@
 //! compaction and retention happen all the time. `deletions.rs` checks every deletion, and
 //! `service.rs` checks writes and health while the faults last. There must never be a second
 //! cluster. When the faults have ended, every replica must be in sync and have every acknowledged
-//! record.
+//! record, and the workers of a share group must have finished each one.
 
 mod accidents;
 mod actions;
@@ -37,6 +37,7 @@ use self::kinds::{draw, Kind};
 use crate::cluster::clients::{self, TOPIC};
 use crate::cluster::faults::{Stage, PARTITIONS};
 use crate::cluster::ground::{discovering, joining, options, Cluster};
+use crate::cluster::queues::Workers;
 use crate::disk::said::{heard, Lines};
 use crate::seeds::for_seeds;
 
@@ -209,7 +210,7 @@ impl Operator {
 
     /// Returns the number of actions and faults.
     fn run(&mut self) -> Result<u64, String> {
-        let mut events = 0;
+        let (mut events, workers) = (0, Workers::start(&self.stage));
         self.create_or_delete();
         self.stage.run_for(2_000, 4_000)?;
         if self.bucket().is_some() {
@@ -233,6 +234,7 @@ impl Operator {
         }
         self.calm()?;
         self.stage.settle()?;
+        workers.drain(&self.stage)?;
         if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
             self.force_founding()?;
         }
