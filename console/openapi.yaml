@@ -783,7 +783,7 @@ components:
       required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, has_offsets, last_rebalance_ms]
       properties:
         id: {type: string}
-        protocol: {type: string, enum: [classic, consumer, share]}
+        protocol: {type: string, enum: [classic, consumer, share, streams]}
         state: {type: string, description: 'Kafka''s name for it, such as Stable, Empty, PreparingRebalance or Reconciling.'}
         coordinator: {type: integer}
         members: {type: integer}
@@ -807,7 +807,7 @@ components:
         notes]
       properties:
         id: {type: string}
-        protocol: {type: string, enum: [classic, consumer, share]}
+        protocol: {type: string, enum: [classic, consumer, share, streams]}
         state: {type: string, description: 'Kafka''s name for it, such as Stable, Empty, PreparingRebalance or Reconciling.'}
         coordinator: {type: integer}
         members: {type: integer}

@@ -7,8 +7,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use client::{Cluster, Leaders, Sent};
+use net::flexible::Flexible;
+use net::streams::{DescribeRequest, DescribeResponse, DESCRIBE_KEY};
 use net::{ApiKey, ConnectionContext, ErrorCode, RequestKind, ResponseKind};
 use shards::api::Caller;
 use shards::metadata::access::{Operation, Resource};
@@ -54,16 +56,25 @@ impl Client {
     ) -> Result<ResponseKind> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| Error::invalid(error.to_string()))?;
+        let mut answer = self.execute(node, api as i16, version, body).await?;
+        let decode = |api| net::schema::responses::decode(api, version, &mut answer).ok();
+        net::registry::api(api).and_then(decode).ok_or_else(Error::malformed_answer)
+    }
+
+    async fn execute(&self, node: NodeId, key: i16, version: i16, body: BytesMut) -> Result<Bytes> {
         let question = Execute {
             user: self.identity.user.clone(),
             peer: self.context.peer.to_string(),
-            api_key: api as i32,
+            api_key: key.into(),
             version: version.into(),
             body: body.freeze(),
         };
-        let mut answer = nodes::ask(&self.console, node, question).await?;
-        let decode = |api| net::schema::responses::decode(api, version, &mut answer).ok();
-        net::registry::api(api).and_then(decode).ok_or_else(Error::malformed_answer)
+        nodes::ask(&self.console, node, question).await
+    }
+
+    /// The APIs of share and streams groups are the only ones that 0.2.0 lacks.
+    fn has_queues(&self) -> bool {
+        self.console.broker.image().format_level() >= QUEUES_LEVEL
     }
 
     /// The coordinator of a name in an internal topic. None if that topic does not exist yet.
@@ -123,8 +134,19 @@ impl Cluster for Client {
     }
 
     async fn serves(&self, _: i32, _: ApiKey) -> Result<bool> {
-        // The APIs of share groups are the only ones that 0.2.0 lacks.
-        Ok(self.console.broker.image().format_level() >= QUEUES_LEVEL)
+        Ok(self.has_queues())
+    }
+
+    async fn describe_streams(
+        &self,
+        broker: i32,
+        request: DescribeRequest,
+    ) -> Result<Option<DescribeResponse>> {
+        if !self.has_queues() {
+            return Ok(None);
+        }
+        let response = self.execute(NodeId(broker), DESCRIBE_KEY, 0, request.encode(0)).await?;
+        DescribeResponse::decode(&response, 0).map(Some).map_err(|_| Error::malformed_answer())
     }
 
     async fn leaders(&self, topic: &str) -> Result<Leaders> {

@@ -17,6 +17,7 @@ use security::sasl::{Hash, Mechanism, ScramClient};
 use security::tls::Transport;
 use security::Secret;
 
+use crate::flexible::Flexible;
 use crate::registry::FRAME_MAX_BYTES;
 use crate::schema;
 
@@ -202,10 +203,9 @@ impl Client {
         self.send_bytes(frame).await
     }
 
-    /// Receives the next answer.
-    pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, ClientError> {
+    /// Receives the next answer, and removes its header.
+    async fn receive_body(&mut self, header_version: i16) -> Result<Bytes, ClientError> {
         let mut frame = self.receive_frame().await?;
-        let header_version = R::Response::header_version(version);
         let header = ResponseHeader::decode(&mut frame, header_version)
             .map_err(|error| ClientError::Decode(error.to_string()))?;
         let expected = self.next_answer_id;
@@ -214,6 +214,12 @@ impl Client {
             let actual = header.correlation_id;
             return Err(ClientError::WrongCorrelation { expected, actual });
         }
+        Ok(frame)
+    }
+
+    /// Receives the next answer.
+    pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, ClientError> {
+        let frame = self.receive_body(R::Response::header_version(version)).await?;
         let api = crate::registry::find(R::KEY);
         let checked = |api| {
             schema::responses::check(api, version, &frame).ok()?;
@@ -224,6 +230,31 @@ impl Client {
             .ok_or_else(|| ClientError::Decode("a length or a count in it is wrong".into()))?;
         R::Response::decode(&mut body, api.map_or(version, |api| version.min(api.codec_max)))
             .map_err(|error| ClientError::Decode(error.to_string()))
+    }
+
+    /// As [`Client::call`], for an API that the codec lacks.
+    pub async fn call_flexible<R: Flexible>(
+        &mut self,
+        key: i16,
+        version: i16,
+        request: &impl Flexible,
+    ) -> Result<R, ClientError> {
+        let (expected, mut frame) = (self.next_correlation_id, BytesMut::zeroed(4));
+        let header = RequestHeader::default()
+            .with_request_api_key(key)
+            .with_request_api_version(version)
+            .with_correlation_id(expected)
+            .with_client_id(Some(self.client_id.clone()));
+        kafka_protocol::protocol::Encodable::encode(&header, &mut frame, 2)
+            .map_err(|error| ClientError::Decode(error.to_string()))?;
+        request.put(&mut frame, version);
+        let length = frame.len() as u32 - 4;
+        frame[..4].copy_from_slice(&length.to_be_bytes());
+        self.next_correlation_id = expected.wrapping_add(1);
+        self.send_bytes(frame.freeze()).await?;
+        let body = self.receive_body(1).await?;
+        R::decode(&body, version)
+            .map_err(|_| ClientError::Decode("a length or a count in it is wrong".into()))
     }
 
     /// Sends the bytes unchanged, for tests of invalid input.

@@ -30,7 +30,9 @@ use crate::responses::Responses;
 use crate::service::{Answer, ConnectionContext, Request, Service};
 use crate::stats::add;
 use crate::tls::Transport;
-use crate::{api_versions, http, schema};
+use crate::{api_versions, http, schema, streams};
+
+mod streams_requests;
 
 /// Serves a connection without TLS and SASL, for a service that allows no move; see
 /// [`serve_on_listener`].
@@ -414,6 +416,9 @@ impl Connection {
         let mut body = frame;
         let header = match header::decode_request_header(&mut body) {
             Ok(header) => header,
+            Err(HeaderError::Refused { correlation_id }) if streams::is_request(&body) => {
+                return Box::pin(self.start_streams(body, correlation_id, charge, login)).await;
+            }
             Err(error) => {
                 let (correlation_id, answer) = refusal(error, &body, login)?;
                 charge.set(charge.bytes() + answer.len());

@@ -1,7 +1,8 @@
 //! The one table of the served APIs: key, versions Kafka 4.4 advertises, versions served here.
 //!
 //! ApiVersions answers, the checks of request headers and the header formats all use this table.
-//! APIs that Kafka 4.4 has and this broker has not are in `refused.rs`. The ranges are those
+//! APIs that Kafka 4.4 has and this broker has not are in `refused.rs`, and the two that the codec
+//! lacks in `streams.rs`. The ranges are those
 //! of Kafka 4.4.0. Golden files contain the table: `net/tests/golden/apis.txt`, and
 //! `docs/reference/kafka-apis.md` for users. Constant data, on every shard.
 

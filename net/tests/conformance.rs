@@ -8,6 +8,7 @@ use std::fmt::Write;
 
 use chronik_net::refused::REFUSED;
 use chronik_net::registry::APIS;
+use chronik_net::streams;
 use kafka_protocol::messages::ApiKey;
 
 const HEAD: &str = "\
@@ -34,6 +35,11 @@ const TOKENS: &str = "A delegation token expires after one day, and can be renew
                       lifetime of seven days.";
 const SASL: &str = "GSSAPI (Kerberos) is not supported. PLAIN authenticates against the SCRAM \
                     credentials. Requests are limited to 12 KiB before authentication.";
+const STREAMS: [&str; 2] = [
+    "Streams groups require format level 7. A group without members accepts a changed topology. Metrics and the \
+     audit log name this API ConsumerGroupHeartbeat.",
+    "Metrics and the audit log name this API ConsumerGroupDescribe.",
+];
 
 /// The note on an API, or an empty string.
 fn note(key: ApiKey) -> &'static str {
@@ -116,6 +122,20 @@ fn note(key: ApiKey) -> &'static str {
              expressions in a group return `INVALID_REQUEST`; subscriptions larger than eight \
              times `max.message.bytes` return `GROUP_MAX_SIZE_REACHED`."
         }
+        _ => note_on_share_groups(key),
+    }
+}
+
+fn note_on_share_groups(key: ApiKey) -> &'static str {
+    match key {
+        ApiKey::ShareGroupHeartbeat => {
+            "Share groups require format level 7. The first response has the assignment. A member of an \
+             unknown group receives `UNKNOWN_MEMBER_ID`, so that it rejoins."
+        }
+        ApiKey::ShareFetch => {
+            "`MinBytes` is ignored. A session cannot be continued on another connection. The first fetch \
+             stores the start offset. No record below the log start offset is delivered."
+        }
         _ => "",
     }
 }
@@ -136,12 +156,17 @@ fn the_table_for_users_is_up_to_date() {
         let served = versions(api.served_min, api.max);
         writeln!(text, "| {key} | {name} | {kafka} | {served} | {note} |").expect("to a string");
     }
+    let both = versions(*streams::VERSIONS.start(), *streams::VERSIONS.end());
+    for ((key, name), note) in streams::APIS.into_iter().zip(STREAMS) {
+        writeln!(text, "| {key} | {name} | {both} | {both} | {note} |").expect("to a string");
+    }
     for api in REFUSED {
         let kafka = versions(*api.versions.start(), *api.versions.end());
         writeln!(text, "| {} | {} | {kafka} | refused | {} |", api.key, api.name, api.reason)
             .expect("to a string");
     }
-    let (served, all) = (APIS.len(), APIS.len() + REFUSED.len());
+    let served = APIS.len() + streams::APIS.len();
+    let all = served + REFUSED.len();
     writeln!(text, "\n{served} of {all} APIs are served.").expect("to a string");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/kafka-apis.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {

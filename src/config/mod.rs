@@ -479,6 +479,8 @@ fn group_contradictions(number: &dyn Fn(&str) -> i64) -> Vec<String> {
         ("group_min_session_timeout_ms", "group_max_session_timeout_ms"),
         ("group_consumer_min_session_timeout_ms", "group_consumer_max_session_timeout_ms"),
         ("group_consumer_min_heartbeat_interval_ms", "group_consumer_max_heartbeat_interval_ms"),
+        ("group_streams_min_session_timeout_ms", "group_streams_max_session_timeout_ms"),
+        ("group_streams_min_heartbeat_interval_ms", "group_streams_max_heartbeat_interval_ms"),
         ("group_share_min_session_timeout_ms", "group_share_max_session_timeout_ms"),
         ("group_share_min_heartbeat_interval_ms", "group_share_max_heartbeat_interval_ms"),
         ("group_share_min_record_lock_duration_ms", "group_share_max_record_lock_duration_ms"),
@@ -490,7 +492,7 @@ fn group_contradictions(number: &dyn Fn(&str) -> i64) -> Vec<String> {
     ];
     let empty = ranges.into_iter().filter(|&(min, max)| number(min) > number(max));
     let mut found: Vec<String> = empty.map(|(min, max)| format!("{min} is above {max}")).collect();
-    for protocol in ["consumer", "share"] {
+    for protocol in ["consumer", "share", "streams"] {
         let beat = format!("group_{protocol}_heartbeat_interval_ms");
         let session = format!("group_{protocol}_session_timeout_ms");
         if number(&beat) >= number(&session) {

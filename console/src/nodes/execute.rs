@@ -60,15 +60,25 @@ impl Question for Execute {
         }
         let invalid = || Error::invalid("A name or a list in the request is too long.");
         let (version, size_bytes) = (self.version as i16, self.body.len() as u32);
-        let api = net::registry::find(self.api_key as i16).filter(|api| api.serves(version));
+        let of_streams = net::streams::Body::decode(self.api_key as i16, version, &self.body).ok();
+        let counterpart = of_streams.as_ref().map(net::streams::Body::counterpart);
+        let key = counterpart.as_ref().map_or(self.api_key as i16, |(key, _)| *key as i16);
+        let api = net::registry::find(key).filter(|api| api.serves(version));
         let (api, peer) = api.zip(self.peer.parse().ok()).ok_or_else(invalid)?;
-        schema::check(api, version, &self.body).map_err(|_| invalid())?;
-        let body = newer::decode_request(api, version, &mut self.body).map_err(|_| invalid())?;
+        let body = match counterpart {
+            Some((_, empty)) => Ok(empty),
+            None => schema::check(api, version, &self.body)
+                .and_then(|_| newer::decode_request(api, version, &mut self.body)),
+        };
+        let body = body.map_err(|_| invalid())?;
         let context = context(broker, self.user.as_deref(), peer);
         let muted = (self.user, api.key as i16);
         console.throttles.wait(broker, &muted).await?;
         let request = Request { version, body, size_bytes, ..blank_request(&context, api.key) };
-        let answering = shards::connections::answer(broker, request);
+        let answering = match of_streams {
+            Some(body) => shards::connections::answer_streams(broker, request, body),
+            None => shards::connections::answer(broker, request),
+        };
         // A Produce is charged at once, and requests beside it must see that.
         console.throttles.note(broker, &muted, &context);
         let answer = console.shard().timeout(Self::PATIENCE, answering).await;

@@ -5,7 +5,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::future::Future;
 use std::marker::PhantomData;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::Request;
 use net::client::{Client, ClientError};
+use net::streams::{DescribeRequest, DescribeResponse, DESCRIBE_KEY};
 use rt::Shard;
 
 use crate::{
@@ -115,6 +118,14 @@ impl<E: ClusterError> Session<E> {
         Ok(checked(&what, topic.error_code, None).map(|()| topic)?)
     }
 
+    /// As [`Session::take`], also for a broker that the last Metadata response lacked.
+    async fn find_and_take(&self, broker: Option<i32>) -> Result<Connection, E> {
+        if broker.is_some_and(|id| !self.brokers.borrow().contains_key(&id)) {
+            Box::pin(self.metadata(Some(&[]), false)).await?;
+        }
+        Ok(self.take(broker).await?)
+    }
+
     async fn take(&self, broker: Option<i32>) -> Result<Connection, Error> {
         if let Some(connection) = self.connections.borrow_mut().remove(&broker) {
             return Ok(connection);
@@ -179,18 +190,31 @@ impl<E: ClusterError> Cluster for Session<E> {
     }
 
     async fn request<R: Sent>(&self, broker: Option<i32>, request: R) -> Result<R::Response, E> {
-        if broker.is_some_and(|id| !self.brokers.borrow().contains_key(&id)) {
-            Box::pin(self.metadata(Some(&[]), false)).await?;
-        }
-        let mut connection = self.take(broker).await?;
+        let mut connection = self.find_and_take(broker).await?;
         let version = connection.version::<R>(&self.shard).await?;
         self.connections.borrow_mut().insert(broker, connection);
         self.exchange(broker, &request, version).await
     }
 
     async fn serves(&self, broker: i32, api: net::ApiKey) -> Result<bool, E> {
-        let versions = self.exchange(Some(broker), &ApiVersionsRequest::default(), 0).await?;
-        Ok(versions.api_keys.iter().any(|it| it.api_key == api as i16))
+        let mut connection = self.find_and_take(Some(broker)).await?;
+        let is_served = connection.versions_of(&self.shard, api as i16).await?.is_some();
+        self.connections.borrow_mut().insert(Some(broker), connection);
+        Ok(is_served)
+    }
+
+    async fn describe_streams(
+        &self,
+        broker: i32,
+        request: DescribeRequest,
+    ) -> Result<Option<DescribeResponse>, E> {
+        let (mut connection, mut response) = (self.find_and_take(Some(broker)).await?, None);
+        if connection.versions_of(&self.shard, DESCRIBE_KEY).await?.is_some() {
+            let calling = connection.client.call_flexible(DESCRIBE_KEY, 0, &request);
+            response = Some(in_time(&self.shard, &connection.address, calling).await?);
+        }
+        self.connections.borrow_mut().insert(Some(broker), connection);
+        Ok(response)
     }
 
     async fn leaders(&self, topic: &str) -> Result<Leaders, E> {
@@ -199,14 +223,25 @@ impl<E: ClusterError> Cluster for Session<E> {
 }
 
 impl Connection {
-    async fn version<R: Sent>(&mut self, shard: &Shard) -> Result<i16, Error> {
+    /// `None` if the broker lacks the API.
+    async fn versions_of(
+        &mut self,
+        shard: &Shard,
+        key: i16,
+    ) -> Result<Option<RangeInclusive<i16>>, Error> {
         if self.versions.is_empty() {
             self.versions = self.call(shard, &ApiVersionsRequest::default(), 0).await?.api_keys;
         }
-        let served = self.versions.iter().find(|api| api.api_key == R::KEY);
-        let is_served = |version: &i16| {
-            served.is_some_and(|api| (api.min_version..=api.max_version).contains(version))
-        };
+        Ok(self
+            .versions
+            .iter()
+            .find(|api| api.api_key == key)
+            .map(|api| api.min_version..=api.max_version))
+    }
+
+    async fn version<R: Sent>(&mut self, shard: &Shard) -> Result<i16, Error> {
+        let served = self.versions_of(shard, R::KEY).await?;
+        let is_served = |version: &i16| served.as_ref().is_some_and(|it| it.contains(version));
         let unsupported = || Error::Unsupported { address: self.address.clone(), api: R::API };
         R::SENT_VERSIONS.rev().find(is_served).ok_or_else(unsupported)
     }
@@ -217,12 +252,20 @@ impl Connection {
         request: &R,
         version: i16,
     ) -> Result<R::Response, Error> {
-        match shard.timeout(RESPONSE_LIMIT, self.client.call(request, version)).await {
-            Ok(response) => {
-                response.map_err(|error| Error::Connection { address: self.address.clone(), error })
-            }
-            Err(_) => Err(Error::Timeout { address: self.address.clone(), limit: RESPONSE_LIMIT }),
+        in_time(shard, &self.address, self.client.call(request, version)).await
+    }
+}
+
+async fn in_time<T>(
+    shard: &Shard,
+    address: &str,
+    calling: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, Error> {
+    match shard.timeout(RESPONSE_LIMIT, calling).await {
+        Ok(response) => {
+            response.map_err(|error| Error::Connection { address: address.to_owned(), error })
         }
+        Err(_) => Err(Error::Timeout { address: address.to_owned(), limit: RESPONSE_LIMIT }),
     }
 }
 

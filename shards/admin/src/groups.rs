@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use net::ErrorCode;
 
 use crate::offsets::Offsets;
-use crate::{only, share_groups};
+use crate::{only, share_groups, streams_groups};
 
 /// The key types of FindCoordinator.
 #[derive(Clone, Copy)]
@@ -31,7 +31,7 @@ pub enum Coordinated {
 pub type Committed = BTreeMap<String, Offsets>;
 
 pub struct Group {
-    /// As in ListGroups: `classic`, `consumer` or `share`.
+    /// As in ListGroups: `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     pub state: String,
     /// Empty if there is none.
@@ -125,7 +125,10 @@ async fn describe_consumers<C: Cluster>(
     let found = only(&what, cluster.request(Some(broker), request).await?.groups)?;
     match ErrorCode::from_code(found.error_code) {
         Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => {
-            return share_groups::describe(cluster, broker, group).await
+            return match share_groups::describe(cluster, broker, group).await? {
+                Err(Undescribed::Unknown) => streams_groups::describe(cluster, broker, group).await,
+                found => Ok(found),
+            }
         }
         Some(ErrorCode::TopicAuthorizationFailed) => return Ok(Err(Undescribed::Hidden)),
         _ => checked(&what, found.error_code, found.error_message.as_ref())?,

@@ -17,6 +17,7 @@ pub mod replicas;
 pub mod reset;
 pub mod settings;
 pub mod share_groups;
+mod streams_groups;
 pub mod topics;
 pub mod transactions;
 pub mod users;

@@ -24,8 +24,8 @@ pub struct Progress {
     pub lag: Option<i64>,
 }
 
-/// Whether a code says that there is no such share group, or can be none.
-fn is_absent(code: i16) -> bool {
+/// Whether a code says that there is no such group of this type, or can be none.
+pub(crate) fn is_absent(code: i16) -> bool {
     use ErrorCode::{GroupIdNotFound, InvalidGroupId, UnsupportedVersion};
     matches!(
         ErrorCode::from_code(code),

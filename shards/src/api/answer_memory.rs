@@ -19,7 +19,7 @@ const PRODUCER_BYTES: usize = 128;
 pub(super) fn reserve(
     broker: Broker,
     request: Request,
-    handle: fn(Broker, Request) -> LocalFuture<Answer>,
+    handle: impl FnOnce(Broker, Request) -> LocalFuture<Answer> + 'static,
 ) -> LocalFuture<Answer> {
     let bytes = estimate(&broker, &request);
     if bytes <= SMALL_BYTES {

@@ -24,6 +24,7 @@ pub mod records;
 pub mod scatter;
 pub mod security;
 pub(crate) mod share;
+pub(crate) mod streams;
 pub(crate) mod table;
 pub mod topics;
 pub mod transactions;

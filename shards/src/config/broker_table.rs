@@ -44,7 +44,6 @@ const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
 const TIERED: Effect =
     Effect::None("the options of the section object_store govern tiered storage");
-const GROUPS: Effect = Effect::None("streams groups are not supported");
 const KERBEROS: Effect = Effect::None("Kerberos is not supported");
 const MAX: Option<&str> = Some("9223372036854775807");
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
@@ -105,7 +104,18 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("group.share.partition.max.record.locks", Int, Some("2000"), Between(100, 10_000), ReadOnly, "The maximum distance from a share group's first unfinished record in a partition to the last delivered one."),
     row("group.share.record.lock.duration.ms", Int, Some("30000"), Between(1000, 3_600_000), ReadOnly, "How long a member of a share group holds a record before it is delivered again."),
     row("group.share.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The time without a heartbeat after which a member is removed from its share group."),
-    row("group.streams.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a streams group.").without(GROUPS),
+    row("group.streams.assignment.interval.ms", Int, Some("1000"), Between(0, 15_000), ClusterWide, "The minimum interval between assignment updates of a streams group."),
+    row("group.streams.assignors", List, Some("sticky"), OneOf(&["sticky"]), ReadOnly, "The assignor of streams groups."),
+    row("group.streams.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly, "The heartbeat interval of a streams group's members."),
+    row("group.streams.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0), ReadOnly, "How long an empty streams group waits for more members before it assigns tasks."),
+    row("group.streams.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1), ReadOnly, "The maximum value of a group's streams.heartbeat.interval.ms."),
+    row("group.streams.max.session.timeout.ms", Int, Some("60000"), AtLeast(1), ReadOnly, "The maximum value of a group's streams.session.timeout.ms."),
+    row("group.streams.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly, "The maximum number of members in a streams group."),
+    row("group.streams.max.standby.replicas", Int, Some("2"), Between(0, 100), ReadOnly, "The maximum value of a group's streams.num.standby.replicas."),
+    row("group.streams.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly, "The minimum value of a group's streams.heartbeat.interval.ms."),
+    row("group.streams.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The minimum value of a group's streams.session.timeout.ms."),
+    row("group.streams.num.standby.replicas", Int, Some("0"), Between(0, 100), ReadOnly, "The number of standby replicas for each stateful task of a streams group."),
+    row("group.streams.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The time without a heartbeat after which a member is removed from its streams group."),
     row("leader.racks", List, Some(""), Rule::Racks, ClusterWide, "The preferred racks for leaders: the default for the topic configuration leader.racks, which also applies to internal topics and the controller. It can only be set cluster-wide. Specific to Chronik."),
     row("leader.replication.throttled.rate", Long, MAX, AtLeast(0), ClusterWide, "The maximum rate at which leaders send to throttled followers, in bytes per second."),
     row("listeners", List, Some("PLAINTEXT://:9092"), Any, Fixed, "The addresses on which this broker listens."),

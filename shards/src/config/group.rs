@@ -1,7 +1,6 @@
 //! Group configurations (KIP-848, 932, 1071) can be set and are validated, stored and described.
 //!
-//! Those of streams groups have no effect, because these groups are not supported yet;
-//! librdkafka and tools set them and expect success. Pure functions, any shard.
+//! Pure functions, any shard.
 
 use metadata::Configs;
 
@@ -98,7 +97,8 @@ const fn row(
     documentation: &'static str,
 ) -> GroupKey {
     let effect = match name.as_bytes() {
-        [b's', b't', ..] => Effect::None("streams groups are not supported"),
+        b"streams.assignor.name" => Effect::None("the assignor is always sticky"),
+        b"streams.rack.aware.assignment.tags" => Effect::None("the assignor ignores tags"),
         _ => Effect::Full,
     };
     let definition = Definition { name, kind, default: Some(default), rule, effect, documentation };
@@ -120,7 +120,7 @@ pub fn validate(configs: &Configs, brokers: &BrokerView<'_>) -> Result<Configs, 
             let key = key(name).expect("unknown names were refused above");
             let checked = key.definition.check(value)?;
             check_limits(key, &checked, brokers)?;
-            if let Some(why) = super::share::mistake(name, &checked) {
+            if let Some(why) = super::group_settings::mistake(name, &checked) {
                 let (name, why) = (name.clone(), why.to_owned());
                 return Err(ConfigError::Value { name, value: checked, why });
             }

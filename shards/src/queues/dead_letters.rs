@@ -16,7 +16,7 @@ use wal::GroupId;
 
 use super::queue::Queue;
 use super::{calls, delivery};
-use crate::config::share::{takes_dead_letters, DEAD_LETTERS_ENABLE};
+use crate::config::group_settings::{takes_dead_letters, DEAD_LETTERS_ENABLE};
 use crate::fetch;
 
 /// The most letters of a round, and the most bytes that it reads or copies before it stops.

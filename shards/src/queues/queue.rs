@@ -17,7 +17,7 @@ use wal::{GroupId, Term};
 
 use super::window::{Acknowledgement, Holder, Rules, Verdict, Window, RUN_BYTES};
 use super::{calls, dead_letters, Queues};
-use crate::config::share::{OffsetReset, ShareConfig};
+use crate::config::group_settings::{GroupSettings, OffsetReset};
 use crate::partition::{confirm_leader, PartitionRef};
 use crate::shard::replicas::time_search::search;
 use crate::shard::Broker;
@@ -145,9 +145,9 @@ impl Queue {
         }
     }
 
-    pub fn with_config<T>(&self, look: impl FnOnce(ShareConfig<'_>) -> T) -> T {
+    pub fn with_config<T>(&self, look: impl FnOnce(GroupSettings<'_>) -> T) -> T {
         let settings = &self.broker.options().settings;
-        self.broker.with_image(|image| look(ShareConfig::of(settings, image, &self.group)))
+        self.broker.with_image(|image| look(GroupSettings::of(settings, image, &self.group)))
     }
 
     pub fn settings(&self) -> Settings {
@@ -370,7 +370,7 @@ impl Queue {
 }
 
 impl Settings {
-    fn of(config: ShareConfig<'_>) -> Settings {
+    fn of(config: GroupSettings<'_>) -> Settings {
         let rules = Rules {
             delivery_limit: config.number("share.delivery.count.limit") as u8,
             window_limit: config.number("share.partition.max.record.locks").into(),

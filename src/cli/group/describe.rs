@@ -10,6 +10,7 @@ use admin::offsets::{self, Offsets};
 use admin::share_groups;
 use serde_json::{json, Value};
 use shards::coordinators::consumer_groups::share_protocol::SHARE;
+use shards::coordinators::consumer_groups::streams_protocol::STREAMS;
 use shards::coordinators::consumer_groups::types::lag;
 
 use crate::cli::client::connect::{Session, EARLIEST, LATEST};
@@ -51,7 +52,10 @@ pub async fn describe(session: Session, group: String, format: Format) -> Result
     }
     let partitions = Vec::from_iter(partitions.into_iter().map(|(_, row)| row));
     let assignor = Some(found.assignor.as_str()).filter(|name| !name.is_empty());
-    let kind = if found.kind == SHARE { "  type         share\n" } else { "" };
+    let kind = match found.kind {
+        SHARE | STREAMS => format!("  type         {}\n", found.kind),
+        _ => String::new(),
+    };
     let text = format!(
         "group {}\n{kind}  state        {}\n  coordinator  {node}\n  assignor     {}\n  members      {}\n{}",
         net::text::line(&group),

@@ -100,7 +100,7 @@ pub struct Coordinator {
     pub(super) groups: BTreeMap<Rc<str>, Group>,
     pub(super) alarms: Alarms,
     pub(super) out: Output,
-    /// Further records of the output, which are no [`Record`]s: those of share groups.
+    /// Further records of the output, which are no [`Record`]s: those of share and streams groups.
     pub(super) encoded: Vec<RawRecord>,
     /// The keys of pending offsets, by producer id.
     pub(super) open_transactions: BTreeMap<i64, BTreeSet<OffsetKey>>,
@@ -198,6 +198,7 @@ impl Coordinator {
             let mut turn = self.turn(&id, now).expect("listed");
             turn.resume_consumers();
             turn.resume_share_group();
+            turn.resume_streams();
             for member_id in turn.group.member_ids() {
                 turn.heard_from(&member_id);
             }
@@ -246,7 +247,7 @@ impl Coordinator {
         std::mem::take(&mut self.encoded)
     }
 
-    /// The records that represent this state, without share groups, ordered by group id: compaction must keep them. State
+    /// The records that represent this state, without share and streams groups, ordered by group id: compaction must keep them. State
     /// that exists only in memory is not part of it.
     pub fn live_records(&self) -> impl Iterator<Item = Record> + '_ {
         self.groups.values().flat_map(Group::live_records)
@@ -264,7 +265,9 @@ impl Coordinator {
         }
         let id = request.group.clone();
         self.group_or_new(&id);
-        self.turn(&id, now).expect("the group was created above").join(token, request);
+        let mut turn = self.turn(&id, now).expect("the group was created above");
+        turn.dissolve_streams();
+        turn.join(token, request);
         self.drop_if_vacant(&id);
     }
 
@@ -276,7 +279,8 @@ impl Coordinator {
         // The member id contains the instance id, and all of them must fit into a record.
         let fits = instance_bytes.max(longest).max(request.protocol_type.len())
             <= STRING_MAX_BYTES - super::rebalance::MEMBER_ID_SUFFIX_BYTES;
-        let is_possible = fits && !self.is_share_group(&request.group);
+        let has_streams_members = self.streams_size(&request.group).is_some_and(|size| size > 0);
+        let is_possible = fits && !self.is_share_group(&request.group) && !has_streams_members;
         is_possible.then_some(()).ok_or(GroupError::InconsistentGroupProtocol)?;
         self.check_room_for_join(request)
     }
@@ -332,7 +336,9 @@ impl Coordinator {
 
     /// A group as DescribeGroups shows it; None: there is no such classic group.
     pub fn describe(&self, group: &str) -> Option<Description> {
-        let is_classic = |it: &&Group| it.consumers.is_none() && it.share_group.is_none();
+        let is_classic = |it: &&Group| {
+            it.consumers.is_none() && it.share_group.is_none() && it.streams.is_none()
+        };
         self.groups.get(group).filter(is_classic).map(Group::description)
     }
 
@@ -340,7 +346,12 @@ impl Coordinator {
         self.groups.get(group).is_some_and(|it| it.share_group.is_some())
     }
 
-    /// For the requests that only consumer groups take.
+    /// The number of members, if it is a streams group.
+    pub(super) fn streams_size(&self, group: &str) -> Option<usize> {
+        Some(self.groups.get(group)?.streams.as_ref()?.size())
+    }
+
+    /// For the requests about committed offsets, which a share group does not have.
     pub(super) fn reject_share_group(&self, group: &str) -> Result<(), GroupError> {
         (!self.is_share_group(group)).then_some(()).ok_or(GroupError::GroupIdNotFound)
     }
@@ -419,6 +430,11 @@ impl Turn<'_> {
     fn alarm(&mut self, key: AlarmKey) {
         let now = self.now.mono;
         match &key {
+            AlarmKey::Session(_, id) | AlarmKey::Rebalance(_, id)
+                if self.group.streams.is_some() =>
+            {
+                self.streams_alarm(id, key.clone())
+            }
             AlarmKey::Rebalance(_, member_id) => self.consumer_alarm(member_id, key.clone()),
             AlarmKey::Session(_, member_id) if self.group.consumers.is_some() => {
                 self.consumer_alarm(member_id, key.clone())

@@ -17,6 +17,7 @@ use super::history::Trace;
 use super::memory::Sizes;
 use super::records::{GroupValue, MemberValue, OffsetValue};
 use super::share_protocol::{ShareGroup, SHARE};
+use super::streams_protocol::{StreamsGroup, STREAMS};
 use super::subscription;
 use super::types::{GroupError, JoinedMember, Listing, Token};
 
@@ -115,6 +116,8 @@ pub(super) struct Group {
     pub(super) consumers: Option<Box<ConsumerGroup>>,
     /// Set for a share group, which has none of the other state.
     pub(super) share_group: Option<Box<ShareGroup>>,
+    /// The members of a streams group. The classic state is then that of a new group.
+    pub(super) streams: Option<Box<StreamsGroup>>,
     /// The group's last record in the log.
     pub(super) stored: Option<GroupValue>,
     pub(super) trace: Trace,
@@ -146,6 +149,7 @@ impl Group {
             pending_offsets: BTreeMap::new(),
             consumers: None,
             share_group: None,
+            streams: None,
             stored: None,
             trace: Trace::default(),
             sizes: Sizes::default(),
@@ -158,14 +162,16 @@ impl Group {
         let old = std::mem::replace(self, Group::new(self.id.clone()));
         (self.offsets, self.pending_offsets, self.consumers) =
             (old.offsets, old.pending_offsets, old.consumers);
-        self.share_group = old.share_group;
+        (self.share_group, self.streams) = (old.share_group, old.streams);
         (self.trace, self.sizes, self.share) = (old.trace, old.sizes, old.share);
     }
 
     pub(super) fn listing(&self) -> Listing {
-        let (kind, protocol_type, state) = match (&self.consumers, &self.share_group) {
-            (Some(consumers), _) => (CONSUMER, CONSUMER.to_owned(), consumers.state()),
-            (_, Some(group)) => (SHARE, SHARE.to_owned(), group.state()),
+        let (kind, protocol_type, state) = match (&self.consumers, &self.share_group, &self.streams)
+        {
+            (Some(consumers), ..) => (CONSUMER, CONSUMER.to_owned(), consumers.state()),
+            (_, Some(group), _) => (SHARE, SHARE.to_owned(), group.state()),
+            (.., Some(group)) => (STREAMS, STREAMS.to_owned(), group.state()),
             _ => ("classic", self.protocol_type.clone().unwrap_or_default(), self.state.name()),
         };
         Listing { group: self.id.to_string(), kind, protocol_type, state }
@@ -180,6 +186,7 @@ impl Group {
     pub(super) fn size(&self) -> usize {
         self.consumers.as_ref().map_or(self.members.len(), |consumers| consumers.size())
             + self.share_group.as_ref().map_or(0, |group| group.size())
+            + self.streams.as_ref().map_or(0, |group| group.size())
     }
 
     pub(super) fn state(&self) -> State {
@@ -194,7 +201,10 @@ impl Group {
     /// Whether it can be removed without a record: it has no members, and the log has no record of
     /// it.
     pub(super) fn is_vacant(&self) -> bool {
-        self.is_deserted() && self.stored.is_none() && self.consumers.is_none()
+        self.is_deserted()
+            && self.stored.is_none()
+            && self.consumers.is_none()
+            && self.streams.is_none()
     }
 
     /// No members, none expected, no offsets. A share group never expires.
@@ -444,6 +454,9 @@ impl Group {
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         if let Some(consumers) = &self.consumers {
             return consumers.is_subscribed_to(topic);
+        }
+        if let Some(streams) = &self.streams {
+            return streams.reads(topic);
         }
         match &self.subscribed {
             Some(topics) => topics.contains(topic),

@@ -139,9 +139,11 @@ impl Turn<'_> {
         if !self.group.trace.is_rebalancing {
             return;
         }
-        let generation = match (&self.group.consumers, &self.group.share_group) {
-            (Some(consumers), _) => consumers.stable_epoch(),
-            (_, Some(group)) => Some(group.epoch()),
+        let generation = match (&self.group.consumers, &self.group.share_group, &self.group.streams)
+        {
+            (Some(consumers), ..) => consumers.stable_epoch(),
+            (_, Some(group), _) => Some(group.epoch()),
+            (.., Some(group)) => group.stable_epoch(),
             _ => {
                 let rests = matches!(self.group.state(), State::Stable | State::Empty);
                 rests.then_some(self.group.generation)
@@ -156,15 +158,17 @@ impl Turn<'_> {
     }
 
     fn who(&self, id: &str) -> Option<Who> {
-        let (client_id, host) = match (&self.group.consumers, &self.group.share_group) {
-            (Some(consumers), _) => {
-                consumers.subscriber(id).map(|it| (&it.client_id, &it.client_host))?
-            }
-            (_, Some(group)) => {
-                group.subscription(id).map(|it| (&it.client_id, &it.client_host))?
-            }
-            _ => self.group.members().get(id).map(|it| (&it.client_id, &it.client_host))?,
-        };
+        let (client_id, host) =
+            match (&self.group.consumers, &self.group.share_group, &self.group.streams) {
+                (.., Some(group)) => group.client(id)?,
+                (Some(consumers), ..) => {
+                    consumers.subscriber(id).map(|it| (&it.client_id, &it.client_host))?
+                }
+                (_, Some(group), _) => {
+                    group.subscription(id).map(|it| (&it.client_id, &it.client_host))?
+                }
+                _ => self.group.members().get(id).map(|it| (&it.client_id, &it.client_host))?,
+            };
         Some(Who { member_id: kept(id), client_id: kept(client_id), host: kept(host) })
     }
 }

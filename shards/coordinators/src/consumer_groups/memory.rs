@@ -68,6 +68,7 @@ impl Group {
             + self.stored.as_ref().map_or(0, |stored| stored.size_bytes())
             + self.consumers.as_ref().map_or(0, |consumers| consumers.kept_bytes())
             + self.share_group.as_ref().map_or(0, |group| group.members_bytes())
+            + self.streams.as_ref().map_or(0, |group| group.kept_bytes())
             + self.pending.len() * PENDING_MEMBER_BYTES
     }
 }

@@ -3,8 +3,8 @@
 //! A group belongs to one partition of `__consumer_offsets` ([`partition_of`]), and its state lives
 //! on the shard that leads that partition, in a [`coordinator::Coordinator`]: a pure state machine.
 //! [`records`] owns the bytes of the topic, [`runtime`] what lies between the two: loading, requests
-//! and timers. Members use the classic protocol (`rebalance`, `sync`), [`consumer_protocol`] or
-//! [`share_protocol`].
+//! and timers. Members use the classic protocol (`rebalance`, `sync`), [`consumer_protocol`],
+//! [`share_protocol`] or [`streams_protocol`].
 
 mod alarms;
 mod compat;
@@ -20,6 +20,7 @@ mod rebalance;
 pub mod records;
 pub mod runtime;
 pub mod share_protocol;
+pub mod streams_protocol;
 pub mod subscription;
 mod sync;
 #[cfg(test)]

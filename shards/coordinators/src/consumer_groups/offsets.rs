@@ -234,6 +234,7 @@ impl Turn<'_> {
     pub(super) fn delete(&mut self) {
         self.dissolve_consumers();
         self.dissolve_share_group();
+        self.dissolve_streams();
         if self.group.stored.take().is_some() {
             self.out.records.push(Record::Group(self.group.id.to_string(), None));
         }
@@ -320,6 +321,9 @@ impl Group {
         }
         if let Some(consumers) = &self.consumers {
             return consumers.check_committer(topics, request);
+        }
+        if let Some(streams) = &self.streams {
+            return streams.check_committer(request);
         }
         self.validate(&request.member_id, request.instance_id.as_deref())?;
         (request.generation == self.generation).then_some(()).ok_or(GroupError::IllegalGeneration)

@@ -8,8 +8,8 @@ use std::ops::Bound;
 use super::coordinator::Coordinator;
 use super::group::Group;
 use super::history::Rebalance;
-use super::share_protocol::ASSIGNOR;
 use super::types::Listing;
+use super::{share_protocol, streams_protocol};
 
 #[derive(Clone, Debug)]
 pub struct Overview {
@@ -48,7 +48,8 @@ impl Coordinator {
         let group = self.groups.get(id)?;
         let assignor = match &group.consumers {
             Some(it) => Some(it.assignor(&self.config.consumer.assignors).name().to_owned()),
-            None if group.share_group.is_some() => Some(ASSIGNOR.to_owned()),
+            None if group.share_group.is_some() => Some(share_protocol::ASSIGNOR.to_owned()),
+            None if group.streams.is_some() => Some(streams_protocol::ASSIGNOR.to_owned()),
             None => group.protocol.clone(),
         };
         let (overview, rebalances) = (self.overview(group, true), self.history.of(group.trace));

@@ -32,6 +32,7 @@ use crate::transactions::Producer;
 mod load;
 mod partition_groups;
 mod share;
+mod streams;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -96,7 +96,7 @@ impl Caller {
     }
 
     /// Clears the bits of the operations that the caller may not perform (KIP-430).
-    pub(super) fn mask(&self, operations: &mut i32, resource: Resource, name: &str) {
+    pub(crate) fn mask(&self, operations: &mut i32, resource: Resource, name: &str) {
         if *operations != NO_OPERATIONS {
             let all = (0..31).filter_map(Operation::from_code);
             *operations &= all

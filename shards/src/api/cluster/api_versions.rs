@@ -28,15 +28,12 @@ pub(super) const CHRONIK_VERSION: &str = "chronik.version";
 pub(super) const FIXED_FEATURES: [(&str, i16); 2] =
     [("group.version", 1), ("transaction.version", 2)];
 
-/// The feature of share groups with dead letters, which comes with a format level.
-pub(super) const SHARE_VERSION: (&str, i16) = ("share.version", 2);
+/// Features that come with a format level: share groups with dead letters, and streams groups.
+pub(super) const QUEUE_FEATURES: [(&str, i16); 2] = [("share.version", 2), ("streams.version", 1)];
 
-pub(super) fn share_version(image: &metadata::Image) -> i16 {
-    if image.format_level() >= QUEUES_LEVEL {
-        SHARE_VERSION.1
-    } else {
-        0
-    }
+/// The level of one of these, of which `max` is the highest.
+pub(super) fn queue_feature_level(image: &metadata::Image, max: i16) -> i16 {
+    max * i16::from(image.format_level() >= QUEUES_LEVEL)
 }
 
 pub fn handle<A: Admin>(
@@ -63,7 +60,8 @@ pub fn handle<A: Admin>(
         .chain(FIXED_FEATURES.map(|(name, level)| (name, level, level, level)));
     let own = (CHRONIK_VERSION, 0, FORMAT_LEVEL as i16, image.format_level() as i16);
     let (mut supported, mut finalized): (Vec<_>, Vec<_>) = features
-        .chain([(SHARE_VERSION.0, 0, SHARE_VERSION.1, share_version(&image)), own])
+        .chain(QUEUE_FEATURES.map(|(name, max)| (name, 0, max, queue_feature_level(&image, max))))
+        .chain([own])
         .map(|(name, min, max, level)| {
             let name = StrBytes::from_static_str(name);
             (

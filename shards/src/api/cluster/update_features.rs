@@ -11,8 +11,8 @@ use metadata::{SubmitError, FEATURE_LEVEL, QUEUES_LEVEL};
 use net::ErrorCode;
 
 use super::api_versions::{
-    share_version, CHRONIK_VERSION, FIXED_FEATURES, METADATA_VERSION, METADATA_VERSION_MIN,
-    SHARE_VERSION,
+    queue_feature_level, CHRONIK_VERSION, FIXED_FEATURES, METADATA_VERSION, METADATA_VERSION_MIN,
+    QUEUE_FEATURES,
 };
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
@@ -98,12 +98,11 @@ fn update(asked: &FeatureUpdateKey, image: &metadata::Image) -> Result<(), Refus
             refuse(format!("This broker supports only version {fixed}."))
         };
     }
-    if feature == SHARE_VERSION.0 {
-        return match level == share_version(image) {
+    if let Some((_, max)) = QUEUE_FEATURES.iter().find(|(name, _)| *name == feature) {
+        return match level == queue_feature_level(image, *max) {
             true => Ok(()),
             false => refuse(format!(
-                "It follows {CHRONIK_VERSION}, and is {} from level {QUEUES_LEVEL} on.",
-                SHARE_VERSION.1
+                "It follows {CHRONIK_VERSION}, and is {max} from level {QUEUES_LEVEL} on."
             )),
         };
     }

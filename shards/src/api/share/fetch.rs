@@ -29,7 +29,7 @@ use super::sessions::{self, Session, CLOSE, OPEN};
 use crate::api::errors::Refusal;
 use crate::api::records::current_leaders::CurrentLeaders;
 use crate::api::{quotas, Caller};
-use crate::config::share::ShareConfig;
+use crate::config::group_settings::GroupSettings;
 use crate::fetch::sessions::TopicKey;
 use crate::queues::delivery::{self, Room};
 use crate::queues::window::Holder;
@@ -130,7 +130,7 @@ impl Handler<'_> {
             _ => {}
         }
         let (broker, image) = (self.broker, self.broker.image());
-        let config = ShareConfig::of(&broker.options().settings, &image, &asked.group);
+        let config = GroupSettings::of(&broker.options().settings, &image, &asked.group);
         self.response.lock_timeout_ms = config.lock_duration().as_millis() as i32;
         let (names, most) =
             ((&*asked.group, &*asked.member), config.limit("group.share.max.share.sessions"));

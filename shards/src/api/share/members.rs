@@ -27,7 +27,7 @@ use crate::api::groups::{
     GROUP_OPERATIONS,
 };
 use crate::api::names::{text, topic_name};
-use crate::config::share::ShareConfig;
+use crate::config::group_settings::GroupSettings;
 use crate::shard::Broker;
 
 pub async fn heartbeat(
@@ -49,7 +49,7 @@ async fn send_heartbeat(
 ) -> Result<ShareGroupHeartbeatResponse, Refusal> {
     check_level(broker)?;
     let (image, group) = (broker.image(), body.group_id.as_str());
-    let config = ShareConfig::of(&broker.options().settings, &image, group);
+    let config = GroupSettings::of(&broker.options().settings, &image, group);
     let heartbeat = ShareHeartbeat {
         group: group.to_owned(),
         member_id: owned(&body.member_id),

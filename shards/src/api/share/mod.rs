@@ -19,7 +19,7 @@ use super::errors::Refusal;
 use super::groups::code;
 use super::names::{text, topic_name};
 use super::topics::create_topics;
-use crate::config::share::DEAD_LETTERS_ENABLE;
+use crate::config::group_settings::DEAD_LETTERS_ENABLE;
 use crate::shard::Broker;
 
 /// Handles a request to the coordinator of a share group; returns the body if it is another one.

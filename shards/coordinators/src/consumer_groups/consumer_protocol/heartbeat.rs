@@ -18,7 +18,9 @@ impl Coordinator {
         request: ConsumerHeartbeat,
     ) -> Result<ConsumerAnswer, GroupError> {
         check_form(&request, &self.config.consumer)?;
-        self.reject_share_group(&request.group)?;
+        if self.is_share_group(&request.group) || self.streams_size(&request.group).is_some() {
+            return Err(GroupError::GroupIdNotFound);
+        }
         self.check_expression(&request)?;
         self.check_room_for_heartbeat(&request)?;
         let (group, records) = (request.group.clone(), self.out.records.len());

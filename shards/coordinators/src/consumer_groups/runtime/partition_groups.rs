@@ -113,15 +113,15 @@ impl PartitionGroups {
 
     /// Returns an outcome when its records are committed. Some errors end a client for good, so a
     /// leader that may have been replaced returns none of its own.
-    pub(super) async fn confirmed<T>(
+    pub(super) async fn confirmed<T, E: From<GroupError>>(
         &self,
-        outcome: Result<T, GroupError>,
-    ) -> Result<T, GroupError> {
+        outcome: Result<T, E>,
+    ) -> Result<T, E> {
         match self.journal.committed().await
             && (outcome.is_ok() || self.journal.log().is_leader().await)
         {
             true => outcome,
-            false => Err(GroupError::NotCoordinator),
+            false => Err(GroupError::NotCoordinator.into()),
         }
     }
 

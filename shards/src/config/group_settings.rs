@@ -1,4 +1,4 @@
-//! The effective settings of one share group: its own configurations over those of the broker.
+//! The effective settings of one share or streams group: its own configurations over those of the broker.
 //!
 //! Earlier releases have stored values that are invalid now. Such a text counts as the default. Pure; any shard.
 
@@ -14,7 +14,7 @@ const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The topic configuration that allows dead letters.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 
-pub struct ShareConfig<'a> {
+pub struct GroupSettings<'a> {
     own: Option<&'a Configs>,
     brokers: BrokerView<'a>,
 }
@@ -27,10 +27,10 @@ pub enum OffsetReset {
     ByDuration(i64),
 }
 
-impl<'a> ShareConfig<'a> {
-    pub fn of(settings: &'a Settings, image: &'a Image, group: &str) -> ShareConfig<'a> {
+impl<'a> GroupSettings<'a> {
+    pub fn of(settings: &'a Settings, image: &'a Image, group: &str) -> GroupSettings<'a> {
         let own = image.configs(&ConfigResource::Group(group.to_owned())).map(|it| &**it);
-        ShareConfig { own, brokers: BrokerView::new(settings, image) }
+        GroupSettings { own, brokers: BrokerView::new(settings, image) }
     }
 
     /// A group configuration, such as `share.session.timeout.ms`.

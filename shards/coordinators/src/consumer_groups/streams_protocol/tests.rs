@@ -1,0 +1,290 @@
+//! Members that follow the protocol never hold a task twice, whatever is lost or fails over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use net::streams::{status, CopartitionGroup, Subtopology, TaskIds, Topology};
+use proptest::prelude::*;
+use rt::Instant;
+use uuid::Uuid;
+
+use super::layout::Layout;
+use super::records::StreamsRecord;
+use super::*;
+use crate::consumer_groups::consumer_protocol::{Catalog, JOIN, LEAVE};
+use crate::consumer_groups::coordinator::{Coordinator, GroupsConfig};
+use crate::consumer_groups::types::Now;
+
+struct Counts(&'static [(&'static str, i32)]);
+
+impl Catalog for Counts {
+    fn topic(&self, name: &str) -> Option<(Uuid, i32)> {
+        self.0.iter().find(|it| it.0 == name).map(|it| (Uuid::max(), it.1))
+    }
+    fn name(&self, _: Uuid) -> Option<String> {
+        None
+    }
+    fn names(&self) -> Vec<String> {
+        Vec::new()
+    }
+    fn version(&self) -> u64 {
+        0
+    }
+    fn setting(&self, _: &str, _: &str) -> Option<i32> {
+        None
+    }
+}
+
+/// Subtopology 0 repartitions `in`. Subtopology 1 joins that with `table`, and has a store.
+fn topology() -> Topology {
+    let internal = |name: &str| vec![TopicInfo { name: name.into(), ..TopicInfo::default() }];
+    let first = Subtopology {
+        id: "0".into(),
+        source_topics: vec!["in".into()],
+        repartition_sink_topics: vec!["re".into()],
+        ..Subtopology::default()
+    };
+    let joined = CopartitionGroup {
+        source_topics: vec![0],
+        repartition_source_topics: vec![0],
+        ..Default::default()
+    };
+    let second = Subtopology {
+        id: "1".into(),
+        source_topics: vec!["table".into()],
+        repartition_source_topics: internal("re"),
+        state_changelog_topics: internal("log"),
+        copartition_groups: vec![joined],
+        ..Subtopology::default()
+    };
+    Topology { epoch: 0, subtopologies: vec![first, second] }
+}
+
+const READY: Counts = Counts(&[("in", 5), ("table", 3), ("re", 3), ("log", 3)]);
+
+#[test]
+fn a_topology_gets_tasks_only_when_all_its_topics_fit() {
+    let of = |counts| Layout::of(&topology(), &Counts(counts)).unwrap();
+    let code = |counts| of(counts).status.map(|it| it.code);
+    assert_eq!(code(&[("in", 5)]), Some(status::MISSING_SOURCE_TOPICS));
+    assert_eq!(
+        code(&[("in", 5), ("table", 3), ("log", 2)]),
+        Some(status::INCORRECTLY_PARTITIONED_TOPICS)
+    );
+    let missing =
+        of(&[("in", 5), ("table", 3)]).missing.into_iter().map(|it| (it.name, it.partitions));
+    assert_eq!(Vec::from_iter(missing), [("log".into(), 3), ("re".into(), 3)]);
+    assert_eq!(of(READY.0).tasks, [5, 3]);
+
+    let mut unjoined = topology();
+    unjoined.subtopologies[1].copartition_groups.clear();
+    assert_eq!(
+        Layout::of(&unjoined, &Counts(&[("in", 5), ("table", 3)])).unwrap().counts["log"],
+        5
+    );
+    assert!(Layout::of(&unjoined, &Counts(&[("in", 20_000), ("table", 3)])).is_err());
+    unjoined.subtopologies[0].repartition_sink_topics.clear();
+    assert!(Layout::of(&unjoined, &READY).is_err());
+}
+
+#[derive(Clone, Default)]
+struct Client {
+    epoch: i32,
+    /// Active and standby tasks: those that it runs, and those that it was last told to run.
+    owned: [Vec<TaskIds>; 2],
+    told: [Vec<TaskIds>; 2],
+}
+
+struct World {
+    coordinator: Coordinator,
+    /// Each key's last value, in the order of the log.
+    compacted: Vec<(Bytes, Option<Bytes>)>,
+    clients: BTreeMap<usize, Client>,
+    now: Now,
+}
+
+fn coordinator() -> Coordinator {
+    Coordinator::new(GroupsConfig::default(), Box::new(|| [7; 16]), Rc::new(READY))
+}
+
+fn flat(ids: &[TaskIds]) -> impl Iterator<Item = (&String, i32)> {
+    ids.iter().flat_map(|it| it.partitions.iter().map(|number| (&it.subtopology_id, *number)))
+}
+
+impl World {
+    fn new() -> World {
+        let now = Now { mono: Instant::ZERO, wall_ms: 0 };
+        World { coordinator: coordinator(), compacted: Vec::new(), clients: BTreeMap::new(), now }
+    }
+
+    /// Two members share a process.
+    fn send(
+        &mut self,
+        number: usize,
+        epoch: i32,
+        topology: Topology,
+    ) -> Result<HeartbeatResponse, StreamsError> {
+        let [active, standby] =
+            self.clients.get(&number).map(|it| it.owned.clone()).unwrap_or_default();
+        let request = HeartbeatRequest {
+            group_id: "g".into(),
+            member_id: number.to_string(),
+            member_epoch: epoch,
+            rebalance_timeout_ms: 1_000_000,
+            topology: (epoch == JOIN).then_some(topology),
+            process_id: Some((number / 2).to_string()),
+            active_tasks: Some(active),
+            standby_tasks: Some(standby),
+            warmup_tasks: Some(Vec::new()),
+            ..HeartbeatRequest::default()
+        };
+        let beat = StreamsHeartbeat {
+            request,
+            session_timeout_ms: 45_000,
+            standby_replicas: 1,
+            max_size: 9,
+            ..Default::default()
+        };
+        self.coordinator.streams_heartbeat(self.now, beat).map(|it| it.response)
+    }
+
+    fn beat(&mut self, number: usize, is_lost: bool) {
+        let epoch = self.clients.entry(number).or_default().epoch;
+        let (response, client) =
+            (self.send(number, epoch, topology()), self.clients.get_mut(&number).unwrap());
+        match response {
+            Ok(response) if !is_lost => {
+                client.epoch = response.member_epoch;
+                if let (Some(active), Some(standby)) =
+                    (response.active_tasks, response.standby_tasks)
+                {
+                    // The worst case: it starts new tasks at once, and stops old ones later.
+                    client.owned[0].extend(active.clone());
+                    client.owned[1].extend(standby.clone());
+                    client.told = [active, standby];
+                }
+            }
+            Ok(_) => {}
+            Err(_) => *client = Client::default(),
+        }
+    }
+
+    fn fail_over(&mut self) {
+        for (key, value) in self.coordinator.take_encoded() {
+            self.compacted.retain(|it| it.0 != key);
+            self.compacted.push((key, value));
+        }
+        self.coordinator = coordinator();
+        for (key, value) in &self.compacted {
+            let (group, record) = StreamsRecord::decode(key, value.as_deref()).unwrap();
+            self.coordinator.replay_streams(&group, record);
+        }
+        self.coordinator.loaded(self.now);
+    }
+
+    /// Returns the numbers of active and of all tasks.
+    fn check_exclusive(&self) -> (usize, usize) {
+        let (mut active, mut in_process) = (BTreeMap::new(), BTreeMap::new());
+        for (number, client) in &self.clients {
+            for task in flat(&client.owned[0]) {
+                assert_eq!(
+                    active.entry(task).or_insert(number),
+                    &number,
+                    "{task:?} is active twice"
+                );
+            }
+            for task in client.owned.iter().flat_map(|it| flat(it)) {
+                assert_eq!(
+                    in_process.entry((number / 2, task)).or_insert(number),
+                    &number,
+                    "{task:?} is twice in a process"
+                );
+            }
+        }
+        (active.len(), in_process.len())
+    }
+
+    fn settle(&mut self) {
+        for number in Vec::from_iter(self.clients.keys().copied()).repeat(8) {
+            self.beat(number, false);
+            self.check_exclusive();
+            self.clients.entry(number).and_modify(|it| it.owned = it.told.clone());
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn no_task_is_held_twice_and_all_are_held_in_the_end(steps in prop::collection::vec((0..12, 0..5_usize), 0..120)) {
+        let mut world = World::new();
+        for (action, number) in steps {
+            match action {
+                0 => world.fail_over(),
+                1 => drop((world.send(number, LEAVE, topology()), world.clients.remove(&number))),
+                2 | 3 => world.beat(number, true),
+                4..=6 => drop(world.clients.entry(number).and_modify(|it| it.owned = it.told.clone())),
+                _ => world.beat(number, false),
+            }
+            world.check_exclusive();
+        }
+        world.clients.entry(0).or_default();
+        world.settle();
+        let processes = BTreeSet::from_iter(world.clients.keys().map(|it| it / 2)).len();
+        prop_assert_eq!(world.check_exclusive(), (8, if processes > 1 { 11 } else { 8 }));
+        let loads = BTreeSet::from_iter(world.clients.values().map(|it| flat(&it.owned[0]).count()));
+        prop_assert!(loads.last().unwrap() - loads.first().unwrap() <= 1);
+        prop_assert_eq!(world.coordinator.list()[0].state, "Stable");
+
+        let actives = |world: &World| Vec::from_iter(world.clients.values().map(|it| it.owned[0].clone()));
+        let before = actives(&world);
+        world.fail_over();
+        world.settle();
+        prop_assert_eq!(actives(&world), before);
+    }
+}
+
+#[test]
+fn a_standby_takes_over_from_a_member_that_times_out() {
+    let mut world = World::new();
+    world.clients.extend([0, 2, 4].map(|number| (number, Client::default())));
+    world.settle();
+    let gone = world.clients.remove(&0).unwrap();
+    let stateful = flat(&gone.owned[0]).find(|(id, _)| *id == "1").unwrap();
+    let holder = |world: &World, role: usize| {
+        world
+            .clients
+            .iter()
+            .find(|(_, it)| flat(&it.owned[role]).any(|task| task == stateful))
+            .map(|(number, _)| *number)
+    };
+    let standby = holder(&world, 1);
+    for _ in 0..2 {
+        world.now.mono = world.now.mono + Duration::from_secs(30);
+        world.coordinator.tick(world.now);
+        world.settle();
+    }
+    assert!(standby.is_some() && holder(&world, 0) == standby);
+}
+
+#[test]
+fn only_an_empty_group_takes_another_topology() {
+    let (mut world, mut other) = (World::new(), topology());
+    other.subtopologies.pop();
+    world.send(0, JOIN, Topology { epoch: 1, ..topology() }).unwrap();
+    assert!(world.send(1, JOIN, Topology { epoch: 2, ..other.clone() }).is_err());
+    assert_eq!(
+        world.send(1, JOIN, other.clone()).unwrap().status.unwrap()[0].code,
+        status::STALE_TOPOLOGY
+    );
+    [0, 1].into_iter().for_each(|number| drop(world.send(number, LEAVE, topology()).unwrap()));
+    assert_eq!(flat(&world.send(0, JOIN, other).unwrap().active_tasks.unwrap()).count(), 5);
+    world.send(0, LEAVE, topology()).unwrap();
+    world.coordinator.delete_group(world.now, "g").unwrap();
+    world.fail_over();
+    assert!(
+        world.coordinator.list().is_empty()
+            && world.compacted.iter().all(|(_, value)| value.is_none())
+    );
+}

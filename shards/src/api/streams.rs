@@ -1,0 +1,241 @@
+//! StreamsGroupHeartbeat (key 88) and StreamsGroupDescribe (key 89), versions 0 and 1 (KIP-1071).
+//!
+//! They encode their own responses, so they ask the [`Caller`] themselves. Departures: internal topics are created
+//! before the response that reports them as missing, and a member of an unknown group is told UNKNOWN_MEMBER_ID, so
+//! that it joins again. A group that is named twice is described once.
+
+use coordinators::consumer_groups::streams_protocol::{StreamsError, StreamsHeartbeat};
+use coordinators::consumer_groups::types::GroupError;
+use indexmap::IndexSet;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::CreateTopicsRequest;
+use metadata::access::Resource::{Group, Topic};
+use metadata::QUEUES_LEVEL;
+use net::flexible::Flexible;
+use net::streams::status::MISSING_INTERNAL_TOPICS;
+use net::streams::{
+    Body, DescribeRequest, DescribeResponse, DescribedGroup, HeartbeatRequest, HeartbeatResponse,
+    TopicInfo,
+};
+use net::{Answer, ApiKey, ErrorCode, LocalFuture, Request, ResponseKind};
+
+use super::errors::Refusal;
+use super::groups::{
+    client_host, code, home, home_of_members, owned, wire, Groups, GROUP_OPERATIONS,
+};
+use super::names::{check_topic_name, topic_name};
+use super::topics::metadata::NO_OPERATIONS;
+use super::{answer_memory, quotas, Caller};
+use crate::config::group_settings::GroupSettings;
+use crate::shard::Broker;
+
+/// Kafka's defaults. Only warm-up tasks depend on the lag, and none are assigned.
+const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
+const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
+/// The creation of topics goes on after this time; the heartbeat does not wait any longer.
+const CREATION_TIMEOUT_MS: i32 = 5000;
+const CREATION_VERSION: i16 = 7;
+const DESCRIPTION_NOT_STORED: i8 = 1;
+
+pub fn answer(broker: Broker, request: Request, body: Body) -> LocalFuture<Answer> {
+    answer_memory::reserve(broker, request, |broker, request| {
+        quotas::charge_time(broker, request, |broker, request| {
+            Box::pin(async move {
+                let encoded = match body {
+                    Body::Heartbeat(body) => {
+                        heartbeat(&broker, &request, *body).await.encode(request.version)
+                    }
+                    Body::Describe(body) => {
+                        describe(&broker, &request, body).await.encode(request.version)
+                    }
+                };
+                Answer::Encoded(vec![encoded.freeze()])
+            })
+        })
+    })
+}
+
+async fn heartbeat(
+    broker: &Broker,
+    request: &Request,
+    body: HeartbeatRequest,
+) -> HeartbeatResponse {
+    send_heartbeat(broker, request, body).await.unwrap_or_else(|refusal| {
+        broker.stats().told(request.api_key, refusal.code.code());
+        HeartbeatResponse {
+            error_code: refusal.code.code(),
+            error_message: refusal.message,
+            acceptable_recovery_lag: -1,
+            status: Some(Vec::new()),
+            ..HeartbeatResponse::default()
+        }
+    })
+}
+
+async fn send_heartbeat(
+    broker: &Broker,
+    request: &Request,
+    body: HeartbeatRequest,
+) -> Result<HeartbeatResponse, Refusal> {
+    let (group, member_id) = (body.group_id.clone(), body.member_id.clone());
+    let caller = admit(broker, request, &group)?;
+    for name in body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| it.topics()) {
+        if check_topic_name(name).is_err() || metadata::is_internal(name) {
+            let text = format!("A topology cannot use the topic name {name:.255}.");
+            return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, text));
+        }
+        if caller.as_ref().is_some_and(|it| !it.may(Topic, name)) {
+            return Err(Refusal::bare(ErrorCode::TopicAuthorizationFailed));
+        }
+    }
+    let image = broker.image();
+    let settings = GroupSettings::of(&broker.options().settings, &image, &group);
+    let beat = StreamsHeartbeat {
+        request: body,
+        client_id: request.client_id.as_ref().map(owned).unwrap_or_default(),
+        client_host: client_host(&request.context),
+        session_timeout_ms: settings.number("streams.session.timeout.ms"),
+        assignment_interval_ms: settings.number("streams.assignment.interval.ms"),
+        initial_delay_ms: settings.number("streams.initial.rebalance.delay.ms"),
+        standby_replicas: settings.number("streams.num.standby.replicas") as usize,
+        max_size: settings.limit("group.streams.max.size"),
+    };
+    let (home, partition) = home(broker, &group).map_err(|it| refusal(&group, it))?;
+    let outcome =
+        broker.on_coordinator(home, async move |it| it.streams_heartbeat(partition, beat).await);
+    let outcome = outcome.await.map_err(|error| match error {
+        StreamsError::Group(error) => refusal(&group, error),
+        StreamsError::InvalidTopology(text) => {
+            Refusal::new(ErrorCode::StreamsInvalidTopology, text)
+        }
+    })?;
+    let mut response =
+        HeartbeatResponse { member_id, acceptable_recovery_lag: -1, ..outcome.response };
+    if response.member_epoch > 0 {
+        response.heartbeat_interval_ms = settings.number("streams.heartbeat.interval.ms");
+        response.task_offset_interval_ms = TASK_OFFSET_INTERVAL_MS;
+        response.acceptable_recovery_lag_legacy = ACCEPTABLE_RECOVERY_LAG;
+        response.acceptable_recovery_lag = ACCEPTABLE_RECOVERY_LAG.into();
+    }
+    if let Some(status) =
+        response.status.iter_mut().flatten().find(|it| it.code == MISSING_INTERNAL_TOPICS)
+    {
+        status.detail.extend(create(broker, request, outcome.missing_topics).await);
+    }
+    Ok(response)
+}
+
+/// Sends CreateTopics in the name of the client, so that its ACLs and its quota apply. Returns the first failure.
+async fn create(broker: &Broker, request: &Request, topics: Vec<TopicInfo>) -> Option<String> {
+    let topics = topics.into_iter().map(|topic| {
+        let configs = topic.configs.into_iter();
+        let configs = configs.map(|it| {
+            CreatableTopicConfig::default().with_name(wire(it.key)).with_value(Some(wire(it.value)))
+        });
+        CreatableTopic::default()
+            .with_name(topic_name(&topic.name))
+            .with_num_partitions(topic.partitions)
+            .with_replication_factor(if topic.replication_factor > 0 {
+                topic.replication_factor
+            } else {
+                -1
+            })
+            .with_configs(configs.collect())
+    });
+    let creation = Request {
+        api_key: ApiKey::CreateTopics,
+        version: CREATION_VERSION,
+        body: CreateTopicsRequest::default()
+            .with_topics(topics.collect())
+            .with_timeout_ms(CREATION_TIMEOUT_MS)
+            .into(),
+        client_id: request.client_id.clone(),
+        context: request.context.clone(),
+        ..*request
+    };
+    let Answer::Message(ResponseKind::CreateTopics(created)) =
+        super::answer(broker.clone(), creation).await
+    else {
+        return None;
+    };
+    let failed = created
+        .topics
+        .iter()
+        .find(|it| ![0, ErrorCode::TopicAlreadyExists.code()].contains(&it.error_code))?;
+    let (name, why) = (failed.name.as_str(), failed.error_message.as_deref().unwrap_or_default());
+    Some(format!(
+        "; Creation failed: {name} ({} {why:.1000})",
+        ErrorCode::from_code(failed.error_code)?.name()
+    ))
+}
+
+async fn describe(broker: &Broker, request: &Request, body: DescribeRequest) -> DescribeResponse {
+    let mut response = DescribeResponse::default();
+    for group_id in IndexSet::<String>::from_iter(body.group_ids) {
+        let described = match describe_one(
+            broker,
+            request,
+            &group_id,
+            body.include_authorized_operations,
+        )
+        .await
+        {
+            Ok(group) if body.include_topology_description => {
+                DescribedGroup { topology_description_status: DESCRIPTION_NOT_STORED, ..group }
+            }
+            Ok(group) => group,
+            Err(refusal) => DescribedGroup {
+                error_code: refusal.code.code(),
+                error_message: refusal.message,
+                authorized_operations: NO_OPERATIONS,
+                ..DescribedGroup::default()
+            },
+        };
+        response.groups.push(DescribedGroup { group_id, ..described });
+    }
+    response
+}
+
+async fn describe_one(
+    broker: &Broker,
+    request: &Request,
+    name: &str,
+    with_operations: bool,
+) -> Result<DescribedGroup, Refusal> {
+    let caller = admit(broker, request, name)?;
+    let ((home, partition), id) =
+        (home_of_members(broker, name).map_err(|it| refusal(name, it))?, name.to_owned());
+    let group =
+        broker.on_coordinator(home, async move |it| it.describe_streams_group(partition, id).await);
+    let mut group = group.await.map_err(|it| refusal(name, it))?;
+    group.authorized_operations = if with_operations { GROUP_OPERATIONS } else { NO_OPERATIONS };
+    if let Some(caller) = caller {
+        caller.mask(&mut group.authorized_operations, Group, name);
+        let subtopologies = group.topology.iter().flat_map(|it| it.subtopologies.iter().flatten());
+        if !subtopologies.flat_map(|it| it.topics()).all(|topic| caller.may(Topic, topic)) {
+            return Err(Refusal::bare(ErrorCode::TopicAuthorizationFailed));
+        }
+    }
+    Ok(group)
+}
+
+/// Checks the format level and the permission on the group.
+fn admit(broker: &Broker, request: &Request, group: &str) -> Result<Option<Caller>, Refusal> {
+    broker.with_image(|image| image.require_level(QUEUES_LEVEL, "a streams group"))?;
+    let caller = Caller::of(broker, request);
+    match caller.as_ref().is_none_or(|it| it.may(Group, group)) {
+        true => Ok(caller),
+        false => Err(Refusal::bare(ErrorCode::GroupAuthorizationFailed)),
+    }
+}
+
+fn refusal(group: &str, error: GroupError) -> Refusal {
+    let message = match error {
+        GroupError::GroupIdNotFound => format!("Group {group:.255} is not a streams group."),
+        error => error.to_string(),
+    };
+    Refusal::new(
+        ErrorCode::from_code(code(error)).unwrap_or(ErrorCode::UnknownServerError),
+        message,
+    )
+}
