@@ -7,6 +7,7 @@ disaster: three nodes under load are lost, and restored from SeaweedFS.
 s3, azure, gcs, local: what a node needs of a store, against SeaweedFS, Azurite, a stub and a folder.
 settings, conditions, prefix, outage: mistakes of an operator, and a store that is down.
 topic, damage: the restore of one topic, and `backup verify`.
+queues: a share group after a restore.
 role, keyless: credentials for S3 from the agent of a pod, and none at all.
 
 install.sh installs confluent-kafka (PyPI), SeaweedFS (conda-forge) and Azurite (npm) when a scenario needs them. SeaweedFS needs
@@ -31,11 +32,12 @@ def scenarios():
     import credentials
     import disaster
     import mistakes
+    import queues
     import topics
 
     functions = [disaster.disaster, contract.s3, contract.azure, contract.gcs, contract.local]
     functions += [mistakes.settings, mistakes.conditions, mistakes.prefix, mistakes.outage]
-    functions += [topics.topic, topics.damage, credentials.role, credentials.keyless]
+    functions += [topics.topic, topics.damage, queues.queues, credentials.role, credentials.keyless]
     return {function.__name__: function for function in functions}
 
 

@@ -28,6 +28,7 @@ mod metrics;
 mod mutations;
 mod power;
 mod process;
+mod queues;
 mod recreated;
 mod releases;
 mod repair;

@@ -43,12 +43,14 @@ fn every_advertised_version_is_answered() {
     for api in &advertised.api_keys {
         let Some(&net::registry::Api { key, codec_max, .. }) = net::registry::find(api.api_key)
         else {
-            // No client id, no tagged fields, and an empty list.
-            let rest = [0, 0, 0, 7, 0, 0, 0, 1, 0];
+            // No client id, no tagged fields, and a body that the APIs of streams groups can read.
+            let rest =
+                [&[0, 0, 0, 7, 0, 0, 0, 1, 1][..], &[0; 14], &[0xff, 0, 0, 0, 0, 0xff], &[0; 5]]
+                    .concat();
             wire.send_frame(
                 &[&api.api_key.to_be_bytes()[..], &api.max_version.to_be_bytes(), &rest].concat(),
             );
-            assert!(wire.receive().is_some(), "API {} gets no refusal", api.api_key);
+            assert!(wire.receive().is_some(), "API {} gets no response", api.api_key);
             continue;
         };
         // Produce 0 to 2 are advertised for the codec check of librdkafka, and not served.
@@ -302,5 +304,12 @@ fn plain(key: ApiKey) -> Option<RequestKind> {
         WriteTxnMarkers: WriteTxnMarkersRequest,
         TxnOffsetCommit: TxnOffsetCommitRequest,
         ConsumerGroupDescribe: ConsumerGroupDescribeRequest,
+        ShareGroupHeartbeat: ShareGroupHeartbeatRequest,
+        ShareGroupDescribe: ShareGroupDescribeRequest,
+        ShareFetch: ShareFetchRequest,
+        ShareAcknowledge: ShareAcknowledgeRequest,
+        DescribeShareGroupOffsets: DescribeShareGroupOffsetsRequest,
+        AlterShareGroupOffsets: AlterShareGroupOffsetsRequest,
+        DeleteShareGroupOffsets: DeleteShareGroupOffsetsRequest,
     }
 }

@@ -30,7 +30,7 @@ use crate::config::group_settings::GroupSettings;
 use crate::shard::Broker;
 
 /// Kafka's defaults. Only warm-up tasks depend on the lag, and none are assigned.
-const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
+const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 /// The creation of topics goes on after this time; the heartbeat does not wait any longer.
 const CREATION_TIMEOUT_MS: i32 = 5000;
@@ -114,8 +114,7 @@ async fn send_heartbeat(
     if response.member_epoch > 0 {
         response.heartbeat_interval_ms = settings.number("streams.heartbeat.interval.ms");
         response.task_offset_interval_ms = TASK_OFFSET_INTERVAL_MS;
-        response.acceptable_recovery_lag_legacy = ACCEPTABLE_RECOVERY_LAG;
-        response.acceptable_recovery_lag = ACCEPTABLE_RECOVERY_LAG.into();
+        response.acceptable_recovery_lag = ACCEPTABLE_RECOVERY_LAG;
     }
     if let Some(status) =
         response.status.iter_mut().flatten().find(|it| it.code == MISSING_INTERNAL_TOPICS)

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest, UpdateFeaturesRequest};
 use requests::text;
 
 use super::nodes::{message, Nodes};
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::cluster::Cluster;
 use crate::support::http::get;
+use crate::support::wire::Wire;
 use crate::support::{chronik, eventually, output, Broker, PATIENCE};
 
 /// Runs a `cluster` command; returns whether it has succeeded, and what it has said.
@@ -47,7 +48,7 @@ pub fn wait_for_highest_level(cluster: &mut Cluster) -> u16 {
 
 #[test]
 fn what_this_build_founds_has_its_highest_level() {
-    assert!(is_at(&Broker::start(), 6));
+    assert!(is_at(&Broker::start(), 7));
     let mut cluster = Cluster::new();
     cluster.begin(&[1, 2]);
     cluster.wait_for(&[1, 2]);
@@ -61,7 +62,7 @@ fn what_this_build_founds_has_its_highest_level() {
     assert!(is_at(cluster.node(1), 0), "the third listed node may run an older release");
     cluster.begin(&[3]);
     cluster.wait_for(&[3]);
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 6)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 7)));
 }
 
 #[test]
@@ -70,12 +71,12 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     let address = cluster.address(1);
     let shows = |part: &str| cluster_command(&address, &["status"]).1.contains(part);
     eventually("all are shown", || shows("format level 0; all nodes support level 7"));
-    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-6\n")));
+    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-7\n")));
     let refuses = |arguments: &[&str], reason: &str| {
         let (is_done, said) = cluster_command(&address, &[&["upgrade"], arguments].concat());
         assert!(!is_done && said.contains(reason), "{said}");
     };
-    refuses(&["--level=7"], "supports format levels up to 6, not 7");
+    refuses(&["--level=8"], "supports format levels up to 7, not 8");
     let (is_done, said) = cluster_command(&address, &["upgrade", "--dry-run"]);
     assert!(is_done && said.contains("level 1: ") && said.contains("is final"), "{said}");
     cluster.node(3).terminate();
@@ -87,7 +88,7 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     eventually("it is raised", || {
         cluster_command(&address, &["upgrade"]).1.contains("level 7 now")
     });
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 6)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 7)));
     assert_eq!(
         cluster_command(&address, &["upgrade"]).1,
         "the cluster is at format level 7 already\n"
@@ -132,10 +133,30 @@ fn kafkas_tools_see_and_raise_the_level() {
         (nodes.ask(2, &request, |_| 0).error_code, finalized())
     };
     assert_eq!(update(&[("chronik.version", 1)], true), (0, None));
-    assert_eq!(update(&[("chronik.version", 7)], false), (95, None));
+    assert_eq!(update(&[("chronik.version", 8)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1), ("group.version", 9)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1)], false), (0, Some(1)));
     assert_eq!(update(&[("chronik.version", 0)], false), (95, Some(1)));
+}
+
+#[test]
+fn share_and_streams_groups_are_refused_until_the_level_is_raised() {
+    let broker = open_node(FIRST, "node-stopped");
+    let mut wire = Wire::connect(broker.port());
+    let find = message!(FindCoordinatorRequest { key: text("g") });
+    eventually("there is a coordinator", || wire.request(2, &find).error_code == 0);
+    let mut join = || {
+        let shared = wire.request(1, &requests::share::heartbeat("workers", "a", 0, "t"));
+        let streamed =
+            crate::queues::streams_heartbeat(&mut wire, &requests::streams::join("app", "a", "t"));
+        let message = shared.error_message.map(|it| it.to_string());
+        [(shared.error_code, message), (streamed.error_code, streamed.error_message)]
+    };
+    assert!(join()
+        .iter()
+        .all(|(code, said)| *code == 35 && said.as_ref().unwrap().contains("cluster upgrade")));
+    assert!(cluster_command(&broker.address(), &["upgrade"]).0);
+    eventually("both can join", || join() == [(0, None), (0, None)]);
 }
 
 #[test]
@@ -146,7 +167,7 @@ fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
         (22, &[0; 8], "needs format level 2"),
         (200, &[], "unknown kind 200"),
         (24, &[4; 9], "needs format level 4"),
-        (17, &[7, 0], "format level 7"),
+        (17, &[8, 0], "format level 8"),
         (17, &[1, 0], "node 3 does not answer"),
         (9, &[99, 0], "feature level 99"),
     ];

@@ -5,6 +5,7 @@
 //! field changes what the seeds of the simulations do, and what `perf` measures.
 
 pub mod share;
+pub mod streams;
 
 use bytes::Bytes;
 pub use client::text;

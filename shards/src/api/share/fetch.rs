@@ -94,6 +94,10 @@ impl Handler<'_> {
         if let Some(fetch) = fetch {
             let (partitions, shards) = self.plan(&mut session.borrow_mut(), asked.epoch);
             self.fetch(&holder, &partitions, shards, fetch).await;
+            // The first response of a session lists all its partitions.
+            for partition in partitions.into_iter().filter(|_| asked.epoch == OPEN) {
+                self.partition(partition);
+            }
         }
         // The records of a closed session are released now.
         drop(session);

@@ -16,6 +16,7 @@ mod line;
 mod logs;
 mod newest;
 mod share;
+mod streams;
 mod transactions;
 
 use std::cell::RefCell;
@@ -68,7 +69,7 @@ fn step(pair: &mut Pair, sides: &mut Both<Side>, what: &str, line: &Line) {
         let threads = sides.each_mut().map(|side| scope.spawn(|| side.perform(line)));
         threads.map(|thread| logs::tidied(thread.join().expect(what)))
     });
-    if sides[KAFKA].case.starts_with("share-") {
+    if ["share-", "streams-"].iter().any(|it| sides[KAFKA].case.starts_with(it)) {
         [&mut kafka, &mut here].into_iter().for_each(share::tidy);
     }
     let mut codes = values(&kafka, "error_code").into_iter();
@@ -90,6 +91,8 @@ fn values(answer: &Node, field: &str) -> Vec<String> {
 /// An encoded request, and how its answer is read.
 struct Question {
     key: ApiKey,
+    /// Set for an API that the codec lacks. `key` then only chooses the header.
+    number: Option<i16>,
     version: i16,
     body: BytesMut,
     decode: fn(ApiKey, i16, &mut Bytes) -> Node,
@@ -102,11 +105,22 @@ impl Question {
         let decode = |_, version, body: &mut Bytes| {
             Node::read(&format!("{:?}", R::Response::decode(body, version).expect("an answer")))
         };
-        Question { key: ApiKey::try_from(R::KEY).expect("a known key"), version, body, decode }
+        Question {
+            key: ApiKey::try_from(R::KEY).expect("a known key"),
+            number: None,
+            version,
+            body,
+            decode,
+        }
     }
 
     fn send(&self, connection: &mut Connection) -> i32 {
-        connection.send(self.key, self.version, &self.body)
+        connection.send_as(
+            self.number.unwrap_or(self.key as i16),
+            self.key,
+            self.version,
+            &self.body,
+        )
     }
 
     fn receive(&self, connection: &mut Connection, id: i32) -> Result<Node, Node> {
@@ -169,6 +183,10 @@ impl Side {
             "init" => (line.text("by", "x"), "producer_id"),
             "join" => (line.word(0), "member_id"),
             "beat" | "share-beat" => ("last", "member_epoch"),
+            "streams-beat" if values(answer, "error_code") == ["0"] => {
+                let epoch = values(answer, "member_epoch").concat();
+                return drop(self.ids.insert(self.name(&format!("epoch-{}", line.word(0))), epoch));
+            }
             "cluster" => return self.cluster_id = values(answer, "cluster_id").concat(),
             _ => return,
         };
@@ -205,6 +223,7 @@ impl Side {
             consumers::question,
             newest::question,
             share::question,
+            streams::question,
         ];
         kinds.iter().find_map(|kind| kind(self, line)).expect("a known command")
     }

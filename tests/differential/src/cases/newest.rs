@@ -34,10 +34,10 @@ pub fn question(side: &Side, line: &Line) -> Option<Question> {
         }
     }
     let key = ApiKey::iter().find(|known| format!("{known:?}") == *key)?;
-    Some(Question { key, version: number(version), body, decode })
+    Some(Question { key, number: None, version: number(version), body, decode })
 }
 
-fn put_text(body: &mut BytesMut, text: &str) {
+pub fn put_text(body: &mut BytesMut, text: &str) {
     body.put_i8(i8::try_from(text.len() + 1).expect("a length of one byte"));
     body.put_slice(text.as_bytes());
 }
@@ -86,23 +86,31 @@ pub fn decode(key: ApiKey, _: i16, body: &mut Bytes) -> Node {
     structure(layout.split_whitespace(), body)
 }
 
-fn structure(mut layout: SplitWhitespace, body: &mut Bytes) -> Node {
+/// `[` begins an array and `{` a nullable structure; both end with `]`.
+pub fn structure(mut layout: SplitWhitespace, body: &mut Bytes) -> Node {
     let mut fields = Vec::new();
     while let Some((name, kind)) = layout.next().and_then(|field| field.split_once(':')) {
         let value = match kind {
-            "[" => {
-                let items = (1..varint(body)).map(|_| structure(layout.clone(), body)).collect();
+            "[" | "{" => {
+                let count = if kind == "[" {
+                    varint(body).checked_sub(1)
+                } else {
+                    (body.get_i8() > 0).then_some(1)
+                };
+                let items =
+                    (0..count.unwrap_or(0)).map(|_| structure(layout.clone(), body)).collect();
                 let mut depth = 1;
                 while depth > 0 {
                     let field = layout.next().expect("a closing bracket");
-                    depth += i32::from(field.ends_with('[')) - i32::from(field == "]");
+                    depth += i32::from(field.ends_with(['[', '{'])) - i32::from(field == "]");
                 }
-                Node::List(items)
+                count.map_or(Node::Token("null".into()), |_| Node::List(items))
             }
-            "s" => match varint(body) {
-                0 => Node::Token("null".into()),
-                length => Node::Text(String::from_utf8_lossy(&body.split_to(length - 1)).into()),
-            },
+            "numbers" => Node::List(
+                (1..varint(body)).map(|_| Node::Token(body.get_i32().to_string())).collect(),
+            ),
+            "texts" => Node::List((1..varint(body)).map(|_| text(body)).collect()),
+            "s" => text(body),
             "id" => Node::Token(Uuid::from_u128(body.get_u128()).to_string()),
             bytes => Node::Token(body.get_int(number(bytes)).to_string()),
         };
@@ -110,6 +118,13 @@ fn structure(mut layout: SplitWhitespace, body: &mut Bytes) -> Node {
     }
     assert_eq!(varint(body), 0, "these answers have no tagged fields");
     Node::Fields(fields)
+}
+
+fn text(body: &mut Bytes) -> Node {
+    match varint(body) {
+        0 => Node::Token("null".into()),
+        length => Node::Text(String::from_utf8_lossy(&body.split_to(length - 1)).into()),
+    }
 }
 
 fn varint(body: &mut Bytes) -> usize {

@@ -174,7 +174,7 @@ fn newer<R: crate::pair::Ask>(
     Encodable::encode(&request, &mut body, version - 1).expect("a request of this version");
     body.splice(at..at, bytes.iter().copied());
     let key = ApiKey::try_from(R::KEY).expect("a known key");
-    Question { key, version, body: BytesMut::from(&body[..]), decode }
+    Question { key, number: None, version, body: BytesMut::from(&body[..]), decode }
 }
 
 fn decode(key: ApiKey, version: i16, body: &mut Bytes) -> Node {
@@ -194,11 +194,10 @@ pub fn tidy(node: &mut Node) {
             fields.retain(|(name, _)| !name.ends_with("error_message"));
             for (name, value) in fields {
                 match (name.as_str(), &mut *value) {
-                    ("member_epoch" | "group_epoch" | "assignment_epoch", Node::Token(it))
-                        if it != "-1" =>
-                    {
-                        *it = "<epoch>".into()
-                    }
+                    (
+                        "member_epoch" | "group_epoch" | "assignment_epoch" | "endpoint_epoch",
+                        Node::Token(it),
+                    ) if it != "-1" => *it = "<epoch>".into(),
                     _ => tidy(value),
                 }
             }

@@ -52,6 +52,7 @@ pub const ALL: &[(&str, Script)] = &[
     ("compaction", |pair| run(pair, "compaction", include_str!("../../cases/compaction.txt"))),
     ("consumers", |pair| run(pair, "consumers", include_str!("../../cases/consumers.txt"))),
     ("share", |pair| run(pair, "share", include_str!("../../cases/share.txt"))),
+    ("streams", |pair| run(pair, "streams", include_str!("../../cases/streams.txt"))),
     ("newest", |pair| run(pair, "newest", include_str!("../../cases/newest.txt"))),
 ];
 

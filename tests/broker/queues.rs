@@ -1,0 +1,269 @@
+//! Share groups, dead letters and streams groups on the real binary: crashes, ACLs, limits, commands and the console.
+//!
+//! `tests/differential` compares their responses with Kafka's, and `tests/clients/queues.sh` runs Kafka's own clients.
+
+use kafka_protocol::messages::{FindCoordinatorRequest, ShareFetchResponse};
+use net::flexible::Flexible;
+use net::streams::{status, HeartbeatRequest, HeartbeatResponse, Subtopology, HEARTBEAT_KEY};
+use requests::share::{self, ACCEPT, REJECT, RELEASE};
+use requests::{streams, text};
+use serde_json::{json, Value};
+use uuid::Uuid;
+
+use crate::commands::{on_both, printed, Subject};
+use crate::metrics::{scrape, value};
+use crate::support::http::request_with;
+use crate::support::memory::Memory;
+use crate::support::wire::Wire;
+use crate::support::{eventually, Broker};
+
+const LOADING: [i16; 3] = [14, 15, 16];
+
+fn say(subject: &Subject, line: &str) -> String {
+    subject.run(&Vec::from_iter(line.split(' ')))
+}
+
+/// The topic `jobs` has the records 0 to 9, and the group `workers` starts at the first.
+fn prepare(subject: &Subject) {
+    say(subject, "topic create jobs --partitions 1");
+    printed(subject.feed(&["produce", "jobs"], b"0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n"));
+    say(subject, "group config workers share.auto.offset.reset=earliest");
+}
+
+fn connect(broker: &Broker) -> Wire {
+    let (mut wire, find) =
+        (Wire::connect(broker.port()), FindCoordinatorRequest::default().with_key(text("workers")));
+    eventually("there is a coordinator", || wire.request(2, &find).error_code == 0);
+    wire
+}
+
+pub fn streams_heartbeat(wire: &mut Wire, request: &HeartbeatRequest) -> HeartbeatResponse {
+    let mut response = HeartbeatResponse::default();
+    eventually("the coordinator responds", || {
+        // Version 1, a correlation id, an empty client id and no tagged fields.
+        wire.send_frame(
+            &[&HEARTBEAT_KEY.to_be_bytes()[..], &[0, 1], &[0; 7], &request.encode(1)].concat(),
+        );
+        response = Flexible::decode(&wire.receive().expect("a response")[5..], 1).unwrap();
+        !LOADING.contains(&response.error_code)
+    });
+    response
+}
+
+/// A member of `workers` with a session for `jobs`.
+struct Worker {
+    wire: Wire,
+    topic: Uuid,
+    epoch: i32,
+}
+
+impl Worker {
+    /// Also returns the code of its heartbeat.
+    fn join(broker: &Broker) -> (Worker, i16) {
+        let (mut wire, mut code) = (connect(broker), 0);
+        eventually("the coordinator responds", || {
+            code = wire.request(1, &share::heartbeat("workers", "a", 0, "jobs")).error_code;
+            !LOADING.contains(&code)
+        });
+        let topic = wire.request(12, &requests::metadata(&["jobs"])).topics[0].topic_id;
+        (Worker { wire, topic, epoch: 0 }, code)
+    }
+
+    fn fetch(&mut self, verdicts: &[(i64, i8)], max_records: i32) -> ShareFetchResponse {
+        let request = share::fetch(("workers", "a", self.epoch), self.topic, &[(0, verdicts)]);
+        self.epoch += 1;
+        self.wire.request(1, &request.with_max_records(max_records).with_max_wait_ms(max_records))
+    }
+
+    fn acknowledge(&mut self, verdicts: &[(i64, i8)]) {
+        assert_eq!(self.fetch(verdicts, 0).responses[0].partitions[0].acknowledge_error_code, 0);
+    }
+
+    /// The next offsets with their delivery counts.
+    fn take(&mut self) -> Vec<(i64, i16)> {
+        let mut taken = Vec::new();
+        eventually("records are acquired", || {
+            let partitions =
+                self.fetch(&[], 500).responses.into_iter().flat_map(|it| it.partitions);
+            let ranges = partitions.flat_map(|it| it.acquired_records);
+            taken.extend(ranges.flat_map(|it| {
+                (it.first_offset..=it.last_offset).map(move |offset| (offset, it.delivery_count))
+            }));
+            !taken.is_empty()
+        });
+        taken
+    }
+}
+
+fn console(broker: &Broker, path: &str) -> Value {
+    let host = format!("Host: localhost:{}\r\n", broker.port());
+    request_with(broker.port(), "GET", &format!("/api/v1{path}"), &host).body.parse().unwrap()
+}
+
+#[test]
+fn confirmed_acknowledgements_survive_a_crash_and_all_views_agree_on_the_lag() {
+    let mut subject = Subject::open(&[]);
+    prepare(&subject);
+    say(&subject, "topic create dlq.jobs --config errors.deadletterqueue.group.enable=true");
+    say(&subject, "group config workers errors.deadletterqueue.topic.name=dlq.jobs errors.deadletterqueue.copy.record.enable=true");
+    let (mut worker, _) = Worker::join(&subject.broker);
+    assert_eq!(worker.take().len(), 10);
+    worker.acknowledge(&[
+        (0, ACCEPT),
+        (1, RELEASE),
+        (2, REJECT),
+        (3, ACCEPT),
+        (5, ACCEPT),
+        (6, ACCEPT),
+        (7, ACCEPT),
+        (9, ACCEPT),
+    ]);
+    subject.broker.kill();
+    subject.broker.restart();
+    let (mut worker, _) = Worker::join(&subject.broker);
+    assert_eq!(worker.take(), [(1, 2), (4, 1), (8, 1)]);
+
+    let lag =
+        || value(&scrape(&subject.broker), "chronik_consumer_lag_records", &["group=\"workers\""]);
+    eventually("the dead letter is written", || lag() == Some(3.0));
+    let letters =
+        subject.run(&["consume", "dlq.jobs", "--from-beginning", "-n", "1", "-f", "%s %h"]);
+    assert!(letters.starts_with("2 ") && letters.contains("__dlq.errors.offset=2"), "{letters}");
+    let group = subject.json(&["group", "describe", "workers"]);
+    assert_eq!(
+        json!([group["type"], group["partitions"][0]["offset"], group["partitions"][0]["lag"]]),
+        json!(["share", 1, 3])
+    );
+    let row = &console(&subject.broker, "/groups/workers/offsets")["items"][0];
+    assert_eq!(json!([row["offset"], row["lag_records"]]), json!([1, 3]));
+    eventually("the list has it", || {
+        let group = &console(&subject.broker, "/groups")["items"][0];
+        group["protocol"] == "share" && group["lag_records"] == 3
+    });
+}
+
+#[test]
+fn the_command_line_works_resets_and_deletes_a_queue() {
+    on_both(|subject| {
+        prepare(subject);
+        assert_eq!(say(subject, "consume jobs --share-group workers -n 3"), "0\n1\n2\n");
+        assert_eq!(say(subject, "consume jobs --share-group workers -n 2"), "3\n4\n");
+        say(subject, "group reset-offsets workers --to-offset 1");
+        assert_eq!(say(subject, "consume jobs --share-group workers -n 2"), "1\n2\n");
+        assert_ne!(subject.refused(&["consume", "jobs", "--group", "workers", "-n", "1"]).0, 0);
+        say(subject, "group delete workers");
+        say(subject, "group reset-offsets workers --share-group --topic jobs --to-offset 9");
+        assert_eq!(say(subject, "consume jobs --share-group workers -n 1"), "9\n");
+    });
+}
+
+#[test]
+fn members_need_permissions_on_their_group_and_their_topics() {
+    let flags = "--acls-enabled true --super-users User:ANONYMOUS --group-streams-initial-rebalance-delay-ms 0";
+    let mut subject = Subject::open(&Vec::from_iter(flags.split(' ')));
+    prepare(&subject);
+    say(
+        &subject,
+        "acl create --principal ANONYMOUS --operation alter --operation describe --cluster",
+    );
+    subject.broker.terminate();
+    subject.broker.restart_with(&[
+        "--shards",
+        "2",
+        "--acls-enabled",
+        "true",
+        "--super-users",
+        "User:other",
+    ]);
+    let allow =
+        |what: &str| say(&subject, &format!("acl create --principal ANONYMOUS --operation {what}"));
+    allow("describe --group workers");
+    let mut wire = connect(&subject.broker);
+    let mut join = || streams_heartbeat(&mut wire, &streams::join("app", "a", "jobs"));
+    assert_eq!((Worker::join(&subject.broker).1, join().error_code), (30, 30));
+    allow("read --group workers --group app");
+    assert_eq!((Worker::join(&subject.broker).1, join().error_code), (29, 29));
+    allow("describe --topic jobs --topic app-changelog");
+    let (mut worker, code) = Worker::join(&subject.broker);
+    assert_eq!((code, worker.fetch(&[], 500).responses[0].partitions[0].error_code), (0, 29));
+    assert!(join()
+        .status
+        .unwrap()
+        .iter()
+        .any(|it| it.detail.contains("TOPIC_AUTHORIZATION_FAILED")));
+    allow("read --topic jobs");
+    assert_eq!(Worker::join(&subject.broker).0.take().len(), 10);
+    allow("create --topic app-changelog");
+    eventually("the changelog is created", || {
+        join().status.unwrap().iter().all(|it| it.code != status::MISSING_INTERNAL_TOPICS)
+    });
+}
+
+#[test]
+fn a_streams_group_keeps_its_members_and_tasks_in_a_crash() {
+    let mut subject = Subject::open(&["--group-streams-initial-rebalance-delay-ms", "0"]);
+    prepare(&subject);
+    say(&subject, "group reset-offsets app --topic jobs --to-offset 4");
+    let mut wire = connect(&subject.broker);
+    let mut response = streams_heartbeat(&mut wire, &streams::join("app", "a", "jobs"));
+    eventually("it has the task", || {
+        response = streams_heartbeat(&mut wire, &streams::stay("app", "a", response.member_epoch));
+        response.active_tasks.as_ref().is_some_and(|it| !it.is_empty())
+    });
+    subject.broker.kill();
+    subject.broker.restart();
+    let mut wire = connect(&subject.broker);
+    assert_eq!(
+        streams_heartbeat(&mut wire, &streams::join("app", "b", "jobs")).active_tasks,
+        Some(Vec::new())
+    );
+    assert_eq!(
+        streams_heartbeat(&mut wire, &streams::stay("app", "a", response.member_epoch)).error_code,
+        0
+    );
+    let group = subject.json(&["group", "describe", "app"]);
+    let row = &group["partitions"][0];
+    assert_eq!(json!([group["type"], row["member_id"], row["lag"]]), json!(["streams", "a", 6]));
+    assert_eq!(
+        console(&subject.broker, "/groups/app/members")["items"][0]["assignment"][0]["topic"],
+        "jobs"
+    );
+}
+
+#[test]
+fn new_groups_are_refused_at_the_memory_limit_while_members_go_on() {
+    let subject = Subject::open(&["--groups-max-bytes", "1MiB"]);
+    prepare(&subject);
+    let (mut worker, _) = Worker::join(&subject.broker);
+    assert_eq!(worker.take().len(), 10);
+    let mut wire = connect(&subject.broker);
+    let mut codes = (0..2000)
+        .map(|it| wire.request(1, &share::heartbeat(&it.to_string(), "a", 0, "jobs")).error_code);
+    assert!(codes.any(|code| code == 44));
+    assert_eq!(streams_heartbeat(&mut wire, &streams::join("app", "a", "jobs")).error_code, 44);
+    worker.acknowledge(&[(0, ACCEPT), (1, RELEASE)]);
+    assert_eq!(worker.take(), [(1, 2)]);
+}
+
+#[test]
+fn the_largest_topologies_cost_little_memory() {
+    let broker = Broker::start();
+    let (mut wire, mut request) = (connect(&broker), streams::join("app", "a", "jobs"));
+    Memory::forget_peak(broker.process());
+    let before = Memory::of(broker.process()).peak_resident_bytes;
+    for (subtopologies, topics, code) in [(100_000, 0, 130), (1, 140_000, 130), (1000, 10, 0)] {
+        let subtopology = |id: usize| Subtopology {
+            id: if topics == 0 { String::new() } else { id.to_string() },
+            source_topics: (0..topics).map(|it| (id * topics + it).to_string()).collect(),
+            ..Subtopology::default()
+        };
+        request.topology.as_mut().unwrap().subtopologies =
+            (0..subtopologies).map(subtopology).collect();
+        assert_eq!(streams_heartbeat(&mut wire, &request).error_code, code);
+    }
+    assert!(Memory::of(broker.process()).peak_resident_bytes - before < 128 << 20);
+    wire.send_frame(
+        &[&HEARTBEAT_KEY.to_be_bytes()[..], &[0; 9], &request.encode(0), &[0; 1 << 20]].concat(),
+    );
+    wire.assert_closed("a request above the limit");
+}
