@@ -69,7 +69,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("rt/cloud", &["rt"]),
     ("net/lines", &["net"]),
     ("perf", &["net", "rt", "security", "requests"]),
-    ("tests/requests", &["client"]),
+    ("tests/requests", &["client", "net"]),
     ("tests/differential", &[]),
     ("fuzz", &["rt", "security", "wal", "raft", "net", "shards", "backup", "bootstrap"]),
     (

@@ -18,21 +18,20 @@ use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestKind};
 use rt::Either;
 
 use crate::frames::{Ended, Expected, FrameReader, Idleness};
-use crate::header::{self, HeaderError, RequestHeader};
+use crate::header::{self, RequestHeader};
 use crate::limits::{Charge, Network};
 use crate::listener::Listener;
 use crate::login::Login;
 use crate::moving::{Departure, Moving};
 use crate::pipeline::{Entry, Pipeline, State};
 use crate::produce::{self, ProduceQueue, Start};
-use crate::registry;
 use crate::responses::Responses;
 use crate::service::{Answer, ConnectionContext, Request, Service};
 use crate::stats::add;
 use crate::tls::Transport;
-use crate::{api_versions, http, schema, streams};
+use crate::{api_versions, http, schema};
 
-mod streams_requests;
+mod unregistered;
 
 /// Serves a connection without TLS and SASL, for a service that allows no move; see
 /// [`serve_on_listener`].
@@ -165,27 +164,6 @@ const HANGUP_WATCH_AFTER: Duration = Duration::from_millis(100);
 
 /// After this time, an answer that is still being written gets its own memory.
 const UNSHARE_AFTER: Duration = Duration::from_secs(1);
-
-/// The correlation id and the answer for a request that is not served, if it gets an answer.
-fn refusal(
-    error: HeaderError,
-    frame: &[u8],
-    login: Option<&mut Login>,
-) -> Result<(i32, Bytes), Ended> {
-    match error {
-        HeaderError::UnknownApiVersions { correlation_id, .. } => {
-            login.map_or(Ok(()), Login::admit_unknown_version).map_err(Ended::Stopped)?;
-            Ok((correlation_id, api_versions::unknown_version_body()))
-        }
-        HeaderError::Refused { correlation_id }
-            if login.as_ref().is_none_or(|it| it.is_authenticated()) =>
-        {
-            login.map_or(Ok(()), Login::check_session).map_err(Ended::Stopped)?;
-            Ok((correlation_id, crate::refused::answer(frame).map_err(|_| Ended::BadBody)?))
-        }
-        error => Err(Ended::Header(error)),
-    }
-}
 
 impl Connection {
     fn new(
@@ -416,13 +394,8 @@ impl Connection {
         let mut body = frame;
         let header = match header::decode_request_header(&mut body) {
             Ok(header) => header,
-            Err(HeaderError::Refused { correlation_id }) if streams::is_request(&body) => {
-                return Box::pin(self.start_streams(body, correlation_id, charge, login)).await;
-            }
             Err(error) => {
-                let (correlation_id, answer) = refusal(error, &body, login)?;
-                charge.set(charge.bytes() + answer.len());
-                return self.refuse(answer, correlation_id, frame_bytes, charge).await;
+                return Box::pin(self.start_unregistered(error, body, charge, login)).await
             }
         };
         let RequestHeader { api, version, correlation_id, client_id } = header;
@@ -526,25 +499,6 @@ impl Connection {
             Either::Left(()) => Ok(()),
             Either::Right(()) => Err(Ended::Eof),
         }
-    }
-
-    /// Sends `answer` right after the correlation id. The metrics count it as one of ApiVersions.
-    async fn refuse(
-        &self,
-        answer: Bytes,
-        correlation_id: i32,
-        size_bytes: usize,
-        charge: Charge,
-    ) -> Result<(), Ended> {
-        self.turn(false, size_bytes).await?;
-        let Some(api) = registry::api(ApiKey::ApiVersions) else {
-            return Err(Ended::BadBody);
-        };
-        let state = State::Done(Box::new(Answer::Encoded(vec![answer])));
-        let started = self.shard.now();
-        let entry = Entry { api, version: 0, correlation_id, size_bytes, started, state, charge };
-        self.pipeline.borrow_mut().started(entry, false);
-        Ok(())
     }
 
     /// Charges the memory of a decoded request with many elements, which may be many times the size

@@ -17,12 +17,18 @@ def queues(world):
     clients.write(node.address, "jobs", clients.values(2000, 10_000))
     node.command("group config workers share.auto.offset.reset=earliest")
     equal(work(node, "jobs", 3), "0,1,2,", "the first records")
+    node.command("topic create grown --partitions 1")
+    node.command("group reset-offsets late --share-group --topic grown --to-latest")
+    node.command("topic alter grown --partitions 2")
+    clients.write(node.address, "grown", clients.values(2), 2)
     node.await_point()
     node.destroy()
 
     node = single(world, "new", store.variables)
     node.restore()
     equal(work(node, "jobs", 1000), "".join(f"{offset}," for offset in range(3, 1003)), "the records after the restore")
+    partitions = node.command("consume grown --share-group late -n 2 -f %p").strip()
+    equal(sorted(partitions), ["0", "1"], "the partitions of a topic that grew while its group had no members")
     ok("a restored cluster delivers only unfinished records")
 
     node.await_point()

@@ -10,7 +10,7 @@ use super::group::{number, of_broker};
 use super::{BrokerView, Settings};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// The topic configuration that allows dead letters.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 
@@ -89,10 +89,13 @@ pub fn takes_dead_letters(topic: &Topic) -> bool {
 pub(super) fn mistake(name: &str, value: &str) -> Option<&'static str> {
     match name {
         OFFSET_RESET if OffsetReset::parse(value).is_none() => Some(
-            "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
+            "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>', such as by_duration:PT2H.",
         ),
         DEAD_LETTER_TOPIC if value.starts_with("__") => {
             Some("The name of a dead-letter topic must not begin with __.")
+        }
+        DEAD_LETTER_TOPIC if !value.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it)) => {
+            Some("The name of a topic has only ASCII letters, digits, '.', '_' and '-'.")
         }
         _ => None,
     }

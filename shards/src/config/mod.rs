@@ -21,7 +21,7 @@ mod derived;
 mod error;
 mod file_option;
 pub mod group;
-pub(crate) mod group_settings;
+pub mod group_settings;
 mod kept;
 mod layers;
 pub mod leader_racks;

@@ -4,6 +4,7 @@
 //! call 17      load         a window with the leader's term       0 and the window | 1 missing | 2 fenced
 //! call 18      store        windows                               for each: 0 stored | 1 missing | 2 fenced
 //! call 19      bounds                                             log start offset i64, high watermark i64
+//! call 20      open         the group's name                      empty
 //! call 0x8007  dead letters a record batch                        empty, once it is committed
 //! ```
 //! `leader_calls` adds the partition that is asked. A window has the form of its record (`share_protocol/records.rs`), and
@@ -19,6 +20,7 @@ use net::batch::Batch;
 use net::ErrorCode;
 use wal::{Fields, GroupId};
 
+use super::Queues;
 use crate::partition::Outcome;
 use crate::shard::coordination::leader_calls::{addressed, ask, home_of};
 use crate::shard::feature::Call;
@@ -27,6 +29,7 @@ use crate::shard::Broker;
 const LOAD: u16 = 17;
 const STORE: u16 = 18;
 const BOUNDS: u16 = 19;
+const OPEN: u16 = 20;
 const DEAD_LETTERS: u16 = replication::BULK_KINDS + 7;
 
 /// The pause before a coordinator is asked again. It adds to the time of a failover.
@@ -39,6 +42,7 @@ pub(super) fn table() -> &'static [Call] {
         LOAD, Any => respond_to_load(&broker, &body).await;
         STORE, Any => respond_to_store(&broker, &body).await;
         BOUNDS, Any => respond_to_bounds(&broker, &body);
+        OPEN, Any => respond_to_open(&broker, &body);
         DEAD_LETTERS, Any => append(&broker, &body).await;
     }
 }
@@ -104,6 +108,18 @@ fn respond_to_bounds(broker: &Broker, question: &[u8]) -> Option<Bytes> {
     let partition = addressed(broker, question)?.0;
     let offsets = [partition.borrow().log_start(), partition.borrow().high_watermark()];
     Some(offsets.map(i64::to_le_bytes).concat().into())
+}
+
+/// Asks the leader of a partition to load the queue of a group.
+pub(super) async fn open(broker: &Broker, partition: GroupId, group: &str) {
+    ask(broker, partition, OPEN, &[group.as_bytes()]).await;
+}
+
+fn respond_to_open(broker: &Broker, question: &[u8]) -> Option<Bytes> {
+    let (partition, group) = addressed(broker, question)?;
+    let (partition, group) =
+        (partition.borrow().identity().owner.group, std::str::from_utf8(group).ok()?);
+    Queues::of(broker).open(broker, &group.into(), partition).ok().map(|_| Bytes::new())
 }
 
 /// Whether the batch is committed.

@@ -18,6 +18,7 @@ use super::queue::Queue;
 use super::{calls, delivery};
 use crate::config::group_settings::{takes_dead_letters, DEAD_LETTERS_ENABLE};
 use crate::fetch;
+use crate::shard::Broker;
 
 /// The most letters of a round, and the most bytes that it reads or copies before it stops.
 const LETTERS_MAX: usize = 500;
@@ -27,6 +28,8 @@ const DECOMPRESSED_MAX_BYTES: usize = 64 << 20;
 const BATCH_MAX_BYTES: usize = replication::BULK_MAX_BYTES - 1024;
 const RETRY: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
+const REMINDERS_AT_ONCE: usize = 64;
 
 /// An offset, why it is dead, and its delivery count.
 type Letter = (i64, RecordState, u8);
@@ -42,6 +45,22 @@ enum Obstacle {
 struct Destination {
     partition: GroupId,
     batch_max_bytes: usize,
+}
+
+/// Runs on the coordinators' side. A new leader loads a queue only when it is asked, and a group may have no worker.
+pub(super) async fn remind_leaders(broker: Broker) {
+    loop {
+        broker.shard().sleep(REMINDER_INTERVAL).await;
+        for some in broker.coordinators().pending_dead_letters().chunks(REMINDERS_AT_ONCE) {
+            let image = broker.image();
+            let reminders = some.iter().filter_map(|(group, (topic, number))| {
+                let partition =
+                    image.topic_by_id(metadata::TopicId(*topic))?.partition(*number)?.group;
+                Some(calls::open(&broker, partition, group))
+            });
+            rt::join_all(reminders).await;
+        }
+    }
 }
 
 /// Returns when the queue has closed.
@@ -68,6 +87,9 @@ pub(super) async fn write_all(queue: &Rc<Queue>) {
                 letters.len()
             }
             Err(Obstacle::Temporary) => {
+                if pause == RETRY_MAX {
+                    queue.queues.counts.warn(queue, "dead letters of a share group wait: check that the partitions of the dead-letter topic accept writes");
+                }
                 queue.broker.shard().sleep(pause).await;
                 pause = (2 * pause).min(RETRY_MAX);
                 continue;
@@ -109,6 +131,12 @@ async fn destination(queue: &Queue) -> Result<Destination, Obstacle> {
         match (queue.queues.create_topic)(broker.clone(), name.clone()).await {
             // Too few nodes may be up for a while.
             Err(code) if code.is_retriable() || code == ErrorCode::InvalidReplicationFactor => {
+                return Err(Obstacle::Temporary)
+            }
+            // This shard may not have the new metadata yet.
+            Ok(()) | Err(ErrorCode::TopicAlreadyExists)
+                if broker.image().topic(&name).is_none() =>
+            {
                 return Err(Obstacle::Temporary)
             }
             _ => {}

@@ -12,22 +12,24 @@ use crate::shard::samples::{Labels, Samples};
 use crate::shard::Broker;
 
 const STORE_MAX_US: u64 = 60_000_000;
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+const REPETITION_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Counts {
     records: Cell<Tally>,
     dead_letters: Cell<u64>,
     dropped_letters: Cell<u64>,
-    warned_at: Cell<Option<Instant>>,
+    /// The last warning, and its time.
+    warned: RefCell<Option<(String, Instant)>>,
     store_us: RefCell<Histogram<u64>>,
 }
 
 impl Default for Counts {
     fn default() -> Counts {
-        let (records, dead_letters, dropped_letters, warned_at) = Default::default();
+        let (records, dead_letters, dropped_letters, warned) = Default::default();
         let store_us =
             Histogram::new_with_bounds(1, STORE_MAX_US, 1).expect("constant, legal bounds");
-        Counts { records, dead_letters, dropped_letters, warned_at, store_us: store_us.into() }
+        Counts { records, dead_letters, dropped_letters, warned, store_us: store_us.into() }
     }
 }
 
@@ -53,15 +55,17 @@ impl Counts {
 
     pub fn dropped_dead_letters(&self, queue: &Queue, count: usize, remedy: &str) {
         self.dropped_letters.update(|it| it + count as u64);
+        self.warn(queue, &format!("records of a share group get no dead letters: {remedy}"));
+    }
+
+    pub fn warn(&self, queue: &Queue, message: &str) {
         let now = queue.broker.shard().now();
-        if self.warned_at.get().is_none_or(|at| now > at + WARNING_INTERVAL) {
-            self.warned_at.set(Some(now));
+        let pause =
+            |last: &str| if last == message { REPETITION_INTERVAL } else { WARNING_INTERVAL };
+        if self.warned.borrow().as_ref().is_none_or(|(last, at)| now > *at + pause(last)) {
+            self.warned.replace(Some((message.to_owned(), now)));
             let (group, topic) = (&*queue.group, queue.partition.borrow().identity().topic.clone());
-            tracing::warn!(
-                group,
-                topic = &*topic,
-                "records of a share group get no dead letters: {remedy}"
-            );
+            tracing::warn!(group, topic = &*topic, "{message}");
         }
     }
 

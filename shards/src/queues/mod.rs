@@ -45,6 +45,10 @@ pub struct Queues {
 }
 
 impl Feature for Queues {
+    fn start(&self, broker: &Broker) {
+        broker.shard().spawn(dead_letters::remind_leaders(broker.clone())).detach();
+    }
+
     fn calls(&self) -> &'static [Call] {
         calls::table()
     }
@@ -64,9 +68,12 @@ impl Queues {
         broker.feature().expect("every shard has queues")
     }
 
-    /// A session has added a partition. The group may have been reset or created since its queue was loaded.
-    pub fn check(&self, group: &Arc<str>, partition: GroupId) {
+    /// A session has added a partition. The group may have been reset or created since its queue was loaded. A missing
+    /// queue is loaded now, because that decides where a new group starts.
+    pub fn check(self: &Rc<Self>, broker: &Broker, group: &Arc<str>, partition: GroupId) {
         self.find(group, partition).into_iter().for_each(|queue| queue.check());
+        // The fetch reports an error.
+        let _ = self.open(broker, group, partition);
     }
 
     /// Applies the acknowledgements of one partition at once. The future resolves when they are stored.

@@ -120,6 +120,7 @@ impl Coordinator {
     /// DeleteGroups: only a group without members can be deleted; its offsets go with it.
     pub fn delete_group(&mut self, now: Now, group: &str) -> Result<(), GroupError> {
         check_group_id(group)?;
+        self.check_dead_letters(group, |_| true)?;
         let mut turn = self.turn(group, now).ok_or(GroupError::GroupIdNotFound)?;
         if !turn.group.is_empty() {
             return Err(GroupError::NonEmptyGroup);

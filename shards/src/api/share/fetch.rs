@@ -92,7 +92,7 @@ impl Handler<'_> {
             (session.borrow().holder.clone(), asked.fetch.take().filter(|_| asked.epoch != CLOSE));
         let acknowledging = self.acknowledge(&mut session.borrow_mut(), &mut asked);
         if let Some(fetch) = fetch {
-            let (partitions, shards) = self.plan(&mut session.borrow_mut(), asked.epoch);
+            let (partitions, shards) = self.plan(&mut session.borrow_mut());
             self.fetch(&holder, &partitions, shards, fetch).await;
             // The first response of a session lists all its partitions.
             for partition in partitions.into_iter().filter(|_| asked.epoch == OPEN) {
@@ -113,10 +113,7 @@ impl Handler<'_> {
             return invalid("GroupId can't be empty.");
         }
         if self.caller.as_ref().is_some_and(|it| !it.may(Resource::Group, &asked.group)) {
-            return Err(Refusal::new(
-                ErrorCode::GroupAuthorizationFailed,
-                "Group authorization failed.",
-            ));
+            return Err(Refusal::bare(ErrorCode::GroupAuthorizationFailed));
         }
         match asked.fetch {
             _ if !(1..=MEMBER_ID_MAX_BYTES).contains(&asked.member.len()) => {
@@ -146,7 +143,9 @@ impl Handler<'_> {
         for (shard, partitions) in self.by_shard(&new, |_, _, _| ()) {
             let group = session.borrow().holder.group.clone();
             drop(broker.call(shard, move |broker| {
-                partitions.iter().for_each(|(_, it)| Queues::of(&broker).check(&group, *it));
+                partitions
+                    .iter()
+                    .for_each(|(_, it)| Queues::of(&broker).check(&broker, &group, *it));
                 std::future::ready(())
             }));
         }
@@ -190,10 +189,11 @@ impl Handler<'_> {
         }
     }
 
-    /// The session's partitions. Each epoch begins with another one, so that none starves.
-    fn plan(&mut self, session: &mut Session, epoch: i32) -> (Vec<PartitionId>, ByShard) {
+    /// The session's partitions. Each fetch begins with another one, so that none starves.
+    fn plan(&mut self, session: &mut Session) -> (Vec<PartitionId>, ByShard) {
         let mut partitions = Vec::from_iter(session.partitions.iter().copied());
-        let first = epoch as usize % partitions.len().max(1);
+        let first = session.fetches % partitions.len().max(1);
+        session.fetches = session.fetches.wrapping_add(1);
         partitions.rotate_left(first);
         let shards = self.by_shard(&partitions, |it, partition, error| {
             it.partition(partition).fetch_error = Some(error)

@@ -45,6 +45,8 @@ pub struct Session {
     pub partitions: IndexSet<PartitionId>,
     /// The shards on which it may hold records.
     pub shards: BTreeSet<ShardId>,
+    /// Unlike the epoch, this does not count ShareAcknowledge requests.
+    pub fetches: usize,
     next_epoch: i32,
     broker: Broker,
     node: Arc<NodeSessions>,
@@ -100,6 +102,7 @@ impl Session {
             holder: Holder { group, member, session: node.opened.fetch_add(1, Relaxed) },
             partitions: IndexSet::new(),
             shards: BTreeSet::new(),
+            fetches: 0,
             next_epoch: OPEN,
             broker: broker.clone(),
             node,

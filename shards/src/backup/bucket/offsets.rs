@@ -122,15 +122,24 @@ impl Offsets {
     }
 
     fn restored_windows(&self, restore: &Restore, source: &Catalog) -> Vec<(&str, Restored)> {
-        let windows = self.windows.iter().filter_map(|((group, (id, number)), window)| {
-            let (id, mut window) = (TopicId(*id), window.clone());
+        let mut topics =
+            Vec::from_iter(self.windows.keys().map(|(group, (id, _))| (group, TopicId(*id))));
+        topics.dedup();
+        let mut windows = Vec::new();
+        for (group, id) in topics {
             let name = match &restore.topic {
-                None => &source.topics.get(&id)?.name,
-                Some(one) => Some(&one.name).filter(|_| one.source == id)?,
+                None => source.topics.get(&id).map(|it| &it.name),
+                Some(one) => Some(&one.name).filter(|_| one.source == id),
             };
-            window.truncate(source.partition((id, *number))?.end);
-            Some((&**group, (name.clone(), (*number, window))))
-        });
+            let Some(name) = name else { continue };
+            for (number, state) in (0..).map_while(|it| Some((it, source.partition((id, it))?))) {
+                // A partition without a window was added since the group's last heartbeat.
+                let stored = self.windows.get(&(group.clone(), (id.0, number)));
+                let mut window = stored.cloned().unwrap_or(Window::starting_at(0));
+                window.truncate(state.end);
+                windows.push((&**group, (name.clone(), (number, window))));
+            }
+        }
         by_topic(windows).into_iter().map(|(group, it)| (group, Restored::Windows(it))).collect()
     }
 }

@@ -37,8 +37,13 @@ fn cases(api: K, version: i16) -> &'static [&'static [Need]] {
         K::FindCoordinator =>
             &[&[(Describe, Group)], &[(Describe, Transaction)], &[(ClusterAction, Cluster)]],
         K::JoinGroup | K::SyncGroup | K::LeaveGroup | K::Heartbeat => &[&[(Read, Group)]],
-        K::ConsumerGroupHeartbeat => &[&[(Read, Group), (Describe, Topic)]],
-        K::DescribeGroups | K::ConsumerGroupDescribe => &[&[(Describe, Group)]],
+        K::ConsumerGroupHeartbeat | K::ShareGroupHeartbeat => &[&[(Read, Group), (Describe, Topic)]],
+        K::ShareFetch | K::AlterShareGroupOffsets => &[&[(Read, Group), (Read, Topic)]],
+        // Topics are checked only within a session, as for ShareFetch.
+        K::ShareAcknowledge => &[&[(Read, Group)]],
+        K::DescribeShareGroupOffsets => &[&[(Describe, Group), (Describe, Topic)]],
+        K::DeleteShareGroupOffsets => &[&[(Delete, Group), (Read, Topic)]],
+        K::DescribeGroups | K::ConsumerGroupDescribe | K::ShareGroupDescribe => &[&[(Describe, Group)]],
         K::DeleteGroups => &[&[(Delete, Group)]],
         K::InitProducerId => &[&[(Write, Transaction)], &[(IdempotentWrite, Cluster)]],
         K::AddPartitionsToTxn if version >= 4 => &[&[(ClusterAction, Cluster)]],
@@ -148,6 +153,12 @@ fn request(api: &Api, version: i16, needs: &[Need], topic: uuid::Uuid) -> Bytes 
         bytes[at..at + 16].copy_from_slice(topic.as_bytes());
     }
     let bytes = Bytes::from(bytes);
+    if api.key == K::ShareFetch {
+        let opening = requests::share::fetch(("t", "t", 0), topic, &[(0, &[])]).with_max_wait_ms(0);
+        return net::client::encode_frame(&Default::default(), 0, &opening, version)
+            .unwrap()
+            .slice(15..);
+    }
     let Ok(mut body) = Q::decode(api.key, &mut bytes.clone(), version) else { return bytes };
     let (config_type, key_type) = match first {
         Some(Group) => (32, 0),

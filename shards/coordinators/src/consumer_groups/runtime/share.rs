@@ -10,6 +10,14 @@ use crate::consumer_groups::share_protocol::{
 use crate::consumer_groups::types::GroupError;
 
 impl Coordinators {
+    /// The groups of this shard, with the partitions in which they have dead letters to write.
+    pub fn pending_dead_letters(&self) -> Vec<(String, PartitionId)> {
+        self.ready()
+            .iter()
+            .flat_map(|groups| groups.look(|it| Vec::from_iter(it.pending_dead_letters())))
+            .collect()
+    }
+
     /// Returns the member's epoch, and its partitions unless it knows them.
     pub async fn share_heartbeat(
         &self,

@@ -1,6 +1,6 @@
 //! The state of a share group. What is stored changes only by [`Group::replay_share`]. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use rt::Instant;
@@ -24,6 +24,8 @@ pub(crate) struct ShareGroup {
     pub(super) epoch: i32,
     pub(super) members: BTreeMap<Rc<str>, ShareMember>,
     pub(super) windows: BTreeMap<PartitionId, FencedWindow>,
+    /// The windows whose dead letters are not all written.
+    pub(super) with_letters: BTreeSet<PartitionId>,
     /// An estimate of the memory of `windows`.
     pub(crate) windows_bytes: usize,
     /// The subscribed topics that exist, and the version of the catalog that has them.
@@ -76,6 +78,10 @@ impl Group {
             ShareRecord::Window(partition, new) => {
                 let bytes = |it: &FencedWindow| window_bytes(&self.id, it.window.runs.len());
                 group.windows_bytes += new.as_ref().map_or(0, bytes);
+                match new.as_ref().is_some_and(|it| it.window.has_dead_letters()) {
+                    true => group.with_letters.insert(partition),
+                    false => group.with_letters.remove(&partition),
+                };
                 let old = match new {
                     Some(new) => group.windows.insert(partition, new),
                     None => group.windows.remove(&partition),

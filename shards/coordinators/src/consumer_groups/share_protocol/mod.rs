@@ -139,6 +139,12 @@ impl Window {
         Some(progress)
     }
 
+    pub fn has_dead_letters(&self) -> bool {
+        self.runs
+            .iter()
+            .any(|run| matches!(run.state, RecordState::Rejected | RecordState::Exhausted))
+    }
+
     /// Forgets all offsets from `end` on. Returns whether it had any.
     pub fn truncate(&mut self, end: i64) -> bool {
         let (before, mut from) = (self.clone(), self.start.unwrap_or(0));

@@ -183,3 +183,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn pending_dead_letters_are_listed_and_prevent_a_reset_and_a_deletion() {
+    let mut world = World::new();
+    world.beat("a", JOIN).unwrap();
+    let (mut loaded, now) = (world.load(1).unwrap(), world.now);
+    let rejected = Run { length: 1, state: RecordState::Rejected, delivery_count: 1 };
+    (loaded.fenced.serial, loaded.fenced.window) =
+        (1, Window { start: Some(0), runs: vec![rejected] });
+    world.coordinator.store_window(now, loaded.clone()).unwrap();
+    world.beat("a", LEAVE).unwrap();
+    world.fail_over();
+    assert!(world.coordinator.pending_dead_letters().eq([("g".to_owned(), loaded.partition)]));
+    assert!(world
+        .coordinator
+        .reset_windows(now, "g", vec![("t".into(), vec![(0, Window::starting_at(5))])])
+        .is_err());
+    assert!(world.coordinator.delete_windows(now, "g", &[loaded.partition.0]).is_err());
+    assert!(world.coordinator.delete_group(now, "g").is_err());
+    world.store(&loaded, 2, 1).unwrap();
+    assert_eq!(world.coordinator.delete_group(now, "g"), Ok(()));
+}

@@ -12,7 +12,31 @@ use crate::consumer_groups::consumer_protocol::PartitionId;
 use crate::consumer_groups::coordinator::{Coordinator, Turn};
 use crate::consumer_groups::types::{GroupError, Now};
 
+const LETTERS_PENDING: &str =
+    "The group still has dead letters to write. Try again, or unset errors.deadletterqueue.topic.name to drop them.";
+
 impl Coordinator {
+    /// The groups and partitions that have dead letters to write.
+    pub fn pending_dead_letters(&self) -> impl Iterator<Item = (String, PartitionId)> + '_ {
+        let groups = self.groups.iter().filter_map(|(id, it)| Some((id, it.share_group.as_ref()?)));
+        groups.flat_map(|(id, it)| {
+            it.with_letters.iter().map(|partition| (id.to_string(), *partition))
+        })
+    }
+
+    /// A reset or a deletion in the topics that `is_affected` selects must not lose dead letters.
+    pub(crate) fn check_dead_letters(
+        &self,
+        group: &str,
+        is_affected: impl Fn(Uuid) -> bool,
+    ) -> Result<(), GroupError> {
+        let found = self.find_share_group(group).ok().flatten().filter(|it| it.size() == 0);
+        let mut topics = found.into_iter().flat_map(|it| &it.with_letters).map(|(topic, _)| *topic);
+        let is_pending =
+            topics.any(|topic| is_affected(topic) && self.catalog.name(topic).is_some());
+        (!is_pending).then_some(()).ok_or(GroupError::InvalidRequest(LETTERS_PENDING))
+    }
+
     /// Gives a window to the leader with the term in `asked`, and fences its earlier writers.
     pub fn load_window(
         &mut self,
@@ -60,6 +84,7 @@ impl Coordinator {
         let windows =
             windows.into_iter().filter_map(|(name, it)| Some((self.catalog.topic(&name)?, it)));
         let windows = Vec::from_iter(windows);
+        self.check_dead_letters(group, |topic| windows.iter().any(|((id, _), _)| *id == topic))?;
         let new: usize =
             windows.iter().map(|(topic, _)| found.missing_windows(*topic).count()).sum();
         self.check_room(group, new * window_bytes(group, 0))?;
@@ -90,6 +115,7 @@ impl Coordinator {
         topics: &[Uuid],
     ) -> Result<Vec<bool>, GroupError> {
         self.find_empty_share_group(group)?;
+        self.check_dead_letters(group, |topic| topics.contains(&topic))?;
         let mut turn = self.turn(group, now).ok_or(GroupError::GroupIdNotFound)?;
         Ok(topics.iter().map(|topic| turn.forget_windows(*topic)).collect())
     }
