@@ -55,7 +55,9 @@ impl Client {
         request: RequestKind,
     ) -> Result<ResponseKind> {
         let mut body = BytesMut::new();
-        request.encode(&mut body, version).map_err(|error| Error::invalid(error.to_string()))?;
+        // The console sends no request whose fields differ from those of the codec's last version.
+        let known = net::registry::api(api).map_or(version, |it| version.min(it.codec_max));
+        request.encode(&mut body, known).map_err(|error| Error::invalid(error.to_string()))?;
         let mut answer = self.execute(node, api as i16, version, body).await?;
         let decode = |api| net::schema::responses::decode(api, version, &mut answer).ok();
         net::registry::api(api).and_then(decode).ok_or_else(Error::malformed_answer)

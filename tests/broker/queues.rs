@@ -2,7 +2,9 @@
 //!
 //! `tests/differential` compares their responses with Kafka's, and `tests/clients/queues.sh` runs Kafka's own clients.
 
-use kafka_protocol::messages::{FindCoordinatorRequest, ShareFetchResponse};
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, ShareAcknowledgeRequest, ShareFetchResponse,
+};
 use net::flexible::Flexible;
 use net::streams::{status, HeartbeatRequest, HeartbeatResponse, Subtopology, HEARTBEAT_KEY};
 use requests::share::{self, ACCEPT, REJECT, RELEASE};
@@ -143,6 +145,59 @@ fn confirmed_acknowledgements_survive_a_crash_and_all_views_agree_on_the_lag() {
 }
 
 #[test]
+fn dead_letters_are_written_after_a_crash_without_a_worker() {
+    let mut subject = Subject::open(&[]);
+    say(&subject, "topic create jobs --partitions 1");
+    printed(subject.feed(&["produce", "jobs"], &b"job\n".repeat(2000)));
+    say(&subject, "topic create dlq.jobs --config errors.deadletterqueue.group.enable=true");
+    say(&subject, "group config workers share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.jobs");
+    let (mut worker, mut verdicts) = (Worker::join(&subject.broker).0, Vec::new());
+    while verdicts.len() < 2000 {
+        verdicts.extend(worker.take().into_iter().map(|(offset, _)| (offset, REJECT)));
+    }
+    // Their letters take four rounds.
+    worker.acknowledge(&verdicts);
+    subject.broker.kill();
+    subject.broker.restart();
+    eventually("none is left", || {
+        subject.json(&["group", "describe", "workers"])["partitions"][0]["lag"] == 0
+    });
+    assert!(say(&subject, "consume dlq.jobs --from-beginning -e").lines().count() >= 2000);
+}
+
+#[test]
+fn a_backlog_neither_starves_other_partitions_nor_delays_their_start() {
+    let subject = Subject::open(&[]);
+    say(&subject, "topic create jobs --partitions 2");
+    say(&subject, "group reset-offsets workers --share-group --topic jobs:0 --to-earliest");
+    let produce =
+        |partition| printed(subject.feed(&["produce", "jobs", "--partition", partition], b"job\n"));
+    (0..8).for_each(|_| drop(produce("0")));
+    let (mut worker, _) = Worker::join(&subject.broker);
+    let mut fetch = |partitions: &[(i32, &[(i64, i8)])]| {
+        let request = share::fetch(("workers", "a", worker.epoch), worker.topic, partitions);
+        let response = worker.wire.request(1, &request.with_max_records(1));
+        // As after `commitSync`.
+        let names = (Some(text("workers")), Some(text("a")));
+        let commit =
+            ShareAcknowledgeRequest::default().with_group_id(names.0).with_member_id(names.1);
+        worker.wire.request(1, &commit.with_share_session_epoch(worker.epoch + 1));
+        worker.epoch += 2;
+        let partitions = response.responses.into_iter().flat_map(|it| it.partitions);
+        Vec::from_iter(
+            partitions.filter(|it| !it.acquired_records.is_empty()).map(|it| it.partition_index),
+        )
+    };
+    eventually("the backlog is delivered", || fetch(&[(0, &[])]) == [0]);
+    fetch(&[(1, &[])]);
+    eventually("the start is stored", || {
+        subject.json(&["group", "describe", "workers"])["partitions"][1]["offset"] == 0
+    });
+    produce("1");
+    assert!([fetch(&[]), fetch(&[])].contains(&vec![1]));
+}
+
+#[test]
 fn the_command_line_works_resets_and_deletes_a_queue() {
     on_both(|subject| {
         prepare(subject);
@@ -152,6 +207,11 @@ fn the_command_line_works_resets_and_deletes_a_queue() {
         assert_eq!(say(subject, "consume jobs --share-group workers -n 2"), "1\n2\n");
         assert_ne!(subject.refused(&["consume", "jobs", "--group", "workers", "-n", "1"]).0, 0);
         say(subject, "group delete workers");
+        let warned = subject
+            .feed(&["group", "config", "other", "errors.deadletterqueue.topic.name=dlq.x"], b"");
+        assert!(String::from_utf8(warned.stderr)
+            .unwrap()
+            .contains("until you create the topic dlq.x"));
         say(subject, "group reset-offsets workers --share-group --topic jobs --to-offset 9");
         assert_eq!(say(subject, "consume jobs --share-group workers -n 1"), "9\n");
     });

@@ -41,7 +41,7 @@ part_tools() {
 part_failover() {
     local node
     check "the worker of the manual finishes every job, although each broker is killed once"
-    sed -n '/^```java$/,/^```$/{/^```/!p}' "$here/../../docs/queues.md" >"$folder/Worker.java"
+    sed -n '/^...java$/,/^}$/p' "$here/../../docs/queues.md" | tail -n +2 >"$folder/Worker.java"
     run "$binary" topic create orders --partitions 3
     run "$binary" topic create dlq.orders --config errors.deadletterqueue.group.enable=true
     run "$binary" group config workers share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.orders \

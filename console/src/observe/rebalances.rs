@@ -56,7 +56,8 @@ fn advice(why: Why) -> Option<&'static str> {
     Some(match why {
         Why::Left => {
             "Consumers leave when they close, and when they do not poll within \
-             `max.poll.interval.ms`. With `group.instance.id`, a restart causes no rebalance."
+             `max.poll.interval.ms`. With `group.instance.id`, a restart causes no rebalance. \
+             Share groups have neither setting."
         }
         Why::Rejoined => {
             "This is usual after a topic has changed, and as the second round of a cooperative \

@@ -96,7 +96,7 @@ impl Link {
             Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => Setback::Rebalance,
             Some(ErrorCode::UnknownMemberId) => Setback::Expelled,
             Some(ErrorCode::InconsistentGroupProtocol) => Setback::Lasting(failure.hint(
-                "this command shares partitions by `range` or `roundrobin`, and the other members offer neither; \
+                "it is a share or streams group (see `chronik-server group list`), or its members offer neither `range` nor `roundrobin`; \
                  add one to their partition.assignment.strategy, or use another group",
             )),
             Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {

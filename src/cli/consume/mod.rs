@@ -57,15 +57,18 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-/// The receiver gets a value at the first signal to stop. A second signal ends the process.
+/// The receiver gets a value at the first signal to stop. A signal that comes over a second later ends the process:
+/// timeout(1) and shells send two at once.
 fn stop_at_signals() -> Result<ThreadReceiver<()>, Failure> {
     let unable = |error| Failure::new(Exit::Machine, format!("signals: {error}"));
     rt::signals::block().map_err(unable)?;
     let (sender, receiver) = channel();
-    let told = std::sync::atomic::AtomicBool::new(false);
+    let told = std::sync::OnceLock::new();
     let deliver = move |signal| match signal {
         rt::signals::Signal::User1 => {}
-        _ if told.swap(true, std::sync::atomic::Ordering::Relaxed) => std::process::exit(0),
+        _ if told.get_or_init(std::time::Instant::now).elapsed().as_secs() >= 1 => {
+            std::process::exit(0)
+        }
         _ => drop(sender.send(())),
     };
     rt::signals::deliver(deliver).map_err(unable)?;

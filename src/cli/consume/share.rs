@@ -148,7 +148,17 @@ impl Worker {
             self.link.ask(&self.heartbeat_request(self.epoch), 1, HEARTBEAT_LIMIT).await?;
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::FencedMemberEpoch) => return Err(Setback::Expelled),
-            Some(ErrorCode::UnsupportedVersion | ErrorCode::GroupIdNotFound) => {
+            Some(ErrorCode::GroupIdNotFound) => {
+                let failure = refused(
+                    &self.link.what(),
+                    response.error_code,
+                    response.error_message.as_ref(),
+                );
+                return Err(Setback::Lasting(failure.hint(
+                    "use another name, or remove that group with `chronik-server group delete`",
+                )));
+            }
+            Some(ErrorCode::UnsupportedVersion) => {
                 let failure = refused(
                     &self.link.what(),
                     response.error_code,

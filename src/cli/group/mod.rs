@@ -23,26 +23,26 @@ use crate::failure::Failure;
 
 pub fn command() -> Command {
     with_bootstrap(Command::new("group"))
-        .about("List, describe, configure and delete consumer and share groups, and reset their offsets")
+        .about("List, describe, configure and delete groups, and reset their offsets")
         .arg(format_flag())
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(Command::new("list").about("List consumer groups and their states"))
+        .subcommand(
+            Command::new("list").about("List consumer, share and streams groups, and their states"),
+        )
         .subcommand(
             Command::new("describe")
-                .about("Show a consumer group's committed offsets, lag and members")
+                .about("Show a group's offsets, lag and members")
                 .arg(one_group()),
         )
         .subcommand(
-            Command::new("delete")
-                .about("Delete empty consumer groups and their committed offsets")
-                .arg(
-                    Arg::new("group")
-                        .value_name("GROUP")
-                        .num_args(1..)
-                        .required(true)
-                        .help("The IDs of the groups to delete"),
-                ),
+            Command::new("delete").about("Delete empty groups and their offsets").arg(
+                Arg::new("group")
+                    .value_name("GROUP")
+                    .num_args(1..)
+                    .required(true)
+                    .help("The IDs of the groups to delete"),
+            ),
         )
         .subcommand(reset::command())
         .subcommand(config::command())
@@ -68,7 +68,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn one_group() -> Arg {
-    Arg::new("group").value_name("GROUP").required(true).help("The consumer group ID")
+    Arg::new("group").value_name("GROUP").required(true).help("The group ID")
 }
 
 fn names(matches: &ArgMatches) -> Vec<String> {

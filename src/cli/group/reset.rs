@@ -24,7 +24,7 @@ const COLUMNS: [(&str, &str); 4] = [
 
 pub fn command() -> Command {
     let command = Command::new("reset-offsets")
-        .about("Reset the committed offsets of a consumer group that has no active members")
+        .about("Reset the offsets of a group that has no active members")
         .arg(one_group())
         .arg(
             Arg::new("topic")

@@ -179,12 +179,12 @@ fn a_group_is_reset_to_a_time_and_by_a_shift() {
         assert_eq!(reset("--to-latest --dry-run"), json!([6, 1]));
 
         let group = json_of(subject, "group describe g");
-        assert_eq!(fields(&group), "assignor coordinator members name partitions state");
+        assert_eq!(fields(&group), "assignor coordinator members name partitions state type");
         assert_eq!(column(&group, "offset"), json!([6, 0]));
         assert_eq!(
             group["partitions"][1],
             json!({"topic": "t", "partition": 1, "offset": 0, "end_offset": 1, "lag": 1,
-                   "member_id": null, "client_id": null, "host": null})
+                   "member_id": null, "member_ids": [], "client_id": null, "host": null})
         );
         assert_eq!(
             json_of(subject, "group list"),
