@@ -31,7 +31,8 @@ const DELIVERY_LIMIT: i16 = 3;
 /// Longer than a broker waits for the store of an acknowledgement.
 const PATIENCE: Duration = Duration::from_secs(7);
 const PAUSE: Duration = Duration::from_millis(80);
-const DRAIN_LIMIT: Duration = Duration::from_secs(100);
+/// After the faults, the lags must change within this time until they are 0.
+const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 
 /// A partition and an offset.
 type Place = (i32, i64);
@@ -88,9 +89,11 @@ impl Workers {
         self.0.borrow_mut().is_draining = true;
         let ledger = self.0.clone();
         let outcome = stage.cluster.job(async move |client| {
-            let (deadline, mut lags) = (client.shard.now() + DRAIN_LIMIT, Vec::new());
+            let (mut deadline, mut lags) = (client.shard.now() + PROGRESS_LIMIT, Vec::new());
             while client.shard.now() < deadline {
-                lags = lags_of(&client).await.unwrap_or_default();
+                if let Some(new) = lags_of(&client).await.ok().filter(|it| *it != lags) {
+                    (deadline, lags) = (client.shard.now() + PROGRESS_LIMIT, new);
+                }
                 if lags.len() == PARTITIONS && lags.iter().all(|(_, lag)| *lag == 0) {
                     if let Ok(letters) = dead_letters(&client).await {
                         return check(&ledger.borrow(), &lags, &letters);
@@ -100,7 +103,7 @@ impl Workers {
             }
             Err(format!("STUCK: the share group has the start offsets and lags {lags:?}"))
         });
-        let outcome = outcome.finish(&stage.cluster.world, 2 * DRAIN_LIMIT);
+        let outcome = outcome.finish(&stage.cluster.world, 20 * PROGRESS_LIMIT);
         stage.history.borrow().violation.clone().map_or(outcome, Err)
     }
 }
@@ -193,10 +196,13 @@ impl Worker {
         let mut connection =
             client.connect(usize::try_from(partition.leader_id.0).or(Err(Broken))?).await?;
         let mut verdicts = vec![Vec::new(); PARTITIONS];
+        let (wait_ms, max_records) =
+            if self.ledger.borrow().is_draining { (50, 500) } else { (500, 40) };
         for epoch in 0..2 + shard.random() as i32 % 8 {
             let partitions = Vec::from_iter((0..).zip(verdicts.iter().map(Vec::as_slice)));
             let request = share::fetch((GROUP, &self.name, epoch), topic.topic_id, &partitions)
-                .with_max_records(40);
+                .with_max_wait_ms(wait_ms)
+                .with_max_records(max_records);
             verdicts = self.exchange(&mut connection, &request, &verdicts).await?;
             self.pause().await;
         }
@@ -228,7 +234,7 @@ impl Worker {
                 let order = ledger.confirmed.len();
                 ledger.confirmed.entry((number, *offset)).or_insert(order);
             }
-            next[number as usize] = self.judge(found, |place| {
+            next[number as usize] = self.judge(found, ledger.is_draining, |place| {
                 ledger.confirmed.get(&place).is_some_and(|it| *it < confirmed_before)
             });
         }
@@ -238,6 +244,7 @@ impl Worker {
     fn judge(
         &self,
         found: &PartitionData,
+        is_draining: bool,
         was_confirmed: impl Fn(Place) -> bool,
     ) -> Vec<(i64, i8)> {
         let batches =
@@ -257,6 +264,7 @@ impl Worker {
                 }
                 verdicts.push(match offset % 23 {
                     3 => (offset, REJECT),
+                    _ if is_draining => (offset, ACCEPT),
                     7 => (offset, RELEASE),
                     9..=11 if count == 1 => (offset, RELEASE),
                     _ => (offset, ACCEPT),
