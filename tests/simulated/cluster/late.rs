@@ -193,9 +193,9 @@ fn a_first_node_that_was_set_back_ends() {
     assert!(reason.contains("--force-bootstrap"), "{reason}");
 }
 
-/// The same when only the records of a partition are missing: the node serves everything else.
+/// The same when only the records of a partition are missing: the node keeps running, and gets them back without a write.
 #[test]
-fn a_partition_that_was_set_back_is_offline() {
+fn a_partition_that_was_set_back_is_refilled() {
     let cluster = Cluster::new(2, NODES);
     cluster.await_starts(1);
     cluster.client(|client| async move {
@@ -211,7 +211,8 @@ fn a_partition_that_was_set_back_is_offline() {
     cluster.replace_disk(3, &old);
     cluster.revive(3);
     cluster.client(|client| async move {
-        while client.partitions(1, "spread").await[0].isr_nodes.len() > 2 {
+        client.acquainted(NODES).await;
+        while client.fetch(3, "spread", 0, 0, 11).await.records != 4 {
             client.shard.sleep(Duration::from_millis(100)).await;
         }
         assert_eq!(client.produce(1, "spread", 0, "new").await, (0, 4));
