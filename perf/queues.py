@@ -150,10 +150,10 @@ class Worker:
         return Response(self.file.read(int.from_bytes(self.file.read(4), "big"))[5:])
 
     def fetch(self, accepted: list[int]) -> list[int]:
-        """Accepts each offset as a range of its own, and returns the next ones. An error raises ConnectionError."""
+        """Accepts each offset as a range of its own, and returns the next 100. An error raises ConnectionError."""
         ranges = varint(len(accepted) + 1) + b"".join(struct.pack(">qqbbb", offset, offset, 2, 1, 0) for offset in accepted)
-        head = text("workers") + text("only") + struct.pack(">6i", self.epoch, 20, 1, 1 << 20, 100, 100)
-        response = self.call(78, 1, head + b"\2" + self.topic + b"\2" + bytes(4) + ranges + b"\0\0\1\0")
+        head = text("workers") + text("only") + struct.pack(">6ibb", self.epoch, 20, 1, 1 << 20, 100, 100, 1, 0)
+        response = self.call(78, 2, head + b"\2" + self.topic + b"\2" + bytes(4) + ranges + b"\0\0\1\0")
         self.epoch += 1
         codes, offsets = [response.number(6)], list[int]()
         response.skip_bytes()
