@@ -14,7 +14,7 @@ use crate::pipeline::{Entry, State};
 use crate::service::{Answer, Request};
 use crate::{api_versions, registry, streams};
 
-/// So many bytes of a request are charged as one element.
+/// The memory budget charges a request one element per this number of bytes.
 const ELEMENT_MIN_BYTES: usize = 4;
 
 impl Connection {

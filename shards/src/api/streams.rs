@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (key 88) and StreamsGroupDescribe (key 89), versions 0 and 1 (KIP-1071).
 //!
 //! They encode their own responses, so they ask the [`Caller`] themselves. Departures: internal topics are created
-//! before the response that reports them as missing, and a member of an unknown group is told UNKNOWN_MEMBER_ID, so
+//! before the response that reports them as missing, and a member of an unknown group receives UNKNOWN_MEMBER_ID, so
 //! that it joins again. A group that is named twice is described once.
 
 use coordinators::consumer_groups::streams_protocol::{StreamsError, StreamsHeartbeat};
@@ -32,7 +32,7 @@ use crate::shard::Broker;
 /// Kafka's defaults. Only warm-up tasks depend on the lag, and none are assigned.
 const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
-/// The creation of topics goes on after this time; the heartbeat does not wait any longer.
+/// The maximum time that a heartbeat waits for its internal topics. A timeout does not cancel their creation.
 const CREATION_TIMEOUT_MS: i32 = 5000;
 const CREATION_VERSION: i16 = 7;
 const DESCRIPTION_NOT_STORED: i8 = 1;

@@ -192,7 +192,7 @@ impl Queue {
         Some(outcome)
     }
 
-    /// Returns the version that must be stored before the client is told.
+    /// Returns the version that must be stored before the broker responds.
     pub fn acknowledge(
         self: &Rc<Self>,
         holder: &Holder,

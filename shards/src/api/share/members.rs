@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat (key 76) and ShareGroupDescribe (key 77), version 1.
 //!
-//! Departures: the first response already has the member's partitions. A member of an unknown group is told
+//! Departures: the first response already has the member's partitions. A member of an unknown group receives
 //! UNKNOWN_MEMBER_ID, so that it joins again. A group that is named twice is described once.
 
 use coordinators::by_topic;

@@ -1,7 +1,7 @@
 //! The assignor `simple` (KIP-932). Pure.
 //!
-//! Topics with the same subscribers are assigned together. Each of their partitions goes to as many members as are needed
-//! for every member to have one. Members keep their partitions as far as the balance allows.
+//! Topics with the same subscribers are assigned together. Each partition goes to ceil(members / partitions) members,
+//! so no member is idle. A member keeps its partitions unless that unbalances the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -254,6 +254,7 @@ impl Turn<'_> {
         let Accepted { profile, replaces, has_new_topology, layout, owned } = accepted;
         let (request, id) = (&beat.request, beat.request.member_id.as_str());
         if self.group.streams.is_none() {
+            // The group is new, or a classic one without members. Its committed offsets are kept.
             self.delete();
             self.group.clear_classic();
         }

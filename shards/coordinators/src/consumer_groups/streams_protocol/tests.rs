@@ -1,4 +1,4 @@
-//! Members that follow the protocol never hold a task twice, whatever is lost or fails over.
+//! No task is assigned twice, even if responses are lost or the coordinator fails over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
