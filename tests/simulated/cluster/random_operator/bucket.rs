@@ -265,7 +265,8 @@ impl Operator {
         let (mut first, mut status, mut lack) =
             (newest_point(bucket).number + 2, String::new(), None);
         let (mut seconds, mut backlog_bytes) = (0, 0);
-        while seconds < HEALING_SECONDS + backlog_bytes / THROTTLED_BYTES_PER_S {
+        // A throttled store also refuses retries and points, so at least half of its rate must be useful.
+        while seconds < HEALING_SECONDS + 2 * backlog_bytes / THROTTLED_BYTES_PER_S {
             self.stage.run_for(4_000, 4_000)?;
             seconds += 4;
             backlog_bytes = backlog_bytes.max(newest_point(bucket).behind_bytes);
