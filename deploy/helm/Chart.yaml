@@ -1,0 +1,5 @@
+apiVersion: v2
+name: chronik
+description: A cluster of Chronik, a Kafka-compatible broker
+version: 0.3.0
+appVersion: 0.3.0

@@ -1,0 +1,134 @@
+"""Checks what the chart renders.
+
+    helm.py BINARY        helm and kubernetes-validate are on PATH
+"""
+
+import json
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
+CREDENTIALS = {"AWS_ACCESS_KEY_ID": "dummy-key", "AWS_SECRET_ACCESS_KEY": "dummy-secret", "AWS_EC2_METADATA_DISABLED": "true"}
+# The syntax of YAML, TOML, Helm, Kubernetes variables and env files.
+TEXT = """"a": 'b' \\n #c --- {{ .Release.Name }} <no value> $(POD_NAME) $$ &d *e [f] é 🦀"""
+# Without quotes, YAML reads these names as a boolean, null and numbers.
+EVERY_VALUE = {
+    "image": "a:1#{b}",
+    "replicas": 5,
+    "bootstrapExpect": 4,
+    "resources": {"requests": {"cpu": 8, "memory": "9Gi"}, "limits": {"memory": "9Gi"}},
+    "storage": {"size": "1.5Ti", "className": "no"},
+    "tls": {"secret": "true", "nodeSecret": "null"},
+    "bucket": {"name": "123", "endpoint": "http://a:1", "region": "off", "prefix": "1e3", "credentialsSecret": "1.0"},
+    "serviceMonitor": {"enabled": True, "interval": "1m", "labels": {"release": TEXT}},
+    "filesSecret": "007",
+    "imagePullSecrets": [{"name": "yes"}],
+    "serviceAccountName": "false",
+    "nodeSelector": {"disk": TEXT},
+    "tolerations": [{"key": "a", "value": TEXT + "\n---\nkind: Pod"}],
+    "seccompProfile": {"type": "Localhost", "localhostProfile": TEXT},
+}
+# Each error must name the value.
+MISTAKES: list[tuple[dict[str, Any], str]] = [
+    ({"replica": 5}, "replica"),
+    ({"replicas": "three"}, "replicas"),
+    ({"replicas": 1}, "replicas is below bootstrapExpect"),
+    ({"image": {"tag": "1"}}, "image"),
+    ({"resources": {"requests": {"cpu": None}}}, "cpu"),
+    ({"storage": {"size": "100GB"}}, "size"),
+    ({"tls": {"enabled": True}}, "enabled"),
+    ({"tls": {"secret": "My Secret"}}, "secret"),
+    ({"bucket": {"name": "s3://a"}}, "name"),
+    ({"bucket": {"name": "a", "backend": "minio"}}, "backend"),
+    ({"bucket": {"name": "a", "endpoint": "minio:9000"}}, "endpoint"),
+    ({"bucket": {"name": "a", "prefix": "a\nb"}}, "prefix"),
+    ({"bucket": {"credentialsSecret": "a"}}, "bucket.name is empty"),
+    ({"serviceMonitor": {"enabled": "false"}}, "enabled"),
+    ({"settings": {"rack": "a\nb = 1"}}, "rack"),
+    ({"settings": {"a = 1 #": 1}}, "a = 1 #"),
+    ({"settings": {"raft": {"trusted_network": True}}}, "raft"),
+    ({"settings": {"data_dir": "/a"}}, "the chart determines settings.data_dir"),
+]
+
+
+def template(values: dict[str, Any], release: str = "chronik", *flags: str) -> subprocess.CompletedProcess[str]:
+    command = ["helm", "template", release, str(DEPLOY / "helm"), "--namespace=kafka", "--values=-", *flags]
+    return subprocess.run(command, input=json.dumps(values, ensure_ascii=False), capture_output=True, text=True, check=False)
+
+
+def by_kind(text: str) -> dict[str, Any]:
+    return {part["kind"]: part for part in yaml.safe_load_all(text)}
+
+
+def render(values: dict[str, Any], release: str = "chronik", *flags: str) -> dict[str, Any]:
+    done = template(values, release, *flags)
+    assert done.returncode == 0, done.stderr
+    return by_kind(done.stdout)
+
+
+def equal(found: object, expected: object) -> None:
+    assert found == expected, f"\nfound    {found}\nexpected {expected}"
+
+
+def check_default() -> None:
+    manifest = (DEPLOY / "kubernetes/chronik.yaml").read_text()
+    equal(render({}), by_kind(manifest))
+    # The name of the release replaces that of the objects, and nothing else.
+    renamed = manifest.replace("app: chronik", "app: 'on'").replace("chronik.$", "on.$")
+    for key in ["name", "serviceName"]:
+        renamed = renamed.replace(f"\n  {key}: chronik", f"\n  {key}: 'on'")
+    equal(render({}, "on"), by_kind(renamed))
+
+
+def check_every_value(folder: Path) -> None:
+    parts = render(EVERY_VALUE, "orders")
+    monitor = parts.pop("ServiceMonitor")
+    (folder / "all.yaml").write_text(yaml.safe_dump_all(parts.values()))
+    subprocess.run(["kubernetes-validate", "--strict", "-k", "1.37", folder / "all.yaml"], check=True)
+
+    spec = parts["StatefulSet"]["spec"]
+    pod, claim = spec["template"]["spec"], spec["volumeClaimTemplates"][0]["spec"]
+    [container] = pod["containers"]
+    found = {**spec, **pod, **pod["securityContext"], **container}
+    for key in ["image", "replicas", "resources", "imagePullSecrets", "serviceAccountName", "nodeSelector", "tolerations", "seccompProfile"]:
+        equal(found[key], EVERY_VALUE[key])
+    assert {"name": "CHRONIK_BOOTSTRAP_EXPECT", "value": "4"} in container["env"], container["env"]
+    equal({"size": claim["resources"]["requests"]["storage"], "className": claim["storageClassName"]}, EVERY_VALUE["storage"])
+    equal(container["envFrom"], [{"secretRef": {"name": "1.0"}}])
+    equal({it["secret"]["secretName"] for it in pod["volumes"] if "secret" in it}, {"true", "null", "007"})
+
+    equal(monitor["metadata"]["labels"], {"app": "orders", "release": TEXT})
+    equal(monitor["spec"]["selector"]["matchLabels"], parts["Service"]["metadata"]["labels"])
+    job = {"action": "replace", "targetLabel": "job", "replacement": "chronik/kafka/orders"}
+    equal(monitor["spec"]["endpoints"], [{"port": "metrics", "interval": "1m", "relabelings": [job]}])
+
+
+def check_settings(binary: str, folder: Path) -> None:
+    settings = {"rack": TEXT, "cluster_name": "007", "log_retention_bytes": 10**12, "auto_create_topics_enable": False}
+    parts = render({"settings": settings, "bucket": {"name": "123", "region": TEXT}})
+    (folder / "chronik.toml").write_text(parts["ConfigMap"]["data"]["chronik.toml"])
+    command = [binary, "config", "check", "--config=chronik.toml", "--output=json"]
+    read = json.loads(subprocess.check_output(command, cwd=folder, env=CREDENTIALS))["settings"]
+    bucket = {"object_store.backend": "s3", "object_store.bucket": "123", "object_store.region": TEXT}
+    equal({it["name"]: it["value"] for it in read}, settings | bucket)
+    other = render({"settings": {"rack": "b"}})
+    assert other["StatefulSet"] != parts["StatefulSet"], "a change of the settings does not restart the pods"
+
+
+def check_mistakes() -> None:
+    for done, named in [(template(values), named) for values, named in MISTAKES] + [(template({}, "a.b"), "release name")]:
+        assert done.returncode == 1 and named in done.stderr, f"expected an error with {named!r}, found {done.stderr!r}"
+    equal(render({"replicas": 2}, "chronik", "--is-upgrade")["StatefulSet"]["spec"]["replicas"], 2)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as temporary:
+        check_default()
+        check_every_value(Path(temporary))
+        check_settings(sys.argv[1], Path(temporary))
+        check_mistakes()

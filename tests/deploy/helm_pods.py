@@ -1,0 +1,139 @@
+"""Runs the binary as the pods of the chart, with their variables and volumes, on the network and DNS of tests/discovery.
+
+    helm_pods.py BINARY        helm is on PATH
+
+It must run as root, in namespaces of its own for network, mounts and process ids: it changes all three.
+"""
+
+import errno
+import json
+import socket
+import ssl
+import subprocess
+import sys
+import urllib.request
+from pathlib import Path
+from typing import Any
+
+import yaml
+from helm import equal, render
+
+sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ["discovery", "backup", "."]]
+import run as discovery
+import stores
+from harness import World
+from launcher import wait_until
+
+BINARY = discovery.BINARY = sys.argv[1]
+PASSWORD = "password-of-admin"
+# The DNS name of a pod, and the address of the host on the pods' network.
+FIRST, HOST = "chronik-0.chronik.kafka.svc", discovery.Dns.RESOLVER
+TLS = {"secret": "server", "nodeSecret": "node"}
+Secrets = dict[str, dict[str, str]]
+
+
+def make_secrets(world: World) -> Secrets:
+    world.command("certs init --host chronik.kafka.svc,*.chronik.kafka.svc", {})
+
+    def tls(name: str) -> dict[str, str]:
+        keystore = world.folder / f"certs/{name}.pem"
+        parts = {"tls.crt": "x509", "tls.key": "pkey"}
+        return {file: subprocess.check_output(["openssl", kind, "-in", keystore], text=True) for file, kind in parts.items()}
+
+    return {
+        "server": tls("server"),
+        "node": tls("node") | {"ca.crt": (world.folder / "certs/ca.pem").read_text()},
+        "keys": {"AWS_ACCESS_KEY_ID": stores.KEY, "AWS_SECRET_ACCESS_KEY": stores.SECRET},
+        "passwords": {"admin.password": PASSWORD},
+    }
+
+
+def mount_volumes(parts: dict[str, Any], secrets: Secrets) -> None:
+    """As the kubelet does: read-only, and readable by all users. /run is private to this process and its children."""
+    pod = parts["StatefulSet"]["spec"]["template"]["spec"]
+    paths = {mount["name"]: Path(mount["mountPath"]) for mount in pod["containers"][0]["volumeMounts"]}
+    maps = {parts["ConfigMap"]["metadata"]["name"]: parts["ConfigMap"]["data"]}
+    for volume in pod["volumes"]:
+        files = secrets[volume["secret"]["secretName"]] if "secret" in volume else maps[volume["configMap"]["name"]]
+        path = paths[volume["name"]]
+        assert path.is_relative_to("/run"), path
+        path.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["mount", "-t", "tmpfs", "none", path], check=True)
+        for name, text in files.items():
+            (path / name).write_text(text)
+        subprocess.run(["mount", "-o", "remount,ro", path], check=True)
+
+
+def start_pods(folder: str, dns: discovery.Dns, values: dict[str, Any], secrets: Secrets) -> list[discovery.Node]:
+    parts = render(values)
+    discovery.MANIFESTS = f"{folder}/rendered.yaml"
+    Path(discovery.MANIFESTS).write_text(yaml.safe_dump_all(parts.values()))
+    kubernetes = discovery.Kubernetes()
+    mount_volumes(parts, secrets)
+    [container] = kubernetes.set["spec"]["template"]["spec"]["containers"]
+    variables = {key: text for it in container.get("envFrom", []) for key, text in secrets[it["secretRef"]["name"]].items()}
+    variables["AWS_EC2_METADATA_DISABLED"] = "true"
+    pods = [
+        discovery.Node(folder, kubernetes.name(number), f"10.53.0.{number + 1}", variables | kubernetes.environment(number))
+        for number in range(kubernetes.replicas)
+    ]
+    kubernetes.publish(dns, pods, ready=[])
+    for pod in pods:
+        pod.start()
+    probe = container["readinessProbe"]["httpGet"]
+    [port] = [it["containerPort"] for it in container["ports"] if it["name"] == probe["port"]]
+    for pod in pods:
+        url = f"http://{pod.address}:{port}{probe['path']}"
+        wait_until(url, lambda pod=pod, url=url: pod.process.must_run() or urllib.request.urlopen(url, timeout=5), OSError)
+    return pods
+
+
+def handshake(world: World, port: int, name: str) -> None:
+    """Fails unless the port has a certificate of the CA for this name."""
+    trust = ssl.create_default_context(cafile=world.folder / "certs/ca.pem")
+    with socket.create_connection((FIRST, port), timeout=60) as connection:
+        trust.wrap_socket(connection, server_hostname=name).close()
+
+
+def client(world: World, words: str, properties: str, text: str = "") -> subprocess.CompletedProcess[str]:
+    (world.folder / "client.properties").write_text(f"ssl.ca.location=certs/ca.pem {properties}".replace(" ", "\n"))
+    command = [BINARY, *words.split(), "-b", f"{FIRST}:9092", "--command-config", "client.properties"]
+    return subprocess.run(command, input=text, capture_output=True, text=True, cwd=world.folder, env={}, check=False)
+
+
+def round_trip(world: World, properties: str) -> None:
+    for words in ["topic create orders --replication-factor 3", "produce orders", "consume orders --from-beginning --until-end"]:
+        done = client(world, words, properties, "precious\n")
+        assert done.returncode == 0, done.stderr
+    equal(done.stdout, "precious\n")
+
+
+def tls_and_bucket(folder: str, dns: discovery.Dns) -> None:
+    with World(BINARY) as world:
+        store = stores.Seaweed(world)
+        world.start("socat", ["socat", f"TCP-LISTEN:9000,bind={HOST},fork", f"TCP:127.0.0.1:{store.port}"], {})
+        bucket = {"name": stores.BUCKET, "endpoint": f"http://{HOST}:9000", "prefix": "east", "credentialsSecret": "keys"}
+        pods = start_pods(folder, dns, {"tls": TLS, "bucket": bucket}, make_secrets(world))
+        handshake(world, 9092, "chronik.kafka.svc")
+        handshake(world, 9093, "node.chronik.internal")
+        round_trip(world, "security.protocol=SSL")
+        verify = "backup verify --deep --output json", store.variables | {"S3_PREFIX": "east"}
+        wait_until("the bucket has the record", lambda: json.loads(world.command(*verify))["verified_bytes"], AssertionError)
+        # Only a process in the pod reaches the HTTP API.
+        subprocess.run(["ip", "netns", "exec", pods[0].space, BINARY, "backup", "points", "-b", "localhost:9094"], check=True)
+        with socket.socket() as connection:
+            equal(connection.connect_ex((FIRST, 9094)), errno.ECONNREFUSED)
+
+
+def passwords(folder: str, dns: discovery.Dns) -> None:
+    settings = {
+        "listeners": "SASL_SSL://:9092",
+        "initial_password_file": "/run/chronik/files/admin.password",
+        "super_users": "User:admin",
+    }
+    with World(BINARY) as world:
+        start_pods(folder, dns, {"tls": TLS, "filesSecret": "passwords", "settings": settings}, make_secrets(world))
+        round_trip(world, f"security.protocol=SASL_SSL sasl.mechanism=SCRAM-SHA-512 sasl.username=admin sasl.password={PASSWORD}")
+
+
+discovery.inside([tls_and_bucket, passwords])
