@@ -59,6 +59,11 @@ for type in p12:PKCS12 jks:JKS; do
     run keytool -importkeystore -srckeystore openssl.p12 -srcstorepass confidential -destkeystore "java.${type%:*}" \
         -deststorepass confidential -deststoretype "${type#*:}"
 done
+run keytool -importkeystore -srckeystore openssl.p12 -srcstorepass confidential -destkeystore java.jceks \
+    -deststorepass confidential -deststoretype JCEKS
+cp java.jks two.jks
+echo 'schlüssel' >key-password
+run env LC_ALL=C.UTF-8 keytool -keypasswd -keystore two.jks -storepass confidential -alias 1 -new schlüssel
 run openssl pkcs8 -topk8 -v2 des3 -in tls.key -passout file:password -out des3.key
 run openssl pkcs8 -topk8 -nocrypt -in tls.key -outform DER -out der.key
 lists ssl.ca.location=ca.crt
@@ -75,18 +80,53 @@ tls.crt --ssl-key-location der.key
 openssl.p12 --ssl-keystore-password-file password
 legacy.p12 --ssl-keystore-password-file password
 java.p12 --ssl-keystore-password-file password
+java.jks --ssl-keystore-password-file password
+two.jks --ssl-keystore-password-file password --ssl-key-password-file key-password
 all.pem --ssl-truststore-location ca.crt
 END
 logs 'ssl_truststore_location has no effect'
 
 check "keytool's keys on curves are served"
-for curve in secp256r1 secp384r1; do
+for curve in secp256r1 secp384r1 secp521r1; do
     java_store=(-keystore "$curve.p12" -storepass confidential)
     run keytool -genkeypair -keyalg EC -groupname $curve -dname CN=localhost "${java_store[@]}"
     run keytool -exportcert -rfc -file $curve.crt "${java_store[@]}"
     restart --ssl-keystore-location $curve.p12 --ssl-keystore-password-file password
     lists ssl.ca.location=$curve.crt
     run "${list[@]}"
+done
+
+check "P-521 keys work on both sides with OpenSSL and Java, and from JKS stores"
+mkdir p521 && cd p521 || exit 1
+on_curve=(-newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes)
+run openssl req -x509 "${on_curve[@]}" -keyout ca.key -out ca.crt -subj /CN=authority
+for name in localhost:sha256 alice:sha384 bob:sha512; do
+    run openssl req -x509 "${on_curve[@]}" -keyout "${name%:*}.key" -out "${name%:*}.crt" -subj "/CN=${name%:*}" \
+        -CA ca.crt -CAkey ca.key "-${name#*:}" -addext basicConstraints=CA:FALSE
+done
+run openssl ec -in localhost.key -out sec1.key
+run openssl pkcs12 -export -in bob.crt -inkey bob.key -passout pass:confidential -out bob.p12
+run keytool -importkeystore -srckeystore bob.p12 -srcstorepass confidential -destkeystore bob.jks \
+    -deststorepass confidential -deststoretype JKS
+run keytool -importcert -noprompt -file ca.crt -keystore trust.jks -storetype JKS -storepass unknown-to-the-broker
+# The same name as the authority, with another key.
+run openssl req -x509 "${on_curve[@]}" -keyout false.key -out false.crt -subj /CN=authority
+run openssl req -x509 -key alice.key -out forged.crt -subj /CN=alice -CA false.crt -CAkey false.key \
+    -addext basicConstraints=CA:FALSE
+cd .. || exit 1
+restart --ssl-keystore-location p521/localhost.crt --ssl-key-location p521/sec1.key --ssl-client-auth required \
+    --ssl-truststore-location p521/trust.jks --acls-enabled=false
+lists ssl.ca.location=p521/ca.crt ssl.{certificate.location=p521/forged.crt,key.location=p521/alice.key}
+fails "${list[@]}"
+logs 'from an unknown authority'
+run openssl s_client -connect "127.0.0.1:$port" -tls1_2 -verify_return_error -CAfile p521/ca.crt \
+    -cert p521/alice.crt -key p521/alice.key </dev/null
+for version in 1.2 1.3; do
+    lists ssl.truststore.location=p521/trust.jks ssl.keystore.{location=p521/bob.jks,password=confidential} \
+        ssl.enabled.protocols=TLSv$version
+    run "${list[@]}"
+    run java -cp "$kafka_lib/*" org.apache.kafka.tools.TopicCommand --list --bootstrap-server "localhost:$port" \
+        --command-config client.properties
 done
 
 check "a keystore that cannot be used gets its true reason"
@@ -98,7 +138,9 @@ while IFS='|' read -r reason text; do
 done <<END
 no password is set.*ssl_keystore_password_file|java.p12
 another password|java.p12 --ssl-keystore-password-file wrong
-keytool -importkeystore|java.jks
+no password is set|java.jks
+another password|two.jks --ssl-keystore-password-file password
+keytool -importkeystore|java.jceks
 belongs to none of its certificates|tls.crt --ssl-key-location alice.key
 openssl req -newkey rsa:2048|weak.crt --ssl-key-location weak.key
 END

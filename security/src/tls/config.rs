@@ -20,7 +20,7 @@ use super::chain::ClientVerifier;
 use super::server::{check_name, BrokerVerifier};
 use super::stores::{with_public_key, Store};
 use super::version_one::{algorithms, readable};
-use super::Transport;
+use super::{p521, Transport};
 use crate::Secret;
 
 /// The DNS name in the certificates of all nodes, unless the operator chooses another one.
@@ -42,7 +42,7 @@ impl Keystore {
         Keystore::open(&[pem], &[])
     }
 
-    /// Reads PEM or PKCS#12 files that have a key and its certificates among them, in any order. An error of one file
+    /// Reads PEM, PKCS#12 or JKS files that have a key and its certificates among them, in any order. An error of one file
     /// is a [`super::StoreError`].
     pub fn open(files: &[&[u8]], passwords: &[Secret]) -> io::Result<Keystore> {
         let mut all = Store::default();
@@ -85,7 +85,7 @@ impl Authorities {
         Authorities::open(pem, &[])
     }
 
-    /// Reads a PEM or PKCS#12 file.
+    /// Reads a PEM, PKCS#12 or JKS file.
     pub fn open(file: &[u8], passwords: &[Secret]) -> io::Result<Authorities> {
         let store = Store::read(file, passwords).map_err(io::Error::other)?;
         Authorities::new(store.certificates, "it contains no certificate that can be used")
@@ -283,10 +283,11 @@ fn certified(
 ) -> io::Result<CertifiedKey> {
     let completed = chain.iter().filter_map(|certificate| with_public_key(&key, certificate));
     let mut forms = std::iter::once(key.clone_key()).chain(completed);
-    let key = forms.find_map(|it| provider().key_provider.load_private_key(it).ok()).ok_or_else(|| {
+    let loaded = forms.find_map(|it| provider().key_provider.load_private_key(it).ok());
+    let key = loaded.or_else(|| p521::signing_key(&key)).ok_or_else(|| {
         io::Error::other(
-            "its private key is not RSA with 2,048 to 4,096 bits, P-256, P-384 or Ed25519: make a new \
-             one with `openssl req -newkey rsa:2048`, and have it signed",
+            "its private key is not RSA with 2,048 to 4,096 bits, P-256, P-384, P-521 or Ed25519: \
+             make a new one with `openssl req -newkey rsa:2048`, and have it signed",
         )
     })?;
     let is_own = |certificate: &CertificateDer<'_>| {
@@ -317,5 +318,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     use rustls::crypto::ring::{default_provider, kx_group};
     // The provider prefers P-384, which holds the other side's shard up for a millisecond.
     let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
-    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
+    let usual = default_provider();
+    let signature_verification_algorithms = p521::added_to(usual.signature_verification_algorithms);
+    Arc::new(CryptoProvider { kx_groups, signature_verification_algorithms, ..usual })
 }

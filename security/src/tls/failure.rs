@@ -72,7 +72,7 @@ fn of_certificate(fault: &Certificate) -> &'static str {
         (
             "UnsupportedSignatureAlgorithm",
             "its certificate is signed with SHA-1, MD5 or an unsupported key; sign it with \
-             `openssl x509 -req -sha256` and a key of RSA, P-256, P-384 or Ed25519",
+             `openssl x509 -req -sha256` and a key of RSA, P-256, P-384, P-521 or Ed25519",
         ),
         (
             "InvalidPurpose",

@@ -8,6 +8,8 @@ mod chain;
 mod config;
 mod der;
 mod failure;
+mod jks;
+mod p521;
 mod principal;
 mod server;
 mod stores;

@@ -1,4 +1,4 @@
-//! Reads the keys and certificates of a PEM or PKCS#12 file, whatever its name says.
+//! Reads the keys and certificates of a PEM, PKCS#12 or JKS file, whatever its name says.
 //!
 //! An error tells an operator what to change; the caller adds the name of the file. Pure.
 
@@ -9,9 +9,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, Priva
 use x509_cert::der::Decode;
 
 use super::der::{unwrap, unwrap_sequence, wrap, BITS, FIRST, INTEGER, OCTETS, SEQUENCE};
+use super::jks;
 use crate::Secret;
 
-const JKS: [&[u8]; 2] = [&[0xfe, 0xed, 0xfe, 0xed], &[0xce, 0xce, 0xce, 0xce]];
+const JCEKS_MAGIC: &[u8] = &[0xce; 4];
 
 /// Why a file cannot be read.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +22,7 @@ pub enum StoreError {
     #[error("it is encrypted with another password")]
     WrongPassword,
     #[error(
-        "it is a JKS file: convert it with `keytool -importkeystore -srckeystore FILE -destkeystore \
+        "it is a JCEKS file: convert it with `keytool -importkeystore -srckeystore FILE -destkeystore \
          FILE.p12 -deststoretype PKCS12`"
     )]
     Jks,
@@ -34,8 +35,18 @@ pub enum StoreError {
          PKCS#12 with `openssl pkcs12 -legacy -nodes -in FILE`"
     )]
     Encryption,
-    #[error("it is neither PEM nor PKCS#12, or it is damaged")]
+    #[error("it is not PEM, PKCS#12 or JKS, or it is damaged")]
     Format,
+}
+
+impl StoreError {
+    /// For a file that none of these passwords opens.
+    pub(super) fn locked(passwords: &[Secret]) -> StoreError {
+        match passwords.is_empty() {
+            true => StoreError::NoPassword,
+            false => StoreError::WrongPassword,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -49,7 +60,10 @@ pub(super) struct Store {
 impl Store {
     /// Tries each of the passwords.
     pub fn read(bytes: &[u8], passwords: &[Secret]) -> Result<Store, StoreError> {
-        if JKS.iter().any(|magic| bytes.starts_with(magic)) {
+        if bytes.starts_with(jks::MAGIC) {
+            return jks::read(bytes, passwords);
+        }
+        if bytes.starts_with(JCEKS_MAGIC) {
             return Err(StoreError::Jks);
         }
         match unwrap_sequence(bytes) {
@@ -107,7 +121,7 @@ impl Store {
                 Err(_) => {}
             }
         }
-        Err(if passwords.is_empty() { StoreError::NoPassword } else { StoreError::WrongPassword })
+        Err(StoreError::locked(passwords))
     }
 }
 
