@@ -149,6 +149,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("raft/proto/src/accessors.rs", "OnceLock"),
     // rustls wants its list of algorithms to be static, and it cannot be made in a constant.
     ("security/src/tls/version_one.rs", "LazyLock"),
+    ("security/src/tls/p521.rs", "OnceLock"),
 ];
 
 /// What nobody writes, anywhere.
