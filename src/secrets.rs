@@ -13,7 +13,7 @@ use net::http::document::Proxy;
 use security::sasl::{Issuer, KeySet};
 use security::tls::{Acceptor, Authorities, ClientAuth, Keystore, NodeTls, StoreError};
 use security::{Reloadable, Secret};
-use shards::config::{ListenerOptions, SecurityOptions};
+use shards::config::{ListenerOptions, LoginOptions, SecurityOptions};
 
 use crate::config::{Config, Listener, Security};
 use crate::failure::{Exit, Failure};
@@ -42,12 +42,14 @@ pub fn load(config: &mut Config) -> Result<(SecurityOptions, Reloader), Failure>
 fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, String> {
     let set = &config.security;
     let listeners = set.listeners.iter().map(|it| listener(config, it, reloader));
+    let logins = set.listeners.iter().map(|it| Ok((it.name.clone(), login(set.of(it), it)?)));
     let password = set.initial_password_file.as_deref().map(secret).transpose()?;
     Ok(SecurityOptions {
         listeners: listeners.collect::<Result<_, _>>()?,
         principal_rules: set.principal_rules()?,
-        mechanisms: set.mechanisms()?,
-        session_max: (set.reauth_ms > 0).then(|| Duration::from_millis(set.reauth_ms)),
+        mechanisms: set.all_mechanisms()?,
+        session_max: session_max(set),
+        logins: logins.collect::<Result<_, String>>()?,
         initial_user: password.map(|password| (set.initial_user.clone(), password)),
         issuer: issuer(config, reloader)?,
         key_set_url: Some(set.key_set_url.clone()).filter(|url| !url.is_empty()),
@@ -64,19 +66,29 @@ fn options(config: &Config, reloader: &mut Reloader) -> Result<SecurityOptions, 
     })
 }
 
+fn login(own: &Security, listener: &Listener) -> Result<LoginOptions, String> {
+    Ok(LoginOptions {
+        principal_rules: own.principal_rules()?,
+        mechanisms: if listener.has_sasl() { own.mechanisms()? } else { Vec::new() },
+        session_max: session_max(own),
+    })
+}
+
+fn session_max(set: &Security) -> Option<Duration> {
+    (set.reauth_ms > 0).then(|| Duration::from_millis(set.reauth_ms))
+}
+
 fn listener(
     config: &Config,
     listener: &Listener,
     reloader: &mut Reloader,
 ) -> Result<ListenerOptions, String> {
-    let set = &config.security;
+    let set = config.security.of(listener);
     let (host, port) = listener.advertised.clone().unzip();
     let host = host.or(config.advertised_addr.clone());
     let own = Stores::of(set, &set.keystore, &set.key).filter(|_| listener.has_tls());
     let tls = own.map(|own| {
-        // As in Kafka, a listener with SASL asks for no certificate.
-        let asks = set.client_auth != "none" && !listener.has_sasl();
-        let trusted = set.truststore.clone().filter(|_| asks);
+        let trusted = set.truststore.clone().filter(|_| set.client_auth != "none");
         let mode = if set.client_auth == "required" {
             ClientAuth::Required
         } else {

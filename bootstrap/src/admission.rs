@@ -283,8 +283,11 @@ async fn make_room(
 fn note_place(broker: &Broker, from: &Sender) {
     let Address { host, kafka_port, raft_port } = &from.address;
     let mut peers = broker.options().cluster.iter().flat_map(|cluster| &cluster.peers);
-    let is_elsewhere =
-        peers.any(|it| it.node == from.node && (&it.host, it.kafka_port) != (host, *kafka_port));
+    let is_there = |it: &PeerOptions| match it.kafka_port {
+        0 => (&it.host, it.raft_port) == (host, *raft_port),
+        listed => (&it.host, listed) == (host, *kafka_port),
+    };
+    let is_elsewhere = peers.any(|it| it.node == from.node && !is_there(it));
     let has_moved = is_elsewhere && !is_founder(broker, from.uuid);
     broker.nodes().note_moved(from.node, has_moved.then(|| raft_address(host, *raft_port)));
 }

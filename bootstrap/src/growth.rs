@@ -101,6 +101,9 @@ pub async fn begin(
 
 /// Whether a broker serves clients at the Kafka address of a listed node. A listener with TLS or SASL does not say.
 pub async fn serves(shard: &Shard, peer: &PeerOptions) -> bool {
+    if peer.kafka_port == 0 {
+        return false;
+    }
     let url = format!("http://{}/health/ready", raft_address(&peer.host, peer.kafka_port));
     let answer = net::http_client::get(shard, &url, ASK_LIMIT).await;
     answer.is_ok_and(|answer| answer.status == 200 && answer.body.starts_with(b"ready"))

@@ -295,7 +295,7 @@ fn open_network(
         cluster_name: name,
     };
     let port = raft_port(options);
-    let bind = SocketAddr::new(options.bind_addr, port);
+    let bind = SocketAddr::new(options.raft_addr.unwrap_or(options.bind_addr), port);
     let mut config = replication::Config::new(own, bind);
     config.tls = options.security.node_tls.clone();
     let ReplicationOptions { heartbeat_interval, election_timeout, .. } = options.replication;

@@ -108,7 +108,10 @@ fn convert(matches: &ArgMatches) -> Result<(), Failure> {
 fn settings_json(resolved: &Resolved, all: bool) -> Vec<serde_json::Value> {
     let shown = resolved.values.iter().filter(|(_, _, origin)| all || *origin != Origin::Default);
     let setting = |(name, value, origin): &(&str, Option<Value>, Origin)| json!({"name": name, "value": value.as_ref().map(value_json), "source": origin.to_string()});
-    shown.map(setting).collect()
+    let overrides = resolved.overrides.iter();
+    let overrides =
+        overrides.map(|it| setting(&(&it.name(), Some(it.value.clone()), it.origin.clone())));
+    shown.map(setting).chain(overrides).collect()
 }
 
 fn reference_json() -> serde_json::Value {

@@ -101,6 +101,10 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
     let mut resolved = check(sources)?;
     let warning = data_dir::choose(&mut resolved, &sources.environment)?;
     resolved.warnings.extend(warning);
+    match data_dir::holds_data(&resolved.config.data_dir).unwrap_or(true) {
+        true => resolved.warnings.append(&mut resolved.unmet),
+        false => resolved.doubts.append(&mut resolved.unmet),
+    }
     let root = sources.environment.get(cgroup::ROOT_VARIABLE).filter(|root| !root.is_empty());
     let limits = cgroup::Limits::read(root.map_or(Path::new("/"), Path::new));
     // A data folder may not exist yet.
@@ -121,7 +125,7 @@ pub fn check(sources: &Sources) -> Result<Resolved, Failure> {
     config::resolve(sources).map_err(|mistakes| refusal(&mistakes))
 }
 
-/// Fails if a value is ambiguous.
+/// Fails if a value is ambiguous, or if a new node has a setting that cannot take effect.
 pub fn refuse_doubts(resolved: &Resolved) -> Result<(), Failure> {
     match resolved.doubts.is_empty() {
         true => Ok(()),

@@ -78,7 +78,7 @@ impl Config {
     fn access_between_nodes(&self) -> Vec<(u16, String)> {
         let raft = match self.security.node_keystore {
             Some(_) => "Raft: nodes must present a certificate".to_owned(),
-            None => format!("Raft: {} may act as a node, with full control", who(self.bind_addr)),
+            None => format!("Raft: {} may act as a node, with full control", who(self.raft_ip())),
         };
         let mut all = Vec::from_iter(self.own_peer().map(|peer| (peer.raft_port, raft)));
         let method = self.cluster().and_then(|cluster| cluster.discovery).map(|it| it.method);

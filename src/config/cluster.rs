@@ -144,6 +144,17 @@ impl Config {
         }
     }
 
+    /// Adds this node's Kafka port to its entry in `peers`, if that omits it.
+    pub(super) fn complete_own_peer(&mut self) {
+        let is_own = |peer: &&mut PeerOptions| peer.node.0 == self.node_id && peer.kafka_port == 0;
+        self.peers.iter_mut().filter(is_own).for_each(|peer| peer.kafka_port = self.kafka_port);
+    }
+
+    /// The address of the Raft port.
+    pub fn raft_ip(&self) -> IpAddr {
+        self.raft_addr.unwrap_or(self.bind_addr)
+    }
+
     /// This node as the cluster lists it; none if it stands alone.
     pub fn own_peer(&self) -> Option<PeerOptions> {
         self.cluster()?.peers.into_iter().find(|peer| peer.node.0 == self.node_id)
@@ -193,8 +204,9 @@ pub fn defaults(
     if let Some(own) = peers.iter().find(|peer| peer.node == node) {
         let port = Value::Integer(own.kafka_port.into());
         found.push(("advertised_addr", Value::Text(own.host.clone())));
-        found.push(("advertised_port", port.clone()));
-        found.push(("kafka_port", port));
+        if own.kafka_port != 0 {
+            found.extend([("advertised_port", port.clone()), ("kafka_port", port)]);
+        }
     }
     found
 }

@@ -293,7 +293,8 @@ const BROKER: &[Key] = &[
         Default::Unset("no static peer list"),
         "The static list of cluster nodes, including this one; it must be the same on all nodes. \
          In the configuration file, each node is a table with its ID, its advertised Kafka \
-         address and its Raft port, which defaults to the Kafka port + 1.",
+         address and its Raft port, which defaults to the Kafka port + 1. The form \
+         ID@HOST::RAFT_PORT leaves the Kafka address to each node's own settings.",
         |config, value| config.peers = value.peers(),
     ),
     key(
@@ -562,11 +563,18 @@ const BROKER: &[Key] = &[
     kafka(Section::Topics, "message_max_bytes"),
     kafka(Section::Topics, "compression_type"),
     kafka(Section::Topics, "log_message_timestamp_type"),
+    kafka(Section::Topics, "log_message_timestamp_before_max_ms"),
+    kafka(Section::Topics, "log_message_timestamp_after_max_ms"),
     kafka(Section::Topics, "log_segment_bytes"),
     kafka(Section::Topics, "log_roll_ms"),
     kafka(Section::Topics, "log_retention_ms"),
     kafka(Section::Topics, "log_retention_bytes"),
     kafka(Section::Topics, "log_retention_check_interval_ms"),
+    kafka(Section::Topics, "log_cleanup_policy"),
+    kafka(Section::Topics, "log_cleaner_delete_retention_ms"),
+    kafka(Section::Topics, "log_cleaner_min_compaction_lag_ms"),
+    kafka(Section::Topics, "log_cleaner_max_compaction_lag_ms"),
+    kafka(Section::Topics, "log_cleaner_min_cleanable_ratio"),
     kafka(Section::Topics, "log_cleaner_backoff_ms"),
     kafka(Section::Topics, "log_cleaner_dedupe_buffer_size"),
     key(
@@ -745,8 +753,18 @@ const OPERATIONS: &[Key] = &[
         Kind::Bool,
         Default::Is("false"),
         "Whether to apply the KAFKA_ environment variables that Kafka's container images use. \
-         They override the configuration file; CHRONIK_ variables and flags override them.",
+         They override the configuration file; CHRONIK_ variables and flags override them. \
+         Unless this is set, a variable about membership, security or retention stops a new node.",
         |config, value| config.kafka_environment = value.flag(),
+    ),
+    key(
+        Section::Operations,
+        "conversion_incomplete",
+        Kind::Bool,
+        Default::Is("false"),
+        "Whether this file lacks Kafka settings about membership, security or retention. \
+         `config convert` sets it and lists them, and a new node does not start until it is removed.",
+        |config, value| config.conversion_incomplete = value.flag(),
     ),
     Key {
         environment: &["RUST_LOG"],

@@ -101,6 +101,11 @@ pub fn endpoint(entry: &str) -> Result<(String, &str, u16), String> {
     parts().ok_or_else(|| format!("write the listener `{entry}` as NAME://HOST:PORT"))
 }
 
+/// The protocols of the listeners in a list, without those that are malformed.
+pub fn protocols(list: &str, map: &str) -> Vec<&'static str> {
+    entries(list).flat_map(endpoint).flat_map(|(name, ..)| protocol(&name, map)).collect()
+}
+
 pub fn protocol(name: &str, map: &str) -> Result<&'static str, String> {
     let mut wanted = name;
     for entry in entries(map) {

@@ -15,6 +15,7 @@ mod keys;
 mod listeners;
 mod node_id;
 mod object_store;
+mod overrides;
 mod overruled;
 mod peers;
 mod reading;
@@ -42,6 +43,7 @@ use crate::input::{path, word};
 
 pub use cluster::EXPECT_ADVICE;
 pub use kafka::convert;
+pub use kafka::upgraded::mark;
 pub use keys::KEYS;
 pub use listeners::Listener;
 pub use node_id::another_node_id;
@@ -72,6 +74,8 @@ pub struct Config {
     /// 0 takes a free port.
     pub kafka_port: u16,
     pub bind_addr: IpAddr,
+    /// `None`: the Raft port is at `bind_addr`.
+    pub raft_addr: Option<IpAddr>,
     /// `None`: HTTP has no listener of its own.
     pub admin_port: Option<u16>,
     pub admin_addr: Option<IpAddr>,
@@ -140,6 +144,7 @@ pub struct Config {
     pub partition_series_max: Option<u64>,
     pub log_filter: String,
     pub kafka_environment: bool,
+    pub conversion_incomplete: bool,
     pub security: security::Security,
     pub object_store: object_store::ObjectStore,
     /// What the operator set of Kafka's own settings, under Kafka's names. The rest have the
@@ -203,10 +208,16 @@ pub struct Resolved {
     pub file: Option<PathBuf>,
     /// Every option's value as text (`None`: unset) and its origin, in the registry's order.
     pub values: Vec<(&'static str, Option<Value>, Origin)>,
+    /// The options that are set for one listener.
+    pub overrides: Vec<overrides::Override>,
     /// Things that work but are probably not what was meant.
     pub warnings: Vec<String>,
     /// What is ambiguous. Each is read as releases have always read it, for a node that has data.
     pub doubts: Vec<String>,
+    /// Settings about membership, security or retention that cannot take effect. They stop only a new node.
+    pub unmet: Vec<String>,
+    /// Whether it has settings of Kafka, and holds none of them back. The node must [`mark`] its data directory then.
+    pub applies_all_of_kafka: bool,
     /// Empty until [`sizing::fit`] has run.
     pub sizing: Sizing,
 }
@@ -278,9 +289,20 @@ fn unknown(origin: String, name: String) -> Mistake {
 
 /// Checks everything the sources say and resolves it. All mistakes are reported together.
 pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
-    let mut resolver = Resolver { environment: sources.environment.clone(), ..Resolver::default() };
-    let file = file_path(sources);
-    if let Some(path) = &file {
+    let (upgraded, file) = (read(sources, true), file_path(sources));
+    if !upgraded.held_back.is_empty() {
+        let resolved = upgraded.finish(file.clone()).ok();
+        if let Some(resolved) = resolved.filter(|it| kafka::upgraded::applies(it, sources)) {
+            return Ok(resolved);
+        }
+    }
+    read(sources, false).finish(file)
+}
+
+fn read(sources: &Sources, is_upgraded: bool) -> Resolver {
+    let environment = sources.environment.clone();
+    let mut resolver = Resolver { environment, is_upgraded, ..Resolver::default() };
+    if let Some(path) = &file_path(sources) {
         resolver.read_file(path);
     }
     let in_file = resolver.chosen.clone();
@@ -292,7 +314,7 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     resolver.split_advertised_addr();
     resolver.derive_from_peers(&sources.host);
     resolver.derive_from_round_trip();
-    resolver.finish(file)
+    resolver
 }
 
 fn file_path(sources: &Sources) -> Option<PathBuf> {
@@ -311,8 +333,17 @@ struct Resolver {
     /// The options whose values are translated from Kafka's.
     of_kafka: BTreeSet<&'static str>,
     environment: BTreeMap<String, String>,
-    /// Where Kafka's settings name other nodes as controllers.
-    kafka_voters: Option<Origin>,
+    overrides: Vec<overrides::Override>,
+    /// Kafka's settings that are read, the strongest last.
+    kafka_entries: Vec<kafka::Entry>,
+    /// Those that no option implements, until all sources are read.
+    skipped: Vec<kafka::Skipped>,
+    unmet: Vec<String>,
+    /// Whether Kafka's settings that release 0.2.0 ignored are put into `held_back`.
+    is_upgraded: bool,
+    held_back: Vec<Origin>,
+    /// The result is a file for any machine, so the data on this one does not matter.
+    is_converting: bool,
     /// The port that `advertised_addr` was written with.
     port_of_address: Option<u16>,
     in_kubernetes: bool,
@@ -402,27 +433,42 @@ impl Resolver {
                 })
             };
             self.mistakes.extend(
-                security::resolve(&mut config, is_set).into_iter().map(Mistake::Contradiction),
+                security::resolve(&mut config, &self.overrides, is_set)
+                    .into_iter()
+                    .map(Mistake::Contradiction),
             );
+            config.complete_own_peer();
             self.mistakes.extend(contradictions(&config, &values));
             self.mistakes.extend(config.separate_offline_dirs().map(Mistake::Contradiction));
         }
         if !self.mistakes.is_empty() {
             return Err(self.mistakes);
         }
-        self.warnings.extend(cluster::warnings(&config));
-        self.warnings.extend(security::warnings(&config));
-        self.warnings.extend(access::warnings(&config));
-        self.warnings.extend(object_store::warnings(&config));
-        let doubts = self.doubts.into_values().collect();
+        self.report(&config);
         Ok(Resolved {
             config,
             file,
             values,
+            overrides: self.overrides,
             warnings: self.warnings,
-            doubts,
+            doubts: self.doubts.into_values().collect(),
+            unmet: self.unmet,
+            applies_all_of_kafka: !self.kafka_entries.is_empty() && self.held_back.is_empty(),
             sizing: Sizing::default(),
         })
+    }
+
+    /// Adds what there is to say about a configuration without mistakes.
+    fn report(&mut self, config: &Config) {
+        self.warnings.extend(cluster::warnings(config));
+        self.warnings.extend(security::warnings(config));
+        self.warnings.extend(access::warnings(config));
+        self.warnings.extend(object_store::warnings(config));
+        self.warnings.extend(self.held_back.iter().map(kafka::upgraded::warning));
+        self.unmet.extend(overrides::unused(&config.security.listeners, &self.overrides));
+        self.unmet.extend(config.conversion_incomplete.then(|| {
+            "conversion_incomplete is set: resolve the Kafka settings that the comments above it list, and remove it".into()
+        }));
     }
 }
 
@@ -524,6 +570,7 @@ impl Config {
             advertised_port: None,
             kafka_port: 0,
             bind_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            raft_addr: None,
             admin_port: None,
             admin_addr: None,
             metrics_port: None,
@@ -574,6 +621,7 @@ impl Config {
             partition_series_max: None,
             log_filter: String::new(),
             kafka_environment: false,
+            conversion_incomplete: false,
             security: security::Security::default(),
             object_store: object_store::ObjectStore::default(),
             kafka: BTreeMap::new(),

@@ -15,7 +15,8 @@ use shards::nodes::raft_address;
 use super::file::{Setting, Written};
 
 /// What `--peers` and `CHRONIK_PEERS` take.
-pub const FORM: &str = "ID@HOST:PORT or ID@HOST:PORT:RAFT_PORT, separated by commas";
+pub const FORM: &str =
+    "ID@HOST:PORT, ID@HOST:PORT:RAFT_PORT or ID@HOST::RAFT_PORT, separated by commas";
 
 /// Reads the text form.
 pub fn parse(text: &str) -> Option<Vec<PeerOptions>> {
@@ -23,6 +24,7 @@ pub fn parse(text: &str) -> Option<Vec<PeerOptions>> {
         let (id, address) = entry.trim().split_once('@')?;
         let (host, ports) = host_and_rest(address)?;
         let (kafka_port, raft_port) = match ports.split_once(':') {
+            Some(("", raft)) => (0, port(raft)?),
             Some((kafka, raft)) => (port(kafka)?, port(raft)?),
             None => (port(ports)?, port(ports)?.checked_add(1)?),
         };
@@ -38,6 +40,7 @@ pub fn text(peers: &[PeerOptions]) -> String {
         let PeerOptions { node, host, kafka_port, raft_port } = peer;
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
         match kafka_port.checked_add(1) == Some(*raft_port) {
+            _ if *kafka_port == 0 => format!("{node}@{host}::{raft_port}"),
             true => format!("{node}@{host}:{kafka_port}"),
             false => format!("{node}@{host}:{kafka_port}:{raft_port}"),
         }
@@ -163,6 +166,7 @@ mod tests {
         let written = "1@a:9092,0@[::1]:9092:7000,255@c.d:1";
         assert_eq!(text(&peers), written);
         assert_eq!(parse(written).as_deref(), Some(peers.as_slice()));
+        assert_eq!(text(&parse("1@[::1]::9093").unwrap()), "1@[::1]::9093");
         assert_eq!(parse(" 1@a:9092:9093 "), Some(vec![peer(1, "a", 9092, 9093)]));
     }
 

@@ -99,6 +99,9 @@ pub fn listing(resolved: &Resolved, all: bool) -> String {
             };
             (format!("{name} = {text}"), origin)
         })
+        .chain(resolved.overrides.iter().map(|it| {
+            (format!("{} = {}", it.name(), spelled(&it.key.kind, &it.value)), &it.origin)
+        }))
         .collect();
     let width = shown.iter().map(|(left, _)| left.len()).max().unwrap_or(0);
     shown.iter().map(|(left, origin)| format!("{left:width$}  # {origin}\n")).collect()

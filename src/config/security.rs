@@ -3,6 +3,7 @@
 //!
 //! `crate::secrets` reads the files that the settings name.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -10,6 +11,7 @@ use security::sasl::Mechanism;
 use security::tls::PrincipalRules;
 
 use super::listeners::{self, Listener};
+use super::overrides::{self, Override};
 use super::Config;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub struct Security {
     pub protocol_map: String,
     /// What those three say; empty if they are not set.
     pub listeners: Vec<Listener>,
+    /// By name, the settings of each listener with its overrides applied.
+    pub by_listener: BTreeMap<String, Security>,
     pub keystore: Option<PathBuf>,
     pub key: Option<PathBuf>,
     pub truststore: Option<PathBuf>,
@@ -51,6 +55,24 @@ pub struct Security {
 }
 
 impl Security {
+    /// The settings of one of `listeners`.
+    pub fn of(&self, listener: &Listener) -> &Security {
+        &self.by_listener[&listener.name]
+    }
+
+    /// The mechanisms that any listener offers; without a SASL listener, those of the option.
+    pub fn all_mechanisms(&self) -> Result<Vec<Mechanism>, String> {
+        let mut all = Vec::new();
+        for listener in self.listeners.iter().filter(|it| it.has_sasl()) {
+            let own = self.of(listener).mechanisms()?;
+            all.extend(Vec::from_iter(own.into_iter().filter(|it| !all.contains(it))));
+        }
+        match all.is_empty() {
+            true => self.mechanisms(),
+            false => Ok(all),
+        }
+    }
+
     pub fn has_acls(&self) -> bool {
         self.acls_enabled.unwrap_or(self.authenticates())
     }
@@ -74,7 +96,11 @@ impl Security {
     }
 
     pub(super) fn authenticates(&self) -> bool {
-        self.has_sasl() || self.client_auth != "none"
+        self.has_sasl() || self.asks_for_certificates()
+    }
+
+    fn asks_for_certificates(&self) -> bool {
+        self.by_listener.values().any(|it| it.client_auth != "none")
     }
 
     fn has_sasl(&self) -> bool {
@@ -82,12 +108,16 @@ impl Security {
     }
 
     pub(super) fn admits_anonymous(&self, listener: &Listener) -> bool {
-        !(listener.has_sasl() || listener.has_tls() && self.client_auth == "required")
+        !(listener.has_sasl() || self.of(listener).client_auth == "required")
     }
 }
 
 /// Reads the listeners, makes the first one the Kafka port, and returns the mistakes.
-pub fn resolve(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Vec<String> {
+pub fn resolve(
+    config: &mut Config,
+    overrides: &[Override],
+    is_set: impl Fn(&str) -> bool,
+) -> Vec<String> {
     if config.security.listeners_text.is_empty() {
         let bind = SocketAddr::new(config.bind_addr, config.kafka_port);
         config.security.listeners_text = listeners::implied(&config.security.advertised_text, bind);
@@ -96,6 +126,8 @@ pub fn resolve(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Vec<String
         Ok(listeners) => config.security.listeners = listeners,
         Err(mistake) => return vec![mistake],
     }
+    let own = |it: &Listener| (it.name.clone(), overrides::applied(config, it, overrides));
+    config.security.by_listener = config.security.listeners.iter().map(own).collect();
     if let Some(first) = config.security.listeners.first() {
         (config.bind_addr, config.kafka_port) = (first.bind.ip(), first.bind.port());
         let (host, port) = first.advertised.clone().unzip();
@@ -124,19 +156,34 @@ pub fn resolve(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Vec<String
     if set.super_users.iter().any(|user| !user.starts_with("User:") || user.contains(",User:")) {
         found.push("super_users: write them as \"User:NAME;User:NAME\"".into());
     }
-    found.extend(set.mechanisms().err().into_iter().chain(set.principal_rules().err()));
+    found.extend(set.all_mechanisms().err());
+    found.extend(set.by_listener.values().chain([set]).find_map(|it| it.principal_rules().err()));
+    found.extend(set.listeners.iter().filter_map(|it| incomplete_listener(it, set.of(it))));
     found.extend(incomplete(set, &is_set));
     found
 }
 
+fn incomplete_listener(listener: &Listener, own: &Security) -> Option<String> {
+    let (what, needed) = if listener.has_tls() && own.keystore.is_none() {
+        ("has TLS", "ssl_keystore_location")
+    } else if own.client_auth != "none" && own.truststore.is_none() {
+        ("asks for client certificates", "ssl_truststore_location")
+    } else {
+        return None;
+    };
+    Some(format!("the listener {} {what}, and needs {needed}; add that", listener.name))
+}
+
 fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
     let (has_tls, asks) = (set.listeners.iter().any(Listener::has_tls), set.client_auth != "none");
-    let has_ssl = set.listeners.iter().any(|listener| listener.protocol == "SSL");
+    let has_ssl =
+        set.asks_for_certificates() || set.listeners.iter().any(|it| it.protocol == "SSL");
     let option = |name| (is_set(name), name);
     let tls = (has_tls, "a listener with SSL or SASL_SSL");
     let sasl = (set.has_sasl(), "a listener with SASL_SSL or SASL_PLAINTEXT");
     let certificates = (asks, "ssl_client_auth = \"required\" or \"requested\"");
-    let oauth = (set.mechanisms.contains("OAUTHBEARER"), "OAUTHBEARER in sasl_enabled_mechanisms");
+    let has_oauth = set.all_mechanisms().is_ok_and(|it| it.contains(&Mechanism::OauthBearer));
+    let oauth = (has_oauth, "OAUTHBEARER in sasl_enabled_mechanisms");
     let url = option("sasl_oauthbearer_jwks_endpoint_url");
     let is_safe = ["https://", "file:"].iter().any(|scheme| set.key_set_url.starts_with(scheme));
     let needs = [
@@ -146,9 +193,7 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (oauth, option("sasl_oauthbearer_expected_issuer")),
         (oauth, option("sasl_oauthbearer_expected_audience")),
         (oauth, sasl),
-        (tls, option("ssl_keystore_location")),
         (option("ssl_keystore_location"), tls),
-        (certificates, option("ssl_truststore_location")),
         (certificates, (has_ssl, "a listener with the protocol SSL")),
         (option("ssl_key_location"), option("ssl_keystore_location")),
         (option("raft.ssl_key_location"), option("raft.ssl_keystore_location")),
@@ -173,20 +218,21 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
 
 pub fn warnings(config: &Config) -> Vec<String> {
     let set = &config.security;
-    let is_readable = set.listeners.iter().any(|it| it.has_sasl() && !it.has_tls());
-    let sends_secrets =
-        set.mechanisms().iter().flatten().any(|it| !matches!(it, Mechanism::Scram(_)));
+    let sends_secrets = |it: &Listener| {
+        set.of(it).mechanisms().iter().flatten().any(|it| !matches!(it, Mechanism::Scram(_)))
+    };
+    let mut readable = set.listeners.iter().filter(|it| it.has_sasl() && !it.has_tls());
     let all = [
         (
             set.has_acls() && set.super_users.is_empty(),
             "ACLs are enabled, and nobody can create the first one: set super_users",
         ),
         (
-            set.truststore.is_some() && set.client_auth == "none",
+            set.by_listener.values().chain([set]).any(|it| it.truststore.is_some()) && !set.asks_for_certificates(),
             "ssl_truststore_location has no effect, and clients show no certificates: set ssl_client_auth",
         ),
         (
-            is_readable && sends_secrets,
+            readable.any(sends_secrets),
             "clients send their secrets without encryption: use SASL_SSL, or only SCRAM",
         ),
         (

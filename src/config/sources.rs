@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{
-    file, kafka, peers, reading, registry, unknown, Key, Kind, Mistake, Origin, Resolver, Value,
-    FILE_VARIABLES, HOST_VARIABLES, KEYS, TOOL_VARIABLES,
+    file, kafka, overrides, peers, reading, registry, unknown, Key, Kind, Mistake, Origin,
+    Resolver, Value, FILE_VARIABLES, HOST_VARIABLES, KEYS, TOOL_VARIABLES,
 };
 use crate::input::{text, word};
 
@@ -22,7 +22,7 @@ impl Resolver {
         };
         let settings = file::settings(&text::decode(&bytes, |_| text::FOREIGN));
         let is_ours = |settings: &Vec<file::Setting>| {
-            settings.iter().all(|it| registry::find(&it.key).is_some())
+            settings.iter().all(|it| registry::find(&it.key).is_some() || is_override(&it.key))
         };
         if !settings.as_ref().is_ok_and(is_ours) && kafka::is_properties(path, &bytes) {
             return self.take_kafka(kafka::of_file(path, &bytes));
@@ -44,6 +44,11 @@ impl Resolver {
     fn read_settings(&mut self, path: &Path, settings: Vec<file::Setting>) {
         for setting in settings {
             let origin = Origin::File { path: path.into(), line: setting.line };
+            let of_listener = overrides::split(&setting.key, &overrides::OPTIONS);
+            if let (Some(option), file::Written::Text(text)) = (of_listener, &setting.written) {
+                self.choose_override(option, text, origin, true);
+                continue;
+            }
             let Some(key) = registry::find(&setting.key) else {
                 self.mistakes.push(unknown(origin.to_string(), setting.key));
                 continue;
@@ -117,7 +122,12 @@ impl Resolver {
                 || HOST_VARIABLES.contains(&name.as_str())
                 || KEYS.iter().any(|key| key.variables().contains(name));
             let name_of_option = name["CHRONIK_".len()..].to_ascii_lowercase();
-            if !known {
+            if let Some(option) = overrides::split(&name_of_option, &overrides::OPTIONS) {
+                let (text, origin) = (&environment[name], Origin::Environment(name.clone()));
+                if !reading::is_blank(option.1, text) {
+                    self.choose_override(option, text, origin, false);
+                }
+            } else if !known {
                 let meant = registry::nearest(&name_of_option);
                 let meant = meant.and_then(registry::find).map(|key| key.variables().remove(0));
                 let meant = meant.map(|name| format!("; did you mean {name}?"));
@@ -188,6 +198,11 @@ impl Resolver {
             self.chosen.entry("advertised_port").or_insert((Value::Integer(port.into()), origin));
         }
     }
+}
+
+/// Whether it is an option for one listener, in our spelling and not in Kafka's.
+fn is_override(name: &str) -> bool {
+    overrides::split(name, &overrides::OPTIONS).is_some_and(|(_, key)| name.ends_with(key.name))
 }
 
 /// Whether Kubernetes has made this variable for a service whose name begins as our variables or Kafka's do.

@@ -111,7 +111,8 @@ pub fn check_peers(node: NodeId, peers: &[Peer]) -> Result<(), ConfigError> {
         }
         ids.insert(*node);
         let host = address.host.trim_end_matches('.').to_ascii_lowercase();
-        for port in [address.kafka_port, address.raft_port] {
+        // Port 0 stands for a Kafka port that the list omits.
+        for port in [address.kafka_port, address.raft_port].into_iter().filter(|it| *it != 0) {
             if let Some(first) = ports.insert((host.clone(), port), *node) {
                 return Err(ConfigError::SamePort { first, second: *node, host, port });
             }

@@ -31,7 +31,7 @@ pub mod timings;
 pub mod topic;
 mod topic_table;
 
-pub use self::security::{ListenerOptions, SecurityOptions};
+pub use self::security::{ListenerOptions, LoginOptions, SecurityOptions};
 pub use broker::{BrokerConfig, Settings};
 pub use bucket::{BucketOptions, ObjectSizes, Tiering};
 pub use console_url::ConsoleUrl;

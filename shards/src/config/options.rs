@@ -125,6 +125,7 @@ pub struct PeerOptions {
     pub node: NodeId,
     /// A name or an address, without a port.
     pub host: String,
+    /// 0 if the list omits it. Each node knows its own.
     pub kafka_port: u16,
     pub raft_port: u16,
 }
@@ -223,6 +224,8 @@ pub struct Options {
     pub admin_port: Option<u16>,
     /// None: `bind_addr`.
     pub admin_addr: Option<IpAddr>,
+    /// The address of the Raft port. None: `bind_addr`.
+    pub raft_addr: Option<IpAddr>,
     /// The connections of the admin port, without its reserve for probes.
     pub admin_connections_max: usize,
     /// A port for metrics and health checks only.
@@ -337,6 +340,7 @@ impl Options {
             kafka_port: 9092,
             admin_port: None,
             admin_addr: None,
+            raft_addr: None,
             admin_connections_max: 64,
             metrics_port: None,
             metrics_addr: None,

@@ -2,6 +2,7 @@
 //!
 //! None of this can be changed through Kafka's protocol. Shared by all shards.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ pub struct SecurityOptions {
     pub mechanisms: Vec<Mechanism>,
     /// After this time a client must log in again.
     pub session_max: Option<Duration>,
+    /// By listener name: what replaces the three fields above on that listener.
+    pub logins: BTreeMap<String, LoginOptions>,
     /// Created at a start if the cluster has never had a user.
     pub initial_user: Option<(String, Secret)>,
     /// It is also created if all users were deleted.
@@ -55,6 +58,15 @@ pub struct ListenerOptions {
     pub advertised_port: u16,
     pub tls: Option<Reloadable<Acceptor>>,
     pub has_sasl: bool,
+}
+
+/// How the clients of one listener authenticate.
+#[derive(Clone, Debug)]
+pub struct LoginOptions {
+    pub principal_rules: PrincipalRules,
+    /// Each is in [`SecurityOptions::mechanisms`] too.
+    pub mechanisms: Vec<Mechanism>,
+    pub session_max: Option<Duration>,
 }
 
 impl SecurityOptions {

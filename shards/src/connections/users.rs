@@ -14,11 +14,20 @@ use crate::shard::Broker;
 /// What a listener demands of the clients of this shard.
 pub(super) fn demands(broker: &Broker, listener: &ListenerOptions) -> Rc<Listener> {
     let security = &broker.options().security;
+    let own = security.logins.get(&listener.name);
+    let sasl = || match own {
+        Some(own) => Sasl {
+            mechanisms: own.mechanisms.clone(),
+            session_max: own.session_max,
+            ..sasl(broker)
+        },
+        None => sasl(broker),
+    };
     Rc::new(Listener {
         name: listener.name.as_str().into(),
         tls: listener.tls.clone(),
-        principal_rules: security.principal_rules.clone(),
-        sasl: listener.has_sasl.then(|| Rc::new(sasl(broker))),
+        principal_rules: own.map_or(&security.principal_rules, |it| &it.principal_rules).clone(),
+        sasl: listener.has_sasl.then(|| Rc::new(sasl())),
     })
 }
 

@@ -56,7 +56,7 @@ const SEGMENTS_PER_SHARD: RangeInclusive<u64> = 512..=8192;
 
 /// Runs a broker until it is told to stop.
 pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
-    let Resolved { mut config, file, warnings, sizing, .. } = resolved;
+    let Resolved { mut config, file, warnings, sizing, applies_all_of_kafka, .. } = resolved;
     offline_dirs::check_restart(&config)?;
     rt::signals::block().map_err(|error| machine("signals cannot be blocked", &error))?;
     let logging = Logging::start(&config.log_filter)?;
@@ -80,12 +80,13 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let ((mut security, reloader), bucket) = (secrets::load(&mut config)?, config.open_bucket()?);
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
-    let _folders = prepare_data_dirs(&mut config)?;
+    let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
     let others = claim_listeners(&mut security.listeners, &port)?;
     let raft_port = config.own_peer().map(|peer| peer.raft_port);
-    let claim = |port| PortClaim::new(config.bind_addr, port, Use::Raft);
+    let claim = |port| PortClaim::new(config.raft_ip(), port, Use::Raft);
     let raft_claim = raft_port.map(claim).transpose()?;
+    config.raft_addr = config.raft_addr.and(raft_claim.as_ref()).map(|it| it.address().ip());
     if let Some(port) = config.admin_port {
         // Only one shard listens there. A start that would fail must not migrate the folder first.
         drop(PortClaim::new(config.admin_ip(), port, Use::Admin)?);
@@ -120,12 +121,19 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
 }
 
 /// Locks the usable data directories, and takes the node id from the first one.
-fn prepare_data_dirs(config: &mut Config) -> Result<Vec<DataFolder>, Failure> {
+fn prepare_data_dirs(
+    config: &mut Config,
+    applies_all_of_kafka: bool,
+) -> Result<Vec<DataFolder>, Failure> {
     offline_dirs::leave_out_unusable(config);
     for warning in crate::further_folders::check(config)? {
         tracing::warn!("{warning}");
     }
     let folders = DataFolder::claim_all(&config.data_dir, &config.more_data_dirs)?;
+    if applies_all_of_kafka {
+        crate::config::mark(&config.data_dir)
+            .map_err(|error| machine("the data directory cannot be written", &error))?;
+    }
     // If the file is missing the folder is new, and the start reports a damaged one.
     let identity =
         std::fs::read(config.data_dir.join(bootstrap::IDENTITY_FILE)).unwrap_or_default();
@@ -494,6 +502,7 @@ fn broker_options(
         kafka_port: bound.port(),
         admin_port: config.admin_port,
         admin_addr: config.admin_addr,
+        raft_addr: config.raft_addr,
         admin_connections_max: descriptors.admin_connections as usize,
         metrics_port: config.metrics_port,
         metrics_addr: config.metrics_addr,

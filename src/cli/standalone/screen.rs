@@ -85,7 +85,10 @@ impl Screen {
             line("listeners", self.listeners.clone());
         }
         if let Some(port) = self.raft_port {
-            line("raft", format!("{}, for the other nodes", SocketAddr::new(self.bind.ip(), port)));
+            line(
+                "raft",
+                format!("{}, for the other nodes", SocketAddr::new(self.config.raft_ip(), port)),
+            );
         }
         if self.counts_records {
             line("discovery", format!("DNS alone; {}", crate::config::EXPECT_ADVICE));

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::resolving::VOTERS_ADVICE;
-use super::translation::translate;
+use super::translation::knows;
 use super::{of_environment, of_file};
 use crate::config::{Kind, Mistake, Resolver, Value, KEYS};
 use crate::input::text;
@@ -27,33 +26,27 @@ pub fn convert(
         Some(path) => of_file(path, &text::bytes(path).map_err(|error| unreadable(path, error))?),
         None => of_environment(environment),
     };
-    let translation = translate(&entries);
-    let mut resolver = Resolver {
-        environment: environment.clone(),
-        mistakes: translation.mistakes,
-        ..Resolver::default()
-    };
-    for setting in translation.settings {
-        resolver.choose_written(setting.key, &setting.text, setting.origin, true);
-    }
+    let has_settings = entries.iter().any(|it| knows(&it.name));
+    let mut resolver = Resolver { environment: environment.clone(), ..Resolver::default() };
+    resolver.is_converting = true;
+    resolver.take_kafka(entries);
+    let fatal = resolver.complete_kafka_settings();
+    resolver.unmet.extend(fatal);
     resolver.split_advertised_addr();
-    resolver.mistakes.extend(resolver.doubts.into_values().map(Mistake::Contradiction));
-    if resolver.chosen.is_empty()
-        && resolver.mistakes.is_empty()
-        && !entries.iter().any(|it| super::translation::knows(&it.name))
-    {
+    let doubts = std::mem::take(&mut resolver.doubts);
+    resolver.mistakes.extend(doubts.into_values().map(Mistake::Contradiction));
+    if !has_settings && resolver.mistakes.is_empty() {
         let advice = "there is no setting of Kafka to convert; name a server.properties, or set KAFKA_ variables";
         resolver.mistakes.push(Mistake::Contradiction(advice.into()));
     }
     if !resolver.mistakes.is_empty() {
         return Err(resolver.mistakes);
     }
-    let voters = translation.voters.map(|origin| (origin, VOTERS_ADVICE.to_owned()));
-    let notes = voters
-        .into_iter()
-        .chain(translation.notes)
-        .map(|(origin, note)| format!("{origin}: {note}"));
-    let notes = Vec::from_iter(notes);
+    let toml = written(&resolver);
+    Ok(Converted { toml, notes: [resolver.warnings, resolver.unmet].concat() })
+}
+
+fn written(resolver: &Resolver) -> String {
     let mut toml = String::from("# Configuration of chronik-server, converted from Kafka's.\n");
     for key in KEYS {
         let has = |name: &str| resolver.chosen.contains_key(name);
@@ -66,8 +59,17 @@ pub fn convert(
             toml += &format!("{} = {}\n", key.in_toml(), spelled(&key.kind, value));
         }
     }
-    toml.extend(notes.iter().map(|note| format!("# {}\n", net::text::line(note))));
-    Ok(Converted { toml, notes })
+    for it in &resolver.overrides {
+        toml += &format!("{} = {}\n", it.name(), spelled(&it.key.kind, &it.value));
+    }
+    let comment = |note: &String| format!("# {}\n", net::text::line(note));
+    toml.extend(resolver.warnings.iter().map(comment));
+    if !resolver.unmet.is_empty() {
+        toml += "\n# A new node does not start until you have resolved these, and removed the line below them.\n";
+        toml.extend(resolver.unmet.iter().map(comment));
+        toml += "conversion_incomplete = true\n";
+    }
+    toml
 }
 
 fn spelled(kind: &Kind, value: &Value) -> String {

@@ -1,17 +1,24 @@
 //! Kafka's own configuration as a source: a `server.properties`, and the `KAFKA_` variables of its images.
 //!
 //! Both become a list of [`Entry`], which one translation turns into our options. A key without effect is never
-//! dropped in silence.
+//! dropped in silence, and one about membership, security or retention stops a new node.
 
-mod advice;
 mod converting;
+mod node;
+mod quorum;
 mod resolving;
+mod table;
+#[cfg(test)]
+mod tests;
 mod translation;
+mod unmet;
+pub mod upgraded;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 pub use converting::convert;
+pub(super) use translation::Skipped;
 
 use super::sources::is_service_link;
 use super::{registry, Origin};
@@ -25,6 +32,24 @@ pub(super) struct Entry {
     /// None if it has a malformed escape.
     value: Option<String>,
     origin: Origin,
+    /// The name as it is written, if it is that of a variable.
+    variable: Option<String>,
+}
+
+impl Entry {
+    /// The value without quotes or a comment.
+    fn word(&self) -> &str {
+        word::bare(self.value.as_deref().unwrap_or_default())
+    }
+
+    fn is_of_bitnami(&self) -> bool {
+        self.variable.as_ref().is_some_and(|it| it.starts_with("KAFKA_CFG_"))
+    }
+}
+
+/// Of several entries with one name, the last one counts.
+fn last<'a>(entries: &'a [Entry], name: &str) -> Option<&'a Entry> {
+    entries.iter().rfind(|it| it.name == name)
 }
 
 /// Whether a file that is not ours in every key is meant as Kafka's.
@@ -54,6 +79,7 @@ pub(super) fn has_keys(bytes: &[u8]) -> bool {
 /// A file of variables, as for `docker --env-file`, is read too.
 pub(super) fn of_file(path: &Path, bytes: &[u8]) -> Vec<Entry> {
     let entry = |it: properties::Property| Entry {
+        variable: name_of_variable(&it.name).map(|_| it.name.clone()),
         name: name_of_variable(&it.name).unwrap_or(it.name),
         value: it.value,
         origin: Origin::File { path: path.into(), line: it.line },
@@ -69,6 +95,7 @@ fn of_environment(environment: &BTreeMap<String, String>) -> Vec<Entry> {
             name,
             value: Some(value.clone()),
             origin: Origin::Environment(variable.clone()),
+            variable: Some(variable.clone()),
         })
     };
     environment.iter().filter_map(entry).collect()

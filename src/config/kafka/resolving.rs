@@ -4,30 +4,38 @@
 
 use std::path::{Path, PathBuf};
 
+use super::node::Node;
+use super::quorum::{self, Quorum};
 use super::translation::{translate, Setting};
-use super::{of_environment, Entry};
+use super::{last, of_environment, Entry};
 use crate::config::data_dir::{holds_data, is_same, DEFAULT_VARIABLE};
-use crate::config::{cluster, listeners, registry, Mistake, Origin, Resolver, Value};
+use crate::config::{listeners, registry, Mistake, Origin, Resolver, Value};
 
 /// Options that say the same as the first listener.
 const SHORT: [&str; 4] = ["bind_addr", "kafka_port", "advertised_addr", "advertised_port"];
 const LONG: [&str; 2] = ["listeners", "advertised_listeners"];
 
-pub const VOTERS_ADVICE: &str =
-    "it names other nodes as controllers, but not the ports of their clients; set peers to \
-                                 ID@HOST:PORT,ID@HOST:PORT,... with the listener of each broker";
-
 impl Resolver {
     pub(in crate::config) fn take_kafka(&mut self, entries: Vec<Entry>) {
-        let translation = translate(&entries);
-        self.warnings
-            .extend(translation.notes.iter().map(|(origin, note)| format!("{origin}: {note}")));
+        let translation = translate(&entries, self.is_upgraded);
+        self.warnings.extend(translation.notes);
         self.mistakes.extend(translation.mistakes);
-        self.kafka_voters = translation.voters.or(self.kafka_voters.take());
+        self.held_back.extend(translation.held_back);
+        self.skipped.retain(|it| last(&entries, &it.entry.name).is_none());
+        self.skipped.extend(translation.skipped);
+        self.kafka_entries.extend(entries);
+        let is_strong =
+            |origin: &Origin| matches!(origin, Origin::Environment(_) | Origin::Flag(_));
+        let is_stronger = |it: &(Value, Origin)| is_strong(&it.1);
         let mut stays = false;
-        for Setting { key, text, origin } in translation.settings {
-            let is_stronger =
-                |it: &(Value, Origin)| matches!(it.1, Origin::Environment(_) | Origin::Flag(_));
+        for Setting { key, listener, text, origin } in translation.settings {
+            if let Some(listener) = listener {
+                let name = format!("listener.name.{listener}.{}", key.name);
+                if !self.overrides.iter().any(|it| it.name() == name && is_strong(&it.origin)) {
+                    self.choose_override((listener, key), &text, origin, true);
+                }
+                continue;
+            }
             if self.chosen.get(key.name).is_some_and(is_stronger)
                 || (stays && key.name == "more_data_dirs")
             {
@@ -36,6 +44,7 @@ impl Resolver {
             }
             if key.name == "data_dir"
                 && matches!(origin, Origin::Environment(_))
+                && !self.is_converting
                 && self.keeps_folder(&text, &origin)
             {
                 stays = true;
@@ -52,18 +61,22 @@ impl Resolver {
         if self.chosen.get("kafka_environment").is_some_and(|(value, _)| value.flag()) {
             return self.take_kafka(entries);
         }
+        if !self.chosen.contains_key("kafka_environment") {
+            self.judge_ignored_variables(&entries);
+        }
         for entry in entries {
-            let translation = translate(std::slice::from_ref(&entry));
-            let said = match (translation.settings.first(), translation.notes.first()) {
-                (Some(Setting { key, .. }), _) => format!(
-                    "it has no effect; set {} ({}), or kafka_environment = true",
+            let translation = translate(std::slice::from_ref(&entry), false);
+            let origin = &entry.origin;
+            self.warnings.push(match (translation.settings.first(), translation.skipped.first()) {
+                (Some(Setting { key, listener: None, .. }), _) => format!(
+                    "{origin}: it has no effect; set {} ({}), or kafka_environment = true",
                     key.name,
                     key.variables()[0]
                 ),
-                (None, Some((_, note))) => note.clone(),
-                (None, None) => "it has no effect".into(),
-            };
-            self.warnings.push(format!("{}: {said}", entry.origin));
+                (Some(_), _) => format!("{origin}: it has no effect; set kafka_environment = true"),
+                (None, Some(skipped)) => skipped.note(),
+                (None, None) => format!("{origin}: it has no effect"),
+            });
         }
     }
 
@@ -94,13 +107,8 @@ impl Resolver {
 
     /// Checks and adjusts translated settings, once all sources are read.
     pub(in crate::config) fn fit_kafka_settings(&mut self) {
-        let finds_others = cluster::SEARCHES
-            .iter()
-            .chain(&["peers", "bootstrap", "enabled"])
-            .any(|it| self.chosen.contains_key(it));
-        if let Some(origin) = self.kafka_voters.take().filter(|_| !finds_others) {
-            self.mistakes.push(Mistake::Contradiction(format!("{origin}: {VOTERS_ADVICE}")));
-        }
+        let fatal = self.complete_kafka_settings();
+        self.mistakes.extend(fatal.map(Mistake::Contradiction));
         let folder = self.chosen.get("data_dir").filter(|_| self.of_kafka.contains("data_dir"));
         if let Some((value, origin)) =
             folder.filter(|it| Path::new(&it.0.text()).join("meta.properties").exists())
@@ -120,6 +128,95 @@ impl Resolver {
                 self.chosen.remove(short);
             }
         }
+    }
+
+    /// Adds what Kafka's settings imply, and reports those that cannot take effect. Returns why even a node with data
+    /// cannot start.
+    pub(super) fn complete_kafka_settings(&mut self) -> Option<String> {
+        self.bind_advertised_port();
+        let fatal = self.take_quorum();
+        self.judge_kafka_settings();
+        fatal
+    }
+
+    fn take_quorum(&mut self) -> Option<String> {
+        if Node(self).knows_its_cluster() {
+            return None;
+        }
+        let entries = self.kafka_entries.clone();
+        match quorum::of(&entries) {
+            Quorum::Alone => {}
+            Quorum::Peers { voters, text, host } => self.take_voters(voters, text, host),
+            Quorum::Unlisted { entry, advice, is_fatal } => {
+                let said = format!("{}: {}: {advice}", entry.origin, entry.name);
+                self.skipped.retain(|it| it.entry.name != entry.name);
+                match is_fatal {
+                    true => return Some(said),
+                    false => self.unmet.push(said),
+                }
+            }
+        }
+        None
+    }
+
+    /// The Raft port takes the place of the controller listener, which binds `host`.
+    fn take_voters(&mut self, voters: &Entry, peers: String, host: Option<&str>) {
+        let host = host.filter(|_| !self.chosen.contains_key("raft.bind_addr"));
+        let address =
+            host.and_then(|it| listeners::address_of(if it.is_empty() { "0.0.0.0" } else { it }));
+        if let Some(host) = host.filter(|_| address.is_none()) {
+            let origin = &voters.origin;
+            self.unmet.push(format!(
+                "{origin}: the host {host} of the controller listener has no address; set raft.bind_addr"
+            ));
+        }
+        for (name, text) in [
+            ("peers", peers),
+            ("raft.bind_addr", address.map(|it| it.to_string()).unwrap_or_default()),
+            ("advertised_listeners", self.listeners_with_hosts()),
+        ] {
+            if !text.is_empty() && !self.chosen.contains_key(name) {
+                let key = registry::find(name).expect("it is an option");
+                self.choose_written(key, &text, voters.origin.clone(), true);
+                self.of_kafka.insert(name);
+            }
+        }
+        self.skipped.retain(|it| it.entry.name != voters.name);
+    }
+
+    /// The listeners that Kafka would advertise under their own hosts, which may differ from that of the voter.
+    fn listeners_with_hosts(&self) -> String {
+        let node = Node(self);
+        let (all, is_set) = (node.text("listeners"), node.has("advertised_addr"));
+        let has_host = |it: &&str| {
+            listeners::endpoint(it).is_ok_and(|it| !["", "0.0.0.0", "::"].contains(&it.1))
+        };
+        Vec::from_iter(listeners::entries(&all).filter(has_host).filter(|_| !is_set)).join(",")
+    }
+
+    /// Without `listeners`, Apache's and Confluent's images listen on each advertised port. Kafka itself and Bitnami's
+    /// image have the listener PLAINTEXT on port 9092 then, which a proxy may publish under another port.
+    fn bind_advertised_port(&mut self) -> Option<()> {
+        let (node, entry) = (Node(self), last(&self.kafka_entries, "advertised.listeners")?);
+        let (advertised, origin) = (node.text("advertised_listeners"), entry.origin.clone());
+        let all = Vec::from_iter(listeners::entries(&advertised).flat_map(listeners::endpoint));
+        let has_default = matches!(&all[..], [(name, ..)] if name == "PLAINTEXT")
+            && (entry.variable.is_none() || entry.is_of_bitnami());
+        let is_bound =
+            all.iter().any(|it| node.value("kafka_port") == Some(Value::Integer(it.2.into())));
+        let is_set = ["listeners", "kafka_port", "peers"].iter().any(|it| node.has(it));
+        if has_default || is_bound || is_set || node.has_own("advertised_listeners") {
+            return None;
+        }
+        let port = Value::Integer(all.first()?.2.into());
+        match self.is_upgraded {
+            true => self.held_back.push(origin),
+            false => {
+                self.chosen.insert("kafka_port", (port, origin));
+                self.of_kafka.insert("kafka_port");
+            }
+        }
+        Some(())
     }
 
     /// Spells a single plaintext listener in the short options, so that `--kafka-port` can overrule a part of it.

@@ -2,8 +2,9 @@
 //!
 //! Most have the same name with underscores. The others are renamed, have another unit, or have no effect.
 
-use super::{advice, Entry};
-use crate::config::{listeners, reading, registry, Key, Kind, Mistake, Origin, KEYS};
+use super::table::{self, Row};
+use super::{last, upgraded, Entry};
+use crate::config::{listeners, overrides, reading, registry, Key, Kind, Mistake, Origin, KEYS};
 use crate::input::properties::ESCAPE_ADVICE;
 use crate::input::{amounts, word};
 
@@ -22,75 +23,132 @@ const RENAMED: [(&str, &str, &str); 11] = [
     ("log4j.root.loglevel", "log_filter", ""),
 ];
 
+/// The variables with which Apache's and Confluent's images name files in [`SECRETS`], and our options.
+const OF_IMAGES: [(&str, &str); 5] = [
+    ("ssl.keystore.filename", "ssl_keystore_location"),
+    ("ssl.keystore.credentials", "ssl_keystore_password_file"),
+    ("ssl.key.credentials", "ssl_key_password_file"),
+    ("ssl.truststore.filename", "ssl_truststore_location"),
+    ("ssl.truststore.credentials", "ssl_truststore_password_file"),
+];
+const SECRETS: &str = "/etc/kafka/secrets";
+
+/// Kafka has these for each listener. A node has one issuer, so here they apply to all.
+const OF_ISSUER: [&str; 4] = [
+    "sasl_oauthbearer_jwks_endpoint_url",
+    "sasl_oauthbearer_sub_claim_name",
+    "sasl_oauthbearer_expected_issuer",
+    "sasl_oauthbearer_expected_audience",
+];
+
+/// The authorizers that only check ACLs.
+const AUTHORIZERS: [&str; 3] = [
+    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+];
+
 /// One of our options, with its value as text.
 pub struct Setting {
     pub key: &'static Key,
+    /// None: it applies to the whole node.
+    pub listener: Option<String>,
     pub text: String,
     pub origin: Origin,
+}
+
+/// A setting that no option implements.
+pub struct Skipped {
+    pub(super) entry: Entry,
+    pub(super) row: Option<&'static Row>,
 }
 
 #[derive(Default)]
 pub struct Translation {
     pub settings: Vec<Setting>,
-    /// A sentence for each key without effect.
-    pub notes: Vec<(Origin, String)>,
+    pub skipped: Vec<Skipped>,
+    /// A sentence for each other key without effect.
+    pub notes: Vec<String>,
+    /// Those that would take effect on a new node.
+    pub held_back: Vec<Origin>,
     pub mistakes: Vec<Mistake>,
-    /// Where other nodes are named as controllers.
-    pub voters: Option<Origin>,
 }
 
 /// Whether Kafka has a key of this name, as far as we know.
 pub fn knows(name: &str) -> bool {
-    option_of(name).is_some() || advice::of(name).is_some()
+    option_of(name).is_some()
+        || overrides::split(name, &overrides::OPTIONS).is_some()
+        || table::row_of(name).is_some_and(|row| !row.advice.is_empty())
 }
 
-pub fn translate(entries: &[Entry]) -> Translation {
+/// `is_upgraded` holds back the settings that release 0.2.0 ignored.
+pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
     let mut result = Translation::default();
-    let value_of =
-        |name: &str| entries.iter().rfind(|it| it.name == name)?.value.as_deref().map(word::bare);
-    let controllers = value_of("controller.listener.names").unwrap_or_default();
-    let is_controller = value_of("process.roles").is_none_or(|roles| roles.contains("controller"));
-    let names_others = |entry: &&Entry| {
-        let count = word::entries(entry.value.as_deref().unwrap_or_default()).count();
-        ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
-            .contains(&entry.name.as_str())
-            && count > usize::from(is_controller)
-    };
-    result.voters = entries.iter().find(names_others).map(|entry| entry.origin.clone());
+    let controllers = last(entries, "controller.listener.names").map_or("", Entry::word);
     let mut ranked = Vec::from_iter(entries.iter().map(|entry| (option_of(&entry.name), entry)));
     ranked.sort_by_key(|(option, _)| option.map(|(rank, ..)| rank));
-    for (option, Entry { name, value, origin }) in ranked {
-        let Some(value) = value else {
-            result.refuse(origin, name, ESCAPE_ADVICE);
+    for (option, entry) in ranked {
+        let Entry { name, origin, .. } = entry;
+        let Some(value) = &entry.value else {
+            result.refuse(entry, ESCAPE_ADVICE);
             continue;
         };
-        match option {
+        let of_listener = overrides::split(name, &overrides::OPTIONS);
+        let is_new = of_listener.is_some()
+            || (option.is_some() && upgraded::was_ignored(name))
+            || OF_IMAGES.iter().any(|it| it.0 == name);
+        match (option, of_listener) {
+            _ if entry.word().is_empty() && name == "log.cleanup.policy" => result.skip(entry),
             _ if value.trim().is_empty() || (name == "broker.id" && value == "-1") => {}
-            None => result.pass_over(origin, name, word::bare(value)),
-            Some((_, key, _)) if result.settings.iter().any(|it| it.key.name == key.name) => {
-                result.notes.push((
-                    origin.clone(),
-                    format!("{name} has no effect, because another key sets {}", key.name),
-                ));
+            _ if is_upgraded && upgraded::was_refused(name, entry.word()) => {
+                result.refuse(entry, "it cannot be held back")
             }
-            Some((_, key, unit)) => {
-                result.set(key, spelled(key, name, value, unit, controllers), origin)
+            _ if is_of_controllers(name, controllers) => result.notes.push(format!(
+                "{origin}: {name} has no effect: the Raft port takes the place of this listener"
+            )),
+            _ if is_upgraded && is_new => result.held_back.push(origin.clone()),
+            (Some((_, key, unit)), _) => {
+                result.set(key, spelled(key, name, value, unit, controllers), entry)
             }
+            (None, Some((listener, key))) => result.settings.push(Setting {
+                key,
+                listener: Some(listener),
+                text: spelled(key, name, value, "", controllers),
+                origin: origin.clone(),
+            }),
+            _ if name == "process.roles" && !value.contains("broker") => result.refuse(
+                entry,
+                "every node is a broker and a controller; convert the settings of a broker",
+            ),
+            _ => result.skip(entry),
         }
     }
     result
 }
 
+/// Whether it is a setting for one of the listeners of controllers.
+fn is_of_controllers(name: &str, controllers: &str) -> bool {
+    let Some(rest) = name.strip_prefix("listener.name.") else { return false };
+    word::entries(controllers).any(|it| rest.starts_with(&format!("{}.", it.to_lowercase())))
+}
+
 /// Our option for a name, how weak that name is, and its unit.
 fn option_of(name: &str) -> Option<(usize, &'static Key, &'static str)> {
     let plain = name.replace('.', "_");
+    // Kafka's id is chosen before a cluster exists. Our option would make a new node wait for that cluster.
+    if name == "cluster.id" {
+        return None;
+    }
     let is_named =
         |key: &&Key| [key.name].iter().chain(key.aliases).any(|it| it.replace('.', "_") == plain);
     let renamed = || {
-        let place = RENAMED.iter().position(|(kafkas, ..)| *kafkas == name)?;
-        Some((place + 1, registry::find(RENAMED[place].1)?, RENAMED[place].2))
+        let of_images = OF_IMAGES.map(|(variable, option)| (variable, option, ""));
+        let mut all = RENAMED.into_iter().chain(of_images).enumerate();
+        let (place, (_, option, unit)) = all.find(|(_, (kafkas, ..))| *kafkas == name)?;
+        Some((place + 1, registry::find(option)?, unit))
     };
-    KEYS.iter().find(is_named).map(|key| (0, key, "")).or_else(renamed)
+    let of_issuer = || Some((usize::MAX, overrides::split(name, &OF_ISSUER)?.1, ""));
+    KEYS.iter().find(is_named).map(|key| (0, key, "")).or_else(renamed).or_else(of_issuer)
 }
 
 fn spelled(key: &Key, name: &str, written: &str, unit: &str, controllers: &str) -> String {
@@ -98,6 +156,7 @@ fn spelled(key: &Key, name: &str, written: &str, unit: &str, controllers: &str) 
     match (key.name, amounts::integer(value)) {
         _ if matches!(key.kind, Kind::Password) => written.into(),
         _ if name == "authorizer.class.name" => "true".into(),
+        _ if OF_IMAGES.iter().any(|it| it.0 == name) => format!("{SECRETS}/{value}"),
         // The Raft port takes the place of the listeners of controllers.
         ("listeners" | "advertised_listeners" | "listener_security_protocol_map", _) => {
             let is_of_controller = |entry: &&str| {
@@ -114,7 +173,24 @@ fn spelled(key: &Key, name: &str, written: &str, unit: &str, controllers: &str) 
 }
 
 impl Translation {
-    fn set(&mut self, key: &'static Key, text: String, origin: &Origin) {
+    fn set(&mut self, key: &'static Key, text: String, entry: &Entry) {
+        let Entry { name, origin, .. } = entry;
+        if name == "authorizer.class.name" && !AUTHORIZERS.contains(&entry.word()) {
+            self.skip(entry);
+        }
+        let is_same = |it: &&Setting| it.key.name == key.name && it.listener.is_none();
+        match self.settings.iter().find(is_same) {
+            Some(other) if name.starts_with("listener.name.") && other.text != text => {
+                let advice = "all listeners share one OAuth issuer; give them the same value";
+                return self.refuse(entry, advice);
+            }
+            Some(_) if name.starts_with("listener.name.") => return,
+            Some(_) => {
+                let why = format!("because another key sets {}", key.name);
+                return self.notes.push(format!("{origin}: {name} has no effect, {why}"));
+            }
+            None => {}
+        }
         let (text, more) = match text.split_once(',').filter(|_| key.name == "data_dir") {
             Some((first, more)) => (first.to_owned(), more.to_owned()),
             None => (text, String::new()),
@@ -123,47 +199,18 @@ impl Translation {
         for (key, text) in
             [(key, text), (more_key, more)].into_iter().filter(|it| !it.1.trim().is_empty())
         {
-            self.settings.push(Setting { key, text, origin: origin.clone() });
+            self.settings.push(Setting { key, listener: None, text, origin: origin.clone() });
         }
     }
 
-    /// Names a key without effect, or refuses one without which the node would do something else entirely.
-    fn pass_over(&mut self, origin: &Origin, name: &str, value: &str) {
-        if name == "process.roles" && !value.contains("broker") {
-            return self.refuse(
-                origin,
-                name,
-                "every node is a broker and a controller; convert the settings of a broker",
-            );
-        }
-        if name.starts_with("listener.name.")
-            && name.ends_with(".ssl.client.auth")
-            && value != "none"
-        {
-            return self.refuse(
-                origin,
-                name,
-                "it cannot be set for one listener; set ssl.client.auth for all",
-            );
-        }
-        if name == "log.cleanup.policy" && !value.contains("delete") {
-            return self.refuse(
-                origin,
-                name,
-                "topics would delete old records; remove it, and set cleanup.policy on each topic",
-            );
-        }
-        let nearest = || registry::nearest(name).map(|it| format!("did you mean {it}?"));
-        let instead = advice::of(name).map(str::to_owned).or_else(nearest);
-        let instead =
-            instead.unwrap_or("`chronik-server config reference` lists all settings".into());
-        self.notes.push((origin.clone(), format!("{name} has no effect: {instead}")));
+    fn skip(&mut self, entry: &Entry) {
+        self.skipped.push(Skipped { entry: entry.clone(), row: table::row_of(&entry.name) });
     }
 
-    fn refuse(&mut self, origin: &Origin, name: &str, message: &str) {
+    fn refuse(&mut self, entry: &Entry, message: &str) {
         self.mistakes.push(Mistake::Illegal {
-            origin: origin.to_string(),
-            name: name.into(),
+            origin: entry.origin.to_string(),
+            name: entry.name.clone(),
             message: message.into(),
         });
     }

@@ -13,7 +13,8 @@ pub const KEYS: &[Key] = &[
         Default::Unset("one plaintext listener at bind_addr and kafka_port"),
         "A comma-separated list of client listeners, each as NAME://ADDRESS:PORT. The names \
          PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL imply that security protocol. The first \
-         listener overrides bind_addr and kafka_port.",
+         listener overrides bind_addr and kafka_port. listener.name.NAME.OPTION sets an ssl_ option, \
+         sasl_enabled_mechanisms or connections_max_reauth_ms for one listener.",
         |config, value| config.security.listeners_text = value.text(),
     ),
     key(
@@ -39,7 +40,7 @@ pub const KEYS: &[Key] = &[
         "ssl_keystore_location",
         Kind::Path,
         Default::Unset("no listener can use TLS"),
-        "The TLS keystore of the client listeners: a PEM or PKCS#12 file with the broker's \
+        "The TLS keystore of the client listeners: a PEM, PKCS#12 or JKS file with the broker's \
          private key and certificate chain, or a directory with tls.crt and tls.key. Keystores \
          and truststores are reloaded every minute and on SIGHUP.",
         |config, value| config.security.keystore = Some(value.text().into()),
@@ -58,7 +59,7 @@ pub const KEYS: &[Key] = &[
         "ssl_keystore_password",
         Kind::Password,
         Default::Unset("no password"),
-        "The password of a PKCS#12 keystore. The node tries each configured password on every \
+        "The password of a PKCS#12 or JKS keystore. The node tries each configured password on every \
          encrypted keystore, truststore and key.",
         |config, value| config.security.store_passwords.push(value.text()),
     ),
@@ -75,7 +76,7 @@ pub const KEYS: &[Key] = &[
         "ssl_key_password",
         Kind::Password,
         Default::Unset("no password"),
-        "The password of an encrypted PEM private key. The node tries each configured password on \
+        "The password of an encrypted PEM or JKS private key. The node tries each configured password on \
          every encrypted keystore, truststore and key.",
         |config, value| config.security.store_passwords.push(value.text()),
     ),
@@ -109,7 +110,7 @@ pub const KEYS: &[Key] = &[
         "ssl_truststore_location",
         Kind::Path,
         Default::Unset("no client certificate is trusted"),
-        "A PEM or PKCS#12 truststore with the CA certificates that verify client certificates.",
+        "A PEM, PKCS#12 or JKS truststore with the CA certificates that verify client certificates.",
         |config, value| config.security.truststore = Some(value.text().into()),
     ),
     key(
@@ -285,6 +286,14 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         Section::Security,
+        "raft.bind_addr",
+        Kind::Address,
+        Default::Unset("bind_addr, or the address of the first listener"),
+        "The IP address that the Raft port listens on, such as that of a private network.",
+        |config, value| config.raft_addr = Some(value.address()),
+    ),
+    key(
+        Section::Security,
         "raft.ssl_keystore_location",
         Kind::Path,
         Default::Unset("inter-node connections are unencrypted and unauthenticated"),
@@ -297,7 +306,7 @@ pub const KEYS: &[Key] = &[
         "raft.ssl_truststore_location",
         Kind::Path,
         Default::Unset("no node certificate is trusted"),
-        "A PEM or PKCS#12 truststore with the CA certificates that verify node certificates.",
+        "A PEM, PKCS#12 or JKS truststore with the CA certificates that verify node certificates.",
         |config, value| config.security.node_truststore = Some(value.text().into()),
     ),
     key(

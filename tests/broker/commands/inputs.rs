@@ -142,8 +142,9 @@ fn variables_of_kafka_are_named_or_take_effect_below_ours() {
         ("KAFKA_HEAP_OPTS", "-Xmx1G"),
         ("CHRONIK_NODE_ID", "7"),
     ];
-    let (set, warnings) = checked(check(folder.path(), &[], &variables));
-    assert_eq!(set, json!({"node_id": 7}));
+    let ignoring = ["--kafka-environment=false"];
+    let (set, warnings) = checked(check(folder.path(), &ignoring, &variables));
+    assert_eq!(set, json!({"node_id": 7, "kafka_environment": false}));
     assert!(variables[..5].iter().all(|(name, _)| warnings.contains(name)), "{warnings}");
     assert!(
         warnings.contains("set log_retention_ms") && warnings.contains("cache_memory_bytes"),
@@ -159,9 +160,6 @@ fn variables_of_kafka_are_named_or_take_effect_below_ours() {
         output(&mut check(folder.path(), &[], &[&variables[..], more].concat()))
     };
     printed(with(&[("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://:9092")]));
-    assert!(refusal(with(&[("KAFKA_LOG_CLEANUP_POLICY", "compact")]))
-        .1
-        .contains("delete old records"));
     let of_broker =
         [("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093")];
     assert!(refusal(with(&of_broker)).1.contains("set peers"));

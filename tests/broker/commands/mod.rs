@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod bench;
 mod inputs;
+mod kafka_settings;
 mod profiles;
 mod records;
 mod reports;
