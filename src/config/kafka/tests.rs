@@ -117,6 +117,15 @@ fn a_node_that_kafka_would_join_with_others_never_stands_alone() {
 }
 
 #[test]
+fn a_controller_listener_from_another_source_stops_a_node() {
+    let mut resolver = Resolver::default();
+    resolver.take_kafka(entries("controller.listener.names=C"));
+    resolver.take_kafka(entries("KAFKA_LISTENERS=PLAINTEXT://:1,C://:2"));
+    resolver.complete_kafka_settings();
+    assert!(resolver.unmet.concat().contains("listener C would serve clients"));
+}
+
+#[test]
 fn ignored_variables_stop_a_node_if_they_would_change_membership_security_or_retention() {
     for (variables, is_refused) in [
         ("KAFKA_NODE_ID=1 KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:2 KAFKA_NUM_PARTITIONS=3", false),

@@ -9,6 +9,7 @@ use super::translation::{translate, Setting, Skipped};
 use super::{last, Entry};
 use crate::config::registry::Section;
 use crate::config::{listeners, registry, Mistake, Origin, Resolver};
+use crate::input::word;
 
 /// The options about retention that lack that word.
 const DELETING: [&str; 4] =
@@ -23,7 +24,8 @@ impl Resolver {
                 false => self.warnings.push(skipped.note()),
             }
         }
-        let found = [self.lacks_authorizer(), self.lacks_client_auth()];
+        let found =
+            [self.lacks_authorizer(), self.lacks_client_auth(), self.serves_controller_listener()];
         self.unmet.extend(found.into_iter().flatten());
     }
 
@@ -49,6 +51,20 @@ impl Resolver {
         Some(format!(
             "{origin}: Bitnami's image requires client certificates by default; set ssl.client.auth to none, or \
              listener.name.NAME.ssl.client.auth to required for each TLS listener"
+        ))
+    }
+
+    /// A source drops only the controller listeners that it names itself. Any other would be open to clients.
+    fn serves_controller_listener(&self) -> Option<String> {
+        let names = last(&self.kafka_entries, "controller.listener.names")?;
+        let served = Node(self).text("listeners");
+        let mut served = listeners::entries(&served).flat_map(listeners::endpoint).map(|it| it.0);
+        let name = served
+            .find(|it| word::entries(names.word()).any(|name| name.eq_ignore_ascii_case(it)))?;
+        Some(format!(
+            "{}: the controller listener {name} would serve clients; set controller.listener.names where \
+             listeners is set, in the file or in the environment",
+            names.origin
         ))
     }
 
