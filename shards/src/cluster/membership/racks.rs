@@ -44,14 +44,21 @@ pub(crate) async fn follow(broker: Broker) {
         if !super::decides(&broker) {
             continue;
         }
-        let settled =
-            up_since.iter().filter(|(_, since)| now.saturating_since(**since) >= SETTLED_AFTER);
-        let partitions = repairs(&image, &settled.map(|(node, _)| *node).collect::<Vec<_>>());
+        let up_for = up_since.iter().map(|(node, since)| (*node, now.saturating_since(*since)));
+        let partitions = repairs(&image, &settled(&image, &up_for.collect()));
         let count = partitions.len();
         if count > 0 && submission::reassign(&broker, partitions).await.is_ok() {
             tracing::info!("{count} partitions get replicas in racks that have too few of them");
         }
     }
+}
+
+/// The first node of a rack that returns would get all its replicas. So it waits for the others, at most as long again.
+fn settled(image: &Image, up_for: &BTreeMap<NodeId, Duration>) -> Vec<NodeId> {
+    let (racks, nodes) = (Racks::of(image), up_for.keys().copied());
+    let new = Vec::from_iter(nodes.clone().filter(|node| up_for[node] < SETTLED_AFTER));
+    let wait_of = |node| SETTLED_AFTER * if racks.beside(node, &new) == 0 { 1 } else { 2 };
+    nodes.filter(|node| up_for[node] >= wait_of(*node)).collect()
 }
 
 fn repairs(image: &Image, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
