@@ -83,6 +83,8 @@ pub struct LogContext {
     round_buffers: RefCell<Vec<Buf>>,
     /// The bytes of staged batches that are being written.
     pub(super) staging: Semaphore,
+    /// When each of those writes began, oldest first.
+    pub(super) staged_since: RefCell<VecDeque<Instant>>,
     /// How segments are read.
     pub(super) read_throttle: ReadThrottle,
     pub(super) read_ahead: ReadAhead,
@@ -150,6 +152,7 @@ impl LogContext {
             writes,
             round_buffers: RefCell::default(),
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
+            staged_since: RefCell::default(),
             read_throttle,
             read_ahead: ReadAhead::default(),
             copies: Cell::new(0),
@@ -176,6 +179,11 @@ impl LogContext {
     /// The broker is stopping: writes that wait for disk space fail.
     pub fn close(&self) {
         self.closing.set(true);
+    }
+
+    /// The age of the oldest write of a staged batch. Its producer waits for it as for a frame of the WAL.
+    pub fn staged_in_flight(&self) -> Option<std::time::Duration> {
+        self.staged_since.borrow().front().map(|since| self.shard.now().saturating_since(*since))
     }
 
     /// The counters now.

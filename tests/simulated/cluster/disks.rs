@@ -108,6 +108,8 @@ fn slow_disk(seed: u64, mutation: Option<Mutation>) -> Outcome {
 #[test]
 fn healthy_nodes_take_over_from_a_slow_or_hanging_disk() {
     for_seeds(12, |seed| slow_disk(seed, None).unwrap());
+    // Here only the segment of the leader is on the slow disk, and its WAL is on the other one.
+    slow_disk(9, None).unwrap();
 }
 
 fn free_bytes(cluster: &Cluster, node: usize) -> u64 {

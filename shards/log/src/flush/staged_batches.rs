@@ -310,9 +310,14 @@ impl PartitionInner {
         let (cell, partition) = (Rc::clone(&bytes), Rc::clone(self));
         let staging =
             self.staging.try_acquire(1).expect("a move gives the room up before it waits");
+        let since = self.context.shard.now();
+        self.context.staged_since.borrow_mut().push_back(since);
         let write = async move {
             let _staging = staging;
             let written = partition.write_staged(&file, (first, written_bytes), buf, fill).await;
+            let mut in_flight = partition.context.staged_since.borrow_mut();
+            let own = in_flight.partition_point(|it| *it < since);
+            in_flight.remove(own);
             let outcome = written.map(|mut buf| {
                 buf.set_len(whole);
                 *cell.borrow_mut() = Some(buf.freeze().slice(kept));

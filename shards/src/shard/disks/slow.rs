@@ -97,11 +97,12 @@ pub(crate) async fn watch(broker: Broker) {
     }
 }
 
-/// Whether a write of the log is overdue, or the log rejects records until segments are written.
+/// Whether a write of the log or of a staged batch is overdue, or the log rejects records until segments are written.
 fn producers_wait(broker: &Broker) -> bool {
-    broker.wal().stats().in_flight.is_some_and(|time| time >= SAMPLE_INTERVAL)
+    let logs = broker.partition_table().storage().context();
+    broker.wal().stats().in_flight.max(logs.staged_in_flight()) >= Some(SAMPLE_INTERVAL)
         || broker.wal().pressure() == Pressure::Refusing
-        || broker.partition_table().storage().context().held_back() != HeldBack::Nobody
+        || logs.held_back() != HeldBack::Nobody
 }
 
 fn directory_of(broker: &Broker, file: &Path) -> String {
