@@ -42,8 +42,10 @@ const EDGES: &[(&str, &[&str])] = &[
             "log",
             "coordinators",
             "backup",
+            "client",
         ],
     ),
+    ("shards/links", &["rt", "wal", "net", "replication", "shards", "client", "admin"]),
     ("console", &["rt", "security", "net", "replication", "shards", "lines", "client", "admin"]),
     ("bootstrap/founding", &["wal"]),
     ("bootstrap/gossip", &["rt", "wal"]),
@@ -62,6 +64,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "founding",
             "gossip",
             "console",
+            "links",
             "migration",
             "registries",
         ],
@@ -87,6 +90,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "client",
             "admin",
             "backup",
+            "links",
             "bootstrap",
             "requests",
         ],
@@ -103,6 +107,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "shards",
             "founding",
             "backup",
+            "links",
             "bootstrap",
             "client",
             "admin",
@@ -330,7 +335,8 @@ fn only_the_admin_crate_builds_administrative_requests() {
 /// A file that handles responses of our routes may assign to a field of its own output, but reads none by name.
 #[test]
 fn responses_of_our_routes_are_read_through_their_types() {
-    let folders = ["src/cli/cluster/", "src/cli/backup/", "console/src/api/cluster/"];
+    let folders =
+        ["src/cli/cluster/", "src/cli/backup/", "src/cli/link/", "console/src/api/cluster/"];
     let untyped = [".get(\"", ".pointer(", ".as_array(", ".as_object(", ".as_u64(", ".is_null("];
     let mut problems = Vec::new();
     for (name, source) in

@@ -372,7 +372,8 @@ async fn start_shard(
         founded: prepared.identity.founded,
         membership,
     };
-    let broker = lifecycle::start_with(start, vec![Rc::new(shards::backup::Backup)]).await?;
+    let (backup, links) = (Rc::new(shards::backup::Backup), Rc::new(links::Links::default()));
+    let broker = lifecycle::start_with(start, vec![backup, links]).await?;
     broker.use_format_level(prepared.identity.format_level);
     Ok(broker)
 }

@@ -265,6 +265,17 @@ groups:
           summary: "One in a hundred log writes of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer."
           action: Run "chronik-server doctor" on that machine, and look for other programs that use the disk.
 
+  - name: chronik-links
+    rules:
+      - alert: ChronikLinkNeedsAttention
+        expr: max by (job) (chronik_health_problems{kind="link"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A link of {{ $labels.job }} does not copy all that it should."
+          action: Run "chronik-server link status", which says why. A forced promotion would lack the records of this time.
+
   - name: chronik-backup
     rules:
       - alert: ChronikBackupIsOld

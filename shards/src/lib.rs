@@ -18,7 +18,7 @@ pub mod repair;
 pub mod shard;
 
 pub use cluster::healing::replacement;
-pub use cluster::membership::removal;
+pub use cluster::membership::{decides, removal};
 pub use compat::root::*;
 pub use node::lifecycle;
 pub use shard::controller::levels::Release;

@@ -15,6 +15,7 @@ mod consume;
 mod doctor;
 mod group;
 mod inspect;
+mod link;
 mod old_folder;
 mod options;
 mod order;
@@ -57,6 +58,7 @@ const COMMANDS: &[&[Entry]] = &[
     &[
         (cluster::command, cluster::run),
         (backup::command, backup::run),
+        (link::command, link::run),
         (profile::command, profile::run),
         (config::command, config::run),
         (certs::command, certs::run),

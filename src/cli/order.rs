@@ -11,8 +11,19 @@ use crate::failure::{Exit, Failure};
 
 const BROKER: &str = "standalone";
 /// Commands whose names were legal values of a flag in a release, as in `--join broker`, and so stay values.
-const ALSO_VALUES: [&str; 10] =
-    ["acl", "bench", "broker", "completion", "help", "man", "profile", "quota", "user", "version"];
+const ALSO_VALUES: [&str; 11] = [
+    "acl",
+    "bench",
+    "broker",
+    "completion",
+    "help",
+    "link",
+    "man",
+    "profile",
+    "quota",
+    "user",
+    "version",
+];
 
 /// The arguments (the program's name first) with the command before its flags. They are unchanged unless they begin
 /// with a flag of the broker.

@@ -105,6 +105,11 @@ pub fn remember(written: io::Result<()>) {
     }
 }
 
+/// Whether a write to standard output has failed.
+pub fn is_lost() -> bool {
+    LOST.get().is_some()
+}
+
 /// Fails if output was lost. It is not an error if the reader has gone (`| head`).
 pub fn finish() -> Result<(), Failure> {
     remember(io::stdout().flush());

@@ -179,6 +179,15 @@ const BROKER: &[Key] = &[
     ),
     key(
         Section::Node,
+        "link_sources_dir",
+        Kind::Path,
+        Default::Unset("no link can reach its source"),
+        "The directory with a client properties file NAME.properties for each link, which has the \
+         bootstrap servers and the credentials of its source cluster. Every node needs the files.",
+        |config, value| config.link_sources_dir = Some(value.text().into()),
+    ),
+    key(
+        Section::Node,
         "http_hosts",
         Kind::Hosts,
         Default::Unset("no additional host names"),

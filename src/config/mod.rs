@@ -86,6 +86,7 @@ pub struct Config {
     pub console: bool,
     pub console_read_only: bool,
     pub console_url: Option<String>,
+    pub link_sources_dir: Option<PathBuf>,
     /// Host names that HTTP requests may use, besides those that the broker knows.
     pub http_hosts: Vec<String>,
     /// `None`: whether there are peers decides.
@@ -579,6 +580,7 @@ impl Config {
             console: false,
             console_read_only: false,
             console_url: None,
+            link_sources_dir: None,
             http_hosts: Vec::new(),
             enabled: None,
             cluster_name: String::new(),

@@ -137,6 +137,7 @@ tests:
       - {eval_time: 2h, alertname: ChronikLimitNear, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumerBehind, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikConsumersNotMonitored, exp_alerts: []}
+      - {eval_time: 2h, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikBackupIsOld, exp_alerts: []}
       - {eval_time: 2h, alertname: ChronikBucketRequestsFail, exp_alerts: []}
 
@@ -745,6 +746,21 @@ tests:
             exp_annotations:
               summary: 'The backup of chronik has had no consistent point for 10m 3s.'
               action: 'Run "chronik-server backup status", which says why. A restore would lack the records of this time.'
+
+  - name: a link has a problem, and the controller changes
+    interval: 1m
+    input_series:
+      - {series: 'chronik_health_problems{job="chronik",instance="node1:9092",kind="link",severity="warning",node="1"}', values: '1x2 0x7'}
+      - {series: 'chronik_health_problems{job="chronik",instance="node2:9092",kind="link",severity="warning",node="2"}', values: '0x2 1x7'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ChronikLinkNeedsAttention, exp_alerts: []}
+      - eval_time: 6m
+        alertname: ChronikLinkNeedsAttention
+        exp_alerts:
+          - exp_labels: {job: chronik, severity: warning}
+            exp_annotations:
+              summary: 'A link of chronik does not copy all that it should.'
+              action: 'Run "chronik-server link status", which says why. A forced promotion would lack the records of this time.'
 
   - name: the backup has never begun, and one node has no bucket yet
     interval: 1m

@@ -30,6 +30,7 @@
 //! 23 OnShards         shards u16, list<list<shard u16>>, kind u8: 4 | 6, its body       from format level 3 on
 //! 24 Restore          step, see `restore.rs`                                            from format level 4 on
 //! 25 MarkBackup       mark, see `backup_mark.rs`                                        from format level 6 on
+//! 26 Link              step, see `links.rs`                                              from format level 8 on
 //! ```
 //! The bytes carry no checksum of their own: the WAL record around them does. An entry of a newer
 //! version is refused: the node must be upgraded.
@@ -45,6 +46,7 @@ use super::error::MetaError;
 use super::healing::{self, Revival, StandByStep};
 use super::ids::{GroupId, NodeId, ReplicaId, Term, TopicId};
 use super::image::Member;
+use super::links::LinkStep;
 use super::restore::RestoreStep;
 use super::shard_choice::ShardChoice;
 
@@ -115,6 +117,8 @@ pub enum Command {
     Restore { step: RestoreStep },
     /// Announces a restore point. It has no effect if another mark has come between.
     MarkBackup { mark: BackupMark },
+    /// Changes a link to another cluster, or its mirrors.
+    Link { step: LinkStep },
 }
 
 /// See [`Command::Drain`].
@@ -221,7 +225,7 @@ impl Command {
         Ok((now_ms, command))
     }
 
-    fn kind(&self) -> u8 {
+    pub(super) fn kind(&self) -> u8 {
         match self {
             Command::Found { .. } => 1,
             Command::RegisterBroker { .. } => 2,
@@ -248,10 +252,11 @@ impl Command {
             Command::OnShards { .. } => 23,
             Command::Restore { .. } => 24,
             Command::MarkBackup { .. } => 25,
+            Command::Link { .. } => 26,
         }
     }
 
-    fn encode_body(&self, w: &mut Writer) {
+    pub(super) fn encode_body(&self, w: &mut Writer) {
         match self {
             Command::Found { cluster_id, feature_level, members } => {
                 w.uuid(*cluster_id);
@@ -312,10 +317,11 @@ impl Command {
             Command::OnShards { choice, command } => write_on_shards(w, choice, command),
             Command::Restore { step } => step.write(w),
             Command::MarkBackup { mark } => mark.write(w),
+            Command::Link { step } => step.write(w),
         }
     }
 
-    fn decode_body(kind: u8, r: &mut Fields<'_>) -> Result<Command, DecodeError> {
+    pub(super) fn decode_body(kind: u8, r: &mut Fields<'_>) -> Result<Command, DecodeError> {
         Ok(match kind {
             1 => Command::Found {
                 cluster_id: Uuid::from_bytes(r.array()?),
@@ -372,6 +378,7 @@ impl Command {
             23 => read_on_shards(r)?,
             24 => Command::Restore { step: RestoreStep::read(r)? },
             25 => Command::MarkBackup { mark: BackupMark::read(r)? },
+            26 => Command::Link { step: LinkStep::read(r)? },
             other => return Err(DecodeError::Kind { what: "metadata command", found: other }),
         })
     }

@@ -93,6 +93,9 @@ pub enum MetaError {
     /// Only an empty cluster can be restored as a whole.
     #[error("this cluster has topics: restore one of them with --topic, or everything into a new cluster")]
     HasTopics,
+    /// Why a change of a link is refused.
+    #[error("{0}")]
+    Link(&'static str),
     /// All producer ids (2^63) are used up.
     #[error("producer ids are exhausted")]
     ProducerIdsExhausted,

@@ -19,6 +19,7 @@ use super::access::Access;
 use super::command::{Assignment, ConfigResource, Endpoint};
 use super::healing::Healing;
 use super::ids::{base64url, GroupId, NodeId, ReplicaId, Term, TopicId};
+use super::links::Links;
 use super::restore::Restore;
 use super::tally::Tally;
 
@@ -47,6 +48,7 @@ pub struct Image {
     pub(super) leaving: Arc<BTreeSet<NodeId>>,
     pub(super) healing: Arc<Healing>,
     pub(super) restore: Option<Arc<Restore>>,
+    pub(super) links: Arc<Links>,
     pub(super) brokers: Arc<BTreeMap<NodeId, Arc<Broker>>>,
     pub(super) topics: Arc<Topics>,
     pub(super) access: Arc<Access>,
@@ -105,7 +107,7 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// The configurations that were set on the topic.
     pub configs: Arc<Configs>,
-    /// Version of the image that last changed `configs`.
+    /// Version of the image that last changed `configs`, or whether the topic is a mirror.
     pub configs_version: u64,
 }
 
@@ -182,6 +184,7 @@ impl Image {
             leaving: Arc::default(),
             healing: Arc::default(),
             restore: None,
+            links: Arc::default(),
             brokers: Arc::default(),
             topics: Arc::default(),
             access: Arc::default(),

@@ -10,7 +10,7 @@ use super::image::Image;
 use super::state::State;
 
 /// What each level enables, from level 1 on.
-const ENABLED: [&str; 7] = [
+const ENABLED: [&str; 8] = [
     "The nodes refuse releases that cannot read their data. Later releases can then add formats safely.",
     "The cluster replaces lost disks and damaged replicas, recovers partitions without a majority, limits the rate \
      of moves, and notices nodes that were restored from a copy.",
@@ -20,7 +20,8 @@ const ENABLED: [&str; 7] = [
     "The configuration leader.racks says in which racks leaders should be.",
     "The cluster remembers its last restore point, so it notices a copy of itself or a missing backup in its bucket. \
      Restore points pause transaction commits for a shorter time.",
-    "Clients can use share groups.",
+    "Clients can use share groups and streams groups.",
+    "Links can copy topics and committed offsets from other clusters.",
 ];
 
 /// The level from which on the cluster heals.
@@ -40,6 +41,9 @@ pub const OWNERSHIP_LEVEL: u16 = 6;
 
 /// The level from which on `__consumer_offsets` has share groups. An older coordinator would skip their records.
 pub const QUEUES_LEVEL: u16 = 7;
+
+/// The level from which on the metadata has links. An older node would let clients write to a mirror.
+pub const LINKS_LEVEL: u16 = 8;
 
 /// The highest format level that this build supports.
 pub const FORMAT_LEVEL: u16 = ENABLED.len() as u16;
@@ -76,6 +80,7 @@ impl Command {
             Command::OnShards { .. } => SCALING_LEVEL,
             Command::Restore { .. } => BUCKET_LEVEL,
             Command::MarkBackup { .. } => OWNERSHIP_LEVEL,
+            Command::Link { .. } => LINKS_LEVEL,
             Command::Found { .. }
             | Command::RegisterBroker { .. }
             | Command::UnregisterBroker { .. }

@@ -6,13 +6,17 @@
 use std::collections::BTreeMap;
 
 use crate::access::{Access, Acl, Change, QuotaEntity, QuotaName, Token};
-use crate::{is_internal, Assignment, Command, ConfigResource, Image, NodeId, Topic};
+use crate::{
+    is_internal, Assignment, Command, ConfigResource, Image, Link, LinkStep, NodeId, Topic,
+};
 
 const TOPIC_BYTES: usize = 1024;
 const PARTITION_BYTES: usize = 192;
 /// For a user, a quota, an ACL, and the first configuration of a resource. A map takes room for several entries at once.
 const THING_BYTES: usize = 768;
 const CONFIG_BYTES: usize = 128;
+/// With its name, and the reason for a stop.
+const MIRROR_BYTES: usize = 1536;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
@@ -32,6 +36,8 @@ impl Sizes {
         for (resource, configs) in image.configured() {
             sizes.bytes += of_resource(resource) + configs.iter().map(of_config).sum::<usize>();
         }
+        sizes.bytes += image.links().by_name.values().map(|link| of_link(link)).sum::<usize>();
+        sizes.bytes += image.links().mirrors.len() * MIRROR_BYTES;
         sizes
     }
 
@@ -70,6 +76,14 @@ impl Sizes {
             Command::ChangeAccess { changes } => {
                 sizes.bytes = changes.iter().map(|change| of_change(change, image.access())).sum();
             }
+            Command::Link { step: LinkStep::Put { link, .. } } => sizes.bytes = of_link(link),
+            Command::Link { step: LinkStep::Create { sources, creation, .. } } => {
+                sizes = Sizes::added_by(creation, image);
+                sizes.bytes += sources.len() * MIRROR_BYTES;
+            }
+            Command::Link { step: LinkStep::Adopt(mirrors) } => {
+                sizes.bytes = mirrors.len() * MIRROR_BYTES
+            }
             _ => {}
         }
         sizes
@@ -84,6 +98,10 @@ impl Sizes {
 pub(crate) fn of_whole_topic(topic: &Topic) -> usize {
     let configs: usize = topic.configs.iter().map(of_config).sum();
     of_topic(&topic.name) + configs + topic.partitions.len() * PARTITION_BYTES
+}
+
+fn of_link(link: &Link) -> usize {
+    THING_BYTES + link.texts().map(String::len).into_iter().sum::<usize>()
 }
 
 fn of_topic(name: &str) -> usize {

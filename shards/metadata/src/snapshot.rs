@@ -20,6 +20,7 @@
 //!   bytes per second of moves u64                                           from version 5 on
 //!   restore (restore.rs)                                                    in version 6
 //!   option<restore>, mark (backup_mark.rs)                                  in version 7
+//!   option<restore>, option<mark>, list<{name str, link}>, list<mirror> (links.rs)   in version 8
 //! ```
 //! The frame around the body (magic, version, length, checksum) stays as it is in later versions,
 //! so that an older release can report the version that it found. The checksum is verified before
@@ -41,11 +42,12 @@ use super::command::{
 use super::healing::Healing;
 use super::ids::{GroupId, NodeId, ReplicaId, Term};
 use super::image::{Broker, Configs, Image, Move, Partition, Replica, Topic, Topics};
+use super::links::Links;
 use super::restore::Restore;
 use super::state::State;
 
 /// The newest version that this build writes. It reads this one and all before.
-pub const SNAPSHOT_VERSION: u32 = 7;
+pub const SNAPSHOT_VERSION: u32 = 8;
 /// The first version that says which nodes are leaving.
 const HAS_LEAVING: u32 = 2;
 /// The first version with users, ACLs and quotas. A state without any is written in the version
@@ -59,6 +61,8 @@ const HAS_HEALING: u32 = 5;
 const HAS_RESTORE: u32 = 6;
 /// It is written once there is a backup mark, which needs format level 6.
 const HAS_MARK: u32 = 7;
+/// It is written while there is a link, which needs format level 8.
+const HAS_LINKS: u32 = 8;
 
 const MAGIC: &[u8; 8] = b"CHRMETA\n";
 
@@ -69,6 +73,7 @@ impl State {
         self.encode_body(&mut body);
         let access = self.image.access.as_changes();
         let version = match self.image.format_level {
+            _ if !self.image.links.by_name.is_empty() => HAS_LINKS,
             _ if self.backup_mark.is_some() => HAS_MARK,
             _ if self.image.restore.is_some() => HAS_RESTORE,
             0 if access.is_empty() => HAS_LEAVING,
@@ -89,7 +94,13 @@ impl State {
             body.bool(self.image.restore.is_some());
         }
         self.image.restore.iter().for_each(|restore| restore.write(&mut body));
+        if version >= HAS_LINKS {
+            body.bool(self.backup_mark.is_some());
+        }
         self.backup_mark.iter().for_each(|mark| mark.write(&mut body));
+        if version >= HAS_LINKS {
+            self.image.links.write(&mut body);
+        }
         let body = body.finish();
         let mut w = Writer::default();
         w.raw(MAGIC);
@@ -237,8 +248,11 @@ fn decode_body(r: &mut Fields<'_>, version: u32) -> Result<State, DecodeError> {
     if version == HAS_RESTORE || (version >= HAS_MARK && r.bool()?) {
         image.restore = Some(Arc::new(Restore::read(r)?));
     }
-    let backup_mark =
-        (version >= HAS_MARK).then(|| BackupMark::read(r).map(Arc::new)).transpose()?;
+    let has_mark = version == HAS_MARK || (version >= HAS_LINKS && r.bool()?);
+    let backup_mark = has_mark.then(|| BackupMark::read(r).map(Arc::new)).transpose()?;
+    if version >= HAS_LINKS {
+        image.links = Arc::new(Links::read(r)?);
+    }
     let image = Arc::new(image);
     Ok(State { image, next_group, next_replica, next_producer_id, first_term, backup_mark })
 }

@@ -151,6 +151,7 @@ impl State {
             Command::LimitMoves { bytes_per_second } => Ok(self.limit_moves(bytes_per_second)),
             Command::Restore { step } => self.take_restore_step(step),
             Command::MarkBackup { mark } => Ok(self.mark_backup(mark)),
+            Command::Link { step } => self.take_link_step(step, now_ms),
         }
     }
 
@@ -422,6 +423,7 @@ impl State {
         Arc::make_mut(&mut self.change().topics).remove(&topic);
         topic.partitions.iter().for_each(|partition| self.forget_ruler(partition.group));
         self.end_restore_of(id);
+        self.forget_mirror(id);
         self.pass_epochs();
         Ok(())
     }

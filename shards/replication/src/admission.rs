@@ -100,7 +100,7 @@ mod tests {
         type Change = fn(&mut Hello);
         let wrong: [(Change, Refusal); 9] = [
             (
-                |hello| (hello.version_min, hello.version_max) = (VERSION_MAX + 1, 9),
+                |hello| (hello.version_min, hello.version_max) = (VERSION_MAX + 1, u16::MAX),
                 Refusal::Version,
             ),
             (|hello| hello.identity = identity(1, 1, Some(7)), Refusal::Myself),

@@ -79,6 +79,7 @@ impl From<MetaError> for Refusal {
             | E::ReplicasChanged
             | E::RestoreIsRunning
             | E::HasTopics
+            | E::Link(_)
             | E::AlreadyFounded
             | E::NotFounded
             | E::NoMember(_)

@@ -25,6 +25,7 @@ pub mod group_settings;
 mod kept;
 mod layers;
 pub mod leader_racks;
+mod link_sources;
 pub mod options;
 mod security;
 pub mod timings;
@@ -44,6 +45,7 @@ pub use file_option::{file_option, FileOption};
 pub use kept::KeptLimits;
 pub use layers::{BrokerView, Source, Synonym};
 pub use leader_racks::LeaderRacks;
+pub use link_sources::{LinkSource, LinkSources};
 pub use options::{
     Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,
     HealingOptions, Method, Options, PeerOptions, ReplicationOptions,

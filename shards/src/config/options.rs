@@ -13,7 +13,7 @@ use metadata::NodeId;
 use wal::{Flush, WalOptions};
 
 use crate::config::{
-    timings, BucketOptions, ConsoleUrl, KeptLimits, SecurityOptions, Settings, Timings,
+    timings, BucketOptions, ConsoleUrl, KeptLimits, LinkSources, SecurityOptions, Settings, Timings,
 };
 
 /// How the write-ahead log makes a frame durable.
@@ -286,6 +286,8 @@ pub struct Options {
     pub bucket: Option<BucketOptions>,
     /// For [`Method::Provider`] with AWS.
     pub aws_signer: Option<Arc<dyn rt::AwsSigner>>,
+    /// None: this node cannot reach the source of any link.
+    pub link_sources: Option<Arc<dyn LinkSources>>,
 }
 
 impl Options {
@@ -370,6 +372,7 @@ impl Options {
             io_backend_reason: "configured",
             bucket: None,
             aws_signer: None,
+            link_sources: None,
         }
     }
 }

@@ -195,6 +195,7 @@ fn a_topic_resolves_to_typed_values() {
     let expected = TopicConfig {
         is_backed_up: true,
         is_restoring: false,
+        link: None,
         tiering: super::Tiering {
             is_enabled: false,
             is_paused: false,

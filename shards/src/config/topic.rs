@@ -3,6 +3,8 @@
 //! Pure functions, any shard. A partition resolves its [`TopicConfig`] when its topic's or the
 //! brokers' configuration changes (`Topic::configs_version`, `Image::broker_configs_version`).
 
+use std::sync::Arc;
+
 use log::CompactionConfig;
 use metadata::{Configs, Image, NodeId};
 
@@ -41,6 +43,15 @@ pub struct TopicConfig {
     pub tiering: Tiering,
     /// No setting: see [`metadata::Image::is_restoring`].
     pub is_restoring: bool,
+    /// No setting: the link of which this topic is a mirror.
+    pub link: Option<Arc<str>>,
+}
+
+impl TopicConfig {
+    /// Whether a restore or a link writes the topic's records and moves its log start, instead of clients and retention.
+    pub fn is_imported(&self) -> bool {
+        self.is_restoring || self.link.is_some()
+    }
 }
 
 /// Which records may be deleted. If neither is set, all records are kept.
@@ -238,6 +249,7 @@ impl TopicConfig {
                 local_retention_bytes: local("retention.bytes"),
             },
             is_restoring: false,
+            link: None,
             cleanup: CleanupPolicy { delete: has("delete"), compact: has("compact") },
             compaction: CompactionConfig {
                 dirty_ratio: value("min.cleanable.dirty.ratio").parse().unwrap_or_default(),

@@ -184,12 +184,10 @@ async fn read_partition(
     match read {
         Ok(answer) => {
             found.records = answer.batches;
-            if answer.from_disk {
-                // Only a filler at the end tells the consumer something: where to continue.
-                let last = found.records.pop();
-                found.records.retain(|batch| !is_filler(batch));
-                found.records.extend(last);
-            }
+            // Only a filler at the end tells the consumer something: where to continue.
+            let last = found.records.pop();
+            found.records.retain(|batch| !is_filler(batch));
+            found.records.extend(last);
             if item.read_committed && !found.records.is_empty() {
                 found.aborted =
                     partition.borrow().aborted_between(request.from.0, answer.next_offset.0);

@@ -19,7 +19,7 @@ pub mod login_rate;
 mod member_requests;
 mod moves;
 pub mod orders;
-pub(crate) mod parameters;
+pub mod parameters;
 mod rebalance;
 mod recovery;
 mod upgrade;

@@ -6,6 +6,8 @@
 //! the partition's state. When an append returns, the batch is proposed: its order among all
 //! appends of the partition is fixed, and the caller waits for its commit.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use net::batch::{Batch, BatchHeader};
 use net::builder::Marker;
@@ -67,6 +69,8 @@ pub enum AppendError {
     NoSpace,
     #[error("the topic is being restored from the bucket")]
     Restoring,
+    #[error("the topic is a mirror of link {0}, and takes no records until `chronik-server link promote {0}`")]
+    Mirror(Arc<str>),
     /// There is no room at the moment.
     #[error("the write-ahead log cannot accept more data now: {0}")]
     Full(Full),
@@ -94,6 +98,7 @@ impl AppendError {
             AppendError::Full(_)
             | AppendError::NoMajority
             | AppendError::Restoring
+            | AppendError::Mirror(_)
             | AppendError::TooManyProducers
             | AppendError::NodeHasTooManyProducers
             | AppendError::TooManyAborted
@@ -130,7 +135,9 @@ impl Partition {
     pub fn append_of_client(&mut self, batch: &Batch) -> Result<Appended, AppendError> {
         self.check_open()?;
         match self.lacks_space() {
-            _ if self.config.is_restoring => Err(AppendError::Restoring),
+            _ if self.is_imported => {
+                Err(self.config.link.clone().map_or(AppendError::Restoring, AppendError::Mirror))
+            }
             true => Err(AppendError::NoSpace),
             false => self.append(batch),
         }
@@ -142,7 +149,7 @@ impl Partition {
         info.is_some_and(|info| self.producers.may_lack_earlier(&info))
     }
 
-    fn lacks_space(&self) -> bool {
+    pub(crate) fn lacks_space(&self) -> bool {
         let group = self.identity.owner.group;
         let voters = || self.groups.membership(group).map_or(Vec::new(), |it| it.voters);
         let replicas = self.successors.as_ref().filter(|_| self.is_replicated());

@@ -92,6 +92,8 @@ pub struct Partition {
     identity: Identity,
     groups: Groups,
     config: Arc<TopicConfig>,
+    /// See [`TopicConfig::is_imported`]. With this copy, a produce makes one test.
+    is_imported: bool,
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
@@ -164,6 +166,7 @@ impl Partition {
             producers_share: allowances.producers.share(0),
             aborted_share: allowances.aborted.share(0),
             groups: groups.clone(),
+            is_imported: config.is_imported(),
             config,
             next_offset: log.log_end().0,
             // Raft delivers only what follows, which may be nothing for a long time.
@@ -320,6 +323,7 @@ impl Partition {
             segments.segment_bytes = segments.segment_bytes.min(INTERNAL_SEGMENT_MAX_BYTES);
         }
         self.log.set_config(segments);
+        self.is_imported = config.is_imported();
         let was_tiered = std::mem::replace(&mut self.config, config).tiering.is_enabled;
         self.follow_tiering(was_tiered);
     }

@@ -93,7 +93,7 @@ impl Partition {
         }
     }
 
-    /// Appends a batch that a restore has read, without the checks of its producer.
+    /// Appends a batch that a restore or a link has read, without the checks of its producer.
     ///
     /// # Panics
     /// If it does not have the next offset.

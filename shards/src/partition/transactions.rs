@@ -26,6 +26,7 @@ const FROM_ZERO_MAX: usize = 1024;
 pub struct Ticket {
     term: Term,
     index: Index,
+    omitted: u64,
 }
 
 /// What a leader knows besides its log, by producer id. It is dropped when the term ends.
@@ -37,6 +38,8 @@ pub(super) struct Admissions {
     from_zero: BTreeMap<i64, i16>,
     /// The coordinator epoch and serial number of the last marker.
     decided: BTreeMap<i64, (i32, u64)>,
+    /// How many markers a mirror has not written. Each voids all tickets.
+    omitted: u64,
 }
 
 impl Partition {
@@ -99,6 +102,9 @@ impl Partition {
     /// `None` if the producer may write to its transaction without a question to the coordinator.
     pub fn ticket(&self, producer: Producer) -> Result<Option<Ticket>, AppendError> {
         let (term, status) = (self.check_open()?, self.producers.status(producer.id));
+        if let Some(link) = &self.config.link {
+            return Err(AppendError::Mirror(link.clone()));
+        }
         if status.is_some_and(|status| producer.epoch < status.epoch) {
             return Err(AppendError::FencedProducer);
         }
@@ -106,13 +112,15 @@ impl Partition {
             status.is_some_and(|it| it.open_since.is_some() && it.epoch == producer.epoch);
         let may_write =
             is_open || self.admissions.admitted.get(&producer.id) == Some(&producer.epoch);
-        Ok((!may_write).then(|| Ticket { term, index: self.producers.last_index() }))
+        let omitted = self.admissions.omitted;
+        Ok((!may_write).then(|| Ticket { term, index: self.producers.last_index(), omitted }))
     }
 
     /// The coordinator has confirmed that this partition is in the producer's transaction. Nothing
     /// happens if the ticket is void.
     pub fn admit(&mut self, producer: Producer, ticket: Ticket) {
         if self.check_open() == Ok(ticket.term)
+            && ticket.omitted == self.admissions.omitted
             && !self.producers.has_changed_since(producer.id, ticket.index)
         {
             self.admissions.admitted.insert(producer.id, producer.epoch);
@@ -154,6 +162,14 @@ impl Partition {
         let Decision { producer, marker, coordinator_epoch, serial } = decision;
         self.check_open().map_err(|_| MarkerError::Unavailable)?;
         match self.producers.status(producer.id) {
+            // A transaction may have added a mirror, but has written nothing to it. Its coordinator must not wait.
+            known
+                if self.config.link.is_some() && known.is_none_or(|it| it.open_since.is_none()) =>
+            {
+                self.admissions.admitted.remove(&producer.id);
+                self.admissions.omitted += 1;
+                return Ok(false);
+            }
             Some(known) if producer.epoch < known.epoch => return Err(MarkerError::ProducerFenced),
             Some(known) if coordinator_epoch < known.coordinator_epoch => {
                 return Err(MarkerError::CoordinatorFenced(known.coordinator_epoch))
@@ -170,7 +186,7 @@ impl Partition {
             BatchBuilder::marker(marker, producer.id, producer.epoch, coordinator_epoch, now_ms);
         self.append_of_client(&batch.expect("a marker has one short record"))
             .map_err(|_| MarkerError::Unavailable)?;
-        let Admissions { admitted, from_zero, decided } = &mut self.admissions;
+        let Admissions { admitted, from_zero, decided, .. } = &mut self.admissions;
         admitted.remove(&producer.id);
         from_zero.remove(&producer.id);
         decided.extend((serial > 0).then_some((producer.id, (coordinator_epoch, serial))));

@@ -188,7 +188,7 @@ impl Broker {
     }
 
     /// Looks at it without touching the reference count, which all shards share.
-    pub(crate) fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
+    pub fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
         look(&self.inner.image.borrow())
     }
 
@@ -437,7 +437,8 @@ impl Broker {
         self.inner.topic_configs.borrow().get(&topic).cloned()
     }
 
-    pub(crate) fn reserved_producer_ids(&self) -> &RefCell<ProducerIdBlock> {
+    /// The producer ids that this shard assigns next.
+    pub fn reserved_producer_ids(&self) -> &RefCell<ProducerIdBlock> {
         &self.inner.producer_ids
     }
 

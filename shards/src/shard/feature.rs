@@ -177,7 +177,8 @@ impl Broker {
         self.features().archive.get().map(Box::as_ref)
     }
 
-    pub(crate) fn keeps_clients_out(&self) -> bool {
+    /// Whether the cluster is being restored, or may have to be.
+    pub fn keeps_clients_out(&self) -> bool {
         self.archive().is_some_and(|archive| archive.keeps_clients_out(self))
     }
 }

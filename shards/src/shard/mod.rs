@@ -26,6 +26,6 @@ pub use coordination::{admission, leader_calls, markers};
 pub use disks::returned::set_aside_superseded;
 pub use leaders::leader_moves;
 pub use nodes::orders;
-pub use replicas::{partition_table, placement, storage};
+pub use replicas::{import, partition_table, placement, storage};
 
 pub use crate::compat::shard::*;

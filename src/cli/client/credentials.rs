@@ -35,12 +35,17 @@ pub type Brokers = Result<Option<String>, Failure>;
 /// Reads the file for all connections of this process. A relative path in it starts at `folder`, or else at the
 /// file's own folder.
 pub fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
+    let (credentials, brokers) = read(file, folder)?;
+    CREDENTIALS.get_or_init(|| Arc::new(credentials));
+    Ok(brokers)
+}
+
+/// The same for a second cluster.
+pub fn read(file: &Path, folder: &Path) -> Result<(Credentials, Brokers), Failure> {
     let wrong = |reason: String| Failure::new(Exit::Usage, format!("{}: {reason}", file.display()));
     let bytes = text::bytes(file).map_err(|error| wrong(error.to_string()))?;
     let set = Properties { all: properties::parse(&bytes), file, folder };
-    let credentials = set.credentials().map_err(wrong)?;
-    CREDENTIALS.get_or_init(|| Arc::new(credentials));
-    Ok(set.brokers().map_err(wrong))
+    Ok((set.credentials().map_err(wrong)?, set.brokers().map_err(wrong)))
 }
 
 /// Those of the file, or none.

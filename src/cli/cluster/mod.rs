@@ -5,7 +5,7 @@
 mod leaders;
 mod members;
 pub(super) mod progress;
-mod rebalance;
+pub mod rebalance;
 mod removal;
 mod status;
 mod upgrade;

@@ -67,7 +67,7 @@ pub fn command() -> Command {
 }
 
 /// Bytes in a second: `50MiB`, or `50 MiB/s`.
-fn rate(text: &str) -> Result<u64, Unreadable> {
+pub fn rate(text: &str) -> Result<u64, Unreadable> {
     let size = text.trim().strip_suffix("/s").unwrap_or(text);
     u64::try_from(amounts::bytes(size)?).map_err(|_| Unreadable::Size(text.into()))
 }

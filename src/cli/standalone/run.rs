@@ -26,6 +26,7 @@ use super::force;
 use super::port::{PortClaim, Use};
 use super::screen::Screen;
 use crate::cli::doctor::machine::file_system_warning;
+use crate::cli::link::sources::SourceFiles;
 use crate::config::{self, Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
@@ -534,6 +535,7 @@ fn broker_options(
         partition_series_max: config.partition_series_max,
         io_backend_reason: attempt.backend.reason(),
         aws_signer: aws_signer(config)?,
+        link_sources: config.link_sources_dir.clone().map(|it| Arc::new(SourceFiles(it)) as _),
         ..Options::new(NodeId(config.node_id), config.data_dir.clone())
     })
 }

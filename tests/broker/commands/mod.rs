@@ -5,6 +5,7 @@ mod admin;
 mod bench;
 mod inputs;
 mod kafka_settings;
+mod link;
 mod profiles;
 mod records;
 mod reports;

@@ -70,7 +70,7 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     let mut cluster = open_cluster(BEFORE_LEVELS, "cluster-stopped");
     let address = cluster.address(1);
     let shows = |part: &str| cluster_command(&address, &["status"]).1.contains(part);
-    eventually("all are shown", || shows("format level 0; all nodes support level 7"));
+    eventually("all are shown", || shows("format level 0; all nodes support level 8"));
     assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-7\n")));
     let refuses = |arguments: &[&str], reason: &str| {
         let (is_done, said) = cluster_command(&address, &[&["upgrade"], arguments].concat());
@@ -86,12 +86,12 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     assert!((1..=3).all(|node| is_at(cluster.node(node), 0)));
 
     eventually("it is raised", || {
-        cluster_command(&address, &["upgrade"]).1.contains("level 7 now")
+        cluster_command(&address, &["upgrade"]).1.contains("level 8 now")
     });
     eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 7)));
     assert_eq!(
         cluster_command(&address, &["upgrade"]).1,
-        "the cluster is at format level 7 already\n"
+        "the cluster is at format level 8 already\n"
     );
     refuses(&["--level=0"], "never lowered");
     (1..=3).for_each(|node| cluster.node(node).kill());

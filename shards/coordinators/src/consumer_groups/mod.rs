@@ -10,6 +10,7 @@ mod alarms;
 mod compat;
 pub mod consumer_protocol;
 pub mod coordinator;
+pub mod copies;
 mod group;
 pub mod history;
 mod memory;

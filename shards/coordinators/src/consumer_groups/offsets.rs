@@ -64,7 +64,9 @@ impl Coordinator {
                 .map(|(topic, partitions)| {
                     let id = topics(topic);
                     let known = found.and_then(|group| group.offsets.get(topic));
-                    let value = |p: &i32| known?.get(p).filter(|value| value.is_of(id)).cloned();
+                    let value = |p: &i32| {
+                        known?.get(p).filter(|value| value.is_of(id)).map(OffsetValue::shown)
+                    };
                     let pending = found.map(|it| &it.pending_offsets).filter(|it| !it.is_empty());
                     let is_pending =
                         |p: &i32| pending.is_some_and(|it| it.contains_key(&(topic.clone(), *p)));
@@ -81,7 +83,7 @@ impl Coordinator {
                 .map(|(topic, known)| {
                     let id = topics(topic);
                     let known = known.iter().filter(|(_, value)| value.is_of(id));
-                    let partitions = known.map(|(p, value)| (*p, Some(value.clone()))).collect();
+                    let partitions = known.map(|(p, value)| (*p, Some(value.shown()))).collect();
                     FetchedTopic { topic: topic.clone(), partitions, unstable: unstable(topic) }
                 })
                 .filter(|topic| !topic.partitions.is_empty())

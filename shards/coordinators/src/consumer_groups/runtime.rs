@@ -209,6 +209,22 @@ impl Coordinators {
         groups.event(|coordinator, now| coordinator.commit(now, topics, request)).await?
     }
 
+    /// See [`Coordinator::copy_offsets`].
+    pub async fn copy_offsets(
+        &self,
+        partition: i32,
+        group: String,
+        copies: Vec<super::copies::CopiedOffset>,
+    ) -> Result<bool, GroupError> {
+        let (groups, topics) = (self.groups_of(partition)?, &*self.inner.topics);
+        if groups.journal.is_behind() {
+            return Err(GroupError::CoordinatorNotAvailable);
+        }
+        groups
+            .event(|coordinator, now| coordinator.copy_offsets(now, topics, group, copies))
+            .await?
+    }
+
     /// TxnOffsetCommit: the offsets count when the producer's transaction commits. The partition must
     /// have admitted the producer. The outcome for each offset, in order.
     pub async fn commit_in_transaction(

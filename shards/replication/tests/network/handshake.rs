@@ -293,7 +293,8 @@ fn a_good_hello_opens_and_wrong_frames_close() {
     }
     let wrong_shards = Hello { target_shards: 5, target: 4, ..hello(Purpose::Call) };
     assert_eq!(answer_to(wrong_shards), Err(Refusal::Shards));
-    let newer = Hello { version_min: VERSION_MAX + 1, version_max: 9, ..hello(Purpose::Call) };
+    let newer =
+        Hello { version_min: VERSION_MAX + 1, version_max: u16::MAX, ..hello(Purpose::Call) };
     assert_eq!(answer_to(newer), Err(Refusal::Version));
     let unknown =
         Identity { node: NodeId(5), uuid: NodeUuid([5; 16]), ..hello(Purpose::Raft).identity };

@@ -89,7 +89,7 @@ async fn delete_one(
         if partition.config().is_restoring {
             return (ErrorCode::ReplicaNotAvailable, -1);
         }
-        if !partition.config().cleanup.delete {
+        if !partition.config().cleanup.delete || partition.config().link.is_some() {
             return (ErrorCode::PolicyViolation, -1);
         }
         let high_watermark = partition.high_watermark();

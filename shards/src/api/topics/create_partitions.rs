@@ -83,6 +83,11 @@ fn check(
     if topic.is_internal() {
         return refuse(format!("The number of partitions of {name} cannot be changed."));
     }
+    if let Some(mirror) = image.mirror(topic.id) {
+        let message =
+            format!("{name} is a mirror of link {}: add partitions in its source.", mirror.link);
+        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+    }
     let count = asked.count;
     if count == now as i32 {
         return refuse(format!("Topic already has {now} partition(s)."));

@@ -47,7 +47,11 @@ pub async fn handle<A: Admin>(
 /// The topics of a request, in order and without duplicates: what to do, or why it is refused.
 pub(super) type Plan<T> = Vec<(TopicName, Result<T, Refusal>)>;
 
-fn plan<A: Admin>(admin: &A, image: &Image, request: &CreateTopicsRequest) -> Plan<NewTopic> {
+pub(super) fn plan<A: Admin>(
+    admin: &A,
+    image: &Image,
+    request: &CreateTopicsRequest,
+) -> Plan<NewTopic> {
     let config = BrokerConfig::resolve(admin.settings(), image);
     let (view, partitions) =
         (BrokerView::new(admin.settings(), image), asked_partitions(&request.topics, &config));

@@ -7,5 +7,6 @@ pub mod delete_topics;
 pub mod describe_topic_partitions;
 pub mod elect_leaders;
 pub mod metadata;
+pub mod mirrors;
 pub(crate) mod packing;
 pub(crate) mod replica_assignment;

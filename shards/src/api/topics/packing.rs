@@ -8,7 +8,9 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{is_internal, Assignment, Command, Image, NodeId, ShardChoice, SCALING_LEVEL};
+use metadata::{
+    is_internal, Assignment, Command, Image, LinkStep, NodeId, ShardChoice, SCALING_LEVEL,
+};
 use wal::shard_of;
 
 use super::replica_assignment::RECENT_PARTITIONS;
@@ -26,6 +28,11 @@ pub(crate) fn pack(command: Command, image: &Image, shards: u16, pack_max: usize
         Command::CreatePartitions { topics } => {
             let name = |id| image.topic_by_id(id).map_or("", |topic| &*topic.name);
             topics.iter().map(|more| (name(more.topic), &*more.added)).collect()
+        }
+        Command::Link { step: LinkStep::Create { link, sources, creation } } => {
+            let creation = Box::new(pack(Command::clone(creation), image, shards, pack_max));
+            let (link, sources) = (link.clone(), sources.clone());
+            return Command::Link { step: LinkStep::Create { link, sources, creation } };
         }
         _ => return command,
     };

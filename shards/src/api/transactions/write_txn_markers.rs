@@ -91,7 +91,8 @@ async fn write(
 ) -> Result<(), ErrorCode> {
     let partition = broker.find_partition(group)?;
     let status = partition.borrow().producers().status(decision.producer.id);
-    if status.is_none() && !broker.allowances().producers.admits(1, Claimant::New) {
+    let lacks_room = status.is_none() && !broker.allowances().producers.admits(1, Claimant::New);
+    if lacks_room || partition.borrow().config().link.is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     if must_bump

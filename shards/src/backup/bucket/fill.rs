@@ -15,25 +15,20 @@ use backup::{history, Catalog, Error, PartitionKey};
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use coordinators::partition_of;
 use metadata::{Restore, TopicId};
-use net::batch::Batch;
-use net::builder::{BatchBuilder, Marker};
-use net::rewrite::filler;
-use wal::{GroupId, Index, Term};
+use wal::{GroupId, Term};
 
 use super::offsets::{self, Offsets};
 use super::Bucket;
 use crate::config::TopicConfig;
 use crate::partition::control::Control;
-use crate::partition::producers::Expiry;
 use crate::partition::{AppendError, Outcome, Partition, PartitionRef};
 use crate::shard::controller::decided::serve_decided;
+use crate::shard::import::Import;
 use crate::shard::Broker;
 
 /// Between two looks for partitions to fill, and after a failure.
 const PAUSE: Duration = Duration::from_millis(250);
 const FAILED_PAUSE: Duration = Duration::from_secs(2);
-/// While the log has no room.
-const FULL_PAUSE: Duration = Duration::from_millis(5);
 /// Of its notes a shard keeps this many; its log has all.
 const NOTES_MAX: usize = 20;
 
@@ -151,6 +146,18 @@ struct Target {
     first: i64,
 }
 
+impl Target {
+    fn import<'a>(&'a self, broker: &'a Broker) -> Import<'a> {
+        let (partition, term, patience) = (&self.partition, self.term, Duration::MAX);
+        Import { broker, partition, term, goes_on: &|it| it.config().is_restoring, patience }
+    }
+
+    fn name(&self) -> String {
+        let identity = self.partition.borrow().identity().clone();
+        format!("{}-{}", identity.topic, identity.partition)
+    }
+}
+
 impl Fill<'_> {
     fn goes_on(&self) -> bool {
         self.broker.with_image(|image| image.restore().is_some_and(|it| it.id == self.restore.id))
@@ -230,35 +237,38 @@ impl Fill<'_> {
 
     /// `None` if this round leaves the partition out from now on.
     async fn take(&mut self, target: &Target, found: Found) -> Option<()> {
+        let import = target.import(self.broker);
         let batches = match found {
             Found::Batches(batches) => batches,
             Found::Listed(..) => unreachable!("a restore reads the batches"),
             Found::Hole(offsets, error) => {
-                let identity = target.partition.borrow().identity().clone();
-                self.accepts(
-                    &format!("{}-{}", identity.topic, identity.partition),
-                    &offsets,
-                    &error,
-                )
-                .then_some(())?;
-                self.skip_to(target, offsets.start).await?;
+                self.accepts(&target.name(), &offsets, &error).then_some(())?;
+                self.check(target, import.skip_to(offsets.start).await)?;
                 // Their markers may be lost, and the next marker of the same producer would decide for them.
-                self.abort_open(target, offsets.end).await?;
-                return self.skip_to(target, offsets.end).await;
+                self.check(target, import.abort_open(offsets.end).await)?;
+                return self.check(target, import.skip_to(offsets.end).await);
             }
         };
         for batch in batches {
             let (base, end) = (batch.header.base_offset, batch.header.next_offset());
-            self.skip_to(target, base).await?;
+            self.check(target, import.skip_to(base).await)?;
             // Only fillers can reach beyond what was expected.
-            if base < target.partition.borrow().log_end() || end > target.state.end {
-                self.skip_to(target, end.min(target.state.end)).await?;
+            if base < import.log_end() || end > target.state.end {
+                self.check(target, import.skip_to(end.min(target.state.end)).await)?;
             } else {
-                self.append(target, |it| it.append_restored(&batch)).await?;
+                self.check(target, import.append(&batch).await)?;
                 self.bucket.progress.borrow_mut().bytes += batch.bytes.len() as u64;
             }
         }
         Some(())
+    }
+
+    /// `None` if a step has failed. That is no problem if the restore or the term has ended.
+    fn check(&mut self, target: &Target, outcome: Result<(), AppendError>) -> Option<()> {
+        if let Some(error) = outcome.as_ref().err().filter(|it| **it != AppendError::NotLeader) {
+            self.problem = Some(format!("{} takes no records: {error}", target.name()));
+        }
+        outcome.ok()
     }
 
     /// Whether the restore goes on without these records.
@@ -282,98 +292,19 @@ impl Fill<'_> {
 
     /// Returns the wait for the commit of all that the partition has got.
     async fn finish(&mut self, target: &Target) -> Option<crate::partition::Wait> {
-        let PartitionState { start, end, .. } = target.state;
-        self.skip_to(target, end).await?;
-        self.abort_open(target, i64::MAX).await?;
-        // A producer that still runs may have other sequences and epochs by now.
-        let expiry = Control::Expiry(Expiry {
-            leader_ms: self.broker.shard().wall_ms(),
-            up_to: Index(u64::MAX),
-        });
-        let has_producers = !target.partition.borrow().producers().is_empty();
+        let (PartitionState { start, end, .. }, import) =
+            (target.state, target.import(self.broker));
+        self.check(target, import.skip_to(end).await)?;
+        self.check(target, import.abort_open(i64::MAX).await)?;
+        self.check(target, import.forget_producers().await)?;
         let controls = [
-            (has_producers, expiry),
             (start > 0, Control::LogStart(start)),
             (start < target.first, Control::LocalStart(target.first)),
         ];
         for (_, control) in controls.into_iter().filter(|(is_needed, _)| *is_needed) {
-            self.append(target, |it| it.propose_control(control)).await?;
+            self.check(target, import.control(control).await)?;
         }
         Some(target.partition.borrow_mut().wait_for_appended())
-    }
-
-    /// Appends markers for the transactions that are open, as far as there are offsets below `limit`.
-    async fn abort_open(&mut self, target: &Target, limit: i64) -> Option<()> {
-        let appended = target.partition.borrow_mut().wait_for_appended();
-        (appended.await == Outcome::Done).then_some(())?;
-        let open: Vec<_> = target
-            .partition
-            .borrow()
-            .producers()
-            .active()
-            .filter(|it| it.txn_start_offset >= 0)
-            .collect();
-        for producer in open {
-            let (offset, now_ms) =
-                (target.partition.borrow().log_end(), self.broker.shard().wall_ms());
-            let marker = BatchBuilder::marker(
-                Marker::Abort,
-                producer.producer_id,
-                producer.epoch,
-                0,
-                now_ms,
-            );
-            let mut marker: Batch = marker.expect("a marker has one short record");
-            marker.header.place(offset, 0);
-            if offset < limit {
-                self.append(target, |it| it.append_restored(&marker)).await?;
-            }
-        }
-        Some(())
-    }
-
-    async fn skip_to(&mut self, target: &Target, offset: i64) -> Option<()> {
-        loop {
-            let next = target.partition.borrow().log_end();
-            if next >= offset {
-                return Some(());
-            }
-            let batch = filler(next..offset.min(next + i64::from(i32::MAX)), 0);
-            self.append(target, |it| it.append_restored(&batch)).await?;
-        }
-    }
-
-    /// Proposes an entry as soon as there is room, unless the restore or the term has ended.
-    async fn append<T>(
-        &mut self,
-        target: &Target,
-        propose: impl Fn(&mut Partition) -> Result<T, AppendError>,
-    ) -> Option<()> {
-        loop {
-            let outcome = {
-                let mut partition = target.partition.borrow_mut();
-                (partition.config().is_restoring && partition.check_open() == Ok(target.term))
-                    .then_some(())?;
-                if self.broker.is_disk_full() {
-                    Err(AppendError::NoSpace)
-                } else {
-                    propose(&mut partition)
-                }
-            };
-            match outcome {
-                Ok(_) => return Some(()),
-                Err(AppendError::Full(_)) => self.broker.shard().sleep(FULL_PAUSE).await,
-                Err(AppendError::NotLeader) => return None,
-                Err(error) => {
-                    let identity = target.partition.borrow().identity().clone();
-                    self.problem = Some(format!(
-                        "{}-{} takes no records: {error}",
-                        identity.topic, identity.partition
-                    ));
-                    return None;
-                }
-            }
-        }
     }
 
     /// The partitions of the old `__consumer_offsets` that have the groups of these coordinators.

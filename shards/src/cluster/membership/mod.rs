@@ -22,7 +22,7 @@ use crate::shard::Broker;
 pub(crate) const MOVED_PARTITIONS_MAX: usize = 1_000;
 
 /// Whether this node leads `__meta`, and has all that was decided. On shard 0.
-pub(crate) fn decides(broker: &Broker) -> bool {
+pub fn decides(broker: &Broker) -> bool {
     let status = broker.groups().status(META_GROUP);
     status.is_some_and(|status| status.is_leader) && broker.controller().is_current()
 }

@@ -63,6 +63,13 @@ pub(crate) async fn serve_decided(broker: &Broker) {
     }
 }
 
+impl Broker {
+    /// Resolves when this shard serves all metadata that were decided on any node before this call.
+    pub async fn serve_decided(&self) {
+        serve_decided(self).await;
+    }
+}
+
 async fn ask_decided(broker: &Broker) -> Option<Index> {
     let leader = match broker.groups().read_index(META_GROUP).await {
         Ok(index) => return Some(index),

@@ -121,6 +121,7 @@ fn refused(error: partition::AppendError, leads: bool) -> AppendError {
         E::Full(_)
         | E::NoSpace
         | E::Restoring
+        | E::Mirror(_)
         | E::TooManyProducers
         | E::NodeHasTooManyProducers
         | E::TooManyAborted

@@ -1,4 +1,4 @@
-//! Calls to the leader of a partition, on whichever node and shard that is. Transactions and share groups use them.
+//! Calls to the leader of a partition, on whichever node and shard that is. Transactions, share groups and links use them.
 //!
 //! A question begins with the group u64 and the term u64 in which the caller believes it to be led.
 //! A leader of another term does not answer, so a question that was delayed has no effect there.
@@ -30,7 +30,7 @@ pub fn home_of(image: &Image, topic: &str, id: &str) -> Option<(GroupId, i32)> {
 
 /// The question is for the leader and term that are known now, and is sent when the future is
 /// polled. `None` if the leader is not known or does not answer; the call may have had its effect.
-pub(crate) fn ask(
+pub fn ask(
     broker: &Broker,
     group: GroupId,
     kind: u16,
@@ -56,10 +56,7 @@ pub(crate) fn ask(
 }
 
 /// The partition of a question and its further fields, if this shard leads it in that term.
-pub(crate) fn addressed<'a>(
-    broker: &Broker,
-    question: &'a [u8],
-) -> Option<(PartitionRef, &'a [u8])> {
+pub fn addressed<'a>(broker: &Broker, question: &'a [u8]) -> Option<(PartitionRef, &'a [u8])> {
     let mut fields = Fields::new(question);
     let (group, term) = (GroupId(fields.u64().ok()?), Term(fields.u64().ok()?));
     let partition = broker.partition(group).filter(|it| it.borrow().check_open() == Ok(term))?;

@@ -101,6 +101,8 @@ kinds! {
     Backup = "backup", Warning, Node,
         "Run `chronik-server backup status`. Check the object store, the network to it, and the \
          credentials.";
+    Link = "link", Warning, Node,
+        "Run `chronik-server link status`. Mirrors keep their records and serve reads meanwhile.";
 }
 
 /// Something that an operator must look after.
@@ -148,6 +150,11 @@ impl Problem {
         let (name, severity, _, remedy) = kind.row();
         let remedy = remedy.replace("{node}", &node.map_or(String::new(), |it| it.to_string()));
         Problem { kind: name.to_owned(), severity, node, text, remedy }
+    }
+
+    /// What is wrong with a link, as the controller on this node sees it.
+    pub fn of_link(node: NodeId, text: String) -> Problem {
+        Problem::new(Kind::Link, Some(node), text)
     }
 
     pub(crate) fn is(&self, kind: Kind) -> bool {

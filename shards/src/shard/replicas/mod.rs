@@ -1,6 +1,7 @@
 //! The replicas on this shard: how they are opened, stored, kept up and compacted.
 
 pub(crate) mod compaction;
+pub mod import;
 pub mod partition_table;
 pub mod placement;
 pub(crate) mod producer_calls;

@@ -202,6 +202,7 @@ impl Broker {
             if !same || defaults_changed {
                 let config = TopicConfig {
                     is_restoring: new.is_restoring(topic),
+                    link: new.mirror(topic.id).map(|mirror| mirror.link.clone()),
                     ..TopicConfig::resolve(&topic.configs, &view)
                 };
                 configs.insert(topic.id, Arc::new(config));

@@ -75,7 +75,7 @@ async fn expire_records(
 ) {
     let (log, remote, topic) = {
         let partition = partition.borrow();
-        if !partition.is_leader() || partition.config().is_restoring {
+        if !partition.is_leader() || partition.config().is_imported() {
             return;
         }
         (partition.log().clone(), partition.remote(), partition.config().clone())

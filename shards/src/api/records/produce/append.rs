@@ -70,7 +70,7 @@ async fn still_leads(broker: &Broker, group: GroupId) -> bool {
 }
 
 /// Reports the failures of a leader that are not the client's fault. The health checks find a small
-/// ISR, full disks and restores in the partition's state.
+/// ISR, full disks, restores and mirrors in the partition's state.
 fn note_health(broker: &Broker, group: GroupId, answer: &PartitionAnswer, arrived: rt::Instant) {
     let (failures, operation) = (&broker.stats().failures, Operation::Produce(group));
     if answer.error.is_none() {
@@ -86,7 +86,7 @@ fn note_health(broker: &Broker, group: GroupId, answer: &PartitionAnswer, arrive
     };
     let seems_writable = |partition: PartitionRef| {
         let partition = partition.borrow();
-        partition.is_leader() && partition.has_min_in_sync() && !partition.config().is_restoring
+        partition.is_leader() && partition.has_min_in_sync() && !partition.config().is_imported()
     };
     if is_brokers_fault && broker.partition(group).is_some_and(seems_writable) {
         let message = answer.explanation.as_ref().and_then(|it| it.message.as_deref());

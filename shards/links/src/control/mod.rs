@@ -1,0 +1,176 @@
+//! What the controller does for links, on shard 0.
+//!
+//! Each link has two tasks. One asks the source (`watch.rs`). The other takes the steps that need no source
+//! (`promotion.rs`), so that a source that hangs cannot delay a forced promotion. All that must survive the controller
+//! is in `__meta`, and each update names the attempt that it has seen.
+
+pub(crate) mod coordinator;
+mod creation;
+mod groups;
+pub(crate) mod orders;
+mod promotion;
+pub(crate) mod status;
+mod topics;
+mod watch;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rt::Instant;
+use shards::coordinators::pattern::Pattern;
+use shards::metadata::{Command, Image, LinkStep, Mirror, TopicId};
+use shards::Broker;
+
+use crate::copy::report::{Report, Reports};
+use crate::documents::GroupStatus;
+use crate::Links;
+
+const PAUSE: Duration = Duration::from_millis(100);
+const PROBLEMS_INTERVAL: Duration = Duration::from_secs(1);
+/// A mirror may be behind for this long, however short `delete.retention.ms` is.
+const TOMBSTONES_MIN_MS: i64 = 60_000;
+
+/// What the controller has learnt about one link.
+pub(crate) struct View {
+    name: Arc<str>,
+    seen: RefCell<Seen>,
+}
+
+#[derive(Default)]
+struct Seen {
+    /// Why the last pass has failed, and since when passes fail.
+    failure: Option<(Instant, String)>,
+    /// Why the last promotion was taken back.
+    setback: Option<String>,
+    /// By topic.
+    skipped: BTreeMap<String, String>,
+    /// Why a mirror lacks partitions or configurations of its source.
+    outdated: BTreeMap<TopicId, String>,
+    sources: BTreeMap<TopicId, Ends>,
+    groups: BTreeMap<String, GroupStatus>,
+    reports: Reports,
+}
+
+/// The end offsets of a mirror's source.
+struct Ends {
+    /// The last ones that were seen, by partition.
+    offsets: Vec<Option<i64>>,
+    /// When the last pass began that has got all of them, and when the first one ended that has got the same.
+    still: Option<(Instant, Instant)>,
+    /// Why the last pass has not got all of them.
+    failure: Option<String>,
+    /// As in [`Mirror`], where they are stored from time to time.
+    synced_ms: i64,
+    may_lack_tombstones: bool,
+    /// Earlier ends with their time, which becomes `synced_ms` when the mirror reaches them.
+    goal: Option<(i64, Vec<Option<i64>>)>,
+}
+
+/// Runs for as long as shard 0 lives.
+pub(crate) async fn run(broker: Broker) {
+    let (links, shard, mut tasks) = (Links::of(&broker), broker.shard(), BTreeMap::new());
+    let mut problems_at = shard.now();
+    loop {
+        let is_idle = broker.with_image(|image| image.links().by_name.is_empty());
+        shard.sleep(if is_idle { crate::copy::IDLE_PAUSE } else { PAUSE }).await;
+        let (image, decides) = (broker.image(), shards::decides(&broker));
+        links
+            .views
+            .borrow_mut()
+            .retain(|name, _| decides && image.links().by_name.contains_key(name));
+        for name in image.links().by_name.keys().filter(|_| decides) {
+            View::of(&broker, name);
+        }
+        let views = links.views.borrow().clone();
+        tasks.retain(|name, (view, _)| views.get(name).is_some_and(|it| Rc::ptr_eq(it, view)));
+        for (name, view) in &views {
+            tasks.entry(name.clone()).or_insert_with(|| {
+                let watching = shard.spawn(watch::run(broker.clone(), view.clone()));
+                (
+                    view.clone(),
+                    [watching, shard.spawn(promotion::run(broker.clone(), view.clone()))],
+                )
+            });
+        }
+        if shard.now() >= problems_at {
+            problems_at = shard.now() + PROBLEMS_INTERVAL;
+            publish_problems(&broker, views.values()).await;
+        }
+    }
+}
+
+async fn publish_problems(broker: &Broker, views: impl Iterator<Item = &Rc<View>>) {
+    let text = |view: &Rc<View>| {
+        Some(format!("link {}: {}", view.name, status::of(broker, view)?.problem?))
+    };
+    let (problems, before) =
+        (Vec::from_iter(views.filter_map(text)), Links::of(broker).problems.borrow().clone());
+    if problems.len() > before.len() {
+        problems
+            .iter()
+            .filter(|it| !before.contains(it))
+            .for_each(|problem| tracing::warn!("{problem}"));
+    }
+    if problems != before {
+        let store = move |broker: Broker| {
+            std::future::ready(Links::of(&broker).problems.replace(problems.clone()))
+        };
+        broker.call_all(store).await;
+    }
+}
+
+impl View {
+    fn of(broker: &Broker, name: &Arc<str>) -> Rc<View> {
+        let new = || Rc::new(View { name: name.clone(), seen: RefCell::default() });
+        Links::of(broker).views.borrow_mut().entry(name.clone()).or_insert_with(new).clone()
+    }
+}
+
+/// The report for each partition of a mirror, if its leader knows the mirror's present state.
+fn reports_of<'a>(image: &Image, mirror: &Mirror, reports: &'a Reports) -> Vec<Option<&'a Report>> {
+    let partitions =
+        image.topic_by_id(mirror.topic).into_iter().flat_map(|topic| &topic.partitions);
+    partitions
+        .map(|it| reports.get(&it.group).filter(|report| report.attempt == mirror.attempt))
+        .collect()
+}
+
+/// The ends of a mirror, if all its leaders have done what its stage asks for.
+fn done(image: &Image, mirror: &Mirror, reports: &Reports) -> Option<Vec<i64>> {
+    let end = |report: Option<&Report>| report.filter(|it| it.is_done).map(|it| it.end);
+    reports_of(image, mirror, reports).into_iter().map(end).collect()
+}
+
+/// For how long a mirror may be behind before its source may remove tombstones and markers that it lacks.
+fn tombstones_kept_ms(broker: &Broker, mirror: &Mirror) -> Option<i64> {
+    let config = broker.topic_config(mirror.topic).filter(|config| config.cleanup.compact)?;
+    Some(config.compaction.delete_retention_ms.max(TOMBSTONES_MIN_MS))
+}
+
+async fn submit(broker: &Broker, step: LinkStep) -> Result<(), String> {
+    let submitting =
+        shards::api::Admin::submit(broker, Command::Link { step }, Duration::from_secs(20));
+    submitting.await.map(drop).map_err(|error| error.to_string())
+}
+
+/// The names that one expression includes and another does not exclude.
+struct Selection(Pattern, Pattern);
+
+impl Selection {
+    fn new(included: &str, excluded: &str) -> Result<Selection, String> {
+        let compile = |expression: &str| {
+            let mistake = || {
+                format!("`{expression:.100}` is not a regular expression, or is too large; `.*` matches all names")
+            };
+            Pattern::new(expression).ok_or_else(mistake)
+        };
+        Ok(Selection(compile(included)?, compile(excluded)?))
+    }
+
+    fn has(&self, name: &str) -> bool {
+        !name.is_empty() && self.0.matches(name) && !self.1.matches(name)
+    }
+}

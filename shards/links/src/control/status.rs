@@ -1,0 +1,143 @@
+//! Describes a link from what the controller has seen. The command, the metrics and the health check all use this.
+
+use std::time::Duration;
+
+use shards::metadata::{Image, Link, Mirror, Stage};
+use shards::Broker;
+
+use super::{reports_of, Ends, Seen, View};
+use crate::documents::{Filter, LinkStatus, MirrorStatus, PartitionStatus, Skipped};
+
+/// A shorter failure of the source is no problem.
+const FAILURE_SHOWN_AFTER: Duration = Duration::from_secs(5);
+
+/// `None` if the link was deleted.
+pub(crate) fn of(broker: &Broker, view: &View) -> Option<LinkStatus> {
+    let (image, seen) = (broker.image(), view.seen.borrow());
+    let link = image.links().by_name.get(&view.name)?;
+    let mut mirrors = Vec::from_iter(
+        image.links().of(&view.name).map(|it| of_mirror(broker, &image, &seen, (link, it))),
+    );
+    mirrors.sort_by(|a, b| a.topic.cmp(&b.topic));
+    let skipped = seen
+        .skipped
+        .iter()
+        .map(|(topic, why)| Skipped { topic: topic.clone(), reason: why.clone() });
+    let lasts =
+        |(since, _): &&(rt::Instant, String)| *since + FAILURE_SHOWN_AFTER <= broker.shard().now();
+    let failure =
+        seen.failure.as_ref().filter(|_| !link.is_paused).filter(lasts).map(|(_, why)| why.clone());
+    let of_mirrors = || {
+        mirrors.iter().find_map(|it| Some(format!("topic {}: {}", it.topic, it.problem.as_ref()?)))
+    };
+    let of_skipped = || {
+        seen.skipped
+            .first_key_value()
+            .map(|(topic, why)| format!("topic {topic} is not copied: {why}"))
+    };
+    let of_groups = || {
+        seen.groups
+            .values()
+            .find_map(|it| Some(format!("group {:.200}: {}", it.group, it.problem.as_ref()?)))
+    };
+    Some(LinkStatus {
+        name: view.name.to_string(),
+        source_cluster_id: link.source_cluster.clone(),
+        paused: link.is_paused,
+        topic_filter: Filter {
+            include: link.topics.clone(),
+            exclude: link.excluded_topics.clone(),
+        },
+        group_filter: Filter {
+            include: link.groups.clone(),
+            exclude: link.excluded_groups.clone(),
+        },
+        bytes_per_second: link.bytes_per_second,
+        problem: failure
+            .or_else(of_mirrors)
+            .or_else(of_skipped)
+            .or_else(of_groups)
+            .map(|it| net::text::line(&it).into_owned()),
+        skipped: skipped.collect(),
+        groups: seen.groups.values().cloned().collect(),
+        mirrors,
+    })
+}
+
+pub(super) fn may_lack_tombstones(broker: &Broker, seen: &Seen, mirror: &Mirror) -> bool {
+    seen.sources
+        .get(&mirror.topic)
+        .unwrap_or(&Ends::new(mirror))
+        .may_lack_tombstones(broker, mirror)
+}
+
+fn of_mirror(
+    broker: &Broker,
+    image: &Image,
+    seen: &Seen,
+    (link, mirror): (&Link, &Mirror),
+) -> MirrorStatus {
+    let (source, reports) =
+        (seen.sources.get(&mirror.topic), reports_of(image, mirror, &seen.reports));
+    let source_ends =
+        source.filter(|_| mirror.stage != Stage::Refused).map_or(&[][..], |it| &it.offsets);
+    let partition = |number: usize| {
+        let report = reports.get(number).copied().flatten();
+        let end = match number < reports.len().max(mirror.ends.len()) {
+            true => mirror.ends.get(number).copied().or(report.map(|it| it.end)),
+            false => Some(0),
+        };
+        let open_transactions = report.map_or(Vec::new(), |it| it.open.clone());
+        PartitionStatus {
+            partition: number as i32,
+            end,
+            source_end: source_ends.get(number).copied().flatten(),
+            open_transactions,
+        }
+    };
+    let mut details = Vec::from_iter((0..reports.len().max(source_ends.len())).map(partition));
+    let lag_of = |it: &PartitionStatus| Some(it.source_end?.saturating_sub(it.end?).max(0));
+    let lag = details.iter().try_fold(0, |sum: i64, it| Some(sum.saturating_add(lag_of(it)?)));
+    details.retain(|it| lag_of(it).is_some_and(|lag| lag > 0) || !it.open_transactions.is_empty());
+    let late = details.iter().find(|_| mirror.stage == Stage::Promoted).and_then(|it| {
+        let (number, first, last) = (it.partition, it.end?, it.source_end? - 1);
+        Some(format!(
+            "the source has records that were not copied, such as the offsets {first} to {last} of partition {number}: \
+             stop their producer, and save them with `consume`"
+        ))
+    });
+    let of_leaders = || reports.iter().find_map(|it| it.as_ref()?.problem.clone());
+    let of_copying = || {
+        of_leaders()
+            .or_else(|| seen.outdated.get(&mirror.topic).cloned())
+            .filter(|_| mirror.stage.is_mirror())
+    };
+    let synced_ms = source.map_or(mirror.synced_ms, |it| it.synced_ms);
+    MirrorStatus {
+        topic: mirror.name.to_string(),
+        state: state(link, mirror).to_owned(),
+        partitions: reports.len(),
+        lag: lag.filter(|_| mirror.stage.is_mirror()),
+        lag_seconds: mirror
+            .stage
+            .is_mirror()
+            .then(|| (broker.shard().wall_ms() - synced_ms).max(0) / 1000),
+        may_lack_tombstones: may_lack_tombstones(broker, seen, mirror),
+        problem: late
+            .or(mirror.stopped.clone().filter(|_| mirror.stage != Stage::Promoted))
+            .or_else(of_copying),
+        details,
+    }
+}
+
+fn state(link: &Link, mirror: &Mirror) -> &'static str {
+    match mirror.stage {
+        Stage::Adopting => "adopting",
+        Stage::Refused => "refused",
+        Stage::Following if mirror.stopped.is_some() => "stopped",
+        Stage::Following if link.is_paused => "paused",
+        Stage::Following => "following",
+        Stage::Halted | Stage::Forced | Stage::Closing => "promoting",
+        Stage::Promoted => "promoted",
+    }
+}

@@ -1,0 +1,277 @@
+//! Gives the mirrors of a link the topics, partitions and configurations of the source. It never deletes a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::text;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::DescribeConfigsRequest;
+use shards::api::topics::mirrors;
+use shards::api::Admin;
+use shards::config::{topic, BrokerView};
+use shards::metadata::{
+    AlteredResource, Command, ConfigChange, ConfigResource, Configs, Image, Link, Mirror, Stage,
+};
+use shards::Broker;
+
+use super::{Selection, View};
+use crate::source::{refusal, shortened, Described, Source, SourceTopic};
+
+/// Their effective values are copied, since the defaults of the clusters may differ. The others concern the cluster.
+const COPIED: [&str; 14] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.ms",
+];
+/// In DescribeConfigs.
+const TOPIC_RESOURCE: i8 = 2;
+const SET_ON_TOPIC: i8 = 1;
+/// The limits of one request or command.
+const TOPICS_AT_ONCE: usize = 50;
+const PARTITIONS_AT_ONCE: usize = 2000;
+/// Kafka before 4.0 allows shorter segments.
+const SEGMENT_MIN_BYTES: i64 = 1 << 20;
+
+#[derive(Default)]
+pub(super) struct SourceConfigs {
+    pub copied: Configs,
+    /// The keys that are set on the topic in the source, and are not copied.
+    pub left_out: Vec<String>,
+}
+
+/// By topic: its configurations, or why they are unknown.
+pub(super) type AllConfigs = BTreeMap<String, Result<SourceConfigs, String>>;
+
+/// A topic of the source, or its error code.
+pub(super) type Named<'a> = (&'a str, &'a Result<SourceTopic, i16>);
+
+/// The topics that match the filter, and for which the link has no entry yet. One that was refused counts as new.
+pub(super) fn unmirrored<'a>(
+    image: &Image,
+    (name, link): (&str, &Link),
+    described: &'a Described,
+) -> Result<Vec<Named<'a>>, String> {
+    let selection = Selection::new(&link.topics, &link.excluded_topics)?;
+    let taken = image.links().of(name).filter(|it| it.stage != Stage::Refused);
+    let taken = BTreeSet::from_iter(taken.map(|it| &*it.name));
+    // Brokers and their plugins keep their state in topics with this prefix.
+    let is_new =
+        |topic: &str| !topic.starts_with("__") && !taken.contains(topic) && selection.has(topic);
+    Ok(described
+        .topics
+        .iter()
+        .map(|(topic, it)| (topic.as_str(), it))
+        .filter(|(topic, _)| is_new(topic))
+        .collect())
+}
+
+/// With `finds_left_out`, it asks for all keys.
+pub(super) async fn configs(
+    source: &Source,
+    topics: &[&str],
+    finds_left_out: bool,
+) -> Result<AllConfigs, String> {
+    let resource = |name: &&str| {
+        let keys = (!finds_left_out).then(|| COPIED.into_iter().map(text).collect());
+        let resource = DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
+        resource.with_resource_name(text(name)).with_configuration_keys(keys)
+    };
+    let unknown = |name: &&str| {
+        (name.to_string(), Err("the source does not give its configurations".to_owned()))
+    };
+    let mut all = AllConfigs::from_iter(topics.iter().map(unknown));
+    for some in topics.chunks(20 * TOPICS_AT_ONCE) {
+        let request =
+            DescribeConfigsRequest::default().with_resources(some.iter().map(resource).collect());
+        for result in source.request(None, request).await?.results {
+            let pairs = result
+                .configs
+                .iter()
+                .map(|it| (it.name.as_str(), it.value.as_deref(), it.config_source));
+            let read = if result.error_code == 0 {
+                read_configs(pairs)
+            } else {
+                Err(refusal(result.error_code))
+            };
+            all.entry(result.resource_name.to_string()).and_modify(|it| *it = read);
+        }
+    }
+    Ok(all)
+}
+
+fn read_configs<'a>(
+    pairs: impl Iterator<Item = (&'a str, Option<&'a str>, i8)>,
+) -> Result<SourceConfigs, String> {
+    let mut configs = SourceConfigs::default();
+    for (name, value, set_by) in pairs {
+        match topic::definition(name).filter(|_| COPIED.contains(&name)).zip(value) {
+            Some((definition, value)) => {
+                let is_short = name == "segment.bytes"
+                    && value.parse().is_ok_and(|it: i64| it < SEGMENT_MIN_BYTES);
+                let value = if is_short { SEGMENT_MIN_BYTES.to_string() } else { value.to_owned() };
+                configs.copied.insert(
+                    name.to_owned(),
+                    definition.check(&value).map_err(|it| shortened(&it.to_string()))?,
+                );
+            }
+            None if set_by == SET_ON_TOPIC => configs.left_out.push(shortened(name)),
+            None => {}
+        }
+    }
+    // With our defaults, the promotion could delete what the source keeps.
+    let is_whole = ["cleanup.policy", "retention.ms", "retention.bytes"]
+        .iter()
+        .all(|it| configs.copied.contains_key(*it));
+    is_whole.then_some(configs).ok_or_else(|| "the source does not give its retention".to_owned())
+}
+
+/// Creates mirrors, or only checks them. Returns why each of the others is skipped.
+pub(super) async fn create(
+    broker: &Broker,
+    link: &str,
+    (topics, configs): (&[Named<'_>], &AllConfigs),
+    only_checks: bool,
+) -> BTreeMap<String, String> {
+    let (image, mut skipped, mut wanted) = (broker.image(), BTreeMap::new(), Vec::new());
+    for (name, topic) in topics {
+        match creatable(&image, name, (topic, &configs[*name])) {
+            Ok(topic) => wanted.push(topic),
+            Err(why) => drop(skipped.insert(shortened(name), why)),
+        }
+    }
+    while !wanted.is_empty() {
+        let mut partitions = 0;
+        let fits = |(_, topic): &&(_, CreatableTopic)| {
+            partitions += topic.num_partitions as usize;
+            partitions <= PARTITIONS_AT_ONCE
+        };
+        let count = wanted.iter().take(TOPICS_AT_ONCE).take_while(fits).count().max(1);
+        let some = Vec::from_iter(wanted.drain(..count));
+        let names = Vec::from_iter(some.iter().map(|(_, topic)| shortened(&topic.name)));
+        let outcomes = mirrors::create(broker, link, some, only_checks).await;
+        skipped.extend(
+            names
+                .into_iter()
+                .zip(outcomes)
+                .filter_map(|(name, it)| Some((name, shortened(&it.err()?)))),
+        );
+    }
+    skipped
+}
+
+fn creatable(
+    image: &Image,
+    name: &str,
+    (topic, configs): (&Result<SourceTopic, i16>, &Result<SourceConfigs, String>),
+) -> Result<(shards::metadata::TopicId, CreatableTopic), String> {
+    if let Some(own) = image.topic(name) {
+        return Err(match image.mirror(own.id) {
+            Some(mirror) => format!("it is a mirror of link {} here", mirror.link),
+            None => "a topic of this name exists here: delete it, exclude it, or use --adopt if the source has copied it".to_owned(),
+        });
+    }
+    let (topic, configs) = (topic.as_ref().map_err(|code| refusal(*code))?, configs.as_ref()?);
+    let config = |(name, value): (&String, &String)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    };
+    let new = CreatableTopic::default().with_name(text(name)).with_replication_factor(-1);
+    let new = new.with_num_partitions(topic.leaders.len() as i32);
+    Ok((topic.id, new.with_configs(configs.copied.iter().map(config).collect())))
+}
+
+/// One pass over all topics of the source.
+pub(super) async fn follow(
+    broker: &Broker,
+    source: &Source,
+    view: &View,
+    (link, described): (&Link, &Described),
+) -> Result<(), String> {
+    let image = broker.image();
+    // A restore needs the names of its topics.
+    if image.restore().is_some() || broker.keeps_clients_out() {
+        return Ok(());
+    }
+    let mut new = unmirrored(&image, (&view.name, link), described)?;
+    let refused = BTreeSet::from_iter(image.links().of(&view.name).map(|it| &*it.name));
+    new.retain(|(name, _)| !refused.contains(name));
+    let names = Vec::from_iter(new.iter().map(|(name, _)| *name));
+    let skipped =
+        create(broker, &view.name, (&new, &configs(source, &names, false).await?), false).await;
+    view.seen.borrow_mut().skipped = skipped;
+    let following = image
+        .links()
+        .of(&view.name)
+        .filter(|it| it.stage == Stage::Following && it.stopped.is_none());
+    let outdated =
+        update(broker, source, described, &Vec::from_iter(following.map(|it| &**it))).await?;
+    view.seen.borrow_mut().outdated =
+        outdated.into_iter().map(|(mirror, why)| (mirror.topic, why)).collect();
+    Ok(())
+}
+
+/// Adds partitions and copies configurations. Returns the mirrors for which that has failed.
+pub(super) async fn update<'a>(
+    broker: &Broker,
+    source: &Source,
+    described: &Described,
+    mirrors: &[&'a Mirror],
+) -> Result<Vec<(&'a Mirror, String)>, String> {
+    let all = configs(source, &Vec::from_iter(mirrors.iter().map(|it| &*it.name)), false).await?;
+    let mut failed = Vec::new();
+    for mirror in mirrors {
+        // The leaders report a source that is gone.
+        let Ok(topic) = described.topic(&mirror.name, mirror.source) else { continue };
+        let updating =
+            async { update_one(broker, mirror, topic, &all[&*mirror.name].as_ref()?.copied).await };
+        failed.extend(updating.await.err().map(|why| (*mirror, shortened(&why))));
+    }
+    Ok(failed)
+}
+
+async fn update_one(
+    broker: &Broker,
+    mirror: &Mirror,
+    source: &SourceTopic,
+    wanted: &Configs,
+) -> Result<(), String> {
+    let image = broker.image();
+    let is_same = image.mirror(mirror.topic).is_some_and(|it| it.attempt == mirror.attempt);
+    let Some(own) = image.topic_by_id(mirror.topic).filter(|_| is_same) else { return Ok(()) };
+    let missing = source.leaders.len().saturating_sub(own.partitions.len());
+    if missing > 0 {
+        mirrors::grow(broker, own, missing.min(PARTITIONS_AT_ONCE)).await?;
+    }
+    let changed = wanted.iter().filter(|(name, value)| own.configs.get(*name) != Some(*value));
+    let changes = Vec::from_iter(
+        changed
+            .map(|(name, value)| ConfigChange { name: name.clone(), value: Some(value.clone()) }),
+    );
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let merged = Configs::from_iter(
+        own.configs.iter().chain(wanted).map(|(name, value)| (name.clone(), value.clone())),
+    );
+    let checked =
+        topic::validate_on(&merged, &own.configs, &BrokerView::new(broker.settings(), &image));
+    checked.map_err(|error| {
+        format!("the configurations of the source are not possible here: {error}")
+    })?;
+    let resources =
+        vec![AlteredResource { resource: ConfigResource::Topic(own.id), replace: false, changes }];
+    let altering =
+        Admin::submit(broker, Command::AlterConfigs { resources }, Duration::from_secs(20));
+    altering.await.map(drop).map_err(|error| error.to_string())
+}

@@ -1,0 +1,126 @@
+//! Links over HTTP. Any node passes a request on to the controller.
+//!
+//! ```text
+//! GET  /links/status   name=LINK
+//! POST /links/create   name=LINK, topics=REGEX, exclude_topics, groups, exclude_groups, bytes_per_second=N;
+//!                      and with true or false: adopt, dry_run
+//! POST /links/pause, /links/resume, /links/delete   name=LINK
+//! POST /links/promote  name=LINK, topics=NAME,NAME; and with true or false: force, accept_loss
+//! ```
+//! Status 503 says that the same request may succeed in a moment.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use net::{HttpAnswer, HttpRequest};
+use serde::{Deserialize, Serialize};
+use shards::api::Admin;
+use shards::http::parameters;
+use shards::metadata::META_GROUP;
+use shards::shard::feature::Route;
+use shards::Broker;
+
+use crate::calls;
+
+/// The creation of a link asks the source several times.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A status and its text.
+pub(crate) type Refusal = (u16, String);
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Verb {
+    Status,
+    Create,
+    Pause,
+    Resume,
+    Delete,
+    Promote,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Order {
+    pub verb: Verb,
+    parameters: BTreeMap<String, String>,
+}
+
+pub(crate) const ROUTES: &[Route] = shards::routes! { broker, request;
+    GET "/links/status" => pass_on(&broker, Verb::Status, &request).await;
+    POST "/links/create" => pass_on(&broker, Verb::Create, &request).await;
+    POST "/links/pause" => pass_on(&broker, Verb::Pause, &request).await;
+    POST "/links/resume" => pass_on(&broker, Verb::Resume, &request).await;
+    POST "/links/delete" => pass_on(&broker, Verb::Delete, &request).await;
+    POST "/links/promote" => pass_on(&broker, Verb::Promote, &request).await;
+};
+
+async fn pass_on(broker: &Broker, verb: Verb, request: &HttpRequest) -> HttpAnswer {
+    let asking = async {
+        let order = Order::read(verb, request).map_err(|mistake| (400, mistake))?;
+        let level = broker.image().require_level(shards::metadata::LINKS_LEVEL, "a link");
+        level.map_err(|error| (409, error.to_string()))?;
+        let silent = || {
+            (503, "the controller does not respond; a majority of the nodes must run".to_owned())
+        };
+        let controller = match broker.nodes().network() {
+            Some(_) => broker.leadership(META_GROUP).leader.ok_or_else(silent)?,
+            None => broker.node_id(),
+        };
+        let response = calls::ask(broker, controller, calls::ORDER, &order, PATIENCE).await;
+        response.unwrap_or_else(|| Err::<String, Refusal>(silent()))
+    };
+    match asking.await {
+        Ok(json) => HttpAnswer {
+            status: 200,
+            content_type: "application/json",
+            body: format!("{json}\n").into(),
+        },
+        Err((status, text)) => HttpAnswer::text(status, format!("{}\n", net::text::line(&text))),
+    }
+}
+
+impl Order {
+    fn read(verb: Verb, request: &HttpRequest) -> Result<Order, String> {
+        let known: &[&str] = match verb {
+            Verb::Create => &[
+                "name",
+                "topics",
+                "exclude_topics",
+                "groups",
+                "exclude_groups",
+                "bytes_per_second",
+                "adopt",
+                "dry_run",
+            ],
+            Verb::Promote => &["name", "topics", "force", "accept_loss"],
+            _ => &["name"],
+        };
+        let mut parameters = BTreeMap::new();
+        for (name, value) in parameters::of(request)? {
+            if !known.contains(&name.as_str()) {
+                return Err(format!(
+                    "`{name}` is unknown: the parameters are {}",
+                    known.join(", ")
+                ));
+            }
+            if parameters.insert(name.clone(), value).is_some() {
+                return Err(format!("`{name}` is given twice"));
+            }
+        }
+        Ok(Order { verb, parameters })
+    }
+
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.parameters.get(name).map(String::as_str)
+    }
+
+    pub fn flag(&self, name: &str) -> Result<bool, Refusal> {
+        let flag = self.text(name).map_or(Ok(false), |value| parameters::flag(name, value));
+        flag.map_err(|mistake| (400, mistake))
+    }
+
+    /// The name of the link.
+    pub fn name(&self) -> Result<&str, Refusal> {
+        let mistake = "the `name` of a link has 1 to 64 of the characters a-z A-Z 0-9 _ -";
+        self.text("name").filter(|name| crate::is_link_name(name)).ok_or((400, mistake.to_owned()))
+    }
+}

@@ -1,0 +1,36 @@
+//! Reads the file that describes the source of a link. It has the form of `--command-config`.
+
+use std::path::{Path, PathBuf};
+
+use shards::config::{LinkSource, LinkSources};
+
+use crate::cli::client::{credentials, target};
+use crate::failure::Failure;
+
+/// The source's quotas can name it.
+const CLIENT_ID: &str = "chronik-link";
+
+/// The directory of `link_sources_dir`.
+#[derive(Debug)]
+pub struct SourceFiles(pub PathBuf);
+
+impl LinkSources for SourceFiles {
+    fn load(&self, link: &str) -> Result<LinkSource, String> {
+        read(&self.0.join(format!("{link}.properties"))).map_err(|failure| failure.message)
+    }
+}
+
+/// A relative path in the file starts at its directory.
+pub(super) fn read(file: &Path) -> Result<LinkSource, Failure> {
+    let (credentials, brokers) = credentials::read(file, &file.with_file_name(""))?;
+    let wrong =
+        |why: &str| Failure::new(crate::failure::Exit::Usage, format!("{}: {why}", file.display()));
+    let brokers = brokers?.ok_or_else(|| wrong("write a line bootstrap.servers=HOST:PORT"))?;
+    let addresses = target::addresses(&brokers)?
+        .split(',')
+        .map(target::host_and_port)
+        .collect::<Result<_, _>>();
+    let addresses =
+        addresses.map_err(|failure| wrong(&format!("{}; write HOST:PORT", failure.message)))?;
+    Ok((addresses, client::Credentials { client_id: CLIENT_ID, ..credentials }))
+}

@@ -1,0 +1,91 @@
+//! The `link` commands, from a source with TLS, SCRAM and ACLs.
+
+use serde_json::json;
+
+use super::{printed, private, Subject};
+use crate::support::eventually;
+
+fn words(command: &str) -> Vec<&str> {
+    command.split(' ').collect()
+}
+
+#[test]
+fn a_topic_moves_with_its_group_and_each_mistake_is_explained() {
+    let sources = tempfile::tempdir().unwrap();
+    let source = Subject::secured(&[]);
+    let target = Subject::open(&["--link-sources-dir", sources.path().to_str().unwrap()]);
+    source.run(&words("topic create orders --partitions 1 --config retention.ms=1234567890"));
+    printed(source.feed(&words("produce orders"), b"a\nb\nc\n"));
+    source.run(&words("group reset-offsets billing --topic orders --to 2 --execute"));
+    printed(source.feed(&words("user create link --password-stdin"), b"its password"));
+
+    // As an editor on Windows saves it.
+    let describe = |port: u16, properties: &str| {
+        let text = format!("\u{feff}bootstrap.servers = localhost:{port}\n{properties}")
+            .replace('\n', "\r\n");
+        private(&sources.path().join("old.properties"), text.as_bytes());
+    };
+    let login = |password| std::fs::read_to_string(source.properties_of("link", password)).unwrap();
+    let refused = |reason: &str| {
+        let (code, said) = target.refused(&words("link create old"));
+        assert!(code == 1 && said.contains(reason) && !said.contains("its password"), "{said}");
+    };
+    refused("old.properties: No such file");
+    describe(source.broker.port(), "");
+    refused("security.protocol in old.properties");
+    describe(source.broker.port(), &login("another one"));
+    refused("check the TLS and SASL settings in old.properties");
+    describe(target.broker.port(), "");
+    refused("leads to this cluster itself");
+    describe(source.broker.port(), &login("its password"));
+    assert_eq!(target.refused(&words("link create old --topics *")).0, 2);
+    assert_eq!(target.refused(&words("link create ../old")).0, 2);
+    let warnings = || target.json(&words("link create old --dry-run"))["warnings"].to_string();
+    assert!(warnings().contains("no topic matches"));
+    let allow =
+        |what: &str| source.run(&words(&format!("acl create --allow-principal User:link {what}")));
+    allow("--topic orders --operation DescribeConfigs --operation Describe");
+    allow("--group billing --operation Describe");
+    assert!(warnings().contains("may not Read the records for 1 topic, such as orders"));
+    allow("--topic orders --operation Read");
+
+    let plan = target.json(&words("link create old"));
+    assert_eq!(
+        [&plan["topics"], &plan["groups"], &plan["warnings"]],
+        [&json!(["orders"]), &json!(["billing"]), &json!([])]
+    );
+    eventually("the group can move", || {
+        target.run(&words("link status")).contains("billing  can_move")
+    });
+    assert!(target
+        .refused(&words("link delete old"))
+        .1
+        .contains("still copies topics, such as orders"));
+    assert!(target.run(&words("link promote old")).contains("clients can write to orders"));
+    printed(target.feed(&words("produce orders"), b"d\n"));
+    assert_eq!(target.run(&words("consume orders --group billing --until-end")), "c\nd\n");
+    assert!(target.run(&words("topic describe orders")).contains("1234567890"));
+    target.run(&words("link delete old"));
+    assert_eq!(target.run(&words("link status")), "no links\n");
+}
+
+#[test]
+fn access_is_copied_once_and_missing_users_are_named() {
+    let (source, target) = (Subject::secured(&[]), Subject::secured(&[]));
+    source.run(&words("acl create --allow-principal User:alice --topic orders --operation Read"));
+    source.run(&words("acl create --deny-principal User:bob --topic orders --operation Read"));
+    source.run(&words("quota create --user alice --producer-byte-rate 1MB"));
+    let login = std::fs::read_to_string(source.properties.as_ref().unwrap()).unwrap();
+    let file = source.file(
+        "source",
+        format!("bootstrap.servers=localhost:{}\n{login}", source.broker.port()).as_bytes(),
+    );
+    for (more, copied) in [(&["--dry-run"][..], (2, 1)), (&[], (2, 1)), (&[], (0, 0))] {
+        let done = target.json(&[&["link", "copy-access", file.to_str().unwrap()], more].concat());
+        assert_eq!(
+            [&done["acls"], &done["quotas"], &done["missing_users"]],
+            [&json!(copied.0), &json!(copied.1), &json!(["alice", "bob"])]
+        );
+    }
+    assert_eq!(target.run(&words("acl list")), source.run(&words("acl list")));
+}
