@@ -587,11 +587,12 @@ components:
         produce_p99_ms: {type: [number, 'null']}
     TopicSummary:
       type: object
-      required: [name, internal, partitions, replication_factor, without_leader, under_replicated, size_bytes, disk_bytes, records, bytes_in_per_second,
+      required: [name, internal, link, partitions, replication_factor, without_leader, under_replicated, size_bytes, disk_bytes, records, bytes_in_per_second,
         bytes_out_per_second, records_in_per_second]
       properties:
         name: {type: string}
         internal: {type: boolean}
+        link: {type: [string, "null"], description: The link of which the topic is a read-only mirror.}
         partitions: {type: integer}
         replication_factor: {type: integer}
         without_leader: {type: integer}
@@ -611,11 +612,12 @@ components:
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     Topic:
       type: object
-      required: [name, internal, partitions, replication_factor, without_leader, under_replicated, size_bytes, disk_bytes, records, bytes_in_per_second,
+      required: [name, internal, link, partitions, replication_factor, without_leader, under_replicated, size_bytes, disk_bytes, records, bytes_in_per_second,
         bytes_out_per_second, records_in_per_second, id, settings, operations, notes]
       properties:
         name: {type: string}
         internal: {type: boolean}
+        link: {type: [string, "null"], description: The link of which the topic is a read-only mirror.}
         partitions: {type: integer}
         replication_factor: {type: integer}
         without_leader: {type: integer}

@@ -44,10 +44,11 @@ pub async fn list(call: Call) -> Result<Reply> {
     Ok(page(rows.len(), paging.sorted(rows).map(summary), survey.reports.notes()))
 }
 
-fn summary(TopicRow { topic, figures, partitions }: &TopicRow) -> Value {
+fn summary(TopicRow { topic, link, figures, partitions }: &TopicRow) -> Value {
     json!({
         "name": &*topic.name,
         "internal": topic.is_internal(),
+        "link": link.as_deref(),
         "partitions": partitions.all,
         "replication_factor": topic.replication_factor(),
         "without_leader": partitions.without_leader,

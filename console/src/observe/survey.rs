@@ -44,6 +44,8 @@ pub struct Survey {
 
 pub struct TopicRow {
     pub topic: Arc<Topic>,
+    /// The link of which it is a mirror.
+    pub link: Option<Arc<str>>,
     pub figures: TopicFigures,
     pub partitions: Tally,
 }
@@ -167,7 +169,8 @@ impl Survey {
                 pace.step().await;
             }
             survey.partitions.add(partitions);
-            survey.topics.push(TopicRow { topic: topic.clone(), figures, partitions });
+            let link = image.mirror(topic.id).map(|mirror| mirror.link.clone());
+            survey.topics.push(TopicRow { topic: topic.clone(), link, figures, partitions });
         }
         for (node, row) in survey.nodes.iter_mut().filter(|it| reports.by_node.contains_key(it.0)) {
             row.records_behind = records_behind(console, *node, &row.behind).await;

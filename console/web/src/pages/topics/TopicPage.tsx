@@ -15,6 +15,7 @@ import { AddPartitions, DeleteTopic } from "./dialogs";
 import { Partitions } from "./Partitions";
 import { Settings } from "./Settings";
 import { TopicHealth } from "./TopicHealth";
+import { Badge } from "../../ui/marks";
 
 export const TOPIC_TABS = {
   partitions: "Partitions",
@@ -31,7 +32,14 @@ export function TopicPage({ name, tab = "partitions" }: { name: string; tab?: st
       <PageHeader
         title={name}
         parent={<Link to={pathTo("topics")}>Topics</Link>}
-        badges={data && <TopicHealth topic={data} />}
+        badges={
+          data && (
+            <>
+              <TopicHealth topic={data} />
+              {data.link && <Badge>Mirror of link {data.link}</Badge>}
+            </>
+          )
+        }
       >
         {data && <Actions topic={data} />}
       </PageHeader>
@@ -60,7 +68,9 @@ function Actions({ topic }: { topic: Topic }) {
   const denied = (operation: string) =>
     topic.internal
       ? "Only the broker changes an internal topic."
-      : denial(topic, operation, "this topic");
+      : topic.link && operation !== "Delete"
+        ? `Only link ${topic.link} changes a mirror, until it is promoted.`
+        : denial(topic, operation, "this topic");
   return (
     <>
       <Action

@@ -22,6 +22,7 @@ const COLUMNS: Column<TopicSummary>[] = [
       <div class="inline">
         <TopicLink name={topic.name} />
         {topic.internal && <Badge>Internal</Badge>}
+        {topic.link && <Badge>Mirror</Badge>}
       </div>
     ),
   },
