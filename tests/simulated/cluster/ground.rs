@@ -264,6 +264,13 @@ impl Cluster {
         clone
     }
 
+    /// Starts a node of another cluster, of which nothing is recorded.
+    pub fn start_stranger(&self, host: &str, options: Options) -> NodeId {
+        self.world.add_node(host, SHARDS, move |shard| {
+            broker(shard, CLONE, options.clone(), Default::default())
+        })
+    }
+
     /// Gives a broker that does not run another disk.
     pub fn replace_disk(&self, node: usize, disk: &DiskImage) {
         self.world.disk(self.nodes[node - 1]).replace(disk);

@@ -31,6 +31,7 @@ mod late;
 mod leaving;
 mod links;
 mod members;
+mod mirrors;
 mod moves;
 mod operators;
 mod orders;

@@ -50,6 +50,8 @@ pub(super) enum Kind {
     Takeover,
     MovedPrefix,
     UnmountedBucket,
+    /// With three nodes or more, a topic moves to a second cluster and back.
+    Link,
 }
 
 use Kind::*;
@@ -101,6 +103,7 @@ pub(super) fn of_seed(seed: u64) -> Vec<Kind> {
         SecondDisk,
         LongFaults,
         Bucket,
+        Link,
     ]);
     let drawn = all.clone().filter(|kind| draw(seed, 100 + *kind as u64, 2) == 0);
     let Ok(names) = std::env::var("CHRONIK_KINDS") else { return drawn.collect() };

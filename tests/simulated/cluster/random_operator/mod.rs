@@ -19,6 +19,7 @@ mod failed_disk;
 mod faults;
 mod intruders;
 mod kinds;
+mod migration;
 mod mutations;
 mod service;
 
@@ -37,6 +38,7 @@ use self::kinds::{draw, Kind};
 use crate::cluster::clients::{self, TOPIC};
 use crate::cluster::faults::{Stage, PARTITIONS};
 use crate::cluster::ground::{discovering, joining, options, Cluster};
+use crate::cluster::mirrors;
 use crate::cluster::queues::Workers;
 use crate::disk::said::{heard, Lines};
 use crate::seeds::for_seeds;
@@ -78,6 +80,7 @@ struct Settings {
     /// The node that bootstraps a cluster of its own.
     alone: Option<usize>,
     bucket: Option<Bucket>,
+    has_link: bool,
 }
 
 impl Settings {
@@ -95,6 +98,7 @@ impl Settings {
             replaced: BTreeSet::new(),
             alone: None,
             bucket: kinds.contains(&Kind::Bucket).then(Bucket::default),
+            has_link: kinds.contains(&Kind::Link) && nodes >= 3,
         }
     }
 
@@ -141,6 +145,9 @@ impl Settings {
         options.replication.snapshot_threshold = 6;
         options.healing.rejoins = self.are_pods;
         options.partitions_per_shard = if self.are_pods { 1 } else { 2 };
+        if self.has_link {
+            options = mirrors::with_sources(options, vec![mirrors::OTHER.into()]);
+        }
         match &self.bucket {
             Some(bucket) => bucket::with_bucket(options, bucket),
             None => options,
@@ -163,6 +170,7 @@ struct Operator {
     /// The lost objects whose records the disks may lack, as they were.
     only_copies: BTreeMap<String, Bytes>,
     flipped_objects: BTreeSet<String>,
+    migration: Option<migration::Migration>,
 }
 
 impl Operator {
@@ -205,13 +213,17 @@ impl Operator {
             tiered,
             only_copies,
             flipped_objects,
+            migration: None,
         }
     }
 
-    /// Returns the number of actions and faults.
-    fn run(&mut self) -> Result<u64, String> {
+    /// Returns the number of actions and faults, and of promotions.
+    fn run(&mut self) -> Result<(u64, u64), String> {
         let (mut events, workers) = (0, Workers::start(&self.stage));
         self.create_or_delete();
+        if self.settings.borrow().has_link {
+            self.begin_migration();
+        }
         self.stage.run_for(2_000, 4_000)?;
         if self.bucket().is_some() {
             self.begin_tiering()?;
@@ -235,6 +247,7 @@ impl Operator {
         self.calm()?;
         self.stage.settle()?;
         workers.drain(&self.stage)?;
+        let promotions = self.end_migration()?;
         if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
             self.force_founding()?;
         }
@@ -242,12 +255,13 @@ impl Operator {
         self.stage
             .audit(async |client, history| clients::audit(client, history, PARTITIONS).await)?;
         self.check_bucket()?;
-        Ok(events)
+        Ok((events, promotions))
     }
 
     /// One action or one fault, in addition to the active faults. Returns how many there were.
     fn disturb(&mut self) -> Result<u64, String> {
         self.stage.run_for(20, 900)?;
+        self.disturb_migration();
         if let Some(bucket) = self.bucket().filter(|_| self.stage.below(0, 3) == 0) {
             let chosen = self.kinds.iter().copied().filter(|it| kinds::BUCKET_EVENTS.contains(it));
             let Some(kind) = self.pick(&chosen.collect::<Vec<_>>()) else { return Ok(0) };
@@ -287,25 +301,32 @@ impl Operator {
 }
 
 /// What [`run`] counts.
-const COUNTS: [&str; 5] =
-    ["actions and faults", "corruptions", "losses", "checked deletions", "simulated seconds"];
+const COUNTS: [&str; 6] = [
+    "actions and faults",
+    "corruptions",
+    "losses",
+    "checked deletions",
+    "promotions",
+    "simulated seconds",
+];
 
 fn run(
     seed: u64,
     nodes: usize,
     kinds: Vec<Kind>,
     mutation: Option<Mutation>,
-) -> Result<[u64; 5], String> {
+) -> Result<[u64; 6], String> {
     let lines = Lines::default();
     let outcome = heard(&lines, || {
         let mut operator = Operator::new(seed, nodes, kinds, mutation);
-        let (events, ledger) = (operator.run()?, operator.ledger.borrow());
+        let ((events, promotions), ledger) = (operator.run()?, operator.ledger.borrow());
         let time = operator.stage.cluster.world.now() - rt::Instant::ZERO;
         Ok([
             events,
             ledger.flaws.len() as u64,
             ledger.losses,
             ledger.deletions.get(),
+            promotions,
             time.as_secs(),
         ])
     });

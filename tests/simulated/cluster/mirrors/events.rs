@@ -1,0 +1,199 @@
+//! What can go wrong with a source: a mirror keeps its records, and says what to do.
+
+use std::time::Duration;
+
+use net::builder::BatchBuilder;
+use rt::sim::CrashKind;
+
+use super::{problem, Pair};
+use crate::cluster::client::ClusterClient;
+use crate::cluster::transactional::{Producer, INPUT};
+
+async fn values(client: &ClusterClient, topic: &str, from: i64) -> Vec<String> {
+    client.committed_records(topic, from).await.into_iter().map(|(_, value)| value).collect()
+}
+
+/// Links the topics INPUT and `steady`, each with one record.
+fn linked(seed: u64) -> Pair {
+    let pair = Pair::new(seed);
+    pair.run(async |source, target| {
+        for topic in [INPUT, "steady"] {
+            assert_eq!(source.create(1, topic, 1, 1).await, 0);
+            source.put(topic, "first").await;
+        }
+        source.transaction_coordinator("open").await;
+        target.link_order("create", "").await;
+        target.caught_up().await;
+    });
+    pair
+}
+
+async fn open_transaction(source: &ClusterClient) {
+    let mut producer = Producer::start(source, "open", true).await;
+    producer.send(INPUT, &[("k".into(), Some("open".into()))]).await.unwrap();
+    source.shard.sleep(Duration::from_secs(1)).await;
+}
+
+#[test]
+fn a_source_that_has_lost_records_stops_the_mirror_for_good() {
+    for rewritten in [0, 3] {
+        let pair = linked(1);
+        let world = &pair.cluster.world;
+        let earlier = world.disk(pair.other).after(CrashKind::Kill, 0);
+        pair.run(async |source, target| {
+            source.put(INPUT, "lost in the source").await;
+            target.caught_up().await;
+            target.link_order("pause", "").await;
+        });
+        world.crash(pair.other, CrashKind::Kill);
+        world.disk(pair.other).replace(&earlier);
+        world.restart(pair.other);
+        pair.run(async move |source, target| {
+            for _ in 0..rewritten {
+                source.put(INPUT, "rewritten").await;
+            }
+            target.link_order("resume", "").await;
+            let status = target.until(|it| it.mirrors[0].state == "stopped").await;
+            assert!(problem(&status).contains("diverged"), "{status:?}");
+            // Now nothing is left to compare.
+            for _ in 0..3 {
+                source.put(INPUT, "rewritten").await;
+            }
+            assert_eq!(source.trim(INPUT, -1).await, 0);
+            source.put("steady", "second").await;
+            assert!(target.try_promotion("").await.unwrap_err().contains("only --force"));
+            target.promote("&topics=steady").await;
+            assert_eq!(values(&target, "steady", 0).await, ["first", "second"]);
+            assert_eq!(values(&target, INPUT, 0).await, ["first", "lost in the source"]);
+            let controller = target.metadata(1).await.controller_id.0 as usize;
+            assert!(target
+                .request(controller, "GET", "/cluster/status")
+                .await
+                .contains("diverged"));
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_was_created_again_is_copied_only_after_its_mirror_is_deleted() {
+    linked(2).run(async |source, target| {
+        source.delete(1, INPUT).await;
+        assert_eq!(source.create(1, INPUT, 1, 1).await, 0);
+        source.put(INPUT, "again").await;
+        let status = target.until(|it| it.mirrors[0].state == "stopped").await;
+        assert!(problem(&status).contains("created again"), "{status:?}");
+        assert_eq!(values(&target, INPUT, 0).await, ["first"]);
+        target.delete(1, INPUT).await;
+        target.until(|it| it.mirrors.len() == 2 && it.mirrors[0].lag == Some(0)).await;
+        assert_eq!(values(&target, INPUT, 0).await, ["again"]);
+    });
+}
+
+#[test]
+fn retention_that_overtakes_the_link_leaves_no_transaction_open() {
+    linked(3).run(async |source, target| {
+        open_transaction(&source).await;
+        target.link_order("pause", "").await;
+        target.shard.sleep(Duration::from_secs(15)).await;
+        source.put(INPUT, "deleted").await;
+        let kept = source.put(INPUT, "kept").await;
+        assert_eq!(source.trim(INPUT, kept).await, 0);
+        target.link_order("resume", "").await;
+        target.caught_up().await;
+        assert_eq!(
+            (target.log_start(INPUT).await, target.committed_records(INPUT, kept).await),
+            (4, vec![(4, "kept".into())])
+        );
+        let metrics = target.request(target.leader(INPUT).await, "GET", "/metrics").await;
+        assert!(metrics
+            .lines()
+            .any(|it| it.starts_with("chronik_link_lost_offsets_total") && it.ends_with(" 2")));
+    });
+}
+
+#[test]
+fn a_forced_promotion_needs_no_source_and_the_diverged_topic_is_not_adopted() {
+    let pair = linked(4);
+    pair.run(async |source, _| open_transaction(&source).await);
+    pair.cluster.world.pause(pair.other);
+    pair.run(async |_, target| {
+        let status = target.until(|it| problem(it).contains("does not respond")).await;
+        assert_eq!(status.mirrors[0].details[0].open_transactions, [1]);
+        assert!(target
+            .try_promotion("")
+            .await
+            .unwrap()
+            .waiting
+            .unwrap()
+            .contains("does not respond"));
+        let began = target.shard.now();
+        target.promote("&force=true").await;
+        assert!(target.shard.now() - began < Duration::from_secs(2));
+        for topic in [INPUT, "steady"] {
+            target.put(topic, "new").await;
+            assert_eq!(values(&target, topic, 0).await, ["first", "new"]);
+        }
+    });
+    pair.cluster.world.resume(pair.other);
+    pair.run(async |old, new| {
+        old.shard.sleep(Duration::from_secs(15)).await;
+        old.put(INPUT, "only here").await;
+        new.until(|it| problem(it).contains("offsets 2 to 3 of partition 0")).await;
+        new.link_order("delete", "").await;
+        old.link_order("create", "&adopt=true").await;
+        let status =
+            old.until(|it| it.mirrors[0].state == "refused" && it.mirrors[1].lag == Some(0)).await;
+        assert!(problem(&status).contains("diverged"), "{status:?}");
+        assert_eq!(values(&old, INPUT, 0).await, ["first", "only here"]);
+        assert_eq!(values(&old, "steady", 0).await, ["first", "new"]);
+        assert_eq!(old.put(INPUT, "it is writable again").await, 4);
+    });
+}
+
+#[test]
+fn a_compacted_mirror_that_was_behind_for_too_long_needs_consent() {
+    Pair::new(5).run(async |source, target| {
+        let configs = [("cleanup.policy", "compact"), ("delete.retention.ms", "60000")];
+        let request = requests::create_topics([requests::new_topic(INPUT, 1, 1, &configs)], 10_000);
+        assert_eq!(source.call(1, &request, 5).await.topics[0].error_code, 0);
+        assert_eq!(
+            source
+                .produce_batch(1, INPUT, 0, BatchBuilder::new().record(0, Some(b"k"), Some(b"v")))
+                .await
+                .0,
+            0
+        );
+        target.link_order("create", "").await;
+        target.shard.sleep(Duration::from_secs(70)).await;
+        assert!(!target.link_status().await.unwrap().mirrors[0].may_lack_tombstones);
+        target.link_order("pause", "").await;
+        target.shard.sleep(Duration::from_secs(61)).await;
+        target.link_order("resume", "").await;
+        target.caught_up().await;
+        assert!(target.try_promotion("").await.unwrap_err().contains("--accept-loss"));
+        target.promote("&accept_loss=true").await;
+    });
+}
+
+#[test]
+fn a_full_disk_delays_the_mirror_and_does_not_stop_it() {
+    let pair = linked(6);
+    let fill = |free: u64| {
+        for disk in (1..=3).map(|node| pair.cluster.disk(node)) {
+            disk.set_capacity(disk.space().total_bytes - disk.space().available_bytes + free);
+        }
+    };
+    fill(400 << 10);
+    pair.run(async |source, target| {
+        target.shard.sleep(Duration::from_secs(5)).await;
+        source.put(INPUT, "second").await;
+        assert_eq!(source.trim(INPUT, 1).await, 0);
+        target.until(|it| problem(it).contains("disk_reserve_bytes")).await;
+        assert_eq!(target.log_start(INPUT).await, 1, "the source's retention can free the disk");
+    });
+    fill(1 << 28);
+    pair.run(async |_, target| {
+        target.promote("").await;
+        assert_eq!(values(&target, INPUT, 1).await, ["second"]);
+    });
+}
