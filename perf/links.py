@@ -224,7 +224,7 @@ def distant(lab: Lab) -> None:
     new_records = int(100 * SCALE * RECORDS_PER_MB)
     target.run("produce far", new_records)
     before = int(ask("bytes 2 1\n"))
-    source.link(target, "--adopt")
+    source.link(target, "--adopt --topics far")
     wait_until(lambda: source.end("far") == target.end("far"))
     source.run("link promote link")
     megabytes, new = (int(ask("bytes 2 1\n")) - before) / 2**20, new_records / RECORDS_PER_MB
