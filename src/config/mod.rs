@@ -291,13 +291,18 @@ fn unknown(origin: String, name: String) -> Mistake {
 /// Checks everything the sources say and resolves it. All mistakes are reported together.
 pub fn resolve(sources: &Sources) -> Result<Resolved, Vec<Mistake>> {
     let (upgraded, file) = (read(sources, true), file_path(sources));
-    if !upgraded.held_back.is_empty() {
-        let resolved = upgraded.finish(file.clone()).ok();
-        if let Some(resolved) = resolved.filter(|it| kafka::upgraded::applies(it, sources)) {
-            return Ok(resolved);
-        }
+    let with_all = || read(sources, false).finish(file.clone());
+    let Some(held_back) = upgraded.held_back.first().cloned() else { return with_all() };
+    let holds_back = |resolved: &Resolved| kafka::upgraded::applies(resolved, sources);
+    match upgraded.finish(file.clone()) {
+        Ok(resolved) if holds_back(&resolved) => Ok(resolved),
+        Ok(_) => with_all(),
+        // Only the operator may decide that one new setting brings all the others into effect.
+        Err(mut mistakes) => Some(with_all()?).filter(|it| !holds_back(it)).ok_or_else(|| {
+            mistakes.push(Mistake::Contradiction(kafka::upgraded::warning(&held_back)));
+            mistakes
+        }),
     }
-    read(sources, false).finish(file)
 }
 
 fn read(sources: &Sources, is_upgraded: bool) -> Resolver {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::node::Node;
 use super::quorum::{self, Quorum};
-use super::translation::{translate, Setting};
+use super::translation::{finer_unit, translate, Setting};
 use super::{last, of_environment, Entry};
 use crate::config::data_dir::{holds_data, is_same, DEFAULT_VARIABLE};
 use crate::config::{listeners, registry, Mistake, Origin, Resolver, Value};
@@ -16,7 +16,18 @@ const SHORT: [&str; 4] = ["bind_addr", "kafka_port", "advertised_addr", "adverti
 const LONG: [&str; 2] = ["listeners", "advertised_listeners"];
 
 impl Resolver {
-    pub(in crate::config) fn take_kafka(&mut self, entries: Vec<Entry>) {
+    pub(in crate::config) fn take_kafka(&mut self, mut entries: Vec<Entry>) {
+        entries.retain(|entry| {
+            let Some(finer) = finer_unit(entry, &self.kafka_entries) else { return true };
+            match self.is_upgraded {
+                true => self.held_back.push(finer.origin.clone()),
+                false => self.warnings.push(format!(
+                    "{}: it has no effect, because {} sets {}",
+                    entry.origin, finer.origin, finer.name
+                )),
+            }
+            self.is_upgraded
+        });
         let translation = translate(&entries, self.is_upgraded);
         self.warnings.extend(translation.notes);
         self.mistakes.extend(translation.mistakes);

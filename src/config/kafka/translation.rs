@@ -101,7 +101,7 @@ pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
             _ if entry.word().is_empty() && name == "log.cleanup.policy" => result.skip(entry),
             _ if value.trim().is_empty() || (name == "broker.id" && value == "-1") => {}
             _ if is_upgraded && upgraded::was_refused(name, entry.word()) => {
-                result.refuse(entry, "it cannot be held back")
+                result.refuse(entry, "it cannot take effect while other settings are held back")
             }
             _ if is_of_controllers(name, controllers) => result.notes.push(format!(
                 "{origin}: {name} has no effect: the Raft port takes the place of this listener"
@@ -124,6 +124,15 @@ pub fn translate(entries: &[Entry], is_upgraded: bool) -> Translation {
         }
     }
     result
+}
+
+/// The entry among `earlier` that sets the same time in a finer unit. Kafka prefers it, wherever each of them is set.
+pub(super) fn finer_unit<'a>(entry: &Entry, earlier: &'a [Entry]) -> Option<&'a Entry> {
+    let (rank, key, _) = option_of(&entry.name).filter(|(.., unit)| !unit.is_empty())?;
+    let is_finer = |it: &&Entry| {
+        option_of(&it.name).is_some_and(|(other, same, _)| other < rank && same.name == key.name)
+    };
+    earlier.iter().filter(|it| !it.word().is_empty()).rfind(is_finer)
 }
 
 /// Whether it is a setting for one of the listeners of controllers.

@@ -27,7 +27,7 @@ pub(super) fn was_ignored(name: &str) -> bool {
     NEWLY_APPLIED.iter().any(|start| name.starts_with(start))
 }
 
-/// Whether release 0.2.0 refused to start with it. Then no node depends on how that release read the others.
+/// Whether release 0.2.0 refused to start with it. Then it is new, and must not be held back.
 pub(super) fn was_refused(name: &str, value: &str) -> bool {
     let asks = name.starts_with("listener.name.") && name.ends_with(".ssl.client.auth");
     (asks && value != "none") || (name == "log.cleanup.policy" && !value.contains("delete"))

@@ -153,9 +153,23 @@ fn a_node_with_data_opens_nothing_that_release_0_2_kept_closed() {
     broker.wait_for_line("clients must authenticate; ACLs apply to all");
     assert!(!is_open() && !mark.exists());
     broker.terminate();
+    let stricter = format!("{properties}\nlog.cleanup.policy=compact\n");
+    assert_refused(begin(path, &stricter, &[]), "create the empty file all-kafka-settings");
+    assert!(!mark.exists());
     std::fs::write(mark, "").unwrap();
-    broker.restart();
+    let _broker = start(path, &properties, &[]);
     assert!(is_open());
+}
+
+#[test]
+fn milliseconds_in_the_file_outrank_hours_in_a_variable() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("server.properties"), "log.retention.ms=-1\n").unwrap();
+    let variables = [("CHRONIK_KAFKA_ENVIRONMENT", "true"), ("KAFKA_LOG_RETENTION_HOURS", "1")];
+    let check = ["config", "check", "--config", "server.properties"];
+    let done = output(chronik().args(check).envs(variables).current_dir(folder.path()));
+    let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
+    assert!(said.contains("it has no effect") && !said.contains("3600000"), "{said}");
 }
 
 #[test]
