@@ -38,7 +38,7 @@ pub struct Filter {
 #[non_exhaustive]
 pub struct MirrorStatus {
     pub topic: String,
-    /// `adopting`, `refused`, `following`, `paused`, `stopped`, `promoting` or `promoted`.
+    /// `adopting`, `refused`, `following`, `paused`, `stopped`, `diverged`, `promoting` or `promoted`.
     pub state: String,
     pub partitions: usize,
     /// Offsets that the source has and the mirror lacks, if both ends of every partition are known.

@@ -66,6 +66,8 @@ pub(crate) enum Trouble {
     Passing(String),
     /// If it lasts, the mirror stops.
     Fatal(String),
+    /// If it lasts, the mirror stops for good.
+    Diverged(String),
 }
 
 impl Source {
@@ -269,7 +271,7 @@ impl Described {
 
 impl Trouble {
     pub fn text(&self) -> &str {
-        let (Trouble::Passing(text) | Trouble::Fatal(text)) = self;
+        let (Trouble::Passing(text) | Trouble::Fatal(text) | Trouble::Diverged(text)) = self;
         text
     }
 }

@@ -56,6 +56,8 @@ pub enum Stage {
     Closing = 6,
     /// An ordinary topic. The entry outlives it, so that the link does not copy it again.
     Promoted = 7,
+    /// The source lacks records that were copied. It never follows again, since retention may remove the evidence.
+    Diverged = 8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -339,7 +341,7 @@ impl Mirror {
     fn read(r: &mut Fields<'_>) -> Result<Mirror, DecodeError> {
         use Stage::*;
         let stage = |found: u8| {
-            let all = [Adopting, Refused, Following, Halted, Forced, Closing, Promoted];
+            let all = [Adopting, Refused, Following, Halted, Forced, Closing, Promoted, Diverged];
             let known = all.into_iter().find(|stage| *stage as u8 == found);
             known.ok_or(DecodeError::Kind { what: "stage of a mirror", found })
         };

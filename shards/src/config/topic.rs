@@ -16,6 +16,24 @@ use super::leader_racks;
 use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
 use super::Settings;
 
+/// A mirror has the effective values of its source, whose defaults may differ. The other keys concern the cluster.
+pub const MIRRORED_KEYS: [&str; 14] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.ms",
+];
+
 /// The effective configuration of a topic, as partitions use it. Times in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {

@@ -35,7 +35,7 @@ pub fn command() -> Command {
         ))
         .arg(switch(
             "adopt",
-            "Turn existing topics into mirrors if the source continues their records, as for a failback",
+            "Turn existing topics into mirrors if the source continues their records, as for a failback; needs --topics",
         ))
         .arg(switch("dry-run", "Check the source and show what would be copied, without creating the link"))
 }

@@ -68,6 +68,13 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
                 plain(&skipped.reason)
             ));
         }
+        for refused in link.mirrors.iter().filter(|it| topics.is_none() && it.state == "refused") {
+            note(&format!(
+                "warning: topic {} was not adopted, and lacks the newer records of the source: {}",
+                plain(&refused.topic),
+                plain(refused.problem.as_deref().unwrap_or_default())
+            ));
+        }
         if forces {
             text += &losses(link, &done.promoted);
             document["before"] = json!(Vec::from_iter(
@@ -134,7 +141,8 @@ fn losses(link: &LinkStatus, promoted: &[String]) -> String {
             count += 1;
         }
     }
-    let late = "what the source took after the last contact is missing; `link status` shows it if the source returns\n";
+    let late = "partitions that are not listed had no lag at the last contact. What the source took after that is \
+                missing; `link status` shows it if the source returns\n";
     if count > 0 {
         format!("{table}{late}")
     } else {

@@ -63,8 +63,7 @@ fn describe(link: &LinkStatus) -> String {
     }
     let mut topics = Table::new(&["TOPIC", "STATE", "PARTITIONS", "LAG", "LAG-SECONDS", "PROBLEM"]);
     for it in &link.mirrors {
-        let doubt =
-            it.may_lack_tombstones.then_some("it may have keys that the source has deleted");
+        let doubt = it.may_lack_tombstones.then_some("it may have deleted keys or aborted records");
         let (count, problem) =
             (it.partitions.to_string(), or_dash(it.problem.as_deref().or(doubt)));
         topics.row([
@@ -91,15 +90,31 @@ fn describe(link: &LinkStatus) -> String {
         let checked = format!("{} s ago", (now_ms() - it.checked_ms).max(0) / 1000);
         groups.row([it.group.clone(), it.state.clone(), checked, or_dash(it.problem.as_ref())]);
     }
-    match link.groups.is_empty() {
-        true => format!("{out}\n\n{topics}"),
-        false => format!("{out}\n\n{topics}\n{groups}"),
+    let groups = if link.groups.is_empty() { String::new() } else { format!("\n{groups}") };
+    format!("{out}\n\n{topics}{}{groups}", late_writes(link))
+}
+
+/// The offsets that the source has taken since a promotion.
+fn late_writes(link: &LinkStatus) -> String {
+    let promoted = link.mirrors.iter().filter(|it| it.state == "promoted");
+    let partitions = promoted.flat_map(|mirror| mirror.details.iter().map(move |it| (mirror, it)));
+    let rows = Vec::from_iter(partitions.filter_map(|(mirror, it)| {
+        let (first, end) = it.end.zip(it.source_end).filter(|(first, end)| first < end)?;
+        Some([mirror.topic.clone(), it.partition.to_string(), format!("{first} to {}", end - 1)])
+    }));
+    if rows.is_empty() {
+        return String::new();
     }
+    let mut table = Table::new(&["TOPIC", "PARTITION", "OFFSETS-ONLY-IN-SOURCE"]);
+    for row in rows {
+        table.row(row);
+    }
+    format!("\n{table}")
 }
 
 /// Ends when nobody reads its output. After the first response, a failure is only noted.
 async fn watch(shard: &Shard, path: &str, format: Format) -> Result<(), Failure> {
-    let (mut lags, mut has_begun) = (BTreeMap::<String, VecDeque<(i64, i64)>>::new(), false);
+    let (mut lags, mut has_begun) = (BTreeMap::new(), false);
     while !output::is_lost() {
         match ask::<AllLinks>(shard, "GET", path).await {
             Ok(all) => {
@@ -118,16 +133,25 @@ async fn watch(shard: &Shard, path: &str, format: Format) -> Result<(), Failure>
     Ok(())
 }
 
-/// `lags` has the earlier lags of this link, each after its time.
-fn progress_line(link: &LinkStatus, lags: &mut VecDeque<(i64, i64)>, now_ms: i64) -> String {
+/// `lags` has the earlier lags of this link, each after its time, while it had `count` mirrors.
+fn progress_line(
+    link: &LinkStatus,
+    (count, lags): &mut (usize, VecDeque<(i64, i64)>),
+    now_ms: i64,
+) -> String {
     let mirrors = || link.mirrors.iter().filter(|it| it.lag_seconds.is_some());
     let lag = mirrors().try_fold(0, |sum: i64, it| Some(sum.saturating_add(it.lag?)));
+    // The lag in seconds of a new mirror begins at 0, however much it lacks.
+    if std::mem::replace(count, mirrors().count()) != *count {
+        lags.clear();
+    }
     lags.extend(lag.map(|lag| (now_ms, lag)));
     lags.drain(..lags.len().saturating_sub(SAMPLES));
     let progress = match (lag, mirrors().filter_map(|it| it.lag_seconds).max()) {
         (_, None) => String::new(),
         _ if link.paused => ", paused".to_owned(),
         (None, _) => ", lag unknown".to_owned(),
+        (Some(0), Some(seconds)) if seconds > CAUGHT_UP_SECONDS => ", lag unknown".to_owned(),
         (Some(lag), Some(seconds))
             if lag == 0 || (seconds <= CAUGHT_UP_SECONDS && lags.len() > 2) =>
         {
@@ -166,6 +190,30 @@ fn time_left(lags: &VecDeque<(i64, i64)>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn link(state: &str, seconds: i64, details: serde_json::Value) -> LinkStatus {
+        let filter = json!({"include": "", "exclude": ""});
+        let mirror = json!({"topic": "t", "state": state, "partitions": 2, "lag": 0, "lag_seconds": seconds,
+            "may_lack_tombstones": false, "details": details});
+        let link = json!({"name": "old", "source_cluster_id": "", "paused": false, "topic_filter": filter,
+            "group_filter": filter, "bytes_per_second": 0, "mirrors": [mirror], "skipped": [], "groups": []});
+        serde_json::from_value(link).unwrap()
+    }
+
+    #[test]
+    fn a_mirror_whose_source_is_silent_has_not_caught_up() {
+        let line = |seconds| {
+            progress_line(&link("following", seconds, json!([])), &mut Default::default(), 0)
+        };
+        assert!(line(1).contains("caught up") && line(13).contains("lag unknown"));
+    }
+
+    #[test]
+    fn late_writes_are_listed_for_each_partition() {
+        let late = |number| json!({"partition": number, "end": 10, "source_end": 15 + number, "open_transactions": []});
+        let text = describe(&link("promoted", 0, json!([late(0), late(1)])));
+        assert!(text.contains("10 to 14") && text.contains("10 to 15"), "{text}");
+    }
 
     #[test]
     fn the_time_left_follows_from_the_shrinking_lag() {

@@ -13,10 +13,9 @@ const REFRESH_MS: i64 = 24 * 3_600_000;
 
 pub struct CopiedOffset {
     pub offset: CommittedOffset,
-    /// An offset that was committed here before this time is replaced too.
+    /// An offset that was committed here before this time is replaced too. Unless it is 0, the start offset of a share
+    /// group is raised, whoever has set it.
     pub replaces_before_ms: i64,
-    /// Whether it is taken if the group has no offset for the partition.
-    pub may_be_first: bool,
 }
 
 impl Coordinator {
@@ -34,10 +33,10 @@ impl Coordinator {
         }
         let refresh_ms = REFRESH_MS.min(self.config.offsets_retention_ms / 2);
         let (mut offsets, mut is_unused) = (Vec::new(), true);
-        for CopiedOffset { offset: new, replaces_before_ms, may_be_first } in copies {
+        for CopiedOffset { offset: new, replaces_before_ms } in copies {
             let old = known.and_then(|group| group.offsets.get(&new.topic)?.get(&new.partition));
             let is_taken = match old.filter(|old| old.is_of(topics(&new.topic))) {
-                None => may_be_first,
+                None => true,
                 Some(old) if old.leader_epoch == COPIED => {
                     (old.offset, old.metadata.as_str())
                         != (new.offset, new.metadata.as_deref().unwrap_or(""))

@@ -213,16 +213,18 @@ impl Coordinators {
     pub async fn copy_offsets(
         &self,
         partition: i32,
-        group: String,
+        (group, is_share): (String, bool),
         copies: Vec<super::copies::CopiedOffset>,
     ) -> Result<bool, GroupError> {
         let (groups, topics) = (self.groups_of(partition)?, &*self.inner.topics);
         if groups.journal.is_behind() {
             return Err(GroupError::CoordinatorNotAvailable);
         }
-        groups
-            .event(|coordinator, now| coordinator.copy_offsets(now, topics, group, copies))
-            .await?
+        let copy = |coordinator: &mut Coordinator, now| match is_share {
+            true => coordinator.copy_windows(now, &group, copies),
+            false => coordinator.copy_offsets(now, topics, group, copies),
+        };
+        groups.event(copy).await?
     }
 
     /// TxnOffsetCommit: the offsets count when the producer's transaction commits. The partition must

@@ -1,15 +1,10 @@
 //! Stores copied offsets, on the shard that coordinates their groups.
 //!
-//! After a promotion a copy only replaces an earlier copy. So a group that moves late continues where it has stopped,
-//! and one that was deleted here does not come back.
-
-use std::collections::BTreeMap;
+//! Copying goes on after a promotion, so a group that moves late continues where it has stopped.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use shards::coordinators::by_topic;
 use shards::coordinators::consumer_groups::copies::CopiedOffset;
-use shards::coordinators::consumer_groups::share_protocol::Window;
 use shards::coordinators::consumer_groups::types::{CommittedOffset, GroupError};
 use shards::metadata::{Image, Mirror};
 use shards::shard::leader_calls::addressed;
@@ -72,9 +67,6 @@ async fn store(
     home: i32,
     Copy { group, is_share, positions }: Copy,
 ) -> Result<bool, GroupError> {
-    if is_share {
-        return store_starts(broker, home, group, positions).await;
-    }
     let image = broker.image();
     let copy = |position: Position| {
         let mirror = mirror_of(&image, &position)?;
@@ -82,43 +74,11 @@ async fn store(
         let (topic_id, metadata) = (Some(mirror.topic.0), Some(metadata));
         let offset =
             CommittedOffset { topic, topic_id, partition, offset, leader_epoch: -1, metadata };
-        let may_be_first = mirror.stage.is_mirror();
-        Ok(CopiedOffset {
-            offset,
-            replaces_before_ms: if may_be_first { mirror.adopted_ms } else { 0 },
-            may_be_first,
-        })
+        // A window has no time, so those that an adopted topic had are only replaced while it is a mirror.
+        let replaces_before_ms =
+            if is_share && !mirror.stage.is_mirror() { 0 } else { mirror.adopted_ms };
+        Ok(CopiedOffset { offset, replaces_before_ms })
     };
     let copies = positions.into_iter().map(copy).collect::<Result<_, GroupError>>()?;
-    broker.coordinators().copy_offsets(home, group, copies).await
-}
-
-/// The group has finished all records below a start offset, on one side or the other. So it only ever rises.
-async fn store_starts(
-    broker: &Broker,
-    home: i32,
-    group: String,
-    positions: Vec<Position>,
-) -> Result<bool, GroupError> {
-    let windows = broker.coordinators().windows(home, group.clone()).await?;
-    let starts = BTreeMap::from_iter(
-        windows.into_iter().map(|(partition, window)| (partition, window.start)),
-    );
-    let (image, mut raised) = (broker.image(), Vec::new());
-    for position in positions {
-        let mirror = mirror_of(&image, &position)?;
-        let is_taken = match starts.get(&(mirror.topic.0, position.partition)) {
-            Some(start) => *start < Some(position.offset),
-            None => mirror.stage.is_mirror(),
-        };
-        raised.extend(
-            is_taken.then(|| {
-                (position.topic, (position.partition, Window::starting_at(position.offset)))
-            }),
-        );
-    }
-    if !raised.is_empty() {
-        broker.coordinators().reset_windows(home, group, by_topic(raised)).await?;
-    }
-    Ok(true)
+    broker.coordinators().copy_offsets(home, (group, is_share), copies).await
 }

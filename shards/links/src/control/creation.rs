@@ -30,6 +30,11 @@ pub(super) async fn order(broker: &Broker, order: &Order) -> Result<Plan, Refusa
     let (name, adopts, is_dry) = (order.name()?, order.flag("adopt")?, order.flag("dry_run")?);
     let (mut link, image, never) =
         (wanted(order).map_err(|why| (400, why))?, broker.image(), |why| (409, why));
+    if adopts && order.text("topics").is_none() {
+        let why =
+            "an adopted topic takes no more writes, so name them with --topics; '.*' adopts all";
+        return Err((400, why.to_owned()));
+    }
     let source = Source::new(broker, name.into());
     let described = source.describe(&link.source_cluster, None).await.map_err(never)?;
     link.source_cluster = described.cluster_id.clone();
@@ -160,15 +165,18 @@ async fn survey(
     }
     if groups.is_empty() && !link.groups.is_empty() {
         warnings.insert(
-            "no group matches; the source hides those that the link's user may not Describe"
+            "no group matches; a filter is a regular expression, and the source hides groups that the link's user may not Describe"
                 .to_owned(),
         );
     }
     if configs.is_empty() && broker.image().links().of(name).next().is_none() {
         warnings.insert(
-            "no topic matches; the source hides those that the link's user may not Describe"
+            "no topic matches; a filter is a regular expression, and the source hides topics that the link's user may not Describe"
                 .to_owned(),
         );
+    }
+    if broker.image().links().by_name.get(name).is_some_and(|it| it.is_paused) {
+        warnings.insert(format!("the link stays paused until `link resume {name}`"));
     }
     let mut affected = BTreeMap::<String, Vec<&str>>::new();
     for (topic, configs) in configs {

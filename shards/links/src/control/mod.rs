@@ -31,7 +31,7 @@ use crate::Links;
 const PAUSE: Duration = Duration::from_millis(100);
 const PROBLEMS_INTERVAL: Duration = Duration::from_secs(1);
 /// A mirror may be behind for this long, however short `delete.retention.ms` is.
-const TOMBSTONES_MIN_MS: i64 = 60_000;
+pub(crate) const TOMBSTONES_MIN_MS: i64 = 60_000;
 
 /// What the controller has learnt about one link.
 pub(crate) struct View {

@@ -11,7 +11,9 @@ use net::text::counted;
 use shards::metadata::{Image, Link, LinkStep, Mirror, Stage};
 use shards::Broker;
 
-use super::{done, groups, reports_of, status, submit, topics, watch, Seen, View, PAUSE};
+use super::{
+    done, groups, reports_of, status, submit, tombstones_kept_ms, topics, watch, Seen, View, PAUSE,
+};
 use crate::copy::report::{gather, is_changing, Reports};
 use crate::documents::Promotion;
 use crate::http::{Order, Refusal};
@@ -85,7 +87,15 @@ pub(super) async fn run(broker: Broker, view: Rc<View>) {
 
 fn adopted(broker: &Broker, image: &Image, mirror: &Mirror, reports: &Reports) -> Option<Mirror> {
     if done(image, mirror, reports).is_some() {
-        return Some(Mirror { stage: Stage::Following, ..mirror.clone() });
+        let since_ms = reports_of(image, mirror, reports)
+            .into_iter()
+            .filter_map(|it| it?.behind_since_ms)
+            .min();
+        let is_late =
+            |(since_ms, kept_ms)| broker.shard().wall_ms().saturating_sub(since_ms) > kept_ms;
+        let may_lack_tombstones =
+            since_ms.zip(tombstones_kept_ms(broker, mirror)).is_some_and(is_late);
+        return Some(Mirror { stage: Stage::Following, may_lack_tombstones, ..mirror.clone() });
     }
     let why = reports_of(image, mirror, reports).into_iter().find_map(|it| it?.problem.clone());
     let stopped = format!(
@@ -125,12 +135,9 @@ async fn finish_copying(
     closing: &[Mirror],
 ) -> Result<(), String> {
     (!link.is_paused).then_some(()).ok_or("the link is paused")?;
-    let described = source
-        .describe(
-            &link.source_cluster,
-            Some(&Vec::from_iter(set.iter().map(|it| it.name.to_string()))),
-        )
-        .await?;
+    let described = source.describe(&link.source_cluster, None).await?;
+    // A promotion of all mirrors then waits for a topic of the last seconds too.
+    topics::follow(broker, source, view, (link, &described)).await?;
     if let Some((mirror, why)) =
         topics::update(broker, source, &described, &Vec::from_iter(closing)).await?.pop()
     {
@@ -184,8 +191,10 @@ pub(super) async fn order(
         meant.into_iter().partition(|it| it.stage == Stage::Promoted);
     let promoted = promoted.iter().map(|mirror| mirror.name.to_string()).collect();
     let next = |mirror: &&Arc<Mirror>| match (mirror.stage, forces) {
-        (Stage::Following, false) => Some(Mirror { stage: Stage::Halted, ..Mirror::clone(mirror) }),
-        (Stage::Following | Stage::Halted, true) => {
+        (Stage::Following | Stage::Diverged, false) => {
+            Some(Mirror { stage: Stage::Halted, ..Mirror::clone(mirror) })
+        }
+        (Stage::Following | Stage::Diverged | Stage::Halted, true) => {
             Some(Mirror { stage: Stage::Forced, ..Mirror::clone(mirror) })
         }
         _ => None,
@@ -229,8 +238,8 @@ fn check_possible(
         _ if link.is_paused => "the link is paused: resume it, or use --force".to_owned(),
         Some(why) => format!("topic {topic} has stopped, so only --force promotes it: {why}"),
         None if status::may_lack_tombstones(broker, seen, mirror) && !accepts_loss => format!(
-            "topic {topic} was behind for longer than delete.retention.ms, so it may have keys that the source has \
-             deleted: delete it here, so that it is copied again, or use --accept-loss"
+            "topic {topic} was behind for longer than delete.retention.ms, so it may have deleted keys or aborted \
+             records: delete it here, so that it is copied again, or use --accept-loss"
         ),
         None => return Ok(()),
     };
@@ -266,7 +275,7 @@ fn awaited(broker: &Broker, image: &Image, seen: &Seen, mirror: &Mirror) -> Opti
     }
     reports.into_iter().zip(&ends.offsets).enumerate().find_map(|(number, (report, end))| match report {
         None => Some(format!("the leader of {topic}-{number} has not reported yet")),
-        Some(report) if Some(report.end) != *end => {
+        Some(report) if Some(report.end) != *end || !report.is_done => {
             Some(report.problem.as_ref().map_or(format!("topic {topic} is still being copied"), |why| format!("topic {topic}, {why}")))
         }
         Some(report) => report.open.first().map(|offset| {

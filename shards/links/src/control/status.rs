@@ -134,6 +134,7 @@ fn state(link: &Link, mirror: &Mirror) -> &'static str {
     match mirror.stage {
         Stage::Adopting => "adopting",
         Stage::Refused => "refused",
+        Stage::Diverged => "diverged",
         Stage::Following if mirror.stopped.is_some() => "stopped",
         Stage::Following if link.is_paused => "paused",
         Stage::Following => "following",

@@ -18,23 +18,6 @@ use shards::Broker;
 use super::{Selection, View};
 use crate::source::{refusal, shortened, Described, Source, SourceTopic};
 
-/// Their effective values are copied, since the defaults of the clusters may differ. The others concern the cluster.
-const COPIED: [&str; 14] = [
-    "cleanup.policy",
-    "compression.type",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-    "segment.bytes",
-    "segment.ms",
-];
 /// In DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 const SET_ON_TOPIC: i8 = 1;
@@ -84,7 +67,7 @@ pub(super) async fn configs(
     finds_left_out: bool,
 ) -> Result<AllConfigs, String> {
     let resource = |name: &&str| {
-        let keys = (!finds_left_out).then(|| COPIED.into_iter().map(text).collect());
+        let keys = (!finds_left_out).then(|| topic::MIRRORED_KEYS.into_iter().map(text).collect());
         let resource = DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
         resource.with_resource_name(text(name)).with_configuration_keys(keys)
     };
@@ -116,7 +99,7 @@ fn read_configs<'a>(
 ) -> Result<SourceConfigs, String> {
     let mut configs = SourceConfigs::default();
     for (name, value, set_by) in pairs {
-        match topic::definition(name).filter(|_| COPIED.contains(&name)).zip(value) {
+        match topic::definition(name).filter(|_| topic::MIRRORED_KEYS.contains(&name)).zip(value) {
             Some((definition, value)) => {
                 let is_short = name == "segment.bytes"
                     && value.parse().is_ok_and(|it: i64| it < SEGMENT_MIN_BYTES);

@@ -125,7 +125,9 @@ impl Ends {
     pub(super) fn may_lack_tombstones(&self, broker: &Broker, mirror: &Mirror) -> bool {
         let behind_ms = broker.shard().wall_ms() - self.synced_ms;
         let is_late = tombstones_kept_ms(broker, mirror).is_some_and(|kept_ms| behind_ms > kept_ms);
-        self.may_lack_tombstones || (is_late && mirror.stage.is_mirror())
+        self.may_lack_tombstones
+            || mirror.may_lack_tombstones
+            || (is_late && mirror.stage.is_mirror())
     }
 
     /// The source had its present `offsets` at this time or later.

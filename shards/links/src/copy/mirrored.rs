@@ -22,6 +22,7 @@ use shards::Broker;
 use wal::{GroupId, Term};
 
 use super::batches;
+use crate::control::TOMBSTONES_MIN_MS;
 use crate::metrics::Counts;
 use crate::source::{shortened, Leader, Trouble};
 use crate::Links;
@@ -63,6 +64,12 @@ struct State {
     /// The last trouble, and since when there has been no success.
     trouble: Option<(Instant, String)>,
     fatal_since: Option<Instant>,
+    /// Until a comparison passes.
+    divergence: Option<Trouble>,
+    /// In an adoption: the time of our last batch, if the source has more.
+    behind_since_ms: Option<i64>,
+    /// When [`Mirrored::doubt_markers`] may store its finding again.
+    doubt_at: Option<Instant>,
 }
 
 /// Whether our log is known to be the beginning of that of `State::leader`.
@@ -96,7 +103,7 @@ impl From<AppendError> for Trouble {
 }
 
 fn diverged(why: String) -> Trouble {
-    Trouble::Fatal(format!(
+    Trouble::Diverged(format!(
         "the logs have diverged: {why}. Save what only this cluster has with `consume`, and delete the topic here, so \
          that it is copied again"
     ))
@@ -134,6 +141,10 @@ impl Mirrored {
         matches!(self.state.borrow().check, Check::Passed)
     }
 
+    pub(super) fn behind_since_ms(&self) -> Option<i64> {
+        self.state.borrow().behind_since_ms
+    }
+
     pub(super) fn problem(&self, now: Instant) -> Option<String> {
         self.state
             .borrow()
@@ -157,12 +168,33 @@ impl Mirrored {
         let since = state.trouble.take().map_or(now, |(since, _)| since);
         (state.leader, state.check, state.retry_at) = (None, Check::Due, Some(now + RETRY_PAUSE));
         state.trouble = Some((since, text.clone()));
-        if matches!(trouble, Trouble::Fatal(_))
-            && *state.fatal_since.get_or_insert(now) + STOP_AFTER <= now
-        {
+        let has_diverged = matches!(trouble, Trouble::Diverged(_));
+        let is_fatal = !matches!(trouble, Trouble::Passing(_));
+        state.divergence = has_diverged.then_some(trouble).or(state.divergence.take());
+        if is_fatal && *state.fatal_since.get_or_insert(now) + STOP_AFTER <= now {
             state.fatal_since = Some(now);
-            broker.shard().spawn(stop(broker.clone(), self.mirror.clone(), text)).detach();
+            let stage = match self.mirror.stage {
+                Stage::Adopting => Stage::Refused,
+                _ if state.divergence.is_some() => Stage::Diverged,
+                stage => stage,
+            };
+            self.update(
+                broker,
+                Mirror { stage, stopped: Some(text), ..Mirror::clone(&self.mirror) },
+            );
         }
+    }
+
+    /// Stores a finding, so that later leaders know it. If that fails, it is found and stored again.
+    fn update(&self, broker: &Broker, new: Mirror) {
+        let (shard, broker) = (broker.shard(), broker.clone());
+        let storing = async move {
+            let command = Command::Link { step: LinkStep::Update(vec![new.clone()]) };
+            if let Some(reason) = broker.submit(command).await.ok().and(new.stopped) {
+                tracing::error!("link {}: topic {} is not copied: {reason}", new.link, new.name);
+            }
+        };
+        shard.spawn(storing).detach();
     }
 
     /// What to fetch next. `None` if the partition sits this round out.
@@ -226,10 +258,10 @@ impl Mirrored {
         self.mirror.stage == Stage::Adopting
     }
 
-    /// What a link has copied itself is trusted then, but not the records of an existing topic.
+    /// What a link has copied itself is trusted then, but not the records of an existing topic, or after a difference.
     fn cannot_compare(&self, offset: i64) -> Result<Check, Trouble> {
         match self.is_adopting() {
-            false => Ok(Check::Reaching),
+            false => self.state.borrow().divergence.clone().map_or(Ok(Check::Reaching), Err),
             true => Err(Trouble::Fatal(format!(
                 "offset {offset} cannot be compared, because one side does not have it on its disks any more. Delete \
                  the topic here, so that it is copied again"
@@ -239,7 +271,7 @@ impl Mirrored {
 
     /// The source's log has these offsets, and not the one that was asked for.
     pub(super) fn take_range(&self, asked: Asked, (start, end): (i64, i64)) -> Result<(), Trouble> {
-        let (own_end, mut state) = (self.partition.borrow().log_end(), self.state.borrow_mut());
+        let (own_end, check) = (self.partition.borrow().log_end(), self.state.borrow().check);
         if end < own_end {
             return Err(diverged(format!(
                 "the source's ends at offset {end}, and ours at {own_end}"
@@ -248,10 +280,11 @@ impl Mirrored {
         if !(asked.offset + 1..batches::OFFSET_MAX).contains(&start) {
             return Err(Trouble::Passing(format!("the source refuses offset {}", asked.offset)));
         }
-        if matches!(state.check, Check::Comparing(_)) {
-            state.check = self.cannot_compare(asked.offset)?;
+        if matches!(check, Check::Comparing(_) | Check::Short) {
+            let check = self.cannot_compare(asked.offset)?;
+            self.state.borrow_mut().check = check;
         }
-        state.source_start = start;
+        self.state.borrow_mut().source_start = start;
         Ok(())
     }
 
@@ -266,6 +299,8 @@ impl Mirrored {
         let check = self.state.borrow().check;
         let check = match check {
             Check::Comparing(last) => {
+                let is_behind = data.high_watermark > self.partition.borrow().log_end();
+                self.state.borrow_mut().behind_since_ms = is_behind.then_some(last.max_timestamp);
                 self.compare(last, records.clone(), data.high_watermark).await?
             }
             Check::Due => return Ok(()),
@@ -274,6 +309,13 @@ impl Mirrored {
                 return Err(Trouble::Passing(
                     "the source has not committed our last batch".to_owned(),
                 ))
+            }
+            // The source has records at offsets that were deleted here.
+            Check::Reaching
+                if self.is_adopting()
+                    && data.log_start_offset < self.partition.borrow().log_start() =>
+            {
+                self.cannot_compare(data.log_start_offset)?
             }
             Check::Reaching | Check::Passed => Check::Passed,
         };
@@ -290,7 +332,7 @@ impl Mirrored {
             self.copy(broker, asked, data, records).await?;
         }
         let mut state = self.state.borrow_mut();
-        (state.trouble, state.fatal_since) = (None, None);
+        (state.trouble, state.fatal_since, state.divergence) = (None, None, None);
         Ok(())
     }
 
@@ -348,7 +390,7 @@ impl Mirrored {
         // A full disk must not prevent this, or it would stay full.
         let start = start.min(asked.offset).min(import.log_end());
         let known = self.state.borrow().own_start.max(partition.borrow().log_start());
-        if start > known && !matches!(appended, Err(Trouble::Fatal(_))) {
+        if start > known && matches!(appended, Ok(()) | Err(Trouble::Passing(_))) {
             import.control(Control::LogStart(start)).await?;
             self.state.borrow_mut().own_start = start;
         }
@@ -427,6 +469,9 @@ impl Mirrored {
                 import.broker.shard().timeout(APPEND_PATIENCE, import.abort_open(end + lost));
             aborting.await.unwrap_or(Err(AppendError::NoMajority))?;
         }
+        if offset > end {
+            self.doubt_markers(import.broker);
+        }
         import.skip_to(offset).await?;
         if lost > 0 {
             let (link, topic, number) = (&self.mirror.link, &self.mirror.name, self.number);
@@ -437,6 +482,32 @@ impl Mirrored {
             self.count(import.broker, |counts| counts.lost_offsets += lost as u64);
         }
         Ok(())
+    }
+
+    /// A gap may have had the marker of an open transaction. The controller judges that by the lag, which it does not
+    /// know exactly enough if markers are kept for less than [`TOMBSTONES_MIN_MS`].
+    fn doubt_markers(&self, broker: &Broker) {
+        let partition = self.partition.borrow();
+        let (config, producers) = (partition.config(), partition.producers());
+        let is_short =
+            config.cleanup.compact && config.compaction.delete_retention_ms < TOMBSTONES_MIN_MS;
+        let is_known = || {
+            broker.with_image(|image| {
+                image.mirror(self.mirror.topic).is_none_or(|it| it.may_lack_tombstones)
+            })
+        };
+        let (now, mut state) = (broker.shard().now(), self.state.borrow_mut());
+        if is_short
+            && producers.first_open_offset().is_some()
+            && state.doubt_at < Some(now)
+            && !is_known()
+        {
+            state.doubt_at = Some(now + STOP_AFTER);
+            self.update(
+                broker,
+                Mirror { may_lack_tombstones: true, ..Mirror::clone(&self.mirror) },
+            );
+        }
     }
 
     fn count(&self, broker: &Broker, change: impl FnOnce(&mut Counts)) {
@@ -455,13 +526,4 @@ fn unusable(offset: i64, why: &str) -> Trouble {
         "the batch at offset {offset} cannot be copied: {why}. Repair it in the source or delete the records up to it \
          there, and run `link resume`"
     ))
-}
-
-/// Stores the reason, so that no later leader goes on.
-async fn stop(broker: Broker, mirror: Arc<Mirror>, reason: String) {
-    let stage = if mirror.stage == Stage::Adopting { Stage::Refused } else { mirror.stage };
-    let stopped = Mirror { stage, stopped: Some(reason.clone()), ..Mirror::clone(&mirror) };
-    if broker.submit(Command::Link { step: LinkStep::Update(vec![stopped]) }).await.is_ok() {
-        tracing::error!("link {}: topic {} is not copied: {reason}", mirror.link, mirror.name);
-    }
 }

@@ -43,13 +43,16 @@ pub(crate) struct Report {
     pub open: Vec<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// In an adoption: the time of the last batch, if the source has more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind_since_ms: Option<i64>,
 }
 
 pub(crate) type Reports = BTreeMap<GroupId, Report>;
 
 /// Whether the controller waits for the leaders of such a mirror.
 pub(crate) fn is_changing(stage: Stage) -> bool {
-    stage.is_mirror() && stage != Stage::Following
+    matches!(stage, Stage::Adopting | Stage::Halted | Stage::Forced | Stage::Closing)
 }
 
 /// The reports of all leaders that respond.
@@ -89,7 +92,9 @@ async fn of_shard(broker: Broker, (link, only_changing): Question) -> Vec<Report
         let step = match mirror.stage {
             Stage::Halted | Stage::Forced => settle(&broker, mirror, (partition, *term)).await,
             Stage::Closing if closes => settle(&broker, mirror, (partition, *term)).await,
-            Stage::Adopting => Ok(copied.as_ref().is_some_and(|it| it.is_verified())),
+            Stage::Adopting | Stage::Following => {
+                Ok(copied.as_ref().is_some_and(|it| it.is_verified()))
+            }
             _ => Ok(false),
         };
         let partition = partition.borrow();
@@ -106,6 +111,10 @@ async fn of_shard(broker: Broker, (link, only_changing): Question) -> Vec<Report
                 .take(OPEN_SHOWN_MAX)
                 .copied()
                 .collect(),
+            behind_since_ms: copied
+                .as_ref()
+                .filter(|_| mirror.stage == Stage::Adopting)
+                .and_then(|it| it.behind_since_ms()),
             problem: step.err().or_else(|| copied?.problem(broker.shard().now())),
         }
     };

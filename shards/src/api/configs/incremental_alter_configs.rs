@@ -21,6 +21,7 @@ use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::check_topic_name;
 use crate::config::alter::{self, Change, Target};
+use crate::config::topic::MIRRORED_KEYS;
 use crate::config::{leader_racks, BrokerView, ConfigError};
 
 /// The response for each resource. The types of the two APIs have the same fields, but no common trait.
@@ -120,7 +121,24 @@ fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredR
         let values = changes.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
         leader_racks::check_level(&values.collect(), set, image.format_level())?;
     }
-    Ok(AlteredResource { changes, resource, replace })
+    let altered = AlteredResource { changes, resource, replace };
+    check_mirror(image, set, &altered).map(|()| altered)
+}
+
+/// With another policy than its source, a mirror would delete records that the source keeps.
+fn check_mirror(image: &Image, set: &Configs, altered: &AlteredResource) -> Result<(), Refusal> {
+    let ConfigResource::Topic(id) = altered.resource else { return Ok(()) };
+    let is_changed = |key: &&str| match altered.changes.iter().find(|it| it.name == *key) {
+        Some(change) => change.value.as_ref() != set.get(*key),
+        None => altered.replace && set.contains_key(*key),
+    };
+    let Some((mirror, key)) = image.mirror(id).zip(MIRRORED_KEYS.into_iter().find(is_changed))
+    else {
+        return Ok(());
+    };
+    let message =
+        format!("{} is a mirror of link {}: change {key} in its source.", mirror.name, mirror.link);
+    Err(Refusal::new(ErrorCode::PolicyViolation, message))
 }
 
 /// The resource that a type and a name identify.

@@ -112,7 +112,13 @@ async fn local_start(
         retention_ms,
         retention_bytes: tiering.local_retention_bytes,
     };
-    let Some(wanted) = log.retention(&config).await? else { return Ok(None) };
+    let Some(mut wanted) = log.retention(&config).await? else { return Ok(None) };
+    if partition.borrow().config().link.is_some() {
+        // A link compares its last batch with the source, and reads only the disk.
+        let segments = log.checked_segment_views(&config, broker.shard().wall_ms()).await?;
+        let last = segments.iter().rfind(|it| it.next_offset > it.base_offset);
+        wanted = last.map_or(wanted, |it| wanted.min(it.base_offset));
+    }
     let partition = partition.borrow();
     let state = partition
         .in_bucket()

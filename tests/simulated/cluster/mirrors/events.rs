@@ -36,7 +36,7 @@ async fn open_transaction(source: &ClusterClient) {
 
 #[test]
 fn a_source_that_has_lost_records_stops_the_mirror_for_good() {
-    for rewritten in [0, 3] {
+    for rewritten in [0, 1, 3] {
         let pair = linked(1);
         let world = &pair.cluster.world;
         let earlier = world.disk(pair.other).after(CrashKind::Kill, 0);
@@ -53,13 +53,19 @@ fn a_source_that_has_lost_records_stops_the_mirror_for_good() {
                 source.put(INPUT, "rewritten").await;
             }
             target.link_order("resume", "").await;
-            let status = target.until(|it| it.mirrors[0].state == "stopped").await;
+            // With one rewritten record, both logs end at the same offset.
+            while let Ok(promotion) = target.try_promotion("&topics=input").await {
+                assert!(promotion.waiting.is_some());
+                target.shard.sleep(super::PAUSE).await;
+            }
+            let status = target.until(|it| it.mirrors[0].state == "diverged").await;
             assert!(problem(&status).contains("diverged"), "{status:?}");
             // Now nothing is left to compare.
             for _ in 0..3 {
                 source.put(INPUT, "rewritten").await;
             }
             assert_eq!(source.trim(INPUT, -1).await, 0);
+            target.link_order("resume", "").await;
             source.put("steady", "second").await;
             assert!(target.try_promotion("").await.unwrap_err().contains("only --force"));
             target.promote("&topics=steady").await;
@@ -140,7 +146,7 @@ fn a_forced_promotion_needs_no_source_and_the_diverged_topic_is_not_adopted() {
         old.put(INPUT, "only here").await;
         new.until(|it| problem(it).contains("offsets 2 to 3 of partition 0")).await;
         new.link_order("delete", "").await;
-        old.link_order("create", "&adopt=true").await;
+        old.link_order("create", "&adopt=true&topics=.*").await;
         let status =
             old.until(|it| it.mirrors[0].state == "refused" && it.mirrors[1].lag == Some(0)).await;
         assert!(problem(&status).contains("diverged"), "{status:?}");
@@ -195,5 +201,39 @@ fn a_full_disk_delays_the_mirror_and_does_not_stop_it() {
     pair.run(async |_, target| {
         target.promote("").await;
         assert_eq!(values(&target, INPUT, 1).await, ["second"]);
+    });
+}
+
+#[test]
+fn an_adoption_trusts_neither_an_emptied_topic_nor_one_that_may_have_missed_tombstones() {
+    Pair::new(7).run(async |old, new| {
+        let configs = [("cleanup.policy", "compact"), ("delete.retention.ms", "60000")];
+        let topics = [
+            requests::new_topic("emptied", 1, 1, &[]),
+            requests::new_topic("table", 1, 1, &configs),
+        ];
+        old.call(1, &requests::create_topics(topics, 10_000), 5).await;
+        let put = async |client: &ClusterClient, topic| {
+            let batch = BatchBuilder::new().record(client.shard.wall_ms(), Some(b"k"), Some(b"v"));
+            assert_eq!(
+                client.produce_batch(client.leader(topic).await, topic, 0, batch).await.0,
+                0
+            );
+        };
+        put(&old, "table").await;
+        new.link_order("create", "").await;
+        new.caught_up().await;
+        new.promote("").await;
+        new.link_order("delete", "").await;
+        for (client, topic) in [(&old, "emptied"), (&new, "emptied"), (&new, "table")] {
+            put(client, topic).await;
+        }
+        assert_eq!(old.trim("emptied", -1).await, 0);
+        old.shard.sleep(Duration::from_secs(60)).await;
+        assert_eq!(old.link("create", "&adopt=true").await.0, 400, "the topics must be named");
+        old.link_order("create", "&adopt=true&topics=.*").await;
+        let status = old.until(|it| it.mirrors[0].state == "refused").await;
+        assert!(problem(&status).contains("offset 0 cannot be compared"), "{status:?}");
+        assert!(old.try_promotion("").await.unwrap_err().contains("--accept-loss"));
     });
 }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use client::Session;
 use links::documents::LinkStatus;
 use net::builder::BatchBuilder;
 use rt::sim::CrashKind;
 
 use super::{problem, Pair};
 use crate::cluster::client::{commit_request, committed_request, ClusterClient};
+use crate::cluster::ground::PORT;
 use crate::cluster::transactional::{Producer, INPUT};
 
 const NOT_ENOUGH_REPLICAS: i16 = 19;
@@ -80,6 +82,11 @@ fn a_mirror_follows_its_source_and_takes_writes_only_after_its_promotion() {
         assert!(refusal.error_message.unwrap().contains("link promote elsewhere"));
         assert_eq!(target.trim(INPUT, 2).await, POLICY_VIOLATION);
         assert_eq!(target.call(1, &more(5), 2).await.results[0].error_code, POLICY_VIOLATION);
+        assert_eq!(
+            target.alter(1, (2, INPUT), "cleanup.policy", "compact").await,
+            POLICY_VIOLATION
+        );
+        assert_eq!(target.alter(1, (2, INPUT), "min.insync.replicas", "2").await, 0);
         assert_eq!(target.link("delete", "").await.0, 409);
 
         assert_eq!(source.trim(INPUT, 2).await, 0);
@@ -113,10 +120,10 @@ fn a_mirror_follows_its_source_and_takes_writes_only_after_its_promotion() {
 fn a_group_continues_where_it_has_stopped_and_is_never_set_back() {
     Pair::new(2).run(async |source, target| {
         linked(&source, &target, 10).await;
-        for (group, offset) in [("early", 3), ("late", 4), ("ahead", 12), ("deleted", 1)] {
+        for (group, offset) in [("early", 3), ("late", 4), ("ahead", 12)] {
             commit(&source, group, offset).await;
         }
-        let status = target.until(|it| it.groups.len() == 4 && it.problem.is_none()).await;
+        let status = target.until(|it| it.groups.len() == 3 && it.problem.is_none()).await;
         assert_eq!(["early", "ahead"].map(|it| state_of(&status, it)), ["can_move", "behind"]);
         assert_eq!(
             [committed(&target, "early").await, committed(&target, "ahead").await],
@@ -134,17 +141,14 @@ fn a_group_continues_where_it_has_stopped_and_is_never_set_back() {
         assert_eq!(offsets, [(8, 77), (6, -1), (12, -1)]);
 
         commit(&source, "late", 7).await;
-        let deletion = kafka_protocol::messages::DeleteGroupsRequest::default()
-            .with_groups_names(vec![requests::text("deleted")]);
-        assert_eq!(
-            target.call(target.coordinator(1, "deleted").await, &deletion, 2).await.results[0]
-                .error_code,
-            0
-        );
+        commit(&source, "first after the promotion", 2).await;
         target.shard.sleep(PASS).await;
         assert_eq!(
-            [committed(&target, "late").await.0, committed(&target, "deleted").await.0],
-            [7, -1]
+            [
+                committed(&target, "late").await.0,
+                committed(&target, "first after the promotion").await.0
+            ],
+            [7, 2]
         );
         assert_eq!(state_of(&target.link_status().await.unwrap(), "early"), "moved");
     });
@@ -214,7 +218,10 @@ fn a_failback_copies_only_the_new_records() {
         new.put(INPUT, "meanwhile").await;
         commit(&new, "group", 21).await;
         assert!(old.link_order("create", "").await.contains("a topic of this name exists here"));
-        assert!(old.link_order("create", "&adopt=true").await.contains(r#""adopted":["input"]"#));
+        assert!(old
+            .link_order("create", "&adopt=true&topics=.*")
+            .await
+            .contains(r#""adopted":["input"]"#));
         old.promote("").await;
         assert_eq!(old.committed_records(INPUT, 0).await, new.committed_records(INPUT, 0).await);
         assert_eq!((old.put(INPUT, "back").await, committed(&old, "group").await.0), (21, 21));
@@ -224,5 +231,43 @@ fn a_failback_copies_only_the_new_records() {
             copied.map(|it| it.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum::<u64>(),
             77
         );
+    });
+}
+
+#[test]
+fn a_promotion_of_all_mirrors_includes_a_topic_of_the_last_moment() {
+    Pair::new(6).run(async |source, target| {
+        linked(&source, &target, 1).await;
+        target.shard.sleep(Duration::from_secs(4)).await;
+        assert_eq!(source.create(1, "fresh", 1, 1).await, 0);
+        target.promote("").await;
+        assert_eq!(target.put("fresh", "new").await, 0);
+    });
+}
+
+#[test]
+fn a_share_group_follows_a_rewind_in_the_source_until_it_is_reset_here() {
+    Pair::new(7).run(async |source, target| {
+        linked(&source, &target, 10).await;
+        let open = async |client: &ClusterClient| {
+            let address = vec![(client.addresses[0].to_string(), PORT)];
+            let session: Session =
+                Session::open(client.shard.clone(), address, Default::default()).await.unwrap();
+            (session, client.coordinator(1, "workers").await as i32)
+        };
+        let ((theirs, there), (ours, here)) = (open(&source).await, open(&target).await);
+        for (session, coordinator, reset, expected) in
+            [(&theirs, there, 8, 8), (&theirs, there, 4, 4), (&ours, here, 2, 2)]
+        {
+            let offsets = [(INPUT.to_owned(), [(0, reset)].into())].into();
+            admin::share_groups::reset(session, coordinator, "workers", &offsets)
+                .await
+                .unwrap()
+                .remove(0)
+                .unwrap();
+            target.shard.sleep(PASS).await;
+            let progress = admin::share_groups::progress(&ours, here, "workers").await.unwrap();
+            assert_eq!(progress[&(INPUT.to_owned(), 0)].start_offset, expected);
+        }
     });
 }

@@ -207,9 +207,16 @@ fn a_batch_that_cannot_be_copied_stops_the_mirror_and_is_named() {
     for (bad, reason) in cases {
         let (cluster, script) = linked(2, vec![record(0), bad]);
         let status = cluster.ask(async |client| {
-            client.until(|it| it.mirrors.iter().any(|it| it.state == "stopped")).await
+            client
+                .until(|it| {
+                    it.mirrors.iter().any(|it| it.state == "stopped" || it.state == "diverged")
+                })
+                .await
         });
         assert!(problem(&status).contains(reason), "{status:?}");
+        if reason == "diverged" {
+            continue;
+        }
         script.borrow_mut().batches[1] = record(1);
         cluster.ask(async |client| {
             client.link_order("resume", "").await;

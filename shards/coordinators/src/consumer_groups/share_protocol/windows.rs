@@ -10,7 +10,11 @@ use super::records::ShareRecord;
 use super::{FencedWindow, NamedWindow, Window, WindowError};
 use crate::consumer_groups::consumer_protocol::PartitionId;
 use crate::consumer_groups::coordinator::{Coordinator, Turn};
+use crate::consumer_groups::copies::CopiedOffset;
 use crate::consumer_groups::types::{GroupError, Now};
+
+/// The token of a window that a link has copied. All others are odd, or 0.
+const COPIED: u64 = 2;
 
 const LETTERS_PENDING: &str =
     "The group still has dead letters to write. Try again, or unset errors.deadletterqueue.topic.name to drop them.";
@@ -79,6 +83,49 @@ impl Coordinator {
         group: &str,
         windows: Vec<(String, Vec<(i32, Window)>)>,
     ) -> Result<(), GroupError> {
+        let token = self.new_token();
+        self.replace_windows(now, group, windows, token)
+    }
+
+    /// As [`Coordinator::copy_offsets`], with the start offsets of a share group. A window stays a copy until a leader
+    /// loads it or an administrator resets it.
+    pub fn copy_windows(
+        &mut self,
+        now: Now,
+        group: &str,
+        copies: Vec<CopiedOffset>,
+    ) -> Result<bool, GroupError> {
+        let (known, mut taken, mut is_unused) =
+            (self.find_empty_share_group(group)?, Vec::new(), true);
+        for CopiedOffset { offset: new, replaces_before_ms } in copies {
+            let old =
+                known.zip(new.topic_id).and_then(|(it, id)| it.windows.get(&(id, new.partition)));
+            let is_taken = match old.filter(|old| old.window.start.is_some()) {
+                None => true,
+                Some(old) if old.token == COPIED => old.window.start != Some(new.offset),
+                Some(old) if replaces_before_ms > 0 => old.window.start < Some(new.offset),
+                Some(_) => {
+                    is_unused = false;
+                    false
+                }
+            };
+            taken.extend(
+                is_taken.then(|| (new.topic, (new.partition, Window::starting_at(new.offset)))),
+            );
+        }
+        if !taken.is_empty() {
+            self.replace_windows(now, group, crate::by_topic(taken), COPIED)?;
+        }
+        Ok(is_unused)
+    }
+
+    fn replace_windows(
+        &mut self,
+        now: Now,
+        group: &str,
+        windows: Vec<(String, Vec<(i32, Window)>)>,
+        token: u64,
+    ) -> Result<(), GroupError> {
         let none = ShareGroup::default();
         let found = self.find_empty_share_group(group)?.unwrap_or(&none);
         let windows =
@@ -88,7 +135,7 @@ impl Coordinator {
         let new: usize =
             windows.iter().map(|(topic, _)| found.missing_windows(*topic).count()).sum();
         self.check_room(group, new * window_bytes(group, 0))?;
-        let (epoch, token) = (found.epoch, self.new_token());
+        let epoch = found.epoch;
         self.group_or_new(group);
         let mut turn = self.turn(group, now).expect("the group was created above");
         turn.write_share(ShareRecord::Epoch(Some(epoch)));
