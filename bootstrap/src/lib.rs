@@ -47,6 +47,7 @@ use shards::metadata::{
     SCALING_LEVEL,
 };
 use shards::nodes::Membership;
+use shards::shard::feature::Feature;
 use shards::{lifecycle, Broker};
 use thiserror::Error;
 use uuid::Uuid;
@@ -103,6 +104,8 @@ pub enum StartError {
     AdminPort { port: u16, error: io::Error },
     #[error("metrics_port {port} cannot be bound: {error}; choose another port")]
     MetricsPort { port: u16, error: io::Error },
+    #[error("schema_registry_port {port} cannot be bound: {error}; choose another port")]
+    SchemaRegistryPort { port: u16, error: io::Error },
 }
 
 impl StartError {
@@ -133,6 +136,7 @@ pub struct Ready {
     pub kafka_port: u16,
     pub admin_port: Option<u16>,
     pub metrics_port: Option<u16>,
+    pub schema_registry_port: Option<u16>,
     pub flush: Flush,
     /// The result of the probe of the disk, as text.
     pub flush_cost: String,
@@ -228,7 +232,7 @@ async fn start_in_steps(
             room.close().await;
         }
         broker.call_all(|broker| async move { broker.start_features() }).await;
-        let (admin_port, metrics_port) = open_ports(&broker).await?;
+        let [admin_port, metrics_port, schema_registry_port] = open_ports(&broker).await?;
         let cluster_id = broker.image().cluster_id();
         let unpinned = broker.nodes().membership().filter(|_| options.cluster_id.is_none());
         on_ready(Ready {
@@ -237,6 +241,7 @@ async fn start_in_steps(
             kafka_port: broker.port(),
             admin_port,
             metrics_port,
+            schema_registry_port,
             flush: prepared.flush,
             flush_cost,
             newly_founded,
@@ -373,7 +378,12 @@ async fn start_shard(
         membership,
     };
     let (backup, links) = (Rc::new(shards::backup::Backup), Rc::new(links::Links::default()));
-    let broker = lifecycle::start_with(start, vec![backup, links]).await?;
+    #[cfg(feature = "schema-registry")]
+    let features: [Rc<dyn Feature>; 3] =
+        [backup, links, Rc::new(registry::Registry::new(shard, options))];
+    #[cfg(not(feature = "schema-registry"))]
+    let features: [Rc<dyn Feature>; 2] = [backup, links];
+    let broker = lifecycle::start_with(start, features.into()).await?;
     broker.use_format_level(prepared.identity.format_level);
     Ok(broker)
 }
@@ -578,9 +588,9 @@ async fn register(broker: &Broker, identity: &Identity) -> Result<(), StartError
     }
 }
 
-/// Opens the Kafka port on every shard, and the admin and metrics ports on this one, if they are
+/// Opens the Kafka port on every shard, and the admin, metrics and schema registry ports on this one, if they are
 /// configured, and returns their numbers. This node leads all of its partitions by now.
-async fn open_ports(broker: &Broker) -> Result<(Option<u16>, Option<u16>), StartError> {
+async fn open_ports(broker: &Broker) -> Result<[Option<u16>; 3], StartError> {
     if broker.options().console {
         console::install(broker).await;
     }
@@ -598,12 +608,23 @@ async fn open_ports(broker: &Broker) -> Result<(Option<u16>, Option<u16>), Start
         }
         None => None,
     };
+    let registry_port = match &broker.options().schema_registry {
+        #[cfg(feature = "schema-registry")]
+        Some(options) => {
+            let (port, opened) = (
+                options.address.port(),
+                when_free(broker, || console::open_registry(broker, options)).await,
+            );
+            Some(opened.map_err(|error| StartError::SchemaRegistryPort { port, error })?)
+        }
+        _ => None,
+    };
     let opened = broker.call_all(move |broker| async move { listener::open(&broker) }).await;
     for one in opened {
         one.map_err(StartError::Port)?;
     }
     tracing::info!("Bootstrap complete for node {}", broker.node_id());
-    Ok((admin_port, metrics_port))
+    Ok([admin_port, metrics_port, registry_port])
 }
 
 /// The waiting room may have had this port, and io_uring releases a socket a moment after it is closed.

@@ -74,6 +74,26 @@ impl Client {
         nodes::ask(&self.console, node, question).await
     }
 
+    /// A request to the schema registry in the name of this caller. Its path and query are percent-encoded.
+    #[cfg(feature = "schema-registry")]
+    pub fn registry_request(
+        &self,
+        method: &str,
+        path: &str,
+        query: &str,
+        body: Bytes,
+    ) -> registry::Request {
+        let (context, caller) = (self.context.clone(), self.caller.clone());
+        registry::Request {
+            method: method.into(),
+            path: path.into(),
+            query: query.into(),
+            body,
+            context,
+            caller,
+        }
+    }
+
     /// The APIs of share and streams groups are the only ones that 0.2.0 lacks.
     fn has_queues(&self) -> bool {
         self.console.broker.image().format_level() >= QUEUES_LEVEL

@@ -14,6 +14,8 @@ mod kafka;
 mod nodes;
 mod observe;
 mod pace;
+#[cfg(feature = "schema-registry")]
+mod registry_port;
 
 use std::ops::Deref;
 use std::rc::Rc;
@@ -24,6 +26,8 @@ use shards::shard::feature::{Call, Feature};
 use shards::{Broker, META_SHARD};
 
 pub use http::waiting::site as waiting_site;
+#[cfg(feature = "schema-registry")]
+pub use registry_port::open as open_registry;
 
 /// Switches the console on. To be called on shard 0, before the ports open.
 pub async fn install(broker: &Broker) {

@@ -80,11 +80,15 @@ pub enum Mutation {
     RestoreHidesLoss,
     /// One failed request discards all uploads of a backup cycle, and is hardly retried.
     FailureDiscardsUploads,
+    /// The leader of `_schemas` appends a batch whose writer has not read the whole log.
+    StaleRegistryWrite,
+    /// The schema registry continues its ids without a gap after a restore or a promotion.
+    LostIdsReused,
 }
 
 impl Mutation {
     /// Every mutation, in declaration order.
-    pub const ALL: [Mutation; 37] = [
+    pub const ALL: [Mutation; 39] = [
         Mutation::AcknowledgeBeforeSync,
         Mutation::EmptyReadyReportedEarly,
         Mutation::SkipVoteSync,
@@ -122,6 +126,8 @@ impl Mutation {
         Mutation::TierWithoutProof,
         Mutation::RestoreHidesLoss,
         Mutation::FailureDiscardsUploads,
+        Mutation::StaleRegistryWrite,
+        Mutation::LostIdsReused,
     ];
 
     /// Its bit in a set of mutations.

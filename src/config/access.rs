@@ -71,8 +71,26 @@ impl Config {
         all.extend(self.admin_port.zip(self.admin_http().map(|port| port.describe())));
         let metrics = format!("HTTP: {} may read metrics and health", who(self.metrics_ip()));
         all.extend(self.metrics_port.map(|port| (port, metrics)));
+        all.extend(self.schema_registry_port.map(|port| (port, self.access_to_schemas())));
         all.extend(self.access_between_nodes());
         all
+    }
+
+    fn access_to_schemas(&self) -> String {
+        let (who, has_tls) =
+            (who(self.schema_registry_ip()), self.security.admin_keystore.is_some());
+        let plain = if has_tls { "" } else { ", which is NOT ENCRYPTED" };
+        let access = match self.security.authenticates() {
+            true => format!("clients need a login{plain}"),
+            false if self.schema_registry_needs_token() => {
+                format!("clients need the admin token{plain}")
+            }
+            false if self.is_anonymous_unlimited() => {
+                format!("{who} may read, register and delete schemas")
+            }
+            false => format!("{who} may {}", self.within_acls()),
+        };
+        format!("schema registry ({}): {access}", if has_tls { "HTTPS" } else { "HTTP" })
     }
 
     fn access_between_nodes(&self) -> Vec<(u16, String)> {
@@ -200,6 +218,12 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
             "{secrets} sent to the admin port over plain HTTP: set admin_ssl_keystore_location, or \
              put a proxy with TLS in front of admin_addr = \"127.0.0.1\""
         ));
+    }
+    let is_exposed =
+        config.security.admin_keystore.is_none() && !config.schema_registry_ip().is_loopback();
+    let has_secrets = config.security.authenticates() || config.schema_registry_needs_token();
+    if config.schema_registry_port.is_some() && has_secrets && is_exposed {
+        found.push("passwords and tokens are sent to the schema registry over plain HTTP: set admin_ssl_keystore_location".into());
     }
     let plaintext = config.security.listeners.iter().filter(|it| it.protocol == "PLAINTEXT");
     let addresses = plaintext.map(|it| it.bind.ip()).chain([config.bind_addr]);

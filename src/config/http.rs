@@ -19,6 +19,17 @@ impl Config {
         self.metrics_addr.unwrap_or(self.bind_addr)
     }
 
+    /// Where the schema registry listens.
+    pub fn schema_registry_ip(&self) -> IpAddr {
+        self.schema_registry_addr.unwrap_or(self.admin_ip())
+    }
+
+    /// Whoever reaches the Kafka port can write `_schemas` without the token. At another address, others may reach this port.
+    pub fn schema_registry_needs_token(&self) -> bool {
+        let ip = self.schema_registry_ip();
+        self.security.admin_token_file.is_some() && ip != self.bind_addr && !ip.is_loopback()
+    }
+
     pub fn console_url(&self) -> Option<ConsoleUrl> {
         ConsoleUrl::parse(self.console_url.as_ref()?)
     }
@@ -37,15 +48,27 @@ impl Config {
 
 pub(super) fn contradictions(config: &Config) -> Vec<String> {
     let listeners = config.security.listeners.iter().map(|it| ("a listener", Some(it.bind.port())));
-    let mut others = listeners.chain([
+    let own = [
+        ("metrics_port", config.metrics_port),
+        ("schema_registry_port", config.schema_registry_port),
+    ];
+    let others = listeners.chain([
         ("kafka_port", Some(config.kafka_port)),
         ("admin_port", config.admin_port),
         ("this node's raft_port", config.own_peer().map(|peer| peer.raft_port)),
+        own[0],
     ]);
-    let clash = config.metrics_port.filter(|port| *port != 0).and_then(|port| {
-        let (name, _) = others.find(|(_, other)| *other == Some(port))?;
-        Some(format!("metrics_port is {port}, and so is {name}\n  hint: change one of them"))
+    let clashes = own.into_iter().filter_map(|(key, port)| {
+        let port = port.filter(|port| *port != 0)?;
+        let (name, _) =
+            others.clone().find(|(name, other)| *name != key && *other == Some(port))?;
+        Some(format!("{key} is {port}, and so is {name}\n  hint: change one of them"))
     });
+    let is_missing = config.schema_registry_port.is_some() && !cfg!(feature = "schema-registry");
+    let missing = is_missing.then_some(
+        "this binary was built without the schema registry\n  hint: unset schema_registry_port, or build with the \
+         Cargo feature schema-registry",
+    );
     let url = match config.console_url() {
         None if config.console_url.is_some() => Some(
             "console_url must be an http or https URL whose path has only letters, digits and \
@@ -56,5 +79,5 @@ pub(super) fn contradictions(config: &Config) -> Vec<String> {
         ),
         _ => None,
     };
-    clash.into_iter().chain(url.map(str::to_owned)).collect()
+    clashes.chain(missing.into_iter().chain(url).map(str::to_owned)).collect()
 }

@@ -83,7 +83,7 @@ pub(super) fn read(
             "it is ambiguous whether the comma belongs to a name, and it is read as part of one; separate users with `;`".into(),
         ),
         ("super_users", _) => clear(text.replace(",User:", ";User:")),
-        ("bind_addr" | "admin_addr" | "metrics_addr" | "raft.bind_addr", _) if text.eq_ignore_ascii_case("localhost") => clear("127.0.0.1"),
+        ("bind_addr" | "admin_addr" | "metrics_addr" | "schema_registry_addr" | "raft.bind_addr", _) if text.eq_ignore_ascii_case("localhost") => clear("127.0.0.1"),
         ("log_cleaner_dedupe_buffer_size", _) => clear(amounts::bytes(text).map_or(text.into(), |it| it.to_string())),
         ("advertised_addr", _) => advertised(word::without_protocol(text)),
         (_, Kind::Password) => clear(written),

@@ -186,6 +186,7 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
     let oauth = (has_oauth, "OAUTHBEARER in sasl_enabled_mechanisms");
     let url = option("sasl_oauthbearer_jwks_endpoint_url");
     let is_safe = ["https://", "file:"].iter().any(|scheme| set.key_set_url.starts_with(scheme));
+    let has_http_port = (is_set("admin_port") || is_set("schema_registry_port"), "admin_port");
     let needs = [
         (oauth, url),
         (url, oauth),
@@ -197,9 +198,10 @@ fn incomplete(set: &Security, is_set: &impl Fn(&str) -> bool) -> Vec<String> {
         (certificates, (has_ssl, "a listener with the protocol SSL")),
         (option("ssl_key_location"), option("ssl_keystore_location")),
         (option("raft.ssl_key_location"), option("raft.ssl_keystore_location")),
-        (option("admin_addr"), option("admin_port")),
+        (option("admin_addr"), has_http_port),
         (option("metrics_addr"), option("metrics_port")),
-        (option("admin_ssl_keystore_location"), option("admin_port")),
+        (option("schema_registry_addr"), option("schema_registry_port")),
+        (option("admin_ssl_keystore_location"), has_http_port),
         (option("admin_ssl_key_location"), option("admin_ssl_keystore_location")),
         (option("initial_password_file"), sasl),
         (

@@ -18,7 +18,8 @@ const BUDGETS: [(&str, &str, u64); 3] = [
 ];
 /// The limits of what clients keep, each with the bytes of the memory limit that one of its units needs. They reserve
 /// nothing. If all of them are reached, they take about a third of the memory.
-const KEPT: [(&str, u64); 5] = [
+const KEPT: [(&str, u64); 6] = [
+    ("schemas_max_bytes", 32),
     ("metadata_max_bytes", 16),
     ("groups_max_bytes", 16),
     ("transactions_max_bytes", 32),

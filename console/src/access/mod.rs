@@ -110,6 +110,29 @@ pub async fn identify(console: &Console, visitor: &Visitor) -> Result<Identity> 
     Ok(verify(console, visitor, proof.ok_or_else(|| unknown(visitor))?).await?.identity)
 }
 
+/// The same for an application, which has no cookie and sends its proof with every request.
+#[cfg(feature = "schema-registry")]
+pub async fn identify_application(console: &Console, visitor: &Visitor) -> Result<Identity> {
+    const REMEMBERED: std::time::Duration = std::time::Duration::from_secs(60);
+    if visitor.ways.is_empty() {
+        return Ok(Identity::default());
+    }
+    let (broker, header) =
+        (&console.broker, visitor.authorization.as_ref().ok_or_else(|| unknown(visitor))?);
+    let may_try = shards::http::login_rate::LoginRate::of(broker, visitor.peer.ip())
+        .delay_seconds()
+        .is_none();
+    if let Some(identity) = console.sessions.identity(broker, header).filter(|_| may_try) {
+        return Ok(identity);
+    }
+    let login =
+        verify(console, visitor, proof_in(header.reveal()).ok_or_else(|| unknown(visitor))?)
+            .await?;
+    let identity = login.identity.clone();
+    console.sessions.keep(broker, header.clone(), login, REMEMBERED);
+    Ok(identity)
+}
+
 fn proof_in(header: &str) -> Option<Proof> {
     let (scheme, rest) = header.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {

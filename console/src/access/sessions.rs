@@ -36,6 +36,20 @@ struct Session {
 impl Sessions {
     /// Returns the token.
     pub fn begin(&self, broker: &Broker, login: Login) -> Secret {
+        let random = u128::from_le_bytes(broker.shard().entropy());
+        let token = Secret::new(format!("{}.{random:032x}", broker.node_id()));
+        self.keep(broker, token.clone(), login, LIFETIME);
+        token
+    }
+
+    pub fn identity(&self, broker: &Broker, token: &Secret) -> Option<Identity> {
+        let all = self.0.borrow();
+        Some(
+            all.iter().find(|it| it.token == *token && it.is_valid(broker))?.login.identity.clone(),
+        )
+    }
+
+    pub fn keep(&self, broker: &Broker, token: Secret, login: Login, lifetime: Duration) {
         let (shard, mut all) = (broker.shard(), self.0.borrow_mut());
         all.retain(|session| session.is_valid(broker));
         let own =
@@ -45,11 +59,8 @@ impl Sessions {
         } else if all.len() >= SESSIONS_MAX {
             all.remove(0);
         }
-        let random = u128::from_le_bytes(shard.entropy());
-        let token = Secret::new(format!("{}.{random:032x}", broker.node_id()));
-        let ends = login.ends.unwrap_or(Instant::FAR).min(shard.now() + LIFETIME);
-        all.push(Session { token: token.clone(), login, ends });
-        token
+        let ends = login.ends.unwrap_or(Instant::FAR).min(shard.now() + lifetime);
+        all.push(Session { token, login, ends });
     }
 }
 
@@ -113,9 +124,11 @@ impl Question for AboutSession {
     }
 
     async fn answer(self, console: &Console) -> Result<Identity> {
-        let (token, mut all) = (Secret::new(self.token), console.sessions.0.borrow_mut());
-        let at = all.iter().position(|it| it.token == token && it.is_valid(&console.broker));
-        let at = at.ok_or_else(ended)?;
-        Ok(if self.ends { all.remove(at).login.identity } else { all[at].login.identity.clone() })
+        let token = Secret::new(self.token);
+        let identity = console.sessions.identity(&console.broker, &token).ok_or_else(ended)?;
+        if self.ends {
+            console.sessions.0.borrow_mut().retain(|it| it.token != token);
+        }
+        Ok(identity)
     }
 }

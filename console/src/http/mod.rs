@@ -30,7 +30,7 @@ use query::Query;
 use reply::Reply;
 
 const API: &str = "/api/v1";
-const BODY_MAX_BYTES: usize = 4 << 20;
+pub const BODY_MAX_BYTES: usize = 4 << 20;
 /// Shorter bodies and answers are not counted. Only such a body may come before the sign-in.
 const SMALL_BYTES: usize = 64 << 10;
 /// For all longer ones of a shard. They are apart, so that a client that reads nothing stops no write.
@@ -82,25 +82,36 @@ pub async fn answer(console: Console, visit: Visit) -> Page {
         }
         return reply.page(None);
     }
+    within_budgets(console, visit, async |console, visit| call(&console, visit).await, Reply::from)
+        .await
+}
+
+/// Runs a request to its end, if the budgets allow it. `failed` gives errors their form.
+pub async fn within_budgets(
+    console: Console,
+    visit: Visit,
+    call: impl AsyncFnOnce(Console, Visit) -> Result<Reply> + 'static,
+    failed: fn(Error) -> Reply,
+) -> Page {
     let Budgets { answers, requests, .. } = &console.budgets;
     let is_light = visit.body.length().is_some_and(|bytes| bytes <= LIGHT_BODY_BYTES);
     let weight = if is_light { 1 } else { HEAVY_REQUEST };
     if requests.get() + weight > REQUESTS_MAX {
-        return Reply::from(Error::busy()).page(None);
+        return failed(Error::busy()).page(None);
     }
     requests.update(|count| count + weight);
     let (only_reads, own) = (visit.head.method.is_safe(), console.clone());
     // A request runs to its end, and counts until then, even if its client goes away.
     let (sender, receiver) = rt::oneshot();
     let answering = async move {
-        let _ = sender.send(call(&own, visit).await);
+        let _ = sender.send(call(own.clone(), visit).await);
         own.budgets.requests.update(|count| count - weight);
     };
     console.shard().spawn(answering).detach();
-    let reply = receiver.await.unwrap_or_else(|_| Err(Error::busy())).unwrap_or_else(Reply::from);
+    let reply = receiver.await.unwrap_or_else(|_| Err(Error::busy())).unwrap_or_else(failed);
     match reply.size_bytes() {
         ..=SMALL_BYTES => reply.page(None),
-        _ if only_reads && answers.is_short() => Reply::from(Error::busy()).page(None),
+        _ if only_reads && answers.is_short() => failed(Error::busy()).page(None),
         bytes => reply.page(Some(answers.charge(bytes))),
     }
 }
@@ -121,7 +132,7 @@ fn without_broker(options: &Options, visit: &Visit) -> Option<Reply> {
 }
 
 /// Whether a page of another origin has sent the request. Another port is another origin.
-fn is_foreign(origin: Option<&str>, host: Option<&str>, fetch_site: Option<&str>) -> bool {
+pub fn is_foreign(origin: Option<&str>, host: Option<&str>, fetch_site: Option<&str>) -> bool {
     let is_own = |origin: &str| {
         let named = origin.strip_prefix("http://").or(origin.strip_prefix("https://"));
         named.zip(host).is_some_and(|(named, host)| named.eq_ignore_ascii_case(host))
@@ -129,7 +140,7 @@ fn is_foreign(origin: Option<&str>, host: Option<&str>, fetch_site: Option<&str>
     !origin.is_none_or(is_own) || !matches!(fetch_site, None | Some("same-origin" | "none"))
 }
 
-fn note_refusal(console: &Console, visit: &Visit) {
+pub fn note_refusal(console: &Console, visit: &Visit) {
     let network = console.broker.network();
     network.stats.denials.update(|count| count + 1);
     if network.refusal_lines.allows(console.shard().now()) {
@@ -165,7 +176,11 @@ async fn call(console: &Console, visit: Visit) -> Result<Reply> {
     broker.call(META_SHARD, move |broker| route.answer(Console::of(broker), input)).await
 }
 
-async fn read(console: &Console, body: Body, max_bytes: usize) -> Result<(Bytes, Option<Charge>)> {
+pub async fn read(
+    console: &Console,
+    body: Body,
+    max_bytes: usize,
+) -> Result<(Bytes, Option<Charge>)> {
     let reading = async {
         let charge = match body.length().unwrap_or(max_bytes).min(max_bytes) {
             ..=SMALL_BYTES => None,

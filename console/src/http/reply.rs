@@ -74,7 +74,7 @@ impl Reply {
         self.0.body().len()
     }
 
-    pub(super) fn page(mut self, charge: Option<Charge>) -> Page {
+    pub fn page(mut self, charge: Option<Charge>) -> Page {
         for (name, value) in ALWAYS {
             self.0.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }

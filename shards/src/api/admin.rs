@@ -27,6 +27,11 @@ pub trait Admin {
         false
     }
 
+    /// The setting by which a feature of this node keeps its state in this topic, if one does.
+    fn setting_that_uses(&self, _topic: &str) -> Option<&'static str> {
+        None
+    }
+
     /// The number of this node's shards.
     fn shards(&self) -> u16 {
         1

@@ -20,7 +20,7 @@ const COMMITS_COVERED: Duration = Duration::from_secs(60);
 /// In place of a partition, or of the type of a resource.
 const WHOLE: i32 = -1;
 
-pub(crate) struct Entry {
+pub struct Entry {
     peer: SocketAddr,
     principal: String,
     /// None: nothing has changed.

@@ -8,7 +8,7 @@
 pub mod admin;
 pub(crate) mod administration;
 mod answer_memory;
-pub(crate) mod audit;
+pub mod audit;
 mod audit_text;
 mod authorization;
 pub(crate) mod broker;
@@ -31,7 +31,7 @@ pub mod transactions;
 
 pub use crate::compat::handlers::*;
 pub use admin::{Admin, Host, Leadership, Quorum, Voter};
-pub use authorization::{answer, Caller};
+pub use authorization::{answer, visible_topics, Caller};
 
 #[cfg(test)]
 mod tests;

@@ -97,6 +97,9 @@ async fn cut(broker: &Broker, id: u64, all: &[NodeId]) -> Option<State> {
         if resumes_early {
             take(Step::NoteRecords).await;
         }
+        if broker.state_topics().iter().any(|it| broker.image().topic(it.name).is_some()) {
+            take(Step::NoteState).await;
+        }
     };
     // Every topic of a committed transaction is in these metadata.
     futures_util::future::join(notes, decided(broker)).await.1

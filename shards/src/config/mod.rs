@@ -48,7 +48,7 @@ pub use leader_racks::LeaderRacks;
 pub use link_sources::{LinkSource, LinkSources};
 pub use options::{
     Acknowledge, Bootstrap, ClusterOptions, DiscoveryOptions, FlushMode, GossipOptions,
-    HealingOptions, Method, Options, PeerOptions, ReplicationOptions,
+    HealingOptions, Method, Options, PeerOptions, ReplicationOptions, SchemaRegistryOptions,
 };
 pub use timings::Timings;
 pub use topic::{CleanupPolicy, Compression, TimestampType, TopicConfig};

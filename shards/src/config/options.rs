@@ -288,6 +288,18 @@ pub struct Options {
     pub aws_signer: Option<Arc<dyn rt::AwsSigner>>,
     /// None: this node cannot reach the source of any link.
     pub link_sources: Option<Arc<dyn LinkSources>>,
+    /// None: this node serves no schema registry.
+    pub schema_registry: Option<SchemaRegistryOptions>,
+}
+
+#[derive(Clone, Debug)]
+pub struct SchemaRegistryOptions {
+    pub address: std::net::SocketAddr,
+    pub connections_max: usize,
+    /// Whether callers need the admin token, if no listener authenticates.
+    pub needs_admin_token: bool,
+    /// What requests can make it keep.
+    pub max_bytes: u64,
 }
 
 impl Options {
@@ -373,6 +385,7 @@ impl Options {
             bucket: None,
             aws_signer: None,
             link_sources: None,
+            schema_registry: None,
         }
     }
 }

@@ -64,6 +64,18 @@ pub fn open_metrics(broker: &Broker, port: u16) -> io::Result<u16> {
     open_http(broker, listener, metrics_port::CONNECTIONS_MAX, service)
 }
 
+/// The same for the HTTP port of a feature, which has the admin port's TLS.
+pub fn open_of_feature(
+    broker: &Broker,
+    (name, address): (&str, SocketAddr),
+    connections_max: usize,
+    service: Rc<dyn net::Service>,
+) -> io::Result<u16> {
+    let demands =
+        net::listener::Listener { name: name.into(), ..broker.options().admin_listener(0).1 };
+    open_http(broker, (address, demands), connections_max, service)
+}
+
 fn open_http(
     broker: &Broker,
     (addr, demands): (SocketAddr, net::listener::Listener),

@@ -18,6 +18,7 @@
 //! call 16 and 0x8006  for the console (its `nodes/mod.rs`)
 //! call 17 to 20 and 0x8007  for share groups (`queues/calls.rs`)
 //! call 0x8008 to 0x800b  for links (their `calls.rs`)
+//! call 0x800c, 0x800d  for the schema registry (its `log/mod.rs`)
 //! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
 //! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
 //! call 50       the health problems that only the asked node can detect (`health/mod.rs`)

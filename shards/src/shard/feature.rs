@@ -42,6 +42,11 @@ pub trait Feature: Any {
         None
     }
 
+    /// The topic in which it keeps its state.
+    fn state_topic(&self, _: &Broker) -> Option<StateTopic> {
+        None
+    }
+
     /// Adds the metrics of this shard.
     fn metrics(&self, _: &Broker, _: &mut Samples) {}
 
@@ -49,6 +54,16 @@ pub trait Feature: Any {
     fn problems(&self, _: &Broker) -> Vec<Problem> {
         Vec::new()
     }
+}
+
+/// An ordinary topic with one compacted partition, to whose records those of other topics may refer. So a backup notes
+/// its end last.
+#[derive(Clone, Copy, Debug)]
+pub struct StateTopic {
+    pub name: &'static str,
+    /// The setting by which this node uses the topic, if it does. Then it creates the topic with the replicas of an
+    /// internal one, and refuses to delete it, to add partitions and to give it another cleanup policy.
+    pub setting: Option<&'static str>,
 }
 
 /// A copy of the partitions outside the node's disks, with which their logs must stay in step.
@@ -171,6 +186,10 @@ impl Broker {
     pub fn feature<F: Feature>(&self) -> Option<Rc<F>> {
         let all = self.features().all.borrow();
         all.iter().find_map(|feature| (Rc::clone(feature) as Rc<dyn Any>).downcast().ok())
+    }
+
+    pub(crate) fn state_topics(&self) -> Vec<StateTopic> {
+        self.features().all().iter().filter_map(|feature| feature.state_topic(self)).collect()
     }
 
     pub(crate) fn archive(&self) -> Option<&dyn Archive> {

@@ -25,6 +25,7 @@ pub enum Use {
     Raft,
     Admin,
     Metrics,
+    SchemaRegistry,
 }
 
 impl Use {
@@ -33,6 +34,7 @@ impl Use {
             Use::Kafka => "choose another port with --kafka-port, or in listeners",
             Use::Admin => "choose another admin_port",
             Use::Metrics => "choose another metrics_port",
+            Use::SchemaRegistry => "choose another schema_registry_port",
             Use::Raft => {
                 "choose another raft_port for this node in [[peers]], on every node; without such a \
                  list, the Raft port follows --kafka-port, so change that instead"

@@ -16,7 +16,8 @@ use rt::signals::Signal;
 use rt::thread_channel::{channel, ThreadReceiver, ThreadSender};
 use rt::{uring, IoBackend, Shard};
 use shards::config::{
-    Acknowledge, HealingOptions, ListenerOptions, Options, SecurityOptions, Settings,
+    Acknowledge, HealingOptions, ListenerOptions, Options, SchemaRegistryOptions, SecurityOptions,
+    Settings,
 };
 use shards::metadata::NodeId;
 use shards::META_SHARD;
@@ -88,12 +89,13 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let claim = |port| PortClaim::new(config.raft_ip(), port, Use::Raft);
     let raft_claim = raft_port.map(claim).transpose()?;
     config.raft_addr = config.raft_addr.and(raft_claim.as_ref()).map(|it| it.address().ip());
-    if let Some(port) = config.admin_port {
-        // Only one shard listens there. A start that would fail must not migrate the folder first.
-        drop(PortClaim::new(config.admin_ip(), port, Use::Admin)?);
-    }
-    if let Some(port) = config.metrics_port {
-        drop(PortClaim::new(config.metrics_ip(), port, Use::Metrics)?);
+    // Only one shard listens there. A start that would fail must not migrate the folder first.
+    for (ip, port, purpose) in [
+        (config.admin_ip(), config.admin_port, Use::Admin),
+        (config.metrics_ip(), config.metrics_port, Use::Metrics),
+        (config.schema_registry_ip(), config.schema_registry_port, Use::SchemaRegistry),
+    ] {
+        port.map(|port| PortClaim::new(ip, port, purpose)).transpose()?;
     }
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
@@ -418,6 +420,7 @@ struct Descriptors {
     /// The connections of the Kafka listeners. With those of HTTP ports, at least half of the limit.
     connections: u32,
     admin_connections: u32,
+    registry_connections: u32,
 }
 
 impl Descriptors {
@@ -428,10 +431,10 @@ impl Descriptors {
         let files = FILES_OF_PROCESS + (FILES_PER_SHARD + segments) * shards;
         let left = open_files - files.min(open_files / 2);
         let connections = u32::try_from(left).unwrap_or(u32::MAX);
-        Descriptors { segments, connections, admin_connections: 0 }
+        Descriptors { segments, connections, admin_connections: 0, registry_connections: 0 }
     }
 
-    /// Sets aside the connections of the HTTP ports. The admin port gets up to a quarter.
+    /// Sets aside the connections of the HTTP ports. The admin port and the schema registry each get up to a quarter.
     fn with_http_ports(mut self, config: &Config) -> Descriptors {
         if config.metrics_port.is_some() {
             self.connections -= FILES_OF_METRICS_PORT.min(self.connections / 2);
@@ -440,8 +443,21 @@ impl Descriptors {
             self.admin_connections = (self.connections / 4).min(ADMIN_CONNECTIONS_MAX);
             self.connections -= self.admin_connections;
         }
+        if config.schema_registry_port.is_some() {
+            self.registry_connections = (self.connections / 4).min(ADMIN_CONNECTIONS_MAX);
+            self.connections -= self.registry_connections;
+        }
         self
     }
+}
+
+fn schema_registry(config: &Config, descriptors: Descriptors) -> Option<SchemaRegistryOptions> {
+    Some(SchemaRegistryOptions {
+        address: SocketAddr::new(config.schema_registry_ip(), config.schema_registry_port?),
+        connections_max: descriptors.registry_connections as usize,
+        needs_admin_token: config.schema_registry_needs_token(),
+        max_bytes: config.schemas_max_bytes,
+    })
 }
 
 /// The host names that HTTP requests may use.
@@ -507,6 +523,7 @@ fn broker_options(
         admin_connections_max: descriptors.admin_connections as usize,
         metrics_port: config.metrics_port,
         metrics_addr: config.metrics_addr,
+        schema_registry: schema_registry(config, descriptors),
         http_on_kafka_port: config.http_on_kafka_port,
         console: config.console,
         console_read_only: config.console_read_only,

@@ -96,7 +96,12 @@ impl Screen {
         let told = self.advertised.clone();
         line("advertised", told.unwrap_or("the address to which each client connected".into()));
         let (admin_port, metrics_port) = (ready.admin_port, ready.metrics_port);
-        let config = Config { admin_port, metrics_port, ..self.config.clone() };
+        let config = Config {
+            admin_port,
+            metrics_port,
+            schema_registry_port: ready.schema_registry_port,
+            ..self.config.clone()
+        };
         line("access", config.access());
         for (port, access) in config.access_by_port() {
             line(&format!("port {port}"), access);
@@ -112,6 +117,10 @@ impl Screen {
         let metrics = metrics.map(|address| format!("http://{address}/metrics"));
         line("metrics", metrics.unwrap_or(self.address(ready, &format!("/metrics{open}"))));
         line("console", self.console(ready));
+        if let Some(port) = ready.schema_registry_port {
+            let scheme = if config.security.admin_keystore.is_some() { "https" } else { "http" };
+            line("schemas", format!("{scheme}://{}", local(config.schema_registry_ip(), port)));
+        }
         out
     }
 

@@ -59,4 +59,13 @@ pub const KEYS: &[Key] = &[
          partition. The default may be lower under a cgroup memory limit.",
         |config, value| config.kept.aborted = value.number(),
     ),
+    key(
+        Section::Limits,
+        "schemas_max_bytes",
+        Kind::Bytes { min: MIB, max: LONG },
+        Default::Is("67108864"),
+        "The maximum memory for the schema registry's schemas and settings. A version counts with \
+         its text and 512 bytes. The default may be lower under a cgroup memory limit.",
+        |config, value| config.schemas_max_bytes = value.number(),
+    ),
 ];

@@ -45,6 +45,7 @@ mod replacements;
 mod restores;
 mod retries;
 mod rolling;
+mod schemas;
 mod secured;
 mod sites;
 mod successions;

@@ -122,7 +122,25 @@ fn altered<A: Admin>(admin: &A, image: &Image, asked: &Asked) -> Result<AlteredR
         leader_racks::check_level(&values.collect(), set, image.format_level())?;
     }
     let altered = AlteredResource { changes, resource, replace };
-    check_mirror(image, set, &altered).map(|()| altered)
+    check_mirror(image, set, &altered)?;
+    check_state_topic(admin, &asked.name, &altered).map(|()| altered)
+}
+
+/// Retention would delete the state of a feature.
+fn check_state_topic<A: Admin>(
+    admin: &A,
+    name: &str,
+    altered: &AlteredResource,
+) -> Result<(), Refusal> {
+    let policy = altered.changes.iter().find(|it| it.name == "cleanup.policy");
+    let ends_compaction =
+        policy.map_or(altered.replace, |it| it.value.as_deref() != Some("compact"));
+    let is_at_risk = ends_compaction && matches!(altered.resource, ConfigResource::Topic(_));
+    let Some(setting) = admin.setting_that_uses(name).filter(|_| is_at_risk) else { return Ok(()) };
+    Err(Refusal::new(
+        ErrorCode::PolicyViolation,
+        format!("{name} needs cleanup.policy=compact while {setting} is set."),
+    ))
 }
 
 /// With another policy than its source, a mirror would delete records that the source keeps.

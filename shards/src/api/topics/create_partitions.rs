@@ -54,7 +54,18 @@ fn plan<A: Admin>(
         partitions: asked_partitions(image, &request.topics),
     };
     let mut placer = Placer::new(image, admin.shards(), |node| admin.is_alive(node));
-    whole.plan(&request.topics, |topic| &topic.name, |topic| check(image, &mut placer, topic))
+    whole.plan(
+        &request.topics,
+        |topic| &topic.name,
+        |topic| {
+            let more = check(image, &mut placer, topic)?;
+            let Some(setting) = admin.setting_that_uses(&topic.name) else { return Ok(more) };
+            Err(Refusal::new(
+                ErrorCode::PolicyViolation,
+                format!("{} needs one partition while {setting} is set.", &*topic.name),
+            ))
+        },
+    )
 }
 
 pub(crate) fn asked_partitions(image: &Image, topics: &[CreatePartitionsTopic]) -> usize {

@@ -337,7 +337,9 @@ fn default_topic<A: Admin>(
     name: &str,
 ) -> Result<NewTopic, Refusal> {
     check_new_name(image, name)?;
-    let (partitions, replicas, configs) = match config.internal_topic(name) {
+    let of_feature =
+        || admin.setting_that_uses(name).map(|_| (1, config.offsets_topic_replication_factor));
+    let (partitions, replicas, configs) = match config.internal_topic(name).or_else(of_feature) {
         // It gets the other replicas when more nodes have joined (`cluster/membership/growth.rs`).
         Some((partitions, replicas)) => {
             (partitions, replicas.min(image.staying().count().max(1) as i16), internal_configs())

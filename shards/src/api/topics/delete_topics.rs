@@ -75,7 +75,7 @@ fn plan<A: Admin>(
         } else if !enabled {
             Err(deletion_disabled(version))
         } else {
-            find(image, each)
+            find(image, each).and_then(|topic| check_unused(admin, image, topic))
         };
         let mut answered = each.clone();
         let found = match found {
@@ -129,6 +129,22 @@ fn find(image: &Image, named: &Named) -> Result<Arc<Topic>, Refusal> {
             Refusal::new(ErrorCode::UnknownTopicId, message)
         }),
     }
+}
+
+/// A mirror and an unfinished restore are only copies, and deleting one is the way to copy it again.
+fn check_unused<A: Admin>(
+    admin: &A,
+    image: &Image,
+    topic: Arc<Topic>,
+) -> Result<Arc<Topic>, Refusal> {
+    let is_copy = image.mirror(topic.id).is_some() || image.is_restoring(&topic);
+    let Some(setting) = admin.setting_that_uses(&topic.name).filter(|_| !is_copy) else {
+        return Ok(topic);
+    };
+    Err(Refusal::new(
+        ErrorCode::PolicyViolation,
+        format!("{} cannot be deleted while {setting} is set.", topic.name),
+    ))
 }
 
 fn deletion_disabled(version: i16) -> Refusal {

@@ -10,3 +10,9 @@ pub mod metadata;
 pub mod mirrors;
 pub(crate) mod packing;
 pub(crate) mod replica_assignment;
+
+/// Creates a topic with its defaults, unless it exists. The error is for an operator.
+pub async fn ensure(broker: &crate::Broker, name: &str) -> Result<(), String> {
+    let outcome = create_topics::ensure(broker, &[name]).await.remove(0);
+    outcome.map_err(|(code, message)| message.unwrap_or(code.name().to_owned()))
+}

@@ -205,7 +205,8 @@ async fn answer(broker: &Broker, kind: u16, question: &[u8]) -> Option<Bytes> {
     let id = fields.u64().ok()?;
     match kind {
         STEP => {
-            let steps = [Step::Pause, Step::NoteOffsets, Step::NoteRecords, Step::Resume];
+            let steps =
+                [Step::Pause, Step::NoteOffsets, Step::NoteRecords, Step::Resume, Step::NoteState];
             let step = *steps.get(usize::from(fields.u8().ok()?).checked_sub(1)?)?;
             let take = move |broker: Broker| async move {
                 Some(cut::take(&broker, broker.bucket()?, id, step).await)

@@ -5,7 +5,7 @@
 //! partition's end is then noted just before its first commit marker. Afterwards all replicas say what their terms
 //! are: a note counts only if no other leader can have been elected before it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
@@ -29,6 +29,8 @@ pub(crate) enum Step {
     NoteOffsets = 2,
     NoteRecords = 3,
     Resume = 4,
+    /// Notes the state topics of features again, since other records refer to theirs. An older release refuses it.
+    NoteState = 5,
 }
 
 pub(super) struct Cut {
@@ -37,6 +39,8 @@ pub(super) struct Cut {
     /// The partitions of `__transaction_state` that have had no commit under way, with their epochs.
     coordinators: Vec<(i32, i32)>,
     pub notes: BTreeMap<GroupId, Note>,
+    /// The partitions that have had a commit marker since the pause, whose notes must stay.
+    pub marked: BTreeSet<GroupId>,
     /// When the offsets were noted. No partition has a commit marker from after the cut until then.
     offsets_noted: Option<Instant>,
     pub is_uploading: bool,
@@ -71,6 +75,7 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             began: now,
             coordinators: Vec::new(),
             notes: BTreeMap::new(),
+            marked: BTreeSet::new(),
             offsets_noted: None,
             is_uploading: false,
         }));
@@ -96,6 +101,16 @@ pub(super) async fn take(broker: &Broker, bucket: &Bucket, id: u64, step: Step) 
             .partitions()
             .iter()
             .for_each(|it| cut.note_records(&it.borrow())),
+        Step::NoteState => {
+            let groups = broker.state_topics().into_iter().flat_map(|it| groups_of(it.name));
+            for group in groups.filter(|it| !cut.marked.contains(it)) {
+                let later = broker.partition(group).and_then(|it| Note::of(&it.borrow()));
+                match (cut.notes.get_mut(&group), later) {
+                    (Some(note), Some(later)) if later.term == note.term => *note = later,
+                    _ => {}
+                }
+            }
+        }
         Step::Resume => {
             bucket.paused.set(bucket.paused.get() + PAUSE_MAX.min(now.saturating_since(cut.began)));
             let groups: Vec<GroupId> = groups_of(TRANSACTIONS_TOPIC).collect();

@@ -114,7 +114,10 @@ impl Archive for Bucket {
     }
 
     fn note_commit_marker(&self, partition: &Partition) {
-        self.cut.borrow_mut().iter_mut().for_each(|cut| cut.note_records(partition));
+        if let Some(cut) = self.cut.borrow_mut().as_mut() {
+            cut.note_records(partition);
+            cut.marked.insert(partition.identity().owner.group);
+        }
     }
 
     fn begin_compaction(&self, broker: &Broker, partition: &Partition) -> Option<CompactionBounds> {

@@ -2,10 +2,12 @@
 //!
 //! `__consumer_offsets` is created at its first use, perhaps while some nodes are missing. If it kept that
 //! number of replicas, one failure could take the committed offsets away. So the leader of `__meta` adds
-//! replicas on nodes that have joined since, as `kafka-reassign-partitions` would. On shard 0.
+//! replicas on nodes that have joined since, as `kafka-reassign-partitions` would. The state topics of features
+//! grow likewise. On shard 0.
 
 use std::time::Duration;
 
+use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::{Assignment, GroupId, Image, NodeId};
 
 use super::spread::Spread;
@@ -29,7 +31,11 @@ async fn grow(broker: &Broker) {
         return;
     }
     let image = broker.image();
+    let used = Vec::from_iter(
+        broker.state_topics().iter().filter(|it| it.setting.is_some()).map(|it| it.name),
+    );
     let replicas = |name: &str| {
+        let name = if used.contains(&name) { OFFSETS_TOPIC } else { name };
         broker.config().internal_topic(name).map_or(0, |(_, replicas)| replicas as usize)
     };
     let is_alive = |node| broker.nodes().is_alive(node);
@@ -58,7 +64,8 @@ fn due(
         return Vec::new();
     }
     let nodes: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
-    let internal = image.topics().filter(|topic| topic.is_internal());
+    let internal =
+        image.topics().filter(|topic| replicas(&topic.name) > 0 && !image.is_restoring(topic));
     let partitions = internal.flat_map(|topic| {
         topic.partitions.iter().enumerate().map(|it| (it, replicas(&topic.name)))
     });

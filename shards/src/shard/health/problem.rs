@@ -103,6 +103,9 @@ kinds! {
          credentials.";
     Link = "link", Warning, Node,
         "Run `chronik-server link status`. Mirrors keep their records and serve reads meanwhile.";
+    SchemaRegistry = "schema_registry", Warning, Node,
+        "Run `chronik-server topic describe _schemas`, and see the manual's page Schema registry. The \
+         ids that node {node} knows are served meanwhile.";
 }
 
 /// Something that an operator must look after.
@@ -155,6 +158,11 @@ impl Problem {
     /// What is wrong with a link, as the controller on this node sees it.
     pub fn of_link(node: NodeId, text: String) -> Problem {
         Problem::new(Kind::Link, Some(node), text)
+    }
+
+    /// Why the schema registry of this node refuses requests.
+    pub fn of_schema_registry(node: NodeId, text: String) -> Problem {
+        Problem::new(Kind::SchemaRegistry, Some(node), text)
     }
 
     pub(crate) fn is(&self, kind: Kind) -> bool {

@@ -2,6 +2,7 @@
 
 mod disasters;
 mod losses;
+mod schemas;
 mod slow_stores;
 mod strangers;
 mod tiering;
@@ -22,6 +23,7 @@ use crate::cluster::exactly_once::busy_options;
 use crate::cluster::faults::Stage;
 use crate::cluster::ground::{Cluster, LIMIT};
 use crate::cluster::history::History;
+use crate::cluster::schemas::with_registry;
 use crate::cluster::transactional::Record;
 use crate::job::Job;
 
@@ -52,16 +54,24 @@ struct Plan {
     mutation: Option<Mutation>,
     /// The nodes' default.
     retention_ms: &'static str,
+    has_registry: bool,
 }
 
 impl Plan {
     fn new(seed: u64, nodes: usize, mutation: Option<Mutation>) -> Plan {
-        Plan { seed, nodes, history: LONG_HISTORY, mutation, retention_ms: "-1" }
+        Plan {
+            seed,
+            nodes,
+            history: LONG_HISTORY,
+            mutation,
+            retention_ms: "-1",
+            has_registry: false,
+        }
     }
 
     /// Starts empty nodes, whose clocks show a time after the newest point.
     fn start(self, bucket: &Bucket) -> Site {
-        let Plan { seed, nodes, history, mutation, retention_ms } = self;
+        let Plan { seed, nodes, history, mutation, retention_ms, has_registry } = self;
         let clients: Vec<Bucket> = (0..nodes).map(|_| bucket.client()).collect();
         let objects = clients.clone();
         let options = move |node: usize, nodes: usize| {
@@ -77,7 +87,11 @@ impl Plan {
             options.settings =
                 options.settings.with("log.retention.check.interval.ms", "300").unwrap();
             options.settings = options.settings.with("log.retention.ms", retention_ms).unwrap();
-            options
+            if has_registry {
+                with_registry(options)
+            } else {
+                options
+            }
         };
         let cluster = Cluster::with_options(seed, &vec![Duration::ZERO; nodes], options);
         mutation.into_iter().for_each(|mutation| cluster.world.set_mutation(mutation, true));

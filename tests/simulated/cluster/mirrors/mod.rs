@@ -3,6 +3,7 @@
 
 mod events;
 mod following;
+mod schemas;
 mod scripted;
 
 use std::net::SocketAddr;

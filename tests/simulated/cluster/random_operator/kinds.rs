@@ -52,6 +52,8 @@ pub(super) enum Kind {
     UnmountedBucket,
     /// With three nodes or more, a topic moves to a second cluster and back.
     Link,
+    /// Clients register and delete schemas on all nodes.
+    Schemas,
 }
 
 use Kind::*;
@@ -104,6 +106,7 @@ pub(super) fn of_seed(seed: u64) -> Vec<Kind> {
         LongFaults,
         Bucket,
         Link,
+        Schemas,
     ]);
     let drawn = all.clone().filter(|kind| draw(seed, 100 + *kind as u64, 2) == 0);
     let Ok(names) = std::env::var("CHRONIK_KINDS") else { return drawn.collect() };

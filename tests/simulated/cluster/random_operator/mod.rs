@@ -40,6 +40,7 @@ use crate::cluster::faults::{Stage, PARTITIONS};
 use crate::cluster::ground::{discovering, joining, options, Cluster};
 use crate::cluster::mirrors;
 use crate::cluster::queues::Workers;
+use crate::cluster::schemas::{with_registry, Book};
 use crate::disk::said::{heard, Lines};
 use crate::seeds::for_seeds;
 
@@ -81,6 +82,7 @@ struct Settings {
     alone: Option<usize>,
     bucket: Option<Bucket>,
     has_link: bool,
+    has_registry: bool,
 }
 
 impl Settings {
@@ -99,6 +101,7 @@ impl Settings {
             alone: None,
             bucket: kinds.contains(&Kind::Bucket).then(Bucket::default),
             has_link: kinds.contains(&Kind::Link) && nodes >= 3,
+            has_registry: kinds.contains(&Kind::Schemas),
         }
     }
 
@@ -147,6 +150,9 @@ impl Settings {
         options.partitions_per_shard = if self.are_pods { 1 } else { 2 };
         if self.has_link {
             options = mirrors::with_sources(options, vec![mirrors::OTHER.into()]);
+        }
+        if self.has_registry {
+            options = with_registry(options);
         }
         match &self.bucket {
             Some(bucket) => bucket::with_bucket(options, bucket),
@@ -224,6 +230,7 @@ impl Operator {
         if self.settings.borrow().has_link {
             self.begin_migration();
         }
+        let schemas = self.settings.borrow().has_registry.then(|| Book::start(&self.stage, 1_500));
         self.stage.run_for(2_000, 4_000)?;
         if self.bucket().is_some() {
             self.begin_tiering()?;
@@ -247,6 +254,7 @@ impl Operator {
         self.calm()?;
         self.stage.settle()?;
         workers.drain(&self.stage)?;
+        schemas.map(|book| book.finish(&self.stage)).transpose()?;
         let promotions = self.end_migration()?;
         if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
             self.force_founding()?;

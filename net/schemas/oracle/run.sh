@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Compares our verdicts on seeded random pairs of Avro schemas with those of Avro's Java library.
+#
+#   net/schemas/oracle/run.sh [PAIRS]      10,000 by default
+#
+# Installs, when missing: a JDK and Maven (Debian packages), and Avro (Maven Central, by the pom.xml beside this file).
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+# shellcheck source=tests/clients/install.sh
+. tests/clients/install.sh
+# shellcheck source=net/schemas/oracle/fetch.sh
+. net/schemas/oracle/fetch.sh
+need javac default-jdk-headless
+fetch_avro
+
+file=$(mktemp)
+trap 'rm -f "$file"' EXIT
+CLASSPATH="$avro_lib/*" ORACLE_FILE=$file ORACLE_PAIRS=${1:-10000} \
+    tests/select.sh chronik-schemas --test schemas -- --ignored --nocapture verdicts_are_those_of_avro_for_java

@@ -1,0 +1,101 @@
+//! Avro's binary encoding, through apache-avro.
+//!
+//! The library gets only what determines the bytes: no logical types, defaults or aliases, and
+//! positions in place of names. Its limits are global to the process, and this file sets them.
+
+use std::collections::BTreeSet;
+
+use apache_avro::error::Details;
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::{EnumSchema, FixedSchema, Name, RecordField, RecordSchema, UnionSchema};
+use apache_avro::types::Value;
+use apache_avro::writer::datum::GenericDatumWriter;
+use apache_avro::{util, Schema};
+
+use super::{Kind, Type};
+use crate::limits::{check_depth, DEPTH_MAX};
+use crate::{DataError, SchemaError};
+
+/// The memory for the values of one record. It also bounds blocks of values that take no bytes.
+const VALUES_MAX_BYTES: usize = 32 << 20;
+/// The library counts the use of a named type as a level of its own. Without optimisation, each
+/// level takes 36 KiB of stack.
+const RECURSION_MAX: usize = if cfg!(debug_assertions) { 40 } else { 2 * DEPTH_MAX };
+
+pub(super) fn schema(types: &[Type], root: usize) -> Result<Schema, SchemaError> {
+    Builder { types, defined: BTreeSet::new() }.schema(root, 1)
+}
+
+pub(super) fn read(schema: &Schema, mut payload: &[u8]) -> Result<Value, DataError> {
+    util::max_allocation_bytes(VALUES_MAX_BYTES);
+    util::max_decode_recursion_depth(RECURSION_MAX);
+    let reader = GenericDatumReader::builder(schema).build().map_err(DataError::invalid)?;
+    let value = reader.read_value(&mut payload).map_err(|error| match error.details() {
+        Details::MemoryAllocation { .. } | Details::DecodeRecursionLimit { .. } => {
+            DataError::TooLarge("the record has too many values or levels".to_string())
+        }
+        _ => DataError::invalid(format_args!("the record does not match the schema: {error}")),
+    })?;
+    match payload.len() {
+        0 => Ok(value),
+        rest => Err(DataError::invalid(format_args!("{rest} bytes follow the end of the record"))),
+    }
+}
+
+/// The value must match the schema. The library's validation would take exponential time.
+pub(super) fn write(schema: &Schema, value: Value) -> Result<Vec<u8>, DataError> {
+    let writer = GenericDatumWriter::builder(schema).validate(false).build();
+    writer.and_then(|writer| writer.write_value_to_vec(value)).map_err(DataError::invalid)
+}
+
+/// Defines each named type at its first use, which also bounds the depth through imports.
+struct Builder<'a> {
+    types: &'a [Type],
+    defined: BTreeSet<usize>,
+}
+
+impl Builder<'_> {
+    fn schema(&mut self, id: usize, depth: usize) -> Result<Schema, SchemaError> {
+        check_depth(depth)?;
+        let invalid = |error| SchemaError::invalid(None, error);
+        let name = || Name::new(format!("t{id}")).map_err(invalid);
+        let type_ = &self.types[id];
+        if type_.is_named() && !self.defined.insert(id) {
+            return Ok(Schema::Ref { name: name()? });
+        }
+        Ok(match &type_.kind {
+            Kind::Null => Schema::Null,
+            Kind::Boolean => Schema::Boolean,
+            Kind::Int => Schema::Int,
+            Kind::Long => Schema::Long,
+            Kind::Float => Schema::Float,
+            Kind::Double => Schema::Double,
+            Kind::Bytes => Schema::Bytes,
+            Kind::String => Schema::String,
+            Kind::Array(items) => Schema::array(self.schema(*items, depth + 1)?).build(),
+            Kind::Map(values) => Schema::map(self.schema(*values, depth + 1)?).build(),
+            Kind::Union(ids) => {
+                let branches = ids.iter().map(|id| self.schema(*id, depth + 1));
+                Schema::Union(
+                    UnionSchema::new(branches.collect::<Result<_, _>>()?).map_err(invalid)?,
+                )
+            }
+            Kind::Record(fields) => {
+                let mut built = Vec::new();
+                for (position, field) in fields.values().enumerate() {
+                    let schema = self.schema(field.type_, depth + 1)?;
+                    let field = RecordField::builder().name(position.to_string()).schema(schema);
+                    built.push(field.build());
+                }
+                Schema::Record(RecordSchema::builder().name(name()?).fields(built).build())
+            }
+            Kind::Enum { symbols, .. } => {
+                let symbols = vec![String::new(); symbols.len()];
+                Schema::Enum(EnumSchema::builder().name(name()?).symbols(symbols).build())
+            }
+            Kind::Fixed(size) => {
+                Schema::Fixed(FixedSchema::builder().name(name()?).size(*size).build())
+            }
+        })
+    }
+}

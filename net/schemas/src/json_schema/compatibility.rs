@@ -1,0 +1,186 @@
+//! Whether one JSON schema accepts every value that another does.
+//!
+//! The checker answers yes only if it can show it, apart from two rules of Confluent's registry: a
+//! property with a default may become required, and `oneOf` may get alternatives that overlap.
+//! This file takes `allOf`, `anyOf` and `oneOf` apart; `keywords` compares what remains.
+
+use std::collections::BTreeSet;
+
+use super::keywords::{types_of, ALL_TYPES, TYPES};
+use super::{JsonSchema, Node, ANYTHING, NOTHING};
+use crate::check::{Check, Checker, Verdict};
+use crate::limits::Exceeded;
+
+impl JsonSchema {
+    pub(crate) fn problems_reading(&self, writer: &JsonSchema) -> Vec<String> {
+        if self.root == writer.root && self.nodes == writer.nodes {
+            return Vec::new();
+        }
+        let mut comparison = Comparison { reader: self, writer, check: Check::new() };
+        let verdict = comparison.reads_all(self.root, [writer.root]);
+        comparison.check.finish(verdict)
+    }
+}
+
+/// What is known about a value of the writer. Leaving anything out only makes the checker stricter.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Written {
+    /// The nodes that it satisfies, including the members of their `allOf`.
+    pub(super) nodes: BTreeSet<usize>,
+    /// The `anyOf` and `oneOf` of these nodes that have not been taken apart.
+    choices: Vec<(usize, &'static str)>,
+    /// The types that it can have, as bits. Without any, there is no such value.
+    pub(super) types: u8,
+}
+
+pub(super) struct Comparison<'a> {
+    pub(super) reader: &'a JsonSchema,
+    pub(super) writer: &'a JsonSchema,
+    pub(super) check: Check<(usize, Written)>,
+}
+
+impl Checker for Comparison<'_> {
+    type Pair = (usize, Written);
+
+    fn check(&mut self) -> &mut Check<Self::Pair> {
+        &mut self.check
+    }
+}
+
+impl<'a> Comparison<'a> {
+    /// Whether the reader's node accepts each value that satisfies all of the writer's `nodes`.
+    pub(super) fn reads_all(
+        &mut self,
+        reader: usize,
+        nodes: impl IntoIterator<Item = usize>,
+    ) -> Verdict {
+        let unknown = Written { nodes: BTreeSet::new(), choices: Vec::new(), types: ALL_TYPES };
+        let written = self.narrow(unknown, nodes.into_iter().collect())?;
+        self.reads(reader, &written)
+    }
+
+    fn narrow(
+        &mut self,
+        mut written: Written,
+        mut pending: Vec<usize>,
+    ) -> Result<Written, Exceeded> {
+        while let Some(id) = pending.pop() {
+            let node = &self.writer.nodes[id];
+            self.check.steps.spend(node.weight)?;
+            if id != ANYTHING && written.nodes.insert(id) {
+                written.types &= if id == NOTHING { 0 } else { types_of(node) };
+                pending.extend(node.each("allOf").map(|(_, id)| id));
+                let choices =
+                    ["anyOf", "oneOf"].into_iter().filter(|it| node.children.contains_key(it));
+                written.choices.extend(choices.map(|keyword| (id, keyword)));
+            }
+        }
+        Ok(written)
+    }
+
+    fn reads(&mut self, reader: usize, written: &Written) -> Verdict {
+        if reader == ANYTHING || written.types == 0 {
+            return Ok(true);
+        }
+        if reader == NOTHING {
+            return self.fail("the reader allows no value here, but the writer does");
+        }
+        self.check.steps.spend(written.nodes.len())?;
+        let node = &self.reader.nodes[reader];
+        self.once((reader, written.clone()), |this| {
+            let mut compatible = this.by_cases(node, None, written)?;
+            for keyword in
+                ["anyOf", "oneOf"].into_iter().filter(|it| node.children.contains_key(it))
+            {
+                compatible &= this.by_cases(node, Some(keyword), written)?;
+            }
+            node.each("allOf")
+                .try_fold(compatible, |all, (_, id)| Ok(all & this.reads(id, written)?))
+        })
+    }
+
+    /// Checks the reader's alternatives under `keyword`, or else its other keywords. If that fails for
+    /// the writer as a whole, it may still hold for each of the writer's alternatives.
+    fn by_cases(&mut self, reader: &'a Node, keyword: Option<&str>, written: &Written) -> Verdict {
+        let known = self.check.problems.len();
+        let mut compatible = match keyword {
+            _ if written.types == 0 => true,
+            Some(keyword) => self.any_alternative(reader, keyword, written)?,
+            None => self.keywords(reader, written)?,
+        };
+        for (id, choice) in &written.choices {
+            // The alternatives of `anyOf` may overlap, which `oneOf` forbids.
+            if compatible || (keyword == Some("oneOf") && *choice == "anyOf") {
+                continue;
+            }
+            self.check.problems.truncate(known);
+            compatible = true;
+            for (_, branch) in self.writer.nodes[*id].each(choice) {
+                self.check.steps.spend(written.nodes.len())?;
+                let case = Written { choices: Vec::new(), ..written.clone() };
+                let case = self.narrow(case, vec![branch])?;
+                compatible =
+                    compatible && self.deeper(|this| this.by_cases(reader, keyword, &case))?;
+            }
+        }
+        Ok(compatible)
+    }
+
+    fn any_alternative(&mut self, reader: &Node, keyword: &str, written: &Written) -> Verdict {
+        let known = self.check.problems.len();
+        // Each type of the writer may go to another alternative.
+        for (name, bit) in TYPES.iter().filter(|(_, bit)| written.types & bit != 0) {
+            let case = Written { types: *bit, ..written.clone() };
+            let (mut is_accepted, mut closest) = (false, Vec::new());
+            for (_, branch) in reader.each(keyword) {
+                if self.types_read(branch)? & bit == 0 {
+                    continue;
+                }
+                is_accepted = self.reads(branch, &case)?;
+                let problems = self.check.problems.split_off(known);
+                if is_accepted {
+                    break;
+                } else if closest.is_empty() || problems.len() < closest.len() {
+                    closest = problems;
+                }
+            }
+            if !is_accepted {
+                self.check.problems.extend(closest);
+                return self.fail(format_args!(
+                    "no alternative of the reader's {keyword} accepts every {name} of the writer"
+                ));
+            }
+        }
+        Ok(true)
+    }
+
+    fn types_read(&mut self, id: usize) -> Result<u8, Exceeded> {
+        let node = &self.reader.nodes[id];
+        self.check.steps.spend(node.weight)?;
+        Ok(types_of(node))
+    }
+
+    /// Whether a node of the reader and one of the writer are the same schema.
+    pub(super) fn are_equal(&mut self, reader: usize, writer: usize) -> Verdict {
+        let (mut pending, mut seen) = (vec![(reader, writer)], BTreeSet::new());
+        while let Some(pair) = pending.pop() {
+            let (read, written) = (&self.reader.nodes[pair.0], &self.writer.nodes[pair.1]);
+            self.check.steps.spend(read.weight)?;
+            if !seen.insert(pair) {
+                continue;
+            }
+            let shape =
+                |node: &'a Node| node.children.iter().map(|(keyword, it)| (keyword, it.len()));
+            if read.assertions != written.assertions || !shape(read).eq(shape(written)) {
+                return Ok(false);
+            }
+            for (keyword, children) in &read.children {
+                for (name, id) in children {
+                    let Some(other) = written.named(keyword, name) else { return Ok(false) };
+                    pending.push((*id, other));
+                }
+            }
+        }
+        Ok(true)
+    }
+}

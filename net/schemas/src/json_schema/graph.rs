@@ -1,0 +1,242 @@
+//! Builds the nodes of all subschemas that a JSON schema can reach, in the terms of draft 2020-12.
+//!
+//! A queue replaces recursion, so references may form chains and cycles. Keywords that the file's
+//! draft does not have are ignored, as are those beside a `$ref` before draft 2019-09.
+//! `$recursiveRef` and `$dynamicRef` are resolved like `$ref`.
+
+use std::collections::BTreeMap;
+
+use boon::Draft::{self, V2019_09, V2020_12, V4, V6, V7};
+use serde_json::json;
+
+use super::pattern::Patterns;
+use super::resources::{Place, Resources};
+use super::{Node, ANYTHING, NOTHING};
+use crate::json::{Json, Value};
+use crate::limits::{at_most, check_depth, Steps};
+use crate::SchemaError;
+
+/// The most subschemas and references together. boon's compiler takes quadratic time in them.
+const LINKS_MAX: usize = 7500;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Shape {
+    Assertion,
+    /// An assertion that is a list of strings, or one string.
+    Strings,
+    One,
+    List,
+    Named,
+}
+
+/// The keywords that need no translation, each with the draft that introduced it.
+const KEYWORDS: &[(Draft, Shape, &[&str])] = &[
+    (V4, Shape::Assertion, &["enum", "format", "pattern", "uniqueItems", "multipleOf"]),
+    (V4, Shape::Assertion, &["maximum", "exclusiveMaximum", "minimum", "exclusiveMinimum"]),
+    (V4, Shape::Assertion, &["maxLength", "minLength", "maxItems", "minItems"]),
+    (V4, Shape::Assertion, &["maxProperties", "minProperties"]),
+    (V4, Shape::Strings, &["type", "required"]),
+    (V4, Shape::One, &["not", "items", "additionalProperties"]),
+    (V4, Shape::List, &["allOf", "anyOf", "oneOf"]),
+    (V4, Shape::Named, &["properties", "patternProperties"]),
+    (V6, Shape::Assertion, &["const"]),
+    (V6, Shape::One, &["contains", "propertyNames"]),
+    (V7, Shape::One, &["if", "then", "else"]),
+    (V2019_09, Shape::Assertion, &["maxContains", "minContains"]),
+    (V2019_09, Shape::One, &["unevaluatedItems", "unevaluatedProperties"]),
+    (V2019_09, Shape::Named, &["dependentSchemas"]),
+    (V2020_12, Shape::List, &["prefixItems"]),
+];
+
+/// Looks a keyword of `draft` up.
+pub(super) fn keyword(name: &str, draft: Draft) -> Option<(&'static str, Shape)> {
+    let mut known = KEYWORDS.iter().filter(|(since, ..)| *since <= draft);
+    known.find_map(|(_, shape, names)| Some((*names.iter().find(|it| **it == name)?, *shape)))
+}
+
+type Built<T> = Result<T, SchemaError>;
+
+pub(super) struct Graph<'a> {
+    pub(super) root: usize,
+    pub(super) nodes: Vec<Node>,
+    pub(super) patterns: Patterns,
+    /// For each node, its source and its depth below the root or a reference.
+    pub(super) places: Vec<(Place<'a>, usize)>,
+    /// The nodes by the address of their JSON.
+    known: BTreeMap<*const Json, usize>,
+    links: usize,
+    steps: Steps,
+}
+
+impl<'a> Graph<'a> {
+    pub(super) fn build(resources: &Resources<'a>) -> Built<Graph<'a>> {
+        let nothing = Node {
+            children: [("not", [(String::new(), ANYTHING)].into())].into(),
+            ..Node::default()
+        };
+        let mut graph = Graph {
+            root: ANYTHING,
+            nodes: vec![Node::default(), nothing],
+            patterns: Patterns::default(),
+            places: vec![(resources.root.clone(), 0); 2],
+            known: BTreeMap::new(),
+            links: 0,
+            steps: Steps::default(),
+        };
+        graph.root = graph.enqueue(resources.root.clone(), 1)?;
+        while let Some((place, depth)) = graph.places.get(graph.nodes.len()).cloned() {
+            let node = Builder { graph: &mut graph, place, depth, node: Node::default() };
+            let node = node.build(resources)?;
+            graph.nodes.push(node);
+        }
+        Ok(graph)
+    }
+
+    fn enqueue(&mut self, place: Place<'a>, depth: usize) -> Built<usize> {
+        check_depth(depth)?;
+        self.links += 1;
+        at_most(self.links, LINKS_MAX, "subschemas and references")?;
+        match place.json.value {
+            Value::Bool(accepts) => return Ok(if accepts { ANYTHING } else { NOTHING }),
+            Value::Object(_) => {}
+            _ => return Err(place.invalid("a schema must be an object or a boolean")),
+        }
+        let id = *self.known.entry(place.json).or_insert(self.places.len());
+        if id == self.places.len() {
+            self.places.push((place, depth));
+        }
+        Ok(id)
+    }
+}
+
+struct Builder<'a, 'b> {
+    graph: &'b mut Graph<'a>,
+    place: Place<'a>,
+    depth: usize,
+    node: Node,
+}
+
+impl<'a> Builder<'a, '_> {
+    fn build(mut self, resources: &Resources<'a>) -> Built<Node> {
+        let (json, draft) = (self.place.json, self.place.draft);
+        if draft >= V2019_09 || json.get("$ref").is_none() {
+            for (name, value) in json.as_object().into_iter().flatten() {
+                self.member(name, value)?;
+            }
+        }
+        for (since, name) in [(V4, "$ref"), (V2019_09, "$recursiveRef"), (V2020_12, "$dynamicRef")]
+        {
+            if let Some(reference) = json.get(name).filter(|_| since <= draft) {
+                let target = self.target(resources, reference)?;
+                self.node.children.entry("allOf").or_default().insert(name.to_string(), target);
+            }
+        }
+        let mut node = self.node;
+        // In draft 4, these are flags on the other bound.
+        for (flag, bound) in [("exclusiveMaximum", "maximum"), ("exclusiveMinimum", "minimum")] {
+            if let Some(is_exclusive) = node.assertions.get(flag).and_then(|it| it.as_bool()) {
+                node.assertions.remove(flag);
+                let moved = is_exclusive.then(|| node.assertions.remove(bound)).flatten();
+                node.assertions.extend(moved.map(|bound| (flag.to_string(), bound)));
+            }
+        }
+        let values = node.assertions.get("const").map(std::slice::from_ref);
+        let values =
+            values.or(node.assertions.get("enum").and_then(|it| Some(&it.as_array()?[..])));
+        node.values = values.map(|values| values.iter().map(|it| it.to_string()).collect());
+        node.has_default = json.get("default").is_some();
+        let names = node.children.values().flatten().map(|(name, _)| 8 + name.len());
+        let assertions = node.assertions.values().map(|it| it.to_string().len());
+        node.weight = 1 + names.chain(assertions).sum::<usize>() / 128;
+        self.graph.steps.spend(8 * node.weight)?;
+        Ok(node)
+    }
+
+    fn member(&mut self, name: &str, value: &'a Json) -> Built<()> {
+        let (json, draft) = (self.place.json, self.place.draft);
+        let is_tuple = draft < V2020_12 && json.get("items").and_then(Json::as_array).is_some();
+        let (name, shape) = match name {
+            "items" if is_tuple && value.as_array().is_some_and(<[_]>::is_empty) => return Ok(()),
+            "items" if is_tuple => ("prefixItems", Shape::List),
+            "additionalItems" if is_tuple => ("items", Shape::One),
+            "dependencies" => return self.dependencies(value),
+            "dependentRequired" if draft >= V2019_09 => return self.dependencies(value),
+            _ => match keyword(name, draft) {
+                Some(known) => known,
+                None => return Ok(()),
+            },
+        };
+        match (shape, &value.value) {
+            (Shape::Assertion | Shape::Strings, _) => {
+                if shape == Shape::Strings {
+                    self.check_strings(name, value)?;
+                }
+                if let ("pattern", Some(pattern)) = (name, value.as_str()) {
+                    self.graph.patterns.add(pattern, &self.place.inner(value))?;
+                }
+                self.node.assertions.insert(name.to_string(), value.to_serde());
+                Ok(())
+            }
+            (Shape::One, _) => self.child(name, "", value),
+            (Shape::List, Value::Array(items)) if !items.is_empty() => {
+                let mut items = items.iter().enumerate();
+                items.try_for_each(|(position, item)| self.child(name, &position.to_string(), item))
+            }
+            (Shape::Named, Value::Object(members)) => {
+                members.iter().try_for_each(|(key, member)| self.child(name, key, member))
+            }
+            (Shape::List, _) => Err(self.invalid(value, name, "an array of one or more schemas")),
+            (Shape::Named, _) => Err(self.invalid(value, name, "an object")),
+        }
+    }
+
+    fn dependencies(&mut self, value: &'a Json) -> Built<()> {
+        let members =
+            value.as_object().ok_or_else(|| self.invalid(value, "dependencies", "an object"))?;
+        for (name, dependency) in members {
+            if dependency.as_array().is_none() {
+                self.child("dependentSchemas", name, dependency)?;
+                continue;
+            }
+            self.check_strings(name, dependency)?;
+            let required = self.node.assertions.entry("dependentRequired").or_insert(json!({}));
+            required[name] = dependency.to_serde();
+        }
+        Ok(())
+    }
+
+    fn child(&mut self, keyword: &'static str, key: &str, json: &'a Json) -> Built<()> {
+        let place = self.place.inner(json);
+        if keyword == "patternProperties" {
+            self.graph.patterns.add(key, &place)?;
+        }
+        let id = self.graph.enqueue(place, self.depth + 1)?;
+        self.node.children.entry(keyword).or_default().insert(key.to_string(), id);
+        Ok(())
+    }
+
+    fn target(&mut self, resources: &Resources<'a>, json: &'a Json) -> Built<usize> {
+        let reference = json.as_str().ok_or_else(|| self.invalid(json, "$ref", "a string"))?;
+        self.graph.steps.spend(reference.matches('/').count())?;
+        match resources.resolve(&self.place, reference) {
+            Some(target) => self.graph.enqueue(target, 1),
+            // A value that is itself a schema is not validated.
+            None if Draft::from_url(reference).is_some() => Ok(ANYTHING),
+            None => Err(self.place.inner(json).invalid(format_args!(
+                "the $ref {reference:?} is unknown: define it, or add a reference with this name"
+            ))),
+        }
+    }
+
+    /// The metaschema's test for duplicates could take quadratic time on other values.
+    fn check_strings(&self, name: &str, json: &'a Json) -> Built<()> {
+        match json.as_array().into_iter().flatten().find(|item| item.as_str().is_none()) {
+            Some(item) => Err(self.invalid(item, name, "an array of strings")),
+            None => Ok(()),
+        }
+    }
+
+    fn invalid(&self, json: &'a Json, name: &str, expected: &str) -> SchemaError {
+        self.place.inner(json).invalid(format_args!("{name:?} must be {expected}"))
+    }
+}

@@ -1,0 +1,187 @@
+//! Checks a schema against the metaschema, and records against the schema, with boon.
+//!
+//! boon cannot be interrupted, and alternatives can make it take exponential time. So a record first
+//! goes through a dry run that visits every subschema that boon might, and counts the steps.
+//! `format` is an annotation, as in draft 2020-12.
+
+use boon::{CompileError, Compiler, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError};
+use serde_json::{json, Map, Value};
+
+use super::graph::{keyword, Graph, Shape};
+use super::pattern::Patterns;
+use super::{JsonSchema, Node, ANYTHING, NOTHING};
+use crate::json::{self, Json};
+use crate::limits::{at_most, check_depth, Exceeded, Steps, DEPTH_MAX};
+use crate::{DataError, SchemaError};
+
+const URL: &str = "schema:///flat";
+/// A level of a record often takes a property, an alternative and a reference. Without
+/// optimisation, boon needs 20 KiB of stack for each.
+const RECURSION_MAX: usize = if cfg!(debug_assertions) { 72 } else { 3 * DEPTH_MAX };
+
+pub(super) struct Compiled {
+    schemas: Schemas,
+    root: SchemaIndex,
+}
+
+pub(super) fn compile(graph: &Graph) -> Result<Compiled, SchemaError> {
+    let nodes = graph.nodes.iter().map(|node| flatten(node, &graph.patterns));
+    let mut nodes: Map<_, _> = nodes.enumerate().map(|(id, node)| (id.to_string(), node)).collect();
+    nodes.insert(NOTHING.to_string(), false.into());
+    let (mut compiler, mut schemas) = (Compiler::new(), Schemas::new());
+    // The default loader reads files.
+    compiler.use_loader(Box::new(SchemeUrlLoader::new()));
+    compiler.set_default_draft(boon::Draft::V2020_12);
+    let document = Value::Object([("$defs".to_string(), nodes.into())].into_iter().collect());
+    compiler.add_resource(URL, document).map_err(|error| explain(graph, error))?;
+    let mut compile = |id: usize| {
+        compiler
+            .compile(&format!("{URL}#/$defs/{id}"), &mut schemas)
+            .map_err(|it| explain(graph, it))
+    };
+    // boon searches its queue linearly, and leaves first keep that queue short.
+    (0..graph.nodes.len()).rev().try_for_each(|id| compile(id).map(drop))?;
+    let root = compile(graph.root)?;
+    Ok(Compiled { schemas, root })
+}
+
+fn flatten(node: &Node, patterns: &Patterns) -> Value {
+    let link = |id: usize| match id {
+        ANYTHING | NOTHING => Value::Bool(id == ANYTHING),
+        _ => json!({ "$ref": format!("#/$defs/{id}") }),
+    };
+    let mut flat = node.assertions.clone();
+    for name in node.children.keys() {
+        let children = node.each(name);
+        let value = match keyword(name, boon::Draft::V2020_12) {
+            _ if *name == "patternProperties" => {
+                children.filter_map(|(it, id)| Some((patterns.translated(it)?, link(id)))).collect()
+            }
+            Some((_, Shape::List)) => children.map(|(_, id)| link(id)).collect(),
+            Some((_, Shape::Named)) => children.map(|(key, id)| (key, link(id))).collect(),
+            _ => link(node.child(name).unwrap_or(ANYTHING)),
+        };
+        flat.insert(name.to_string(), value);
+    }
+    // Without all patterns, it is unknown which properties are additional.
+    if node.each("patternProperties").any(|(it, _)| patterns.translated(it).is_none()) {
+        flat.insert("additionalProperties".to_string(), true.into());
+    }
+    if let Some(pattern) = flat.get_mut("pattern").filter(|it| it.is_string()) {
+        *pattern =
+            pattern.as_str().and_then(|it| patterns.translated(it)).unwrap_or_default().into();
+    }
+    flat.into()
+}
+
+/// Traces an error in the flat document back to the client's text.
+fn explain(graph: &Graph, error: CompileError) -> SchemaError {
+    let CompileError::ValidationError { src, .. } = &error else {
+        return SchemaError::invalid(None, error);
+    };
+    let cause = deepest(src);
+    let location = cause.instance_location.to_string();
+    let mut tokens = location.split('/').skip(2);
+    let id = tokens.next().and_then(|id| id.parse().ok()).unwrap_or(ANYTHING);
+    let (place, name) = (&graph.places[id].0, tokens.next().unwrap_or_default());
+    let place = place.json.get(name).map_or(place.clone(), |json| place.inner(json));
+    place.invalid(format_args!("{name:?} is invalid: {}", cause.kind))
+}
+
+/// The first of the causes that lie deepest in the value.
+fn deepest<'a, 's, 'v>(error: &'a ValidationError<'s, 'v>) -> &'a ValidationError<'s, 'v> {
+    let causes = error.causes.iter().rev().map(deepest);
+    causes.max_by_key(|cause| cause.instance_location.tokens.len()).unwrap_or(error)
+}
+
+impl JsonSchema {
+    pub(crate) fn validate(&self, json: &Json) -> Result<(), DataError> {
+        DryRun { schema: self, steps: Steps::default(), recursion: 0 }.visit(self.root, json, 1)?;
+        let value = json.to_serde();
+        self.compiled.schemas.validate(&value, self.compiled.root).map_err(|error| {
+            let cause = deepest(&error);
+            let tokens = cause.instance_location.tokens.iter().rev();
+            tokens.fold(DataError::invalid(&cause.kind), |error, token| match token {
+                boon::InstanceToken::Prop(name) => error.within(name),
+                boon::InstanceToken::Item(position) => error.within(position),
+            })
+        })
+    }
+}
+
+struct DryRun<'a> {
+    schema: &'a JsonSchema,
+    steps: Steps,
+    recursion: usize,
+}
+
+impl DryRun<'_> {
+    fn visit(&mut self, id: usize, json: &Json, depth: usize) -> Result<(), Exceeded> {
+        let (node, patterns) = (&self.schema.nodes[id], &self.schema.patterns);
+        check_depth(depth)?;
+        self.recursion += 1;
+        at_most(self.recursion, RECURSION_MAX, "levels of subschemas for one value")?;
+        // An error holds its whole path.
+        self.steps.spend(node.weight + 1 + depth / 4 + node.assertions.len() / 2)?;
+        for keyword in ["allOf", "anyOf", "oneOf", "not", "if", "then", "else", "dependentSchemas"]
+        {
+            node.each(keyword).try_for_each(|(_, id)| self.visit(id, json, depth))?;
+        }
+        match &json.value {
+            json::Value::String(text) => {
+                self.steps.spend(text.len() / 128)?;
+                if let Some(pattern) = node.assertions.get("pattern").and_then(Value::as_str) {
+                    patterns.matches(pattern, text, &mut self.steps)?;
+                }
+            }
+            json::Value::Array(items) => self.visit_array(node, json, items, depth + 1)?,
+            json::Value::Object(members) => {
+                members
+                    .iter()
+                    .try_for_each(|(name, it)| self.visit_member(node, name, it, depth + 1))?;
+            }
+            _ => {}
+        }
+        self.recursion -= 1;
+        Ok(())
+    }
+
+    fn visit_array(
+        &mut self,
+        node: &Node,
+        array: &Json,
+        items: &[Json],
+        depth: usize,
+    ) -> Result<(), Exceeded> {
+        self.steps.spend(items.len() / 8)?;
+        if node.assertions.get("uniqueItems") == Some(&Value::Bool(true)) {
+            // boon's hash ignores how arrays nest, so all items that have arrays may collide.
+            let text = array.compact(false);
+            let colliding = items.len().min(text.matches('[').count());
+            self.steps.spend(text.len() / 8 + text.len().saturating_mul(colliding) / 512)?;
+        }
+        for (position, item) in items.iter().enumerate() {
+            let ids =
+                [Some(node.item(position)), node.child("contains"), node.child("unevaluatedItems")];
+            for id in ids.into_iter().flatten().filter(|id| *id != ANYTHING) {
+                self.visit(id, item, depth)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_member(
+        &mut self,
+        node: &Node,
+        name: &str,
+        json: &Json,
+        depth: usize,
+    ) -> Result<(), Exceeded> {
+        self.steps.spend_on(name)?;
+        let mut ids = self.schema.property(node, name, &mut self.steps)?.0;
+        ids.extend(node.child("unevaluatedProperties"));
+        ids.into_iter().try_for_each(|id| self.visit(id, json, depth))?;
+        let Some(id) = node.child("propertyNames") else { return Ok(()) };
+        self.visit(id, &Json { line: json.line, value: json::Value::String(name.into()) }, depth)
+    }
+}

@@ -1,0 +1,206 @@
+//! Avro, Protobuf and JSON Schema for the schema registry: parsing, identity, compatibility, and the
+//! conversion of records to and from JSON.
+//!
+//! Schemas and records come from clients, and a panic ends the node. So every function bounds the
+//! size, depth and work of its input before a library sees it, and needs less than 2 MiB of stack.
+//! A call can still take about a second, so it belongs on a plain thread and not on a shard.
+//! The crate never reads a clock, starts a thread, or opens a file or URL.
+
+mod avro;
+mod check;
+mod error;
+mod json;
+mod json_schema;
+mod limits;
+mod logical;
+mod output;
+mod protobuf;
+mod wire;
+
+use ring::digest;
+
+use avro::Avro;
+pub use error::{DataError, SchemaError};
+use json::Json;
+use json_schema::JsonSchema;
+pub use limits::{DECODED_MAX_BYTES, DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES};
+use output::Output;
+use protobuf::Protobuf;
+pub use wire::{frame, unframe, Framed, SchemaId};
+
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Format {
+    Avro,
+    Json,
+    Protobuf,
+}
+
+impl Format {
+    pub const ALL: [Format; 3] = [Format::Avro, Format::Json, Format::Protobuf];
+
+    /// The value of `schemaType` in the registry's API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Format::Avro => "AVRO",
+            Format::Json => "JSON",
+            Format::Protobuf => "PROTOBUF",
+        }
+    }
+
+    /// The reverse of [`Format::name`].
+    pub fn named(name: &str) -> Option<Format> {
+        Format::ALL.into_iter().find(|format| format.name() == name)
+    }
+}
+
+/// A schema that another one refers to, under the name of the reference.
+#[derive(Clone, Copy, Debug)]
+pub struct Import<'a> {
+    pub name: &'a str,
+    pub text: &'a str,
+}
+
+/// A valid schema with its references resolved.
+pub struct Schema {
+    text: String,
+    body: Body,
+}
+
+enum Body {
+    Avro(Box<Avro>),
+    Json(Box<JsonSchema>),
+    Protobuf(Box<Protobuf>),
+}
+
+impl Schema {
+    /// Parses a schema. Protobuf may be text or a base64 `FileDescriptorProto`.
+    ///
+    /// `imports` are the transitive references, each once, with dependencies first.
+    pub fn parse(format: Format, text: &str, imports: &[Import]) -> Result<Schema, SchemaError> {
+        limits::check_files(text, imports)?;
+        let (text, body) = match format {
+            Format::Avro => {
+                let json = Json::parse(text)?;
+                (json.compact(false), Body::Avro(Box::new(Avro::parse(json, imports)?)))
+            }
+            Format::Json => {
+                let json = Json::parse(text)?;
+                (json.compact(false), Body::Json(Box::new(JsonSchema::parse(&json, imports)?)))
+            }
+            Format::Protobuf => {
+                let (text, protobuf) = Protobuf::parse(text, imports)?;
+                (text, Body::Protobuf(Box::new(protobuf)))
+            }
+        };
+        Ok(Schema { text, body })
+    }
+
+    pub fn format(&self) -> Format {
+        match self.body {
+            Body::Avro(_) => Format::Avro,
+            Body::Json(_) => Format::Json,
+            Body::Protobuf(_) => Format::Protobuf,
+        }
+    }
+
+    /// What the registry stores and returns: compact JSON in the author's key order, or Protobuf
+    /// text. `normalize` sorts JSON keys, and Protobuf fields, imports and options.
+    ///
+    /// Parsing the result gives the same `fingerprint(normalize)`.
+    pub fn text(&self, normalize: bool) -> String {
+        match &self.body {
+            _ if !normalize => self.text.clone(),
+            Body::Protobuf(protobuf) => protobuf.print(true),
+            _ => Json::parse(&self.text).map_or_else(|_| self.text.clone(), |it| it.compact(true)),
+        }
+    }
+
+    /// A hash of the format and the schema, without the texts of its imports.
+    ///
+    /// It ignores white space, the order of JSON keys, Avro's alternative spellings of names and
+    /// primitives, and Protobuf's comments. With `normalize`, it also ignores the order of Protobuf
+    /// fields and imports.
+    pub fn fingerprint(&self, normalize: bool) -> [u8; 16] {
+        match &self.body {
+            Body::Avro(avro) => avro.fingerprint,
+            Body::Json(_) => fingerprint(Format::Json, &self.text(true)),
+            Body::Protobuf(protobuf) => fingerprint(Format::Protobuf, &protobuf.print(normalize)),
+        }
+    }
+
+    /// The base64 `FileDescriptorProto` of a Protobuf schema, for `format=serialized`.
+    pub fn serialized(&self) -> Option<String> {
+        match &self.body {
+            Body::Protobuf(protobuf) => Some(protobuf.serialized()),
+            _ => None,
+        }
+    }
+
+    /// Why this schema cannot read data written with `writer`; empty if it can.
+    ///
+    /// Each of the at most 20 problems names a path and a rule. Schemas of different formats are
+    /// incompatible, and so are those whose comparison exceeds the limit of work.
+    pub fn problems_reading(&self, writer: &Schema) -> Vec<String> {
+        match (&self.body, &writer.body) {
+            (Body::Avro(reader), Body::Avro(writer)) => reader.problems_reading(writer),
+            (Body::Json(reader), Body::Json(writer)) => reader.problems_reading(writer),
+            (Body::Protobuf(reader), Body::Protobuf(writer)) => reader.problems_reading(writer),
+            _ => {
+                let (reader, writer) = (self.format().name(), writer.format().name());
+                vec![format!("/: the reader's format is {reader}, but the writer's is {writer}")]
+            }
+        }
+    }
+
+    /// Converts a record to compact JSON of at most [`DECODED_MAX_BYTES`].
+    ///
+    /// `payload` and `indexes` are those of [`Framed`]. A JSON record is not validated.
+    pub fn decode(&self, payload: &[u8], indexes: Option<&[u8]>) -> Result<String, DataError> {
+        limits::check_record(payload)?;
+        let mut output = Output::default();
+        match &self.body {
+            Body::Avro(avro) => avro.decode(payload, &mut output)?,
+            Body::Json(_) => {
+                let text = str::from_utf8(payload).map_err(DataError::invalid)?;
+                output.raw(Json::parse(text)?.compact(false))?;
+            }
+            Body::Protobuf(protobuf) => protobuf.decode(payload, indexes, &mut output)?,
+        }
+        Ok(output.finish())
+    }
+
+    /// Validates JSON and converts it to the payload for [`frame`], with Protobuf's message indexes.
+    ///
+    /// `message` is the Protobuf message's name, with or without the package. The default is the
+    /// first message.
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, DataError> {
+        limits::check_record(json.as_bytes())?;
+        let json = Json::parse(json)?;
+        match &self.body {
+            Body::Avro(avro) => avro.encode(&json),
+            Body::Json(schema) => schema.validate(&json).map(|()| json.compact(false).into_bytes()),
+            Body::Protobuf(protobuf) => protobuf.encode(&json, message),
+        }
+    }
+}
+
+impl std::fmt::Debug for Schema {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_tuple(self.format().name()).field(&self.text).finish()
+    }
+}
+
+/// SHA-256, cut to 16 bytes.
+fn fingerprint(format: Format, canonical: &str) -> [u8; 16] {
+    let mut context = digest::Context::new(&digest::SHA256);
+    context.update(format.name().as_bytes());
+    context.update(canonical.as_bytes());
+    let hash = context.finish();
+    std::array::from_fn(|at| hash.as_ref()[at])
+}
+
+const _: () = {
+    const fn is_shared_between_threads<T: Send + Sync>() {}
+    is_shared_between_threads::<Schema>();
+};

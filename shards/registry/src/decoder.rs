@@ -1,0 +1,77 @@
+//! Turns keys and values in Confluent's wire format into JSON, for the console. For plain threads only.
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+
+use schemas::{Schema, SchemaId};
+
+use crate::log::follower::Shared;
+use crate::names::Visible;
+use crate::routes::by_id;
+use crate::state::Clue;
+use crate::stored::Digest;
+
+/// One decoder parses no more schemas than this, and no more of their text.
+const SCHEMAS_MAX: usize = 256;
+const PARSED_MAX_BYTES: usize = 8 << 20;
+
+/// It keeps the schemas that it has parsed, so it should serve one request.
+pub struct Decoder {
+    state: Shared,
+    visible: Visible,
+    parsed: BTreeMap<Digest, Result<Schema, String>>,
+    parsed_bytes: usize,
+}
+
+pub struct Decoded {
+    /// None if the record names an unknown GUID.
+    pub schema_id: Option<i32>,
+    /// The JSON, or why there is none.
+    pub json: Result<String, String>,
+}
+
+impl Decoder {
+    pub(crate) fn new(state: Shared, visible: Visible) -> Decoder {
+        Decoder { state, visible, parsed: BTreeMap::new(), parsed_bytes: 0 }
+    }
+
+    /// Whether it takes no further schema.
+    pub fn is_full(&self) -> bool {
+        self.parsed.len() >= SCHEMAS_MAX || self.parsed_bytes >= PARSED_MAX_BYTES
+    }
+
+    /// `subject` is `TOPIC-key` or `TOPIC-value`, and `header` the value of `__key_schema_id` or `__value_schema_id`. None
+    /// if the data names no schema.
+    pub fn decode(&mut self, subject: &str, data: &[u8], header: Option<&[u8]>) -> Option<Decoded> {
+        let framed = schemas::unframe(data, header)?;
+        let (clue, named) = match framed.id {
+            SchemaId::Id(id) => (Clue::Id(id), Some(id)),
+            SchemaId::Guid(guid) => (Clue::Guid(guid), None),
+        };
+        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+        let (subject, _, version) = match by_id::choose(&state, clue, subject, &self.visible) {
+            Ok(found) => found,
+            Err(error) => return Some(Decoded { schema_id: named, json: Err(error.message) }),
+        };
+        let (schema_id, guid) = (Some(version.id), version.schema.guid);
+        let bundle =
+            (!self.parsed.contains_key(&guid)).then(|| state.bundle(subject, &version.schema));
+        drop(state);
+        if let Some(bundle) = bundle {
+            if self.is_full() {
+                let why = "These records have too many different schemas. Read fewer at once.";
+                return Some(Decoded { schema_id, json: Err(why.to_owned()) });
+            }
+            let files =
+                bundle.iter().flat_map(|it| it.imports.iter().map(|it| &it.1).chain([&it.schema]));
+            self.parsed_bytes += files.map(|it| it.text.len()).sum::<usize>();
+            self.parsed
+                .insert(guid, bundle.and_then(|it| it.parse()).map_err(|error| error.message));
+        }
+        let schema = self.parsed[&guid].as_ref().map_err(String::clone);
+        let json = schema.and_then(|it| {
+            it.decode(framed.payload, framed.indexes).map_err(|error| error.to_string())
+        });
+        Some(Decoded { schema_id, json })
+    }
+}

@@ -1,0 +1,96 @@
+//! Applies the compatibility level of a subject: which versions are compared with a new schema, and in which directions.
+
+use schemas::Schema;
+use serde_json::json;
+
+use super::registration::Candidate;
+use super::{Call, Outcome};
+use crate::error::Result;
+use crate::records::Version;
+
+pub(super) const LEVELS: [&str; 7] = [
+    "NONE",
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+];
+
+pub(super) fn test(call: &Call) -> Result<Outcome> {
+    let named = match call.target.item.is_empty() {
+        true => None,
+        false => {
+            Some(call.version(&call.state(), false).map(|(_, number, it)| (number, it.clone()))?)
+        }
+    };
+    let new = Candidate::of(call)?.parsed;
+    let problems = match named {
+        Some(version) => with_version(call, &new, &level(call), version),
+        None => with_subject(call, &new),
+    };
+    match call.flag("verbose") {
+        true => Outcome::of(json!({ "is_compatible": problems.is_empty(), "messages": problems })),
+        false => Outcome::of(json!({ "is_compatible": problems.is_empty() })),
+    }
+}
+
+/// The problems with the newest version that has any.
+pub(super) fn with_subject(call: &Call, new: &Schema) -> Vec<String> {
+    let (level, state) = (level(call), call.state());
+    let live = state
+        .subjects
+        .get(call.subject())
+        .into_iter()
+        .flatten()
+        .rev()
+        .filter(|(_, it)| !it.is_deleted);
+    let compared = live.take(if level.ends_with("_TRANSITIVE") { usize::MAX } else { 1 });
+    let compared = Vec::from_iter(compared.map(|(number, it)| (*number, it.clone())));
+    drop(state);
+    compared
+        .into_iter()
+        .map(|it| with_version(call, new, &level, it))
+        .find(|it| !it.is_empty())
+        .unwrap_or_default()
+}
+
+fn level(call: &Call) -> String {
+    call.state().config(call.subject()).level.unwrap_or_default()
+}
+
+fn with_version(
+    call: &Call,
+    new: &Schema,
+    level: &str,
+    (number, version): (i32, Version),
+) -> Vec<String> {
+    if level == "NONE" {
+        return Vec::new();
+    }
+    let bundle = call.state().bundle(call.subject(), &version.schema);
+    let old = match bundle.and_then(|it| it.parse()) {
+        Ok(old) => old,
+        Err(error) => {
+            return vec![format!(
+                "version {number} cannot be compared; delete it, or use the level NONE. {}",
+                error.message
+            )]
+        }
+    };
+    let backward =
+        if level.starts_with("FORWARD") { Vec::new() } else { new.problems_reading(&old) };
+    let forward =
+        if level.starts_with("BACKWARD") { Vec::new() } else { old.problems_reading(new) };
+    let backward = backward
+        .iter()
+        .map(|it| format!("it cannot read data of version {number} ({level}): {it}"));
+    backward
+        .chain(
+            forward
+                .iter()
+                .map(|it| format!("version {number} cannot read its data ({level}): {it}")),
+        )
+        .collect()
+}

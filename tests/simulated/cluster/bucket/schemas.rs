@@ -1,0 +1,79 @@
+//! The schema registry in a backup: a restored record has its schema, and an id that a disaster has lost is not given again.
+
+use std::time::Duration;
+
+use rt::sim::Link;
+use rt::Mutation;
+use serde_json::Value;
+
+use super::{consistent_points, Plan, Site};
+use crate::cluster::schemas::Book;
+
+impl Site {
+    fn register(&self, book: &Book, count: usize) -> Result<Vec<i64>, String> {
+        let book = book.clone();
+        self.ask(move |client| async move { book.add(&client, count).await })
+    }
+}
+
+fn lose_the_newest_ids(mutation: Option<Mutation>) -> Result<(), String> {
+    let (site, book) =
+        (Plan { has_registry: true, ..Plan::new(1, 3, mutation) }.found(), Book::default());
+    site.register(&book, 3)?;
+    site.await_backup()?;
+    let point = *consistent_points(&site.bucket).last().unwrap();
+    book.give_up(&site.register(&book, 3)?);
+    let restored = site.restored(point)?;
+    restored.register(&book, 5)?;
+    book.finish(&restored.stage).map(drop)
+}
+
+#[test]
+fn a_restored_registry_has_its_schemas_and_gives_no_lost_id_again() {
+    assert_eq!(lose_the_newest_ids(None), Ok(()));
+    let mutated = lose_the_newest_ids(Some(Mutation::LostIdsReused));
+    assert!(mutated.as_ref().is_err_and(|it| it.starts_with("TWO SCHEMAS")), "{mutated:?}");
+}
+
+/// The node with the records hears of each cut much later than the others.
+#[test]
+fn every_record_of_a_restore_point_has_its_schema() {
+    let site = Plan { has_registry: true, ..Plan::new(2, 3, None) }.found();
+    let book = Book::default();
+    site.register(&book, 1).unwrap();
+    let (near, far) = site.ask(|client| async move {
+        let (near, controller) = (
+            client.leaders(1, "_schemas").await[0],
+            client.quorum(1).await[0].leader_id.0 as usize,
+        );
+        let far = (1..=3).find(|it| ![near, controller].contains(it)).unwrap();
+        assert_eq!(client.create(1, "events", 1, 1).await, 0);
+        client.assign(1, "events", 0, &[far as i32]).await;
+        client.in_sync(far, "events", &[far as i32]).await;
+        (near, far)
+    });
+    site.stage.cluster.link(|from, to| {
+        [from, to].contains(&far).then(|| Link::with_round_trip(Duration::from_millis(120)))
+    });
+    site.ask(move |client| async move {
+        let until = client.shard.now() + Duration::from_secs(3);
+        while client.shard.now() < until {
+            let id = book
+                .register(&client, near, &format!("N{}", client.shard.random()))
+                .await
+                .unwrap()
+                .unwrap();
+            assert_eq!(client.produce(far, "events", 0, &id.to_string()).await.0, 0);
+            client.shard.sleep(Duration::from_millis(10)).await;
+        }
+    });
+    let restored = site.restored(*consistent_points(&site.bucket).last().unwrap()).unwrap();
+    restored.ask(|client| async move {
+        let (_, id) =
+            client.committed_records("events", 0).await.pop().expect("the point has records");
+        assert_eq!(
+            client.any_registry(("GET", &format!("/schemas/ids/{id}")), &Value::Null).await.0,
+            200
+        );
+    });
+}

@@ -1,0 +1,40 @@
+//! `_schemas` comes through a link: its ids are served, and the source's later ones are not given again.
+
+use std::time::Duration;
+
+use serde_json::{json, Value};
+use shards::config::Options;
+
+use super::{with_sources, Pair, OTHER};
+use crate::cluster::ground::{options, Cluster};
+use crate::cluster::schemas::{with_registry, Book};
+
+#[test]
+fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
+    let tune = |options: &mut Options| {
+        *options = with_registry(with_sources(options.clone(), vec![OTHER.into()]))
+    };
+    let cluster = Cluster::tuned(1, &[Duration::ZERO; 3], tune);
+    cluster.await_starts(1);
+    let alone = Options { cluster: None, advertised_addr: Some(OTHER.into()), ..options(1, 1) };
+    let other = cluster.start_stranger(OTHER, with_registry(with_sources(alone, Vec::new())));
+    Pair { cluster, other }.run(async |source, target| {
+        let book = Book::default();
+        target.acquainted(3).await;
+        book.add(&source, 3).await.unwrap();
+        let known = book.register(&source, 1, "Known").await.unwrap();
+        assert_eq!(target.any_registry(("GET", "/subjects"), &Value::Null).await, (200, json!([])));
+        target.link_order("create", "").await;
+        target.caught_up().await;
+        book.audit(&target).await.unwrap();
+        assert_eq!(book.register(&target, 2, "Known").await.unwrap(), known);
+        assert!(book.register(&target, 3, "New").await.is_err_and(|it| it.contains("42205")));
+
+        target.link_order("pause", "").await;
+        target.shard.sleep(Duration::from_secs(2)).await;
+        book.give_up(&book.add(&source, 3).await.unwrap());
+        target.promote("&force=true").await;
+        book.add(&target, 5).await.unwrap();
+        book.audit(&target).await.unwrap();
+    });
+}
