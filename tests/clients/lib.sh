@@ -158,18 +158,18 @@ free_ports() {
     done
 }
 
-# Installs KafkaJS once, and sets `modules` to its folder.
-need_kafkajs() {
+# Installs the packages of the suite's node/package-lock.json once, and sets `modules` to their folder.
+need_node_modules() {
     need node nodejs
     need npm npm
     modules=$cache/node-$(cksum <"$here/node/package-lock.json" | cut -d' ' -f1)
     if [ ! -f "$modules/.complete" ]; then
-        echo "installing kafkajs into $modules"
+        echo "installing the packages of $here/node into $modules"
         mkdir -p "$modules"
         cp "$here/node/package.json" "$here/node/package-lock.json" "$modules/"
         if ! tries npm ci --prefix "$modules" --no-audit --no-fund --ignore-scripts >"$out" 2>&1; then
             cat "$out"
-            echo "error: npm could not install kafkajs"
+            echo "error: npm could not install the packages of $here/node"
             exit 1
         fi
         touch "$modules/.complete"

@@ -9,7 +9,7 @@ set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 broker=${1:?usage: node.sh HOST:PORT}
-need_kafkajs
+need_node_modules
 
 check "kafkajs: admin, produce, consume, groups"
 run env NODE_PATH="$modules/node_modules" KAFKAJS_NO_PARTITIONER_WARNING=1 node "$here/node/main.js" "$broker"

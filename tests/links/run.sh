@@ -16,7 +16,7 @@ shift
 need kcat kcat
 need curl curl
 need_go
-need_kafkajs
+need_node_modules
 need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"
 
 . "$links/../clients/three-brokers.sh"

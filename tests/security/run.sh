@@ -15,7 +15,7 @@ binary=$(realpath "${1:?usage: run.sh BINARY}")
 for program in kcat curl openssl; do need $program $program; done
 fetch_kafka
 need_go
-need_kafkajs
+need_node_modules
 need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"
 
 folder=$(mktemp -d)
