@@ -37,6 +37,9 @@ bucket:
   # For workload identity, set serviceAccountName instead.
   credentialsSecret: ""
 
+# Serves the schema registry at RELEASE.NAMESPACE.svc:8081. It uses HTTPS only if `settings` has admin_ssl_keystore_location.
+schemaRegistry: false
+
 # Requires the Prometheus Operator.
 serviceMonitor:
   enabled: false

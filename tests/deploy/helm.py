@@ -120,6 +120,15 @@ def check_settings(binary: str, folder: Path) -> None:
     assert other["StatefulSet"] != parts["StatefulSet"], "a change of the settings does not restart the pods"
 
 
+def check_schema_registry() -> None:
+    parts = render({"schemaRegistry": True})
+    equal(parts["ConfigMap"]["data"]["chronik.toml"].splitlines(), ['schema_registry_addr = "0.0.0.0"', "schema_registry_port = 8081"])
+    assert {"name": "schemas", "port": 8081} in parts["Service"]["spec"]["ports"]
+    [container] = parts["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    [hosts] = [it["value"] for it in container["env"] if it["name"] == "CHRONIK_HTTP_HOSTS"]
+    assert "chronik.$(POD_NAMESPACE).svc" in hosts.split(","), hosts
+
+
 def check_mistakes() -> None:
     for done, named in [(template(values), named) for values, named in MISTAKES] + [(template({}, "a.b"), "release name")]:
         assert done.returncode == 1 and named in done.stderr, f"expected an error with {named!r}, found {done.stderr!r}"
@@ -131,4 +140,5 @@ if __name__ == "__main__":
         check_default()
         check_every_value(Path(temporary))
         check_settings(sys.argv[1], Path(temporary))
+        check_schema_registry()
         check_mistakes()

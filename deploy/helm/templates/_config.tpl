@@ -12,6 +12,10 @@
     {{- $_ := set $settings "raft.ssl_keystore_location" "/run/chronik/node-tls" }}
     {{- $_ := set $settings "raft.ssl_truststore_location" "/run/chronik/node-tls/ca.crt" }}
   {{- end }}
+  {{- if .Values.schemaRegistry }}
+    {{- $_ := set $settings "schema_registry_addr" "0.0.0.0" }}
+    {{- $_ := set $settings "schema_registry_port" 8081 }}
+  {{- end }}
   {{- with .Values.bucket }}
     {{- if .name }}
       {{- $_ := set $settings "object_store.bucket" .name }}

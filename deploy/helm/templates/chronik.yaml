@@ -7,6 +7,11 @@
 {{- end }}
 {{- $name := toJson .Release.Name }}
 {{- $config := include "chronik.config" . }}
+{{- $service := print .Release.Name ".$(POD_NAMESPACE).svc" }}
+{{- $hosts := list (print "$(POD_NAME)." $service ".cluster.local") }}
+{{- if .Values.schemaRegistry }}
+  {{- $hosts = concat $hosts (list .Release.Name $service (print $service ".cluster.local")) }}
+{{- end }}
 {{- $volumes := list }}
 {{- if $config }}
   {{- $volumes = append $volumes (dict "name" "config" "configMap" (dict "name" .Release.Name)) }}
@@ -27,6 +32,9 @@ spec:
     - {name: kafka, port: 9092}
     - {name: chronik-raft, port: 9093}
     - {name: metrics, port: 9404}
+    {{- if .Values.schemaRegistry }}
+    - {name: schemas, port: 8081}
+    {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -99,7 +107,7 @@ spec:
             - {name: CHRONIK_BOOTSTRAP_EXPECT, value: {{ quote .Values.bootstrapExpect }}}
             - {name: CHRONIK_DATA_DIR, value: /data}
             - {name: CHRONIK_METRICS_PORT, value: "9404"}
-            - {name: CHRONIK_HTTP_HOSTS, value: $(POD_NAME).{{ .Release.Name }}.$(POD_NAMESPACE).svc.cluster.local}
+            - {name: CHRONIK_HTTP_HOSTS, value: {{ join "," $hosts | toJson }}}
             - name: CHRONIK_SHARDS
               valueFrom: {resourceFieldRef: {resource: requests.cpu}}
             {{- if $config }}
