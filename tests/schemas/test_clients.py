@@ -137,7 +137,7 @@ class OneNode(Case):
                 self.assertEqual(serializer(distribution_pb2.Distribution(count=7), SerializationContext("exemplars", MessageField.VALUE))[5:], b"\0\x08\x07")
         self.node.run("topic create exemplars --partitions 1")
         self.node.produce("exemplars", data, headers=context.headers)
-        self.assertEqual(self.decoded("exemplars"), [{"value": 1.5, "timestamp": "1970-01-01T00:01:00Z"}])
+        self.assertEqual(self.decoded("exemplars"), [{"value": 1.5, "timestamp": "1970-01-01T00:01:00Z", "attachments": []}])
 
 
 class ThreeNodes(OneNode):
