@@ -8,5 +8,6 @@ pub mod json;
 pub mod output;
 pub mod pack;
 pub mod resume;
+pub mod schema;
 pub mod splitter;
 pub mod template;

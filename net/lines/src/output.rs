@@ -11,6 +11,7 @@ use net::decompress::decompressed_max_bytes;
 use net::records::{DecompressedRecords, Record};
 
 use crate::json;
+use crate::schema::Decode;
 use crate::template::Template;
 
 /// Prints records.
@@ -27,6 +28,15 @@ pub struct Printer {
 pub enum Style {
     Text(Template),
     Json,
+}
+
+impl Style {
+    pub fn prints_keys(&self) -> bool {
+        match self {
+            Style::Text(template) => template.has_key(),
+            Style::Json => true,
+        }
+    }
 }
 
 /// The timestamps that are wanted.
@@ -56,14 +66,37 @@ impl Printer {
         left: &mut Option<u64>,
         out: &mut dyn Write,
     ) -> Result<Result<(), Enough>, Problem> {
+        self.print_decoded(topic, fetched, place, left, out, None)
+    }
+
+    /// The same with decoded keys and values. Text has them instead of the bytes, and JSON beside.
+    pub fn print_decoded(
+        &self,
+        topic: &str,
+        fetched: Fetched,
+        place: &mut Place,
+        left: &mut Option<u64>,
+        out: &mut dyn Write,
+        mut decode: Option<Decode<'_>>,
+    ) -> Result<Result<(), Enough>, Problem> {
         let mut out = BufWriter::with_capacity(256 * 1024, out);
         let origin = Origin { topic, partition: fetched.partition };
-        let mut write = |record: &Record<'_>| match &self.style {
-            Style::Text(template) => template.write(&mut out, origin, record, self.is_terminal),
-            Style::Json => json::write(&mut out, origin, record, self.is_terminal),
-        };
+        let mut write =
+            |record: &Record<'_>, decoded: Option<&[Option<String>; 2]>| match &self.style {
+                Style::Text(template) => template.write(&mut out, origin, record, self.is_terminal),
+                Style::Json => json::write(&mut out, origin, record, decoded, self.is_terminal),
+            };
         let mut reached = *place;
-        let print = |record: &Record<'_>| write(record).map(Ok);
+        let print = |record: &Record<'_>| {
+            let Some(decode) = &mut decode else { return write(record, None).map(Ok) };
+            let Ok(decoded) = decode(record) else { return Ok(Err(Enough)) };
+            let mut shown = *record;
+            if matches!(self.style, Style::Text(_)) {
+                let [key, value] = decoded.each_ref().map(|it| it.as_deref().map(str::as_bytes));
+                (shown.key, shown.value) = (key.or(record.key), value.or(record.value));
+            }
+            write(&shown, Some(&decoded)).map(Ok)
+        };
         let printed = each_record(fetched, self.period, any_size, &mut reached, left, print);
         if !matches!(printed, Err(Problem::Output(_))) {
             out.flush()?;

@@ -10,6 +10,7 @@ use net::builder::BatchBuilder;
 use crate::input::{split, Spread};
 use crate::json::{self, Header, NoRecord};
 use crate::resume::Resume;
+use crate::schema::Encode;
 use crate::splitter::Block;
 
 /// What a line means.
@@ -89,19 +90,38 @@ struct Entry<'a> {
 impl Packer<'_> {
     /// Takes the lines that are not yet written, up to a full batch or a bad line.
     pub fn pack(&self, block: &Block, resume: &Resume) -> Round {
+        self.pack_encoded(block, resume, None)
+    }
+
+    /// The same with encoded keys and values. Their input is JSON, so a blank line is no record.
+    pub fn pack_encoded(
+        &self,
+        block: &Block,
+        resume: &Resume,
+        mut encode: Option<Encode<'_>>,
+    ) -> Round {
         let mut round = Round { next_line: block.next_line(), ..Round::default() };
         let headers: Vec<_> = self.headers.iter().map(borrowed).collect();
         for (number, line) in block.lines_from(resume.line()) {
-            let add = |entry: Entry<'_>| match entry.key {
-                None if self.needs_keys => Err(BadLine::Keyless),
-                _ => Ok(self.add(&mut round, resume, number, line.len(), entry)),
+            let mut is_large = line.len() > self.batch_bytes;
+            let add = |entry: Entry<'_>| match &mut encode {
+                Some(_) if entry.value.is_some() && line.trim_ascii().is_empty() => Ok(true),
+                _ if entry.key.is_none() && self.needs_keys => Err(BadLine::Keyless),
+                None => Ok(self.add(&mut round, resume, number, line.len(), entry)),
+                Some(encode) => Ok(encode([entry.key, entry.value]).is_ok_and(|[key, value]| {
+                    let bytes = line.len().max(key.iter().chain(&value).map(Vec::len).sum());
+                    is_large |= bytes > self.batch_bytes;
+                    let (key, value) =
+                        (key.as_deref().or(entry.key), value.as_deref().or(entry.value));
+                    self.add(&mut round, resume, number, bytes, Entry { key, value, ..entry })
+                })),
             };
             let taken = self.read(line, &headers, add);
             if taken != Ok(true) {
                 (round.next_line, round.bad_line) = (number, taken.err());
                 break;
             }
-            if line.len() > self.batch_bytes {
+            if is_large {
                 round.next_line = number + 1;
                 break;
             }

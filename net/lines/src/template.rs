@@ -86,6 +86,10 @@ impl Template {
         Template { null: marker.into(), null_header: marker.into(), ..self }
     }
 
+    pub(crate) fn has_key(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Key | Part::KeySize))
+    }
+
     fn push_text(&mut self, bytes: &[u8]) {
         match self.parts.last_mut() {
             Some(Part::Text(text)) => text.extend_from_slice(bytes),

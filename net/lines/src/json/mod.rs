@@ -55,6 +55,7 @@ pub(crate) fn write(
     out: &mut impl Write,
     Origin { topic, partition }: Origin<'_>,
     record: &Record<'_>,
+    decoded: Option<&[Option<String>; 2]>,
     is_terminal: bool,
 ) -> Result<(), Problem> {
     record.check_headers()?;
@@ -63,6 +64,10 @@ pub(crate) fn write(
     let Record { offset, timestamp, .. } = record;
     write!(out, ",\"partition\":{partition},\"offset\":{offset},\"timestamp_ms\":{timestamp},")?;
     write_pair(out, record.key, record.value, is_terminal)?;
+    for (json, name) in decoded.into_iter().flatten().zip(["key", "value"]) {
+        write!(out, ",\"{name}_decoded\":")?;
+        write_json(out, json.as_deref().unwrap_or("null"), is_terminal)?;
+    }
     out.write_all(b",\"headers\":[")?;
     for (index, header) in record.headers().enumerate() {
         let header = header?;
@@ -102,8 +107,16 @@ fn write_string(out: &mut impl Write, text: &str, is_terminal: bool) -> io::Resu
     if !is_terminal {
         return Ok(serde_json::to_writer(out, text)?);
     }
+    write_json(out, &serde_json::to_string(text)?, is_terminal)
+}
+
+/// Writes compact JSON.
+fn write_json(out: &mut impl Write, json: &str, is_terminal: bool) -> io::Result<()> {
+    if !is_terminal {
+        return out.write_all(json.as_bytes());
+    }
     // JSON escapes only the control characters below the space, and a terminal obeys more.
-    for character in serde_json::to_string(text)?.chars() {
+    for character in json.chars() {
         let mut bytes = [0; 4];
         let plain = &*character.encode_utf8(&mut bytes);
         match net::text::line(plain) == plain {
@@ -151,7 +164,8 @@ mod tests {
         };
         for is_terminal in [false, true] {
             let (record, mut line) = (records.iter().next().unwrap().unwrap(), Vec::new());
-            write(&mut line, Origin { topic: "t", partition: 2 }, &record, is_terminal).unwrap();
+            write(&mut line, Origin { topic: "t", partition: 2 }, &record, None, is_terminal)
+                .unwrap();
             assert_eq!(read(&line).unwrap(), expected);
             assert_eq!(String::from_utf8(line).unwrap().contains('\u{9b}'), !is_terminal);
         }

@@ -9,8 +9,10 @@ use serde::Deserialize;
 use super::{raw, Header, NoRecord};
 
 const PAIR_FIELDS: &[&str] = &["key", "key_encoding", "value", "value_encoding"];
-/// `topic` and `offset` say where a record was read, and have no effect.
-const COMMON_FIELDS: &[&str] = &["key", "headers", "partition", "topic", "offset"];
+/// `topic` and `offset` say where a record was read, and have no effect. Nor have the decoded
+/// fields, so a copy has the original bytes.
+const COMMON_FIELDS: &[&str] =
+    &["key", "headers", "partition", "topic", "offset", "key_decoded", "value_decoded"];
 const OWN_FIELDS: &[&str] =
     &["value", "key_encoding", "value_encoding", "timestamp_ms", "timestamp", "headers_incomplete"];
 const KCAT_FIELDS: &[&str] = &["payload", "ts", "tstype", "broker"];
