@@ -12,6 +12,7 @@ mod cluster;
 mod config;
 mod confirm;
 mod consume;
+mod convert;
 mod doctor;
 mod group;
 mod inspect;
@@ -26,6 +27,8 @@ mod profile;
 mod progress;
 mod repair;
 mod report;
+#[cfg_attr(not(feature = "schema-registry"), path = "schema/absent.rs")]
+mod schema;
 mod shell;
 mod standalone;
 mod topic;
@@ -53,6 +56,7 @@ const COMMANDS: &[&[Entry]] = &[
         (produce::command, produce::run),
         (consume::command, consume::run),
     ],
+    schema::COMMANDS,
     access::COMMANDS,
     bench::COMMANDS,
     &[

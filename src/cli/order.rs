@@ -11,7 +11,7 @@ use crate::failure::{Exit, Failure};
 
 const BROKER: &str = "standalone";
 /// Commands whose names were legal values of a flag in a release, as in `--join broker`, and so stay values.
-const ALSO_VALUES: [&str; 11] = [
+const ALSO_VALUES: [&str; 12] = [
     "acl",
     "bench",
     "broker",
@@ -21,6 +21,7 @@ const ALSO_VALUES: [&str; 11] = [
     "man",
     "profile",
     "quota",
+    "schema",
     "user",
     "version",
 ];

@@ -57,8 +57,12 @@ pub use value::{Kind, Value};
 pub const FILE_VARIABLES: [&str; 2] = ["CHRONIK_CONFIG", "CHRONIK_CLUSTER_CONFIG"];
 
 /// Variables with our prefix that belong to the commands that talk to a broker.
-pub const TOOL_VARIABLES: [&str; 3] =
-    ["CHRONIK_BOOTSTRAP_SERVER", "CHRONIK_COMMAND_CONFIG", "CHRONIK_PROFILE"];
+pub const TOOL_VARIABLES: [&str; 4] = [
+    "CHRONIK_BOOTSTRAP_SERVER",
+    "CHRONIK_COMMAND_CONFIG",
+    "CHRONIK_PROFILE",
+    "CHRONIK_SCHEMA_REGISTRY",
+];
 
 /// Variables with our prefix that describe the installation, and are no options.
 const HOST_VARIABLES: [&str; 2] = [data_dir::DEFAULT_VARIABLE, crate::host::cgroup::ROOT_VARIABLE];

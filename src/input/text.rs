@@ -14,7 +14,12 @@ pub const FOREIGN_ADVICE: &str = "has a byte that is not UTF-8; save the file as
 
 /// The text of a file. The error names the line of a byte that is not UTF-8.
 pub fn read(path: &Path) -> io::Result<String> {
-    let text = decode(&bytes(path)?, |_| FOREIGN);
+    read_from(std::fs::File::open(path)?)
+}
+
+/// The same from any input.
+pub fn read_from(input: impl Read) -> io::Result<String> {
+    let text = decode(&bytes_from(input)?, |_| FOREIGN);
     match text.lines().position(|line| line.contains(FOREIGN)) {
         Some(index) => Err(invalid(format!("line {} {FOREIGN_ADVICE}", index + 1))),
         None => Ok(text),
@@ -31,8 +36,12 @@ pub fn pem_or_binary(path: &Path) -> io::Result<Vec<u8>> {
 
 /// The content of a file that is not too large.
 pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+    bytes_from(std::fs::File::open(path)?)
+}
+
+fn bytes_from(input: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes)?;
+    input.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes)?;
     match bytes.len() as u64 > FILE_MAX_BYTES {
         true => Err(invalid(format!("the file is larger than {} MiB", FILE_MAX_BYTES >> 20))),
         false => Ok(bytes),

@@ -1,6 +1,7 @@
 //! How commands use TLS and SASL: a file of client properties, as for Kafka's tools or for kcat.
 //!
-//! It is read once, before the command connects. It may name the brokers too; other properties are ignored.
+//! It is read once, before the command connects. It may name the brokers and the schema registry too; other
+//! properties are ignored.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -28,6 +29,8 @@ const OF_KCAT: [&str; 5] = [
 const CLIENT_ID: &str = "chronik-cli";
 
 static CREDENTIALS: OnceLock<Arc<Credentials>> = OnceLock::new();
+/// The file that they come from.
+pub static PROPERTIES: OnceLock<Properties> = OnceLock::new();
 
 /// The brokers of a file. The failure says why it may be meant to name some, and matters only if nothing else does.
 pub type Brokers = Result<Option<String>, Failure>;
@@ -35,17 +38,16 @@ pub type Brokers = Result<Option<String>, Failure>;
 /// Reads the file for all connections of this process. A relative path in it starts at `folder`, or else at the
 /// file's own folder.
 pub fn load(file: &Path, folder: &Path) -> Result<Brokers, Failure> {
-    let (credentials, brokers) = read(file, folder)?;
+    let set = Properties::read(file, folder)?;
+    let (credentials, brokers) = set.for_brokers()?;
+    PROPERTIES.get_or_init(|| set);
     CREDENTIALS.get_or_init(|| Arc::new(credentials));
     Ok(brokers)
 }
 
 /// The same for a second cluster.
 pub fn read(file: &Path, folder: &Path) -> Result<(Credentials, Brokers), Failure> {
-    let wrong = |reason: String| Failure::new(Exit::Usage, format!("{}: {reason}", file.display()));
-    let bytes = text::bytes(file).map_err(|error| wrong(error.to_string()))?;
-    let set = Properties { all: properties::parse(&bytes), file, folder };
-    Ok((set.credentials().map_err(wrong)?, set.brokers().map_err(wrong)))
+    Properties::read(file, folder)?.for_brokers()
 }
 
 /// Those of the file, or none.
@@ -54,13 +56,29 @@ pub fn of_process() -> Arc<Credentials> {
     CREDENTIALS.get_or_init(plain).clone()
 }
 
-struct Properties<'a> {
-    all: Vec<Property>,
-    file: &'a Path,
-    folder: &'a Path,
+#[derive(Clone)]
+pub struct Properties {
+    pub all: Vec<Property>,
+    file: PathBuf,
+    folder: PathBuf,
 }
 
-impl Properties<'_> {
+impl Properties {
+    fn read(file: &Path, folder: &Path) -> Result<Properties, Failure> {
+        let empty = Properties { all: Vec::new(), file: file.into(), folder: folder.into() };
+        let bytes = text::bytes(file).map_err(|error| empty.wrong(error.to_string()))?;
+        Ok(Properties { all: properties::parse(&bytes), ..empty })
+    }
+
+    pub fn wrong(&self, reason: String) -> Failure {
+        Failure::new(Exit::Usage, format!("{}: {reason}", self.file.display()))
+    }
+
+    fn for_brokers(&self) -> Result<(Credentials, Brokers), Failure> {
+        let wrong = |reason| self.wrong(reason);
+        Ok((self.credentials().map_err(wrong)?, self.brokers().map_err(wrong)))
+    }
+
     /// A file that names its brokers in a form that we miss would send the command to localhost.
     fn brokers(&self) -> Result<Option<String>, String> {
         let names = ["bootstrap.servers", "metadata.broker.list", "bootstrap.server"];
@@ -108,7 +126,7 @@ impl Properties<'_> {
         Ok(Credentials { client_id: CLIENT_ID, tls, sasl })
     }
 
-    fn tls(&self) -> Result<Trust, String> {
+    pub fn tls(&self) -> Result<Trust, String> {
         let names = ["ssl.keystore.password", "ssl.key.password", "ssl.truststore.password"];
         // Java and kcat read a backslash differently, and each password is tried.
         let written =
@@ -155,14 +173,14 @@ impl Properties<'_> {
         names.iter().find_map(|name| self.all.iter().rfind(|it| spelled(it, name)))
     }
 
-    fn value(&self, names: &[&str]) -> Result<Option<&str>, String> {
+    pub fn value(&self, names: &[&str]) -> Result<Option<&str>, String> {
         let Some(property) = self.find(names) else { return Ok(None) };
         let literal =
             property.literal.as_deref().filter(|_| OF_KCAT.contains(&property.name.as_str()));
         literal.or(property.value.as_deref()).map(Some).ok_or_else(|| self.at(names, ESCAPE_ADVICE))
     }
 
-    fn word(&self, names: &[&str]) -> Result<Option<&str>, String> {
+    pub fn word(&self, names: &[&str]) -> Result<Option<&str>, String> {
         Ok(self.value(names)?.map(word::bare).filter(|it| !it.is_empty()))
     }
 

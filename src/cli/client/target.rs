@@ -20,7 +20,7 @@ pub const KAFKA_PORT: u16 = 9092;
 
 /// It is not `CHRONIK_BOOTSTRAP`, which belongs to the broker's own option `bootstrap` for founding a cluster.
 const BROKERS_VARIABLE: &str = "CHRONIK_BOOTSTRAP_SERVER";
-const FILE_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
+pub const FILE_VARIABLE: &str = "CHRONIK_COMMAND_CONFIG";
 const PROFILE_VARIABLE: &str = "CHRONIK_PROFILE";
 const TOKEN_VARIABLE: &str = "CHRONIK_ADMIN_TOKEN_FILE";
 
@@ -117,7 +117,7 @@ pub fn choose(program: &Command, matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// An empty one is probably a script's mistake, which must not send the command to another cluster.
-fn naming_variable(name: &str) -> Result<Option<String>, Failure> {
+pub fn naming_variable(name: &str) -> Result<Option<String>, Failure> {
     match word::variable(name) {
         None if std::env::var_os(name).is_some() => {
             Err(Failure::new(Exit::Failed, format!("{name} is set, but empty"))

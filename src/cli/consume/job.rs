@@ -8,8 +8,8 @@ use lines::output::{Format, Period, Style};
 use lines::template::{NoTemplate, Template};
 
 use crate::cli::client::connect::with_bootstrap;
-use crate::cli::output;
 use crate::cli::produce::number_in;
+use crate::cli::{output, schema};
 use crate::failure::{Exit, Failure};
 use crate::input::{amounts, moment};
 
@@ -33,6 +33,7 @@ pub fn command() -> Command {
         .args(end_flags())
         .args(source_flags())
         .args(style_flags())
+        .args(schema::consume_flags())
         .arg(output::format_flag().help(
             "The output format: text, or one JSON object per record and line [default: text]",
         ))

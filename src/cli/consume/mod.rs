@@ -26,7 +26,9 @@ use self::job::Job;
 use self::link::Link;
 use self::member::Member;
 use self::reader::Reader;
+use self::sink::Sink;
 use super::client::connect::{bootstrap, in_session, open};
+use super::schema;
 use crate::failure::{Exit, Failure};
 
 /// The name of a topic, and the number of one of its partitions.
@@ -37,11 +39,12 @@ type Places = BTreeMap<Partition, Place>;
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let stop = stop_at_signals()?;
+    let sink = Sink::new(&job, schema::decoder(matches, job.style.prints_keys())?)?;
     let bootstrap = bootstrap();
     in_session(move |session| async move {
         if let Some(group) = job.share_group.clone() {
             let link = Link::new(open(session.shard().clone(), &bootstrap).await?, &group);
-            return share::Worker::new(job, session, link)?.run(&stop).await;
+            return share::Worker::new(job, sink, session, link).run(&stop).await;
         }
         let member = match &job.group {
             // With connections of its own, so that a heartbeat never waits behind a fetch.
@@ -53,7 +56,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         };
         let fetcher =
             Fetcher::new(session, job.topics.clone(), member.is_some(), job.reads_committed);
-        Reader::new(job, fetcher, member)?.run(&stop).await
+        Reader::new(job, sink, fetcher, member).run(&stop).await
     })
 }
 

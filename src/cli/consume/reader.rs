@@ -37,9 +37,9 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(job: Job, fetcher: Fetcher, member: Option<Member>) -> Result<Reader, Failure> {
-        let (sink, left) = (Arc::new(Sink::new(&job)?), job.count);
-        Ok(Reader {
+    pub fn new(job: Job, sink: Sink, fetcher: Fetcher, member: Option<Member>) -> Reader {
+        let (sink, left) = (Arc::new(sink), job.count);
+        Reader {
             job,
             fetcher,
             member,
@@ -49,7 +49,7 @@ impl Reader {
             is_bounded: false,
             span: 0,
             left,
-        })
+        }
     }
 
     /// Reads to the end of the job or until `stop` gets a value, and leaves the group.

@@ -64,11 +64,11 @@ pub struct Worker {
 }
 
 impl Worker {
-    pub fn new(job: Job, session: Session, link: Link) -> Result<Worker, Failure> {
+    pub fn new(job: Job, sink: Sink, session: Session, link: Link) -> Worker {
         let member_id = text(&Uuid::from_bytes(session.shard().entropy()).to_string());
-        let (sink, left, next_heartbeat) = (Sink::new(&job)?, job.count, session.shard().now());
+        let (left, next_heartbeat) = (job.count, session.shard().now());
         let (assigned, names, led) = Default::default();
-        Ok(Worker {
+        Worker {
             job,
             session,
             link,
@@ -80,7 +80,7 @@ impl Worker {
             names,
             led,
             left,
-        })
+        }
     }
 
     /// Works until the count is reached or `stop` gets a value, and leaves the group.

@@ -3,21 +3,26 @@
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
+use std::sync::{Mutex, PoisonError};
 
 use lines::output::{Enough, Fetched, Place, Printer, Problem};
+use lines::schema::Decode;
+use net::records::Record;
 
 use super::job::Job;
 use super::{named, Partition, Places};
+use crate::cli::convert::{with_stack, Decoder};
 use crate::failure::{Exit, Failure};
 
 /// Standard output, and how records are printed to it.
 pub struct Sink {
     pub printer: Printer,
+    decoder: Option<Mutex<Decoder>>,
     out: File,
 }
 
 impl Sink {
-    pub fn new(job: &Job) -> Result<Sink, Failure> {
+    pub fn new(job: &Job, decoder: Option<Decoder>) -> Result<Sink, Failure> {
         // The standard library's handle would search all output for line ends, and ignore EBADF.
         let out = io::stdout().as_fd().try_clone_to_owned();
         let out = File::from(out.map_err(|error| unwritable(&error))?);
@@ -26,7 +31,7 @@ impl Sink {
             is_terminal: out.is_terminal(),
             period: job.period,
         };
-        Ok(Sink { printer, out })
+        Ok(Sink { printer, decoder: decoder.map(Mutex::new), out })
     }
 
     /// Prints the records of each partition, and notes in `reached` how far they are written.
@@ -37,12 +42,26 @@ impl Sink {
         left: &mut Option<u64>,
     ) -> Result<Result<(), Enough>, Failure> {
         for (partition, mut place, fetched) in work {
-            let printed =
-                self.printer.print(&partition.0, fetched?, &mut place, left, &mut &self.out);
+            let ((topic, number), fetched, mut failure) = (&partition, fetched?, None);
+            let print = |decode: Option<Decode<'_>>| {
+                self.printer.print_decoded(topic, fetched, &mut place, left, &mut &self.out, decode)
+            };
+            let printed = match &self.decoder {
+                None => print(None),
+                Some(decoder) => with_stack(|| {
+                    let mut decoder = decoder.lock().unwrap_or_else(PoisonError::into_inner);
+                    print(Some(&mut |record: &Record<'_>| {
+                        (*decoder)(topic, *number, record).map_err(|cause| {
+                            failure = Some(cause);
+                            Enough
+                        })
+                    }))
+                })?,
+            };
             reached.insert(partition.clone(), place);
             match printed {
                 Ok(Ok(())) => {}
-                Ok(Err(Enough)) => return Ok(Err(Enough)),
+                Ok(Err(Enough)) => return failure.map_or(Ok(Err(Enough)), Err),
                 Err(Problem::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                     return Ok(Err(Enough))
                 }

@@ -13,7 +13,7 @@ use net::compress::Codec;
 
 use super::writer::Target;
 use crate::cli::client::connect::with_bootstrap;
-use crate::cli::output;
+use crate::cli::{output, schema};
 use crate::failure::{Exit, Failure};
 use crate::input::amounts;
 
@@ -52,6 +52,7 @@ pub fn command() -> Command {
         )
         .args(record_flags())
         .args(input_flags())
+        .args(schema::produce_flags())
         .arg(
             Arg::new("acks")
                 .long("acks")

@@ -9,10 +9,12 @@ mod source;
 mod writer;
 
 use clap::ArgMatches;
-use lines::input::BATCH_BYTES;
+use lines::input::{Spread, BATCH_BYTES};
 use lines::json::{NoRecord, Unpacker};
+use lines::output::Enough;
 use lines::pack::{BadLine, Packer, Round, Syntax};
 use lines::resume::Resume;
+use lines::schema::Encode;
 use lines::splitter::Block;
 use serde_json::json;
 
@@ -21,12 +23,15 @@ pub use self::job::{command, number_in};
 use self::source::Source;
 use self::writer::{Unstored, Writer};
 use super::client::connect::{in_session, Session};
-use super::{output, progress, topic};
+use super::convert::{with_stack, Encoder};
+use super::{output, progress, schema, topic};
 use crate::failure::{Exit, Failure};
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let job = Job::read(matches)?;
     let topic = job.target.topic.clone();
+    let has_keys = !matches!(job.syntax, Syntax::Text { separator: None, .. });
+    let encoder = schema::encoder(matches, has_keys)?;
     let written = in_session(move |session| async move {
         let needs_keys = needs_keys(&session, &job).await;
         // This also reports problems with the topic before the first line is typed.
@@ -34,7 +39,7 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
         let resume = job.from.clone();
         let unpacker = matches!(job.syntax, Syntax::Json { .. }).then(Unpacker::default);
         let mut import =
-            Import { job, writer, resume, unpacker, batch_bytes: BATCH_BYTES, needs_keys };
+            Import { job, writer, resume, unpacker, encoder, batch_bytes: BATCH_BYTES, needs_keys };
         match import.write_all().await {
             Ok(()) => Ok(import.writer.written()),
             Err(failure) => Err(import.with_way_on(failure)),
@@ -65,6 +70,7 @@ struct Import {
     resume: Resume,
     /// Only for JSON.
     unpacker: Option<Unpacker>,
+    encoder: Option<Encoder>,
     /// It shrinks when the topic refuses a batch for its size.
     batch_bytes: usize,
     needs_keys: bool,
@@ -92,29 +98,51 @@ impl Import {
     async fn write(&mut self, block: &Block) -> Result<(), Failure> {
         let (now_ms, spread) = (self.writer.shard().wall_ms(), self.writer.next_spread());
         while self.resume.line() < block.next_line() {
-            let Job { syntax, headers, .. } = &self.job;
-            let begin = &|partition| self.writer.batch(partition);
-            let packer = Packer {
-                syntax,
-                headers,
-                spread,
-                now_ms,
-                batch_bytes: self.batch_bytes,
-                needs_keys: self.needs_keys,
-                begin,
-            };
-            let mut round = packer.pack(block, &self.resume);
+            let (mut round, failure) = self.pack(block, spread, now_ms)?;
             let sent = self.writer.send(&mut round).await;
             let is_stored =
                 |number| !sent.as_ref().is_err_and(|it| it.batches.contains_key(&number));
             round.settle(&mut self.resume, &is_stored);
-            match (sent, &round.bad_line) {
+            match (sent, failure) {
                 (Err(unstored), _) => self.shrink_batches(&round, unstored)?,
-                (Ok(()), Some(cause)) => return Err(bad_line(round.next_line, cause)),
+                (Ok(()), Some(failure)) => return Err(failure),
                 (Ok(()), None) => {}
             }
         }
         Ok(())
+    }
+
+    /// The next round, and what is wrong with the line after it.
+    fn pack(
+        &self,
+        block: &Block,
+        spread: Spread,
+        now_ms: i64,
+    ) -> Result<(Round, Option<Failure>), Failure> {
+        let Import { job: Job { syntax, headers, .. }, resume, .. } = self;
+        let (batch_bytes, needs_keys, begin) =
+            (self.batch_bytes, self.needs_keys, &self.writer.batches());
+        let pack = |encode: Option<Encode<'_>>| {
+            let packer = Packer { syntax, headers, spread, now_ms, batch_bytes, needs_keys, begin };
+            packer.pack_encoded(block, resume, encode)
+        };
+        let mut mismatch = None;
+        let round = match &self.encoder {
+            None => pack(None),
+            Some(encoder) => with_stack(|| {
+                pack(Some(&mut |fields: [Option<&[u8]>; 2]| {
+                    encoder(fields).map_err(|cause| {
+                        mismatch = Some(cause);
+                        Enough
+                    })
+                }))
+            })?,
+        };
+        let line = round.next_line;
+        let mismatch =
+            mismatch.map(|it| Failure { message: format!("line {line} {}", it.message), ..it });
+        let failure = mismatch.or(round.bad_line.as_ref().map(|cause| bad_line(line, cause)));
+        Ok((round, failure))
     }
 
     /// Fails unless the lines of the round may pass in smaller batches.

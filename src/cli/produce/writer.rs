@@ -204,12 +204,14 @@ impl Writer {
         self.target.partition.map_or(by_key, Spread::Only)
     }
 
-    /// An empty batch for a partition, which has no other one under way.
-    pub fn batch(&self, partition: i32) -> BatchBuilder {
-        let batch = BatchBuilder::new().codec(self.target.codec);
-        let Some(Producer { id, epoch, sequences }) = &self.producer else { return batch };
-        let next = sequences.get(&partition).copied().unwrap_or_default();
-        batch.producer(*id, *epoch, next)
+    /// Gives an empty batch for a partition, which has no other one under way.
+    pub fn batches(&self) -> impl Fn(i32) -> BatchBuilder + Sync + '_ {
+        let (codec, producer) = (self.target.codec, &self.producer);
+        move |partition| {
+            let batch = BatchBuilder::new().codec(codec);
+            let Some(Producer { id, epoch, sequences }) = producer else { return batch };
+            batch.producer(*id, *epoch, sequences.get(&partition).copied().unwrap_or_default())
+        }
     }
 
     /// Takes the batches out of a round, sends them, and waits until all are acknowledged.

@@ -9,6 +9,8 @@ mod link;
 mod profiles;
 mod records;
 mod reports;
+#[cfg(feature = "schema-registry")]
+pub mod schema;
 mod shell;
 
 use std::io::Write;
