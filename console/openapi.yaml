@@ -179,11 +179,11 @@ paths:
       - {name: wait_ms, in: query, schema: {type: integer, minimum: 0, maximum: 10000, default: 0}, description: How long to wait if there is no record
           yet.}
       - {name: search, in: query, schema: {type: string}, description: 'Only records that contain this text, of at most 1,024 bytes. Case is ignored in
-          every script. Text that JSON has written with \u escapes is found too.'}
+          every script. Text that JSON has written with \u escapes is found too, and so is text in decoded keys and values.'}
       - {name: search_in, in: query, schema: {type: string, enum: [both, key, value, headers, all]}, description: 'The default is both: key and value.
           The names and values of headers are searched with headers and all.'}
       - {name: isolation, in: query, schema: {type: string, enum: [read_committed, read_uncommitted]}, description: The default is read_committed.}
-      - {name: max_field_bytes, in: query, schema: {type: integer}, description: 'Cuts longer keys, values and headers. By default they are whole.'}
+      - {name: max_field_bytes, in: query, schema: {type: integer}, description: 'Cuts longer keys, values, headers and decoded JSON. By default they are whole.'}
       responses:
         '200':
           description: The answer.
@@ -207,6 +207,31 @@ paths:
         '200':
           description: The answer.
           content: {application/json: {schema: {$ref: '#/components/schemas/WrittenRecords'}}}
+        default: {$ref: '#/components/responses/Error'}
+  /subjects:
+    get:
+      operationId: subjects
+      summary: Lists the subjects of the schema registry. The status is 409 if this node has none.
+      parameters:
+      - {$ref: '#/components/parameters/page'}
+      - {$ref: '#/components/parameters/per_page'}
+      - {$ref: '#/components/parameters/filter'}
+      responses:
+        '200':
+          description: The answer.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Subjects'}}}
+        default: {$ref: '#/components/responses/Error'}
+  /subjects/{name}:
+    get:
+      operationId: subject
+      summary: Describes a subject, with one of its versions.
+      parameters:
+      - {$ref: '#/components/parameters/name'}
+      - {name: version, in: query, schema: {type: integer, minimum: 1}, description: The default is the latest.}
+      responses:
+        '200':
+          description: The answer.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Subject'}}}
         default: {$ref: '#/components/responses/Error'}
   /groups:
     get:
@@ -701,6 +726,15 @@ components:
         data: {type: string}
         size_bytes: {type: integer, description: Of the whole field.}
         truncated: {type: boolean, description: Whether max_field_bytes has cut it.}
+    Decoded:
+      type: object
+      description: Present if the node has the schema registry, and the key or value names a schema. It has either json or error. Inputs ignore it.
+      required: [schema_id, json, truncated, error]
+      properties:
+        schema_id: {type: [integer, 'null'], description: Null for an unknown GUID.}
+        json: {type: [string, 'null'], description: 'JSON as text, so that large numbers keep their digits. At most 1 MiB.'}
+        truncated: {type: boolean, description: Whether max_field_bytes has cut the JSON.}
+        error: {type: [string, 'null'], description: Why the bytes cannot be decoded.}
     Header:
       type: object
       required: [key, value]
@@ -716,6 +750,8 @@ components:
         timestamp_ms: {type: integer}
         key: {oneOf: [{$ref: '#/components/schemas/Data'}, {type: 'null'}]}
         value: {oneOf: [{$ref: '#/components/schemas/Data'}, {type: 'null'}]}
+        key_decoded: {$ref: '#/components/schemas/Decoded'}
+        value_decoded: {$ref: '#/components/schemas/Decoded'}
         headers: {type: array, items: {$ref: '#/components/schemas/Header'}}
         headers_incomplete: {type: boolean, description: 'Present and true if headers are left out, or a name is not UTF-8.'}
     Records:
@@ -730,7 +766,7 @@ components:
         remaining_before: {type: integer, description: How many offsets lie between the starts of the partitions that were read and before.}
         skipped: {type: integer, description: How many offsets max_lag has skipped.}
         scanned_records: {type: integer}
-        scanned_bytes: {type: integer}
+        scanned_bytes: {type: integer, description: Decoded JSON counts too.}
         notes: {type: array, items: {type: string}, description: 'Sentences about what the answer lacks, for example because a node does not answer.'}
     NewData:
       type: object
@@ -780,6 +816,40 @@ components:
       required: [results]
       properties:
         results: {type: array, items: {$ref: '#/components/schemas/Written'}, description: In the order of the request.}
+    SubjectSummary:
+      type: object
+      required: [name, format, version, id]
+      properties:
+        name: {type: string}
+        format: {type: string, description: 'Of the latest version: AVRO, PROTOBUF or JSON.'}
+        version: {type: integer, description: The latest.}
+        id: {type: integer, description: Of its schema.}
+    Subjects:
+      type: object
+      required: [items, total, notes]
+      properties:
+        items: {type: array, items: {$ref: '#/components/schemas/SubjectSummary'}}
+        total: {type: integer, description: 'How many items match, on all pages.'}
+        notes: {type: array, items: {type: string}}
+    Subject:
+      type: object
+      required: [name, versions, compatibility, version, id, format, schema, references]
+      properties:
+        name: {type: string}
+        versions: {type: array, items: {type: integer}, description: 'In ascending order, without deleted ones.'}
+        compatibility: {type: string, description: 'Its own level, or the one that it inherits.'}
+        version: {type: integer, description: The version that the following fields describe.}
+        id: {type: integer}
+        format: {type: string}
+        schema: {type: string}
+        references: {type: array, items: {$ref: '#/components/schemas/Reference'}}
+    Reference:
+      type: object
+      required: [name, subject, version]
+      properties:
+        name: {type: string}
+        subject: {type: string}
+        version: {type: integer}
     GroupSummary:
       type: object
       required: [id, protocol, state, coordinator, members, topics, lag_records, lag_seconds, lag_is_partial, has_offsets, last_rebalance_ms]

@@ -10,12 +10,14 @@ import { groups, transactions } from "./suites/groups.js";
 import { keyboard } from "./suites/keyboard.js";
 import { behindNginx } from "./suites/proxy.js";
 import { records } from "./suites/records.js";
+import { schemas, withoutRegistry } from "./suites/schemas.js";
 import { adminToken, signingIn } from "./suites/session.js";
 import { rareStates } from "./suites/states.js";
 import { topics } from "./suites/topics.js";
 
 describe("an open cluster", () => {
   const open = stage({ isSecured: false });
+  open.cluster.flags = (id) => (id === 1 ? ["--schema-registry-port", open.cluster.sparePort] : []);
   startingCluster(open);
   topics(open);
   records(open);
@@ -24,6 +26,7 @@ describe("an open cluster", () => {
   groups(open);
   transactions(open);
   rareStates(open);
+  schemas(open);
   adminToken(open);
   lostNode(open);
 });
@@ -31,6 +34,7 @@ describe("an open cluster", () => {
 describe("a secured cluster", () => {
   const secured = stage({ isSecured: true });
   signingIn(secured);
+  withoutRegistry(secured);
   access(secured);
   restrictedUser(secured);
 });

@@ -7,6 +7,7 @@ mod groups;
 mod paging;
 mod records;
 pub mod routes;
+mod schemas;
 mod security;
 mod session;
 mod topic_changes;

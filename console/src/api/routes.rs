@@ -6,7 +6,9 @@ use net::http::router;
 use net::LocalFuture;
 
 use super::security::{acls, quotas, users};
-use super::{cluster, groups, records, session, topic_changes, topics, transactions, Call, Input};
+use super::{
+    cluster, groups, records, schemas, session, topic_changes, topics, transactions, Call, Input,
+};
 use crate::error::{Error, Result};
 use crate::http::query::not_utf8;
 use crate::http::reply::Reply;
@@ -75,6 +77,8 @@ routes! {
                                   limit wait_ms search search_in isolation max_field_bytes"
                                   records::read;
     POST "/topics/{name}/records" "ignore_partitions" records::write;
+    GET "/subjects" "page per_page filter" schemas::list;
+    GET "/subjects/{name}" "version" schemas::describe;
     GET "/groups" "page per_page filter sort topic" groups::list;
     GET "/groups/{name}" "" groups::describe;
     DELETE "/groups/{name}" "confirm" groups::delete;

@@ -9,6 +9,8 @@ mod record_forms;
 mod record_pages;
 mod records;
 mod rules;
+#[cfg(feature = "schema-registry")]
+mod schemas;
 mod transactions;
 
 use std::process::Command;

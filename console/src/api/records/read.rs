@@ -16,6 +16,7 @@ use net::{ApiKey, ErrorCode};
 use serde_json::json;
 use shards::metadata::{NodeId, Topic};
 
+use super::decode::Decoding;
 use super::lane::{lag_limit, Demand, Lane, Merge};
 use super::scan::{unreadable, Scan};
 use super::start::{cursor, Direction, Start};
@@ -32,6 +33,8 @@ const WAIT_MAX_MS: i64 = 10_000;
 /// No round begins after this time. The newest records get more, because few callers continue them.
 const READING_TIME: Duration = Duration::from_secs(1);
 const NEWEST_TIME: Duration = Duration::from_secs(5);
+/// The last round may decode for so much longer.
+const OVERTIME: Duration = Duration::from_secs(1);
 const TURN_PATIENCE: Duration = Duration::from_secs(10);
 /// Of one Fetch, and what a partition first gets of it if nothing is searched.
 const FETCH_MAX_BYTES: usize = 2 << 20;
@@ -83,9 +86,11 @@ pub async fn read(call: Call) -> Result<Reply> {
     // If the limits end every request early, each partition is still the first one at times.
     let first = shard.random() as usize % reading.lanes.len();
     reading.lanes.rotate_left(first);
+    reading.scan.decoding = Decoding::of(&call).await;
     let turn = shard.timeout(TURN_PATIENCE, console.budgets.reads.acquire(1)).await;
     let _turn = turn.map_err(|_| Error::busy())?;
     let until = shard.now() + if reading.lists_newest() { NEWEST_TIME } else { READING_TIME };
+    let _timer = reading.scan.decoding.as_ref().map(|it| it.end_at(shard, until + OVERTIME));
     while reading.is_hungry() && !reading.scan.is_exhausted() && shard.now() < until {
         let fetched = reading.fetch(&call, &topic).await;
         reading = console.aside(move || reading.digest(fetched)).await?;

@@ -1,6 +1,7 @@
 //! Searches fetched batches, and turns their records into JSON. Pure; it runs on a plain thread.
 //!
-//! The budget counts records after decompression, so a small batch cannot make a long scan.
+//! The budget counts records after decompression, and their decoded JSON, so a small batch cannot
+//! make a long scan.
 
 use std::borrow::Cow;
 
@@ -12,6 +13,7 @@ use net::records::{Record, RecordError};
 use net::ErrorCode;
 use serde::Serialize;
 
+use super::decode::{Decoded, Decoding};
 use super::lane::{Demand, Found, Lane, Scanned, ANSWER_MAX_BYTES};
 use super::search::Search;
 use crate::error::{Error, Result};
@@ -26,6 +28,7 @@ const HEADER_NAME_MAX_BYTES: usize = 4096;
 
 pub struct Scan {
     search: Option<Search>,
+    pub decoding: Option<Decoding>,
     field_max_bytes: usize,
     pub records: usize,
     pub bytes: usize,
@@ -41,6 +44,10 @@ struct Shown<'a> {
     timestamp_ms: i64,
     key: Option<Data<'a>>,
     value: Option<Data<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_decoded: Option<Decoded>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_decoded: Option<Decoded>,
     headers: Vec<Header<'a>>,
     /// Inputs reject such a record, because its copy would differ.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -65,6 +72,7 @@ impl Scan {
     pub fn of(query: &Query) -> Result<Scan> {
         Ok(Scan {
             search: Search::of(query)?,
+            decoding: None,
             field_max_bytes: query.number("max_field_bytes", 0..=i64::MAX)?.unwrap_or(i64::MAX)
                 as usize,
             records: 0,
@@ -80,6 +88,7 @@ impl Scan {
 
     pub fn is_exhausted(&self) -> bool {
         self.bytes.max(self.kept_bytes) >= SCANNED_MAX_BYTES
+            || self.decoding.as_ref().is_some_and(|it| it.is_exhausted() && self.records > 0)
     }
 
     /// Gives a lane its next records.
@@ -98,6 +107,11 @@ impl Scan {
             if self.is_exhausted() || (has_enough && !is_backwards) {
                 return Err(Enough);
             }
+            let decoded = self.decoding.as_mut().map(|it| it.decode(record)).unwrap_or_default();
+            // The key may have taken the decoder's last room.
+            if self.is_exhausted() {
+                return Err(Enough);
+            }
             let length = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
             first_ms.get_or_insert(record.timestamp);
             self.records += 1;
@@ -105,8 +119,10 @@ impl Scan {
             let headers = record.headers().map_while(|header| header.ok());
             self.bytes +=
                 headers.map(|it| RECORD_BYTES + it.key.len() + length(it.value)).sum::<usize>();
-            if self.search.as_mut().is_none_or(|search| search.matches(record)) {
-                let json = self.json(partition, record);
+            let texts = decoded.each_ref().map(|it| Some(it.as_ref()?.json.as_ref()?.as_bytes()));
+            self.bytes += length(texts[0]) + length(texts[1]);
+            if self.search.as_mut().is_none_or(|search| search.matches(record, texts)) {
+                let json = self.json(partition, record, decoded);
                 self.kept_bytes += json.len();
                 found.push(Found { offset: record.offset, timestamp_ms: record.timestamp, json });
             }
@@ -116,7 +132,13 @@ impl Scan {
         outcome
     }
 
-    fn json(&mut self, partition: i32, record: &Record<'_>) -> Vec<u8> {
+    fn json(
+        &mut self,
+        partition: i32,
+        record: &Record<'_>,
+        decoded: [Option<Decoded>; 2],
+    ) -> Vec<u8> {
+        let [key_decoded, value_decoded] = decoded.map(|it| Some(it?.cut(self.field_max_bytes)));
         let data = |bytes| Data::of(bytes, self.field_max_bytes);
         let readable = record
             .headers()
@@ -136,6 +158,8 @@ impl Scan {
             timestamp_ms: record.timestamp,
             key: record.key.map(data),
             value: record.value.map(data),
+            key_decoded,
+            value_decoded,
             headers,
             headers_incomplete,
         };

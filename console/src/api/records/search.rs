@@ -47,11 +47,13 @@ impl Search {
         }
     }
 
-    pub fn matches(&mut self, record: &Record<'_>) -> bool {
-        let pair = [record.key.filter(|_| self.in_keys), record.value.filter(|_| self.in_values)];
+    /// `decoded` is the JSON of the key and of the value, which is searched as well as their bytes.
+    pub fn matches(&mut self, record: &Record<'_>, decoded: [Option<&[u8]>; 2]) -> bool {
+        let pairs = [[record.key, record.value], decoded]
+            .map(|[key, value]| [key.filter(|_| self.in_keys), value.filter(|_| self.in_values)]);
         let headers = self.in_headers.then(|| record.headers()).into_iter().flatten();
         let headers = headers.map_while(|it| it.ok()).flat_map(|it| [Some(it.key), it.value]);
-        pair.into_iter().chain(headers).flatten().any(|field| self.is_in(field))
+        pairs.into_iter().flatten().chain(headers).flatten().any(|field| self.is_in(field))
     }
 
     fn is_in(&mut self, field: &[u8]) -> bool {

@@ -4,6 +4,8 @@ import { ACCESS_TABS, AccessPage } from "../pages/access/AccessPage";
 import { FirstPage } from "../pages/cluster/FirstPage";
 import { GROUP_TABS, GroupPage } from "../pages/groups/GroupPage";
 import { GroupsPage } from "../pages/groups/GroupsPage";
+import { SubjectPage } from "../pages/schemas/SubjectPage";
+import { SubjectsPage } from "../pages/schemas/SubjectsPage";
 import { TOPIC_TABS, TopicPage } from "../pages/topics/TopicPage";
 import { TopicsPage } from "../pages/topics/TopicsPage";
 import { TransactionsPage } from "../pages/transactions/TransactionsPage";
@@ -70,6 +72,9 @@ function route([section, name, tab, ...rest]: string[]) {
     case "topics":
       if (name === undefined) return <TopicsPage />;
       return has(TOPIC_TABS, tab) ? <TopicPage name={name} tab={tab} /> : null;
+    case "schemas":
+      if (name === undefined) return <SubjectsPage />;
+      return tab === undefined ? <SubjectPage name={name} /> : null;
     case "groups":
       if (name === undefined) return <GroupsPage />;
       return has(GROUP_TABS, tab) ? <GroupPage name={name} tab={tab} /> : null;

@@ -16,6 +16,7 @@ export function TopBar({ hasPages }: { hasPages: boolean }) {
   const sections = {
     "": denial(session, "Describe") ? "Overview" : "Cluster",
     topics: "Topics",
+    schemas: "Schemas",
     groups: "Groups",
     transactions: "Transactions",
     access: "Access",

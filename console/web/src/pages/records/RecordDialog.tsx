@@ -55,8 +55,13 @@ function Fields({ record, file }: { record: TopicRecord; file: string }) {
         {timestamp(timestamp_ms)} local time · timestamp {timestamp_ms} ·{" "}
         {plural(headers.length, "header")}
       </p>
-      <DataView title="Key" data={record.key} file={`${file}.key`} />
-      <DataView title="Value" data={record.value} file={`${file}.value`} />
+      <DataView title="Key" data={record.key} decoded={record.key_decoded} file={`${file}.key`} />
+      <DataView
+        title="Value"
+        data={record.value}
+        decoded={record.value_decoded}
+        file={`${file}.value`}
+      />
       {headers.slice(0, HEADERS_MAX).map(({ key, value }) => (
         <DataView title={`Header ${key}`} data={value} file={`${file}.header`} />
       ))}

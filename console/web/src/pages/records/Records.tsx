@@ -1,7 +1,7 @@
 // The records of a topic: the form, the progress, the rows, and the record that is opened.
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { denial } from "../../api/session";
-import type { Data, Topic, TopicRecord } from "../../api/types";
+import type { Data, Decoded, Topic, TopicRecord } from "../../api/types";
 import { useQuery, withQuery } from "../../lib/address";
 import { bytesOf, hexPairs } from "../../lib/content";
 import { bytes, timestamp } from "../../lib/format";
@@ -37,8 +37,8 @@ const COLUMNS: Column<TopicRecord>[] = [
     kind: "number",
     cell: ({ key, value }) => bytes((key?.size_bytes ?? 0) + (value?.size_bytes ?? 0)),
   },
-  { title: "Key", kind: "long", cell: (record) => excerpt(record.key) },
-  { title: "Value", kind: "long", cell: (record) => excerpt(record.value) },
+  { title: "Key", kind: "long", cell: (record) => excerpt(record.key, record.key_decoded) },
+  { title: "Value", kind: "long", cell: (record) => excerpt(record.value, record.value_decoded) },
 ];
 
 export function Records({ topic }: { topic: Topic }) {
@@ -121,10 +121,22 @@ function Rows({ reader }: { reader: Reader }) {
   );
 }
 
-function excerpt(data: Data | null) {
+function excerpt(data: Data | null, decoded?: Decoded) {
   if (!data) return <i class="muted">null</i>;
+  if (decoded?.json)
+    return (
+      <div class="excerpt">
+        <Text of={decoded.json} />
+        {decoded.truncated && "…"}
+      </div>
+    );
   return (
     <div class="excerpt">
+      {decoded && (
+        <>
+          <Badge tone="warning">not decoded</Badge>{" "}
+        </>
+      )}
       {data.encoding === "text" ? (
         <Text of={data.data} />
       ) : (

@@ -69,7 +69,9 @@ export class Exporter extends Store<Exporting> {
       throw new Error(
         `The timestamp at offset ${count(record.offset)} of partition ${record.partition} is too large. Use chronik-server consume --output json.`,
       );
-    return new TextEncoder().encode(`${JSON.stringify(record)}\n`);
+    // An import reads only the bytes.
+    const line = JSON.stringify({ ...record, key_decoded: undefined, value_decoded: undefined });
+    return new TextEncoder().encode(`${line}\n`);
   }
 
   private async *readAll() {

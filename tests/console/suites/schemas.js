@@ -1,0 +1,77 @@
+// The schema registry's subjects, and decoded records. Node 1 of the open cluster has the registry.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { MARKUP } from "../harness/cluster.js";
+
+const SUBJECT = `${MARKUP}-value`;
+const record = (name, fields) => JSON.stringify({ type: "record", name, doc: MARKUP, fields });
+const FIELDS = [
+  { name: "id", type: "long" },
+  { name: "note", type: "string" },
+];
+
+export function schemas({ cluster, tab, test, get }) {
+  const command = (words, input) =>
+    execFileSync(process.env.CONSOLE_SERVER, [...words, "-b", cluster.address(1)], {
+      env: { CHRONIK_SCHEMA_REGISTRY: `127.0.0.1:${cluster.sparePort}` },
+      input,
+      stdio: "pipe",
+    });
+  const create = (subject, text, ...flags) =>
+    command(["schema", "create", subject, "-", "--type", "avro", ...flags], text);
+
+  test("a subject shows its text, its references and the changes between versions", async () => {
+    await tab.open("/");
+    await tab.section("Schemas");
+    await tab.sees("No subjects");
+    create("money", record("Money", [{ name: "cents", type: "long" }]));
+    create(SUBJECT, record("Sale", [...FIELDS, { name: "shop", type: "int", default: 0 }]));
+    const price = { name: "price", type: ["null", "Money"], default: null };
+    create(SUBJECT, record("Sale", [...FIELDS, price]), "--reference", "Money=money");
+    await tab.page.reload();
+    await tab.counts(tab.rows("Avro"), 2);
+    await tab.inspect("subjects");
+    await tab.fill({ "Filter subjects": "IMG" });
+    await tab.counts(tab.rows(), 1);
+    await tab.follow(SUBJECT);
+    await tab.sees("BACKWARD");
+    await tab.sees('"name": "price"');
+    await tab.fill({ "Compare with": "1" });
+    await tab.sees("From version 1 to 2: 6 lines added, 3 lines removed. The references differ.");
+    await tab.sees('"name": "shop"', tab.page.locator("del"));
+    await tab.inspect("subject");
+    await tab.follow("money");
+    await tab.sees('"name": "cents"');
+  });
+
+  test("records with a schema are shown and searched as JSON, and exported as bytes", async () => {
+    command(["topic", "create", "sales"]);
+    const sale = `{"id":9007199254740993,"note":${JSON.stringify(MARKUP)}}`;
+    command(["produce", "sales", "--schema", SUBJECT], sale);
+    command(["produce", "sales", "--raw"], "\0\0\0\0\x63unknown");
+    await get("/topics/sales/records", (answer) => answer.records.length === 2);
+    await tab.open("/console/topics/sales/records");
+    await tab.counts(tab.rows('{"id":9007199254740993'), 1);
+    await tab.inspect("records-decoded");
+    await tab.rows("not decoded").locator("a").click();
+    await tab.sees("Schema 99 cannot decode these bytes. Schema not found.");
+    await tab.open("/console/topics/sales/records?search=740993");
+    await tab.counts(tab.rows(), 1);
+    const [download] = await Promise.all([
+      tab.page.waitForEvent("download"),
+      tab.press("Export shown"),
+    ]);
+    assert.doesNotMatch(readFileSync(await download.path(), "utf8"), /decoded/);
+    await tab.rows().locator("a").click();
+    await tab.sees('"id": 9007199254740993');
+    await tab.inspect("record-decoded");
+  });
+}
+
+export function withoutRegistry({ tab, test }) {
+  test("a node without the schema registry says how to switch it on", async () => {
+    await tab.section("Schemas");
+    await tab.sees("--schema-registry-port 8081");
+  });
+}
