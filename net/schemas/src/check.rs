@@ -1,8 +1,8 @@
 //! What the three compatibility checkers share: the path, the problems, and the limits.
 //!
 //! A checker compares pairs of a reader's and a writer's type. Types can be recursive, so a pair
-//! counts as compatible while it is being compared. If it then fails, all verdicts that were reached
-//! in the meantime and may rest on it are forgotten.
+//! counts as compatible while it is being compared. If it then fails, all verdicts that were
+//! reached in the meantime and may rest on it are forgotten.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;

@@ -1,7 +1,7 @@
 //! Why a schema or a record is rejected.
 //!
-//! Reasons quote their input, so the constructors shorten them: an error is never much larger than a
-//! line of text, whatever the client sent.
+//! Reasons quote their input, so the constructors shorten them: an error is never much larger than
+//! a line of text, whatever the client sent.
 
 use std::fmt::Display;
 

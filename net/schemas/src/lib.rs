@@ -1,5 +1,5 @@
-//! Avro, Protobuf and JSON Schema for the schema registry: parsing, identity, compatibility, and the
-//! conversion of records to and from JSON.
+//! Avro, Protobuf and JSON Schema for the schema registry: parsing, identity, compatibility, and
+//! the conversion of records to and from JSON.
 //!
 //! Schemas and records come from clients, and a panic ends the node. So every function bounds the
 //! size, depth and work of its input before a library sees it, and needs less than 2 MiB of stack.
@@ -170,7 +170,8 @@ impl Schema {
         Ok(output.finish())
     }
 
-    /// Validates JSON and converts it to the payload for [`frame`], with Protobuf's message indexes.
+    /// Validates JSON and converts it to the payload for [`frame`], with Protobuf's message
+    /// indexes.
     ///
     /// `message` is the Protobuf message's name, with or without the package. The default is the
     /// first message.

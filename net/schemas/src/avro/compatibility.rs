@@ -1,7 +1,7 @@
 //! Whether one Avro schema reads the data of another.
 //!
-//! The rules are "Schema Resolution" in Avro's specification. Where that leaves room, the verdict is
-//! that of `SchemaCompatibility` in Avro's Java library; `oracle/run.sh` compares the two.
+//! The rules are "Schema Resolution" in Avro's specification. Where that leaves room, the verdict
+//! is that of `SchemaCompatibility` in Avro's Java library; `oracle/run.sh` compares the two.
 //! Logical types do not count.
 
 use std::mem::discriminant;

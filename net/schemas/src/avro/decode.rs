@@ -1,8 +1,8 @@
 //! Prints an Avro record as JSON for people.
 //!
-//! Unions have no wrapper, maps are sorted by key, and logical types are text or exact numbers. A time
-//! outside the years 1 to 9999 stays a number. Other bytes are a string with one character for each
-//! byte, as in Avro's own JSON encoding.
+//! Unions have no wrapper, maps are sorted by key, and logical types are text or exact numbers. A
+//! time outside the years 1 to 9999 stays a number. Other bytes are a string with one character for
+//! each byte, as in Avro's own JSON encoding.
 
 use apache_avro::types::Value;
 use num_bigint::BigInt;

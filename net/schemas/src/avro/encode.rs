@@ -2,8 +2,8 @@
 //!
 //! It accepts what `decode` prints, plain numbers for times, and unions with Avro's wrapper, like
 //! `{"string": "a"}`. A missing field gets its default, and an unknown field is an error.
-//! A union's value without a wrapper goes to the first branch that accepts it. The branches that may
-//! change the value come last: records that add defaults, `double` and `float`.
+//! A union's value without a wrapper goes to the first branch that accepts it. The branches that
+//! may change the value come last: records that add defaults, `double` and `float`.
 
 use apache_avro::types::Value;
 use indexmap::IndexMap;

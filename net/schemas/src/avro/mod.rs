@@ -1,9 +1,9 @@
 //! Avro schemas, as a graph of types.
 //!
-//! apache-avro reads and writes the binary encoding, but does not parse the client's text. Its parser
-//! reports no lines, rejects the invalid defaults that old schemas have, and copies a type once for
-//! each of its aliases, which lets a megabyte of text take gigabytes. So [`parse`] builds this graph,
-//! and [`binary`] derives the library's schema from it.
+//! apache-avro reads and writes the binary encoding, but does not parse the client's text. Its
+//! parser reports no lines, rejects the invalid defaults that old schemas have, and copies a type
+//! once for each of its aliases, which lets a megabyte of text take gigabytes. So [`parse`] builds
+//! this graph, and [`binary`] derives the library's schema from it.
 
 mod binary;
 mod compatibility;

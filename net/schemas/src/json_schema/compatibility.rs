@@ -99,8 +99,8 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// Checks the reader's alternatives under `keyword`, or else its other keywords. If that fails for
-    /// the writer as a whole, it may still hold for each of the writer's alternatives.
+    /// Checks the reader's alternatives under `keyword`, or else its other keywords. If that fails
+    /// for the writer as a whole, it may still hold for each of the writer's alternatives.
     fn by_cases(&mut self, reader: &'a Node, keyword: Option<&str>, written: &Written) -> Verdict {
         let known = self.check.problems.len();
         let mut compatible = match keyword {

@@ -217,7 +217,7 @@ impl<'a> Builder<'a, '_> {
 
     fn target(&mut self, resources: &Resources<'a>, json: &'a Json) -> Built<usize> {
         let reference = json.as_str().ok_or_else(|| self.invalid(json, "$ref", "a string"))?;
-        self.graph.steps.spend(reference.matches('/').count())?;
+        self.graph.steps.spend(reference.len())?;
         match resources.resolve(&self.place, reference) {
             Some(target) => self.graph.enqueue(target, 1),
             // A value that is itself a schema is not validated.

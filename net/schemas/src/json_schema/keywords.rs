@@ -1,7 +1,9 @@
-//! Compares the keywords of one subschema of the reader with what is known about the writer's value.
+//! Compares the keywords of one subschema of the reader with what is known about the writer's
+//! value.
 //!
-//! A keyword is satisfied if it does not apply to the writer's types, or if one of the writer's nodes
-//! implies it. Those that the checker does not reason about, like `not` and `if`, must be unchanged.
+//! A keyword is satisfied if it does not apply to the writer's types, or if one of the writer's
+//! nodes implies it. Those that the checker does not reason about, like `not` and `if`, must be
+//! unchanged.
 
 use std::cmp::Ordering::{self, Greater, Less};
 use std::collections::BTreeSet;

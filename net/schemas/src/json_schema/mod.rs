@@ -1,9 +1,9 @@
 //! JSON Schema, drafts 4 to 2020-12, as a graph of subschemas. The default is draft 7.
 //!
 //! [`graph`] resolves every `$ref` within the given files and translates older drafts to 2020-12.
-//! boon gets that graph as one flat document, checks it against the metaschema, and validates records
-//! with it. So boon never sees a client's URL, and the checker and the bound on validation work on
-//! exactly what boon executes.
+//! boon gets that graph as one flat document, checks it against the metaschema, and validates
+//! records with it. So boon never sees a client's URL, and the checker and the bound on validation
+//! work on exactly what boon executes.
 
 mod compatibility;
 mod graph;

@@ -1,8 +1,8 @@
 //! The regular expressions of a JSON schema.
 //!
-//! They are written for ECMAScript, and run by an engine that takes linear time. A pattern that this
-//! engine cannot run, because of look-around, back-references or its size, does not make the schema
-//! invalid. It still counts for compatibility, but records are not checked against it.
+//! They are written for ECMAScript, and run by an engine that takes linear time. A pattern that
+//! this engine cannot run, because of look-around, back-references or its size, does not make the
+//! schema invalid. It still counts for compatibility, but records are not checked against it.
 
 use std::collections::BTreeMap;
 
@@ -95,8 +95,8 @@ fn is_invalid_everywhere(error: &ErrorKind) -> bool {
     matches!(error, ClassRangeInvalid | ClassUnclosed | GroupUnclosed | GroupUnopened)
 }
 
-/// Rewrites what the two syntaxes read differently. boon would replace the classes too, but parses the
-/// whole pattern again after each.
+/// Rewrites what the two syntaxes read differently. boon would replace the classes too, but parses
+/// the whole pattern again after each.
 fn translate(pattern: &str) -> Option<String> {
     let (mut translated, mut in_class) = (String::new(), false);
     let mut rest = pattern.chars();

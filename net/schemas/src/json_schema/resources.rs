@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 use url::Url;
 
 use crate::json::{Json, Value};
-use crate::limits::{at_most, check_name};
+use crate::limits::{at_most, check_name, NAME_MAX_BYTES};
 use crate::SchemaError;
 
 /// The base of files that have no `$id`.
@@ -47,7 +47,7 @@ impl<'a> Place<'a> {
 
     fn id(&self) -> Option<&'a str> {
         let old = self.json.get("id").filter(|_| self.draft == Draft::V4);
-        old.or(self.json.get("$id"))?.as_str()
+        old.or(self.json.get("$id"))?.as_str().filter(|id| id.len() <= NAME_MAX_BYTES)
     }
 
     fn join(&self, reference: &str) -> Option<Url> {

@@ -1,7 +1,7 @@
 //! Checks a schema against the metaschema, and records against the schema, with boon.
 //!
-//! boon cannot be interrupted, and alternatives can make it take exponential time. So a record first
-//! goes through a dry run that visits every subschema that boon might, and counts the steps.
+//! boon cannot be interrupted, and alternatives can make it take exponential time. So a record
+//! first goes through a dry run that visits every subschema that boon might, and counts the steps.
 //! `format` is an annotation, as in draft 2020-12.
 
 use boon::{CompileError, Compiler, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError};

@@ -1,8 +1,8 @@
 //! Whether one Protobuf file reads the data of another, by the rules of Confluent's registry.
 //!
-//! Messages are matched by name and fields by number. Imported messages are compared where fields use
-//! them. The rules accept two changes that can break a reader: `bytes` to `string`, which fails on
-//! invalid UTF-8, and reordered messages, which changes their message indexes.
+//! Messages are matched by name and fields by number. Imported messages are compared where fields
+//! use them. The rules accept two changes that can break a reader: `bytes` to `string`, which fails
+//! on invalid UTF-8, and reordered messages, which changes their message indexes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -22,9 +22,11 @@ impl Protobuf {
         indexes: Option<&[u8]>,
         output: &mut Output,
     ) -> Printed {
+        let first = || wire::read_indexes(&self.file, &mut &[0][..]);
         let descriptor = match indexes {
-            Some([]) => wire::read_indexes(&self.file, &mut &[0][..])?,
+            Some([]) => first()?,
             Some(mut indexes) => wire::read_indexes(&self.file, &mut indexes)?,
+            None if wire::lacks_indexes(&self.file, payload) => first()?,
             None => wire::read_indexes(&self.file, &mut payload)?,
         };
         let mut steps = Steps::default();

@@ -178,6 +178,8 @@ impl Encoder {
     }
 
     fn value(&mut self, kind: &Kind, json: &Json, depth: usize) -> Converted<Value> {
+        // Each enclosing message measures the value again while it is encoded.
+        self.0.spend(depth / 8)?;
         match kind {
             Kind::Message(message) => self.message(message, json, depth + 1).map(Value::Message),
             _ => scalar(kind, json)

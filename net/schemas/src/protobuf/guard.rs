@@ -1,7 +1,7 @@
 //! Rejects the Protobuf files on which the libraries would panic, recurse, or take quadratic time.
 //!
-//! There are three stages: text before it is parsed, a descriptor before its names are resolved, and
-//! the resolved pool before options or records are decoded with it.
+//! There are three stages: text before it is parsed, a descriptor before its names are resolved,
+//! and the resolved pool before options or records are decoded with it.
 
 use std::collections::BTreeSet;
 
@@ -224,8 +224,9 @@ impl<'a> Guard<'a> {
             }
             self.steps.spend(8 * option.name.len())?;
         }
-        options.retain(|option| {
-            matches!(&option.name[..], [it] if !it.is_extension && KEPT_OPTIONS.contains(&&*it.name_part))
+        options.retain(|option| match &option.name[..] {
+            [only] => !only.is_extension && KEPT_OPTIONS.contains(&only.name_part.as_str()),
+            _ => false,
         });
         Ok(())
     }

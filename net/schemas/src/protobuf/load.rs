@@ -1,9 +1,9 @@
 //! Resolves a Protobuf file and its imports into a pool of descriptors.
 //!
-//! prost-reflect interprets options while it adds a file, and panics if their types are malformed. So
-//! every file is first added without options and checked. Only the root is then added with them.
-//! The library gets no public imports, which it follows wrongly and in exponential time, and no source
-//! locations, which it searches once for every option and every error.
+//! prost-reflect interprets options while it adds a file, and panics if their types are malformed.
+//! So every file is first added without options and checked. Only the root is then added with them.
+//! The library gets no public imports, which it follows wrongly and in exponential time, and no
+//! source locations, which it searches once for every option and every error.
 
 use std::collections::{BTreeMap, BTreeSet};
 

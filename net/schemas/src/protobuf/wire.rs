@@ -1,8 +1,9 @@
 //! Looks at Protobuf's binary encoding without building messages.
 //!
 //! A decoded message can take a few hundred times the memory of its encoding, so [`measure`] runs
-//! first. This file also reads and writes Confluent's message indexes: a count and then one position
-//! for each level of nesting, all as zigzag varints. A single 0 stands for the first message.
+//! first. This file also reads and writes Confluent's message indexes: a count and then one
+//! position for each level of nesting, all as zigzag varints. A single 0 stands for the first
+//! message.
 
 use prost_reflect::prost::encoding::{self, DecodeContext, WireType};
 use prost_reflect::prost::DecodeError;
@@ -102,6 +103,12 @@ pub(super) fn read_indexes(
         message = child.ok_or_else(unknown)?;
     }
     Ok(message)
+}
+
+/// KafkaJS's serializer writes no indexes, and means the first message. Its payload is empty, or
+/// begins with the key of a field, which is at least 8.
+pub(super) fn lacks_indexes(file: &FileDescriptor, mut payload: &[u8]) -> bool {
+    payload.first().is_none_or(|byte| *byte >= 8) && read_indexes(file, &mut payload).is_err()
 }
 
 pub(super) fn write_indexes(message: &MessageDescriptor) -> Vec<u8> {

@@ -96,14 +96,16 @@ fn an_error_in_an_import_names_it() {
 #[test]
 fn what_other_registries_hold_is_accepted() {
     let fields = [
-        r#"{"name":"a","type":["null","string"],"default":"null"},{"name":"b","type":"int","default":null}"#,
+        r#"{"name":"a","type":["null","string"],"default":"null"},
+            {"name":"b","type":"int","default":null}"#,
         r#"{"name":"größe","type":{"type":"string","logicalType":"decimal"}}"#,
         r#"{"name":"a","type":"F"},{"name":"b","type":{"type":"fixed","name":"F","size":0}}"#,
         r#"{"name":"a","type":{"type":"error","name":"E","namespace":"my-db.1","fields":[]}}"#,
     ];
     fields.iter().for_each(|fields| drop(parse(Format::Avro, &record(fields))));
     parse_with(Format::Avro, r#"["null","R"]"#, &[("one", &record("")), ("two", &record(""))]);
-    let generated = r##"{"$schema":"https://example.com/own","definitions":{"a":{"pattern":"(?=a)[\\w-.]"}},
+    let generated = r##"{"$schema":"https://example.com/own",
+        "definitions":{"a":{"pattern":"(?=a)[\\w-.]"}},
         "properties":{"a":{"$id":"/properties/a","items":{"$ref":"#/definitions/a"}}}}"##;
     parse(Format::Json, generated);
 }

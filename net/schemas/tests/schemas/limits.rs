@@ -5,6 +5,7 @@
 
 use std::time::Instant;
 
+use data_encoding::BASE64;
 use schemas::{
     DataError, Format, Import, Schema, SchemaError, DEPTH_MAX, FILES_MAX, TOTAL_MAX_BYTES,
 };
@@ -67,6 +68,40 @@ fn nested_schemas() {
     ));
     parse(Format::Protobuf, &format!("//{0}\noption go_package = '{0}';", "é".repeat(20_000)));
     parse(Format::Json, &format!(r#"{{"const":{}}}"#, nest("[", "", "]", 4 * DEPTH_MAX - 1)));
+}
+
+/// A field of Protobuf's encoding that holds `bytes`.
+fn delimited(number: u32, bytes: &[u8]) -> Vec<u8> {
+    let mut field = Vec::new();
+    prost_reflect::prost::encoding::bytes::encode(number, &bytes.to_vec(), &mut field);
+    field
+}
+
+#[test]
+fn hostile_descriptors() {
+    let text = "import 'google/protobuf/descriptor.proto'; message M { optional M m = 1; }
+        extend google.protobuf.FileOptions { optional M m = 5000; }";
+    let valid = parse(Format::Protobuf, text).serialized().unwrap();
+    let valid = BASE64.decode(valid.as_bytes()).unwrap();
+    let nested = |number, levels| (0..levels).fold(Vec::new(), |it, _| delimited(number, &it));
+    let field = |default: &[u8]| {
+        let field = [delimited(1, b"f"), vec![24, 1, 40, 12], delimited(7, default)].concat();
+        delimited(4, &[delimited(1, b"N"), delimited(2, &field)].concat())
+    };
+    let rows = [
+        (delimited(8, &delimited(5000, &nested(1, 98))), "levels of nesting"),
+        (delimited(8, &delimited(5000, &nested(1, 500))), "decode"),
+        (delimited(4, &nested(3, 500)), "levels of nesting"),
+        (delimited(12, b"editions"), "editions are not supported"),
+        (vec![80, 7], "import does not exist"),
+        (field(br"\777"), "escape"),
+        (field("\\xaé".as_bytes()), "escape"),
+    ];
+    for (more, expected) in rows {
+        let text = BASE64.encode(&[&valid[..], &more].concat());
+        let error = Schema::parse(Format::Protobuf, &text, &[]).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
 }
 
 #[test]

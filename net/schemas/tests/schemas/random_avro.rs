@@ -1,8 +1,8 @@
 //! Random pairs of Avro schemas, against two independent judges.
 //!
-//! apache-avro must resolve the writer's records whenever we call a pair compatible. The one exception
-//! is in Avro itself: `bytes` that are not UTF-8 cannot be read as `string`, so the records have none.
-//! `oracle/run.sh` compares the verdicts with those of Avro's Java library.
+//! apache-avro must resolve the writer's records whenever we call a pair compatible. The one
+//! exception is in Avro itself: `bytes` that are not UTF-8 cannot be read as `string`, so the
+//! records have none. `oracle/run.sh` compares the verdicts with those of Avro's Java library.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -174,7 +174,8 @@ impl Model {
         };
         let mut json = match id {
             0..RECORDS => {
-                json!({"type": "record", "fields": Vec::from_iter(self.records[id].iter().map(field))})
+                let fields: Value = self.records[id].iter().map(field).collect();
+                json!({"type": "record", "fields": fields})
             }
             RECORDS if self.has_enum_default => {
                 json!({"type": "enum", "symbols": self.symbols, "default": "A"})
@@ -224,8 +225,8 @@ fn pair(random: &mut Rng) -> (Model, Model) {
     }
 }
 
-/// apache-avro ignores the aliases of fields, so the writer's fields get the reader's names. That is
-/// impossible if two of the reader's fields read the same one.
+/// apache-avro ignores the aliases of fields, so the writer's fields get the reader's names. That
+/// is impossible if two of the reader's fields read the same one.
 fn apply_aliases(reader: &Model, mut writer: Model) -> Option<Model> {
     for (read, written) in reader.records.iter().zip(&mut writer.records) {
         let mut names = BTreeSet::new();

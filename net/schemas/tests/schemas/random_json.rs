@@ -1,8 +1,8 @@
 //! Random pairs of JSON schemas: a compatible reader must accept what the writer accepts.
 //!
 //! The judge is boon on the original texts, so the test also covers our translation between drafts.
-//! For the two exceptions in Confluent's rules, the judge gets a relaxed reader: `oneOf` is `anyOf`,
-//! and a property with a default is not required.
+//! For the two exceptions in Confluent's rules, the judge gets a relaxed reader: `oneOf` is
+//! `anyOf`, and a property with a default is not required.
 
 use fastrand::Rng;
 use schemas::Format;

@@ -94,7 +94,8 @@ fn avro_records_take_defaults_and_wrappers_and_name_wrong_fields() {
 
 #[test]
 fn protobuf_records_follow_their_indexes() {
-    let text = "package p; message First {} message Visit { string who = 2; uint64 n = 1; message Inner {} }";
+    let text = "package p; message First {}
+        message Visit { string who = 2; uint64 n = 1; message Inner {} }";
     let schema = parse(Format::Protobuf, &proto3(text));
     let json = r#"{"who":"ada","n":0}"#;
     assert_eq!(schema.encode(json, Some("Visit")).unwrap(), b"\x02\x02\x12\x03ada");
@@ -102,6 +103,9 @@ fn protobuf_records_follow_their_indexes() {
     assert_eq!(schema.decode(b"\x12\x03ada", Some(&[2, 2])).unwrap(), json);
     assert_eq!(schema.encode("{}", Some("p.Visit.Inner")).unwrap(), [4, 2, 0]);
     assert_eq!(schema.encode("{}", None).unwrap(), [0]);
+    // KafkaJS writes no indexes.
+    let single = parse(Format::Protobuf, &proto3("message M { int32 a = 1; }"));
+    assert_eq!(single.decode(&[8, 5], None).unwrap(), r#"{"a":5}"#);
     assert!(schema.decode(&[2, 4], None).is_err() && schema.encode("{}", Some("Other")).is_err());
 }
 
@@ -136,8 +140,10 @@ fn protobuf_values_are_readable_and_exact() {
 #[test]
 fn json_records_are_validated_through_references() {
     let text = r##"{"$id":"https://example.com/a/order.json","required":["to"],"properties":{
-        "to":{"$ref":"address.json"},"from":{"$ref":"https://example.com/zip#code"},"next":{"$ref":"#"}}}"##;
-    let zip = r##"{"$id":"https://example.com/zip","definitions":{"z":{"$id":"#code","pattern":"^\\d+$"}}}"##;
+        "to":{"$ref":"address.json"},
+        "from":{"$ref":"https://example.com/zip#code"},"next":{"$ref":"#"}}}"##;
+    let zip = r##"{"$id":"https://example.com/zip",
+        "definitions":{"z":{"$id":"#code","pattern":"^\\d+$"}}}"##;
     let address = r#"{"properties":{"zip":{"$ref":"zip.json#/definitions/z"}}}"#;
     let schema = parse_with(Format::Json, text, &[("zip.json", zip), ("address.json", address)]);
     assert_eq!(round_trip(&schema, "{ \"to\": {},\n\"n\": 1.50 }"), r#"{"to":{},"n":1.50}"#);

@@ -1,6 +1,7 @@
 //! The compatibility rules, one row each.
 //!
-//! A row has the reader, the writer, and a part of the first problem; an empty one means compatible.
+//! A row has the reader, the writer, and a part of the first problem; an empty one means
+//! compatible.
 
 use schemas::Format;
 
@@ -134,7 +135,8 @@ fn json_schema() {
         (&list.replace('5', "4"), list, "maximum"),
         (
             r#""exclusiveMaximum":5"#,
-            r#""$schema":"http://json-schema.org/draft-04/schema#","maximum":5,"exclusiveMaximum":true"#,
+            r#""$schema":"http://json-schema.org/draft-04/schema#",
+                "maximum":5,"exclusiveMaximum":true"#,
             "",
         ),
     ];
