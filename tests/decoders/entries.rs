@@ -27,6 +27,9 @@ use shards::partition::producers::ProducerStates;
 use wal::format::{FileHeader, Laxness, Pointer, BLOCK_BYTES};
 use wal::{FrameNumber, Index, Scan, Step};
 
+#[cfg(feature = "schema-registry")]
+#[path = "formats.rs"]
+pub mod formats;
 #[path = "logins.rs"]
 pub mod logins;
 #[path = "worlds.rs"]
@@ -59,6 +62,8 @@ pub const DECODERS: &[(&str, Decoder)] = &[
     ("connection", worlds::connection),
     ("login", logins::login),
     ("key_set", logins::key_set),
+    #[cfg(feature = "schema-registry")]
+    ("schema", formats::schema),
 ];
 
 /// Bytes that a batch may decompress to here.

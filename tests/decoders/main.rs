@@ -76,7 +76,9 @@ fn mutate(seed: &[u8], other: &[u8], random: &mut Rng) -> Vec<u8> {
 /// Gives a decoder all mutations of its seeds; says where it panicked.
 fn panics_of(name: &str, decoder: entries::Decoder) -> Vec<String> {
     let shift = number("CHRONIK_SEED").unwrap_or(0);
-    let mutations = number("CHRONIK_MUTATIONS").unwrap_or(MUTATIONS);
+    // Parsing a schema takes milliseconds, and not microseconds.
+    let usual = if name == "schema" { MUTATIONS / 15 } else { MUTATIONS };
+    let mutations = number("CHRONIK_MUTATIONS").unwrap_or(usual);
     let (seeds, mut panics) = (seeds(name), Vec::new());
     assert!(!seeds.is_empty(), "no seeds for {name}");
     for (place, (path, seed)) in seeds.iter().enumerate() {
