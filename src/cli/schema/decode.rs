@@ -4,6 +4,7 @@
 //! registry, or a denial, is an error, because the record could be decoded later.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches};
 use lines::schema::{fields, Field};
@@ -21,6 +22,8 @@ use crate::failure::Failure;
 
 /// Binary data without a schema may seem to name ever new ones.
 const SCHEMAS_MAX: usize = 1000;
+/// A missing schema may still arrive, for example through a link.
+const MISSING_FOR: Duration = Duration::from_secs(1);
 const WARNINGS_MAX: usize = 20;
 
 pub fn consume_flags() -> [Arg; 2] {
@@ -56,9 +59,12 @@ pub fn decoder(matches: &ArgMatches, prints_keys: bool) -> Result<Option<Decoder
 struct Decoding {
     registry: Registry,
     /// By topic and name of the field, because an id may differ from context to context.
-    schemas: BTreeMap<(String, &'static str, SchemaId), Result<Schema, Failure>>,
+    schemas: BTreeMap<(String, &'static str, SchemaId), Loaded>,
     warned: BTreeSet<(String, &'static str, Cause)>,
 }
+
+/// A schema, or why and when it was missing.
+type Loaded = Result<Schema, (Failure, Instant)>;
 
 #[derive(Clone, Copy)]
 struct Place<'a> {
@@ -93,7 +99,8 @@ impl Decoding {
             SchemaId::Guid(guid) => ("guids", Uuid::from_bytes(guid).to_string()),
         };
         let key = (topic.to_owned(), name, id);
-        if !self.schemas.contains_key(&key) {
+        let is_old = |it: &Loaded| it.as_ref().is_err_and(|(_, at)| at.elapsed() > MISSING_FOR);
+        if self.schemas.get(&key).is_none_or(is_old) {
             if self.schemas.len() == SCHEMAS_MAX {
                 self.schemas.clear();
             }
@@ -103,7 +110,8 @@ impl Decoding {
             let loaded = loaded.map_err(|it| {
                 it.detail(format!("{place} needs schema {id}, and is not printed"))
             })?;
-            self.schemas.insert(key.clone(), loaded.map(|(_, schema)| schema));
+            let loaded = loaded.map(|(_, schema)| schema).map_err(|it| (it, Instant::now()));
+            self.schemas.insert(key.clone(), loaded);
         }
         let decoded =
             self.schemas[&key].as_ref().map(|it| it.decode(framed.payload, framed.indexes));
@@ -113,7 +121,7 @@ impl Decoding {
             Ok(Err(error)) => {
                 (Cause::Mismatch(id), format!("it does not match schema {}: {error}", named().1))
             }
-            Err(failure) => {
+            Err((failure, _)) => {
                 (Cause::NoSchema(id), format!("it names schema {}; {}", named().1, failure.message))
             }
         };

@@ -10,6 +10,8 @@ use super::{address, Named};
 use crate::cli::convert::{with_stack, Encoder};
 use crate::failure::{Exit, Failure};
 
+const DESCRIBE: &str = "`chronik-server schema describe` shows the schema";
+
 pub fn produce_flags() -> [Arg; 5] {
     let schema = |name, help| Named::argument(name, help).long(name);
     let message = |name: &'static str, help: &'static str| {
@@ -73,6 +75,10 @@ impl Encoding {
             let text = format!("{named} is not a Protobuf schema, so it has no messages");
             return Err(Failure::new(Exit::Usage, text).hint("leave out the name of the message"));
         }
+        let trial = schema.encode("{}", message.map(String::as_str)).err().map(|it| it.to_string());
+        if let Some(reason) = trial.filter(|it| it.starts_with("the schema has no message")) {
+            return Err(Failure::new(Exit::Usage, format!("{named}: {reason}")).hint(DESCRIBE));
+        }
         Ok(Encoding { field, named: named.clone(), id, schema, message: message.cloned() })
     }
 
@@ -83,8 +89,13 @@ impl Encoding {
                 .hint("save the file as UTF-8")
         })?;
         let payload = schema.encode(json, message.as_deref()).map_err(|error| {
-            Failure::new(Exit::Failed, format!("has a {field} that does not match {named}: {error}"))
-                .hint(format!("write the {field} as JSON on one line; `chronik-server schema describe` shows the schema"))
+            let text = format!("has a {field} that does not match {named}: {error}");
+            let form = match *field {
+                "key" => "that does not contain the key separator",
+                _ => "on one line",
+            };
+            Failure::new(Exit::Failed, text)
+                .hint(format!("write the {field} as JSON {form}; {DESCRIBE}"))
         })?;
         Ok(schemas::frame(*id, &payload))
     }

@@ -100,7 +100,19 @@ pub fn check(matches: &ArgMatches) -> Result<(), Failure> {
         &format!("/compatibility{path}?verbose=true&{query}"),
         Some(&body),
     )??;
-    let (is_compatible, problems) = (verdict.is_compatible, verdict.messages.unwrap_or_default());
+    let (mut is_compatible, mut problems) =
+        (verdict.is_compatible, verdict.messages.unwrap_or_default());
+    // `create` accepts an older version of the subject too, and changes nothing.
+    if !is_compatible && named.version.is_none() {
+        let lookup = format!("{}?{query}", named.subject_path());
+        if let Ok(known) = registry.ask::<Version>("POST", &lookup, Some(&body))? {
+            note(&format!(
+                "warning: this is the older version {} of {named}",
+                or_dash(known.version)
+            ));
+            (is_compatible, problems) = (true, Vec::new());
+        }
+    }
     if is_compatible && registry.get::<IgnoredAny>(&path)?.is_err() {
         note(&format!(
             "warning: {named} does not exist, so every valid schema is compatible with it"

@@ -21,6 +21,8 @@ use crate::failure::{Exit, Failure};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
+/// In a first round over several addresses, so that one that hangs delays the others little.
+const FIRST_LIMIT: Duration = Duration::from_secs(3);
 /// For the election of a leader.
 const PATIENCE: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -125,7 +127,10 @@ impl Registry {
     ) -> Result<Answer, Failure> {
         let mut failure =
             Failure::new(Exit::Failed, "the schema registry cannot be reached").hint(NO_REGISTRY);
-        for _ in 0..self.0.len() {
+        let count = self.0.len();
+        let hasty = if count > 1 && is_repeatable { count } else { 0 };
+        for attempt in 0..hasty + count {
+            let limit = if attempt < hasty { FIRST_LIMIT } else { RESPONSE_LIMIT };
             let Address { url, trust, authorization } = self.0[0].clone();
             let mut request = hyper::Request::builder().method(method).uri(format!("{url}{path}"));
             request = request.header(ACCEPT, MEDIA_TYPE).header(CONTENT_TYPE, MEDIA_TYPE);
@@ -136,10 +141,11 @@ impl Registry {
             let request =
                 request.map_err(|error| Failure::new(Exit::Usage, format!("{url}: {error}")))?;
             let send = async move |shard| {
-                Ok(http_client::send(&shard, request, trust.as_ref(), RESPONSE_LIMIT).await)
+                Ok(http_client::send(&shard, request, trust.as_ref(), limit).await)
             };
             match on_shard(send)? {
                 Ok(answer) => return Ok(answer),
+                Err(_) if attempt < hasty => {}
                 Err(error) => {
                     failure = failure.detail(format!("{url}: {}", security::tls::explain(&error)))
                 }

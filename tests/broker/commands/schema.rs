@@ -1,8 +1,8 @@
 //! `schema`, `produce --schema` and `consume --decode`, against the broker's own registry.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
-use std::process::Output;
+use std::process::{Output, Stdio};
 
 use serde_json::{json, Value};
 
@@ -113,6 +113,7 @@ fn all_formats_are_written_and_read_as_json() {
     registry.run("schema create :.team:who who.proto");
     registry.run("schema create :.team:order order.proto --reference who.proto=who");
     registry.run("schema create key key.json");
+    registry.fails("produce t --schema :.team:order --message B", "", 2, &["no message B"]);
     registry.run("schema create avro order.avsc");
     let (proto, avro) = (
         "{\"k\":1}|{\"id\":7,\"who\":{\"name\":\"ö\"}}\n",
@@ -165,6 +166,37 @@ fn what_cannot_be_decoded_is_printed_with_one_warning_for_each_cause() {
         said.lines().count() == 3 && said.lines().zip(causes).all(|(line, it)| line.contains(it)),
         "{said}"
     );
+}
+
+#[test]
+fn an_older_version_passes_the_check_as_it_does_the_registration() {
+    let registry = Registry::start(Subject::open, &[]);
+    let create = |schema| printed(registry.feed("schema create s - --type avro", schema));
+    assert_ne!(create(r#""int""#), create(r#""long""#));
+    printed(registry.feed("schema check s - --type avro", r#""int""#));
+    registry.fails("schema check s:2 - --type avro", r#""int""#, 1, &["incompatible"]);
+}
+
+#[test]
+fn a_schema_that_arrives_late_decodes_the_later_records() {
+    let (registry, record) = (Registry::start(Subject::open, &[]), "\0\0\0\0\x01\x02\x02a\n");
+    printed(registry.feed("produce t --raw", record));
+    let flags =
+        ["consume", "t", "-o", "start", "-n", "2", "--decode", "--schema-registry", &registry.url];
+    let mut child = registry
+        .subject
+        .command(&flags)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), record.trim_end());
+    registry.run("schema create t-value order.avsc");
+    std::thread::sleep(std::time::Duration::from_millis(1100));
+    printed(registry.feed("produce t --raw", record));
+    assert_eq!(lines.next().unwrap().unwrap(), r#"{"id":1,"who":"a"}"#);
+    assert!(child.wait().unwrap().success());
 }
 
 /// A registry that responds to one request, and then is gone. Its thread returns that request.
