@@ -68,6 +68,12 @@ impl From<SchemaError> for DataError {
     }
 }
 
+/// Lists the first of the names that the input could have had.
+pub(crate) fn choices(mut names: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let first: Vec<_> = names.by_ref().take(10).map(|name| shorten(name.as_ref())).collect();
+    format!("[{}{}]", first.join(", "), if names.next().is_some() { ", ..." } else { "" })
+}
+
 pub(crate) fn shorten(text: &str) -> String {
     match (0..=REASON_MAX_BYTES).rev().find(|at| text.is_char_boundary(*at)) {
         Some(end) if end < text.len() => format!("{}...", &text[..end]),

@@ -30,12 +30,21 @@ pub(crate) enum Value {
     Number(String),
     String(String),
     Array(Vec<Json>),
-    /// Of equal keys, the last one counts.
     Object(Box<IndexMap<String, Json>>),
 }
 
 impl Json {
+    /// Of equal keys in a schema, the last one counts, as in other registries.
     pub(crate) fn parse(text: &str) -> Result<Json, SchemaError> {
+        Json::split(text, false)
+    }
+
+    /// Equal keys in a record are an error, because one of the values would be lost.
+    pub(crate) fn parse_record(text: &str) -> Result<Json, DataError> {
+        Ok(Json::split(text, true)?)
+    }
+
+    fn split(text: &str, is_record: bool) -> Result<Json, SchemaError> {
         let text = text.trim_start_matches('\u{feff}');
         // Skipping a value does not recurse.
         serde_json::from_str::<IgnoredAny>(text).map_err(|error| {
@@ -44,7 +53,7 @@ impl Json {
             let reason = format!("invalid JSON at column {}: {reason}", error.column());
             SchemaError::invalid(error.line(), reason)
         })?;
-        Splitter { rest: text, line: 1, values: 0 }.value(1)
+        Splitter { rest: text, line: 1, values: 0, is_record }.value(1)
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&Json> {
@@ -175,6 +184,7 @@ struct Splitter<'a> {
     rest: &'a str,
     line: usize,
     values: usize,
+    is_record: bool,
 }
 
 impl<'a> Splitter<'a> {
@@ -197,7 +207,12 @@ impl<'a> Splitter<'a> {
                 let mut members = IndexMap::new();
                 self.take(1);
                 while !self.closes() {
-                    members.insert(self.string()?, self.value(depth + 1)?);
+                    let key = self.string()?;
+                    if self.is_record && members.contains_key(&key) {
+                        let reason = format!("the key {} appears twice: remove one", quote(&key));
+                        return Err(SchemaError::invalid(self.line, reason));
+                    }
+                    members.insert(key, self.value(depth + 1)?);
                 }
                 Value::Object(Box::new(members))
             }

@@ -15,6 +15,7 @@ mod limits;
 mod logical;
 mod output;
 mod protobuf;
+mod text;
 mod wire;
 
 use ring::digest;
@@ -79,9 +80,13 @@ impl Schema {
     /// `imports` are the transitive references, each once, with dependencies first.
     pub fn parse(format: Format, text: &str, imports: &[Import]) -> Result<Schema, SchemaError> {
         limits::check_files(text, imports)?;
+        Schema::build(format, text, imports).map_err(|it| text::suggest_format(it, format, text))
+    }
+
+    fn build(format: Format, text: &str, imports: &[Import]) -> Result<Schema, SchemaError> {
         let (text, body) = match format {
             Format::Avro => {
-                let json = Json::parse(text)?;
+                let json = Json::parse(&text::without_comments(text))?;
                 (json.compact(false), Body::Avro(Box::new(Avro::parse(json, imports)?)))
             }
             Format::Json => {
@@ -163,7 +168,7 @@ impl Schema {
             Body::Avro(avro) => avro.decode(payload, &mut output)?,
             Body::Json(_) => {
                 let text = str::from_utf8(payload).map_err(DataError::invalid)?;
-                output.raw(Json::parse(text)?.compact(false))?;
+                output.raw(Json::parse_record(text)?.compact(false))?;
             }
             Body::Protobuf(protobuf) => protobuf.decode(payload, indexes, &mut output)?,
         }
@@ -174,10 +179,11 @@ impl Schema {
     /// indexes.
     ///
     /// `message` is the Protobuf message's name, with or without the package. The default is the
-    /// first message.
+    /// first message. Equal values give equal bytes in Avro and Protobuf, whatever the order of
+    /// their members. A JSON record keeps that order.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, DataError> {
         limits::check_record(json.as_bytes())?;
-        let json = Json::parse(json)?;
+        let json = Json::parse_record(json)?;
         match &self.body {
             Body::Avro(avro) => avro.encode(&json),
             Body::Json(schema) => schema.validate(&json).map(|()| json.compact(false).into_bytes()),

@@ -41,16 +41,22 @@ impl Time {
             Time::Utc => DateTime::parse_from_rfc3339(text).ok()?.naive_utc(),
             Time::Local => text.parse::<NaiveDateTime>().ok()?,
         };
-        Some(i128::from(time.and_utc().timestamp()) * SECOND_NS + i128::from(time.nanosecond()))
+        // chrono drops digits after the ninth, and a leap second would become the next second.
+        let fraction = text.split_once('.').unwrap_or_default().1.bytes();
+        let is_exact = fraction.take_while(u8::is_ascii_digit).skip(9).all(|digit| digit == b'0');
+        let ns = Some(i128::from(time.nanosecond())).filter(|ns| is_exact && *ns < SECOND_NS)?;
+        Some(i128::from(time.and_utc().timestamp()) * SECOND_NS + ns)
     }
 
-    pub(crate) fn example(self) -> &'static str {
-        match self {
-            Time::Date => "a date like \"2024-05-17\"",
+    /// Describes the text of a time that is counted in `unit_ns`, for errors.
+    pub(crate) fn expected(self, unit_ns: i128) -> String {
+        let example = match self {
+            Time::Date => return "a date like \"2024-05-17\"".to_string(),
             Time::OfDay => "a time like \"09:30:00.250\"",
             Time::Utc => "a timestamp like \"2024-05-17T09:30:00.250Z\"",
             Time::Local => "a timestamp like \"2024-05-17T09:30:00.250\"",
-        }
+        };
+        format!("{example} with at most {} decimal places", (SECOND_NS / unit_ns).ilog10())
     }
 }
 

@@ -6,9 +6,11 @@
 use std::fmt::{Debug, Display, Write};
 use std::str::FromStr;
 
-use crate::json::{quote, Json};
+use crate::json::quote;
 use crate::limits::{at_most, DECODED_MAX_BYTES};
 use crate::DataError;
+
+pub(crate) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
 #[derive(Default)]
 pub(crate) struct Output(String);
@@ -44,15 +46,31 @@ impl Output {
         self.raw(':')
     }
 
+    pub(crate) fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// Makes the value that begins at `start` the only member of an object.
+    pub(crate) fn wrap(&mut self, start: usize, key: &str) -> Result<(), DataError> {
+        self.0.insert_str(start, &format!("{{{}:", quote(key)));
+        self.raw('}')
+    }
+
     pub(crate) fn finish(self) -> String {
         self.0
     }
 }
 
-/// The reverse of [`Output::float`]. A number that overflows the type is not accepted.
-pub(crate) fn parse_float<T: FromStr + Into<f64> + Copy>(json: &Json) -> Option<T> {
-    match json.as_str() {
-        Some(text @ ("NaN" | "Infinity" | "-Infinity")) => text.parse().ok(),
-        _ => json.as_number().filter(|value: &T| (*value).into().is_finite()),
-    }
+/// What [`parse_float`] accepts, for errors.
+pub(crate) const FLOAT_RULE: &str = "within its range (add .0 to an integer that may be rounded)";
+
+/// The reverse of [`Output::float`]. It refuses a number that overflows the type, and an integer
+/// that the type would change.
+pub(crate) fn parse_float<T: FromStr + Display + Into<f64> + Copy>(text: &str) -> Option<T> {
+    let value: T = text.parse().ok()?;
+    let wide: f64 = value.into();
+    let is_kept = || {
+        text.contains(['.', 'e', 'E']) || value.to_string() == text || format!("{wide:.0}") == text
+    };
+    (NOT_FINITE.contains(&text) || wide.is_finite() && is_kept()).then_some(value)
 }

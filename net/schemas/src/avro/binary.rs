@@ -1,4 +1,4 @@
-//! Avro's binary encoding, through apache-avro.
+//! Reads Avro's binary encoding, through apache-avro.
 //!
 //! The library gets only what determines the bytes: no logical types, defaults or aliases, and
 //! positions in place of names. Its limits are global to the process, and this file sets them.
@@ -9,7 +9,6 @@ use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::{EnumSchema, FixedSchema, Name, RecordField, RecordSchema, UnionSchema};
 use apache_avro::types::Value;
-use apache_avro::writer::datum::GenericDatumWriter;
 use apache_avro::{util, Schema};
 
 use super::{Kind, Type};
@@ -40,12 +39,6 @@ pub(super) fn read(schema: &Schema, mut payload: &[u8]) -> Result<Value, DataErr
         0 => Ok(value),
         rest => Err(DataError::invalid(format_args!("{rest} bytes follow the end of the record"))),
     }
-}
-
-/// The value must match the schema. The library's validation would take exponential time.
-pub(super) fn write(schema: &Schema, value: Value) -> Result<Vec<u8>, DataError> {
-    let writer = GenericDatumWriter::builder(schema).validate(false).build();
-    writer.and_then(|writer| writer.write_value_to_vec(value)).map_err(DataError::invalid)
 }
 
 /// Defines each named type at its first use, which also bounds the depth through imports.

@@ -2,12 +2,13 @@
 //!
 //! The rules are "Schema Resolution" in Avro's specification. Where that leaves room, the verdict
 //! is that of `SchemaCompatibility` in Avro's Java library; `oracle/run.sh` compares the two.
-//! Logical types do not count.
+//! Logical types do not count. Unlike there, neither does a default that no reader could use.
 
 use std::mem::discriminant;
 
 use indexmap::IndexMap;
 
+use super::encode::Encoder;
 use super::{Avro, Field, Kind, Type};
 use crate::check::{Check, Checker, Verdict};
 
@@ -118,10 +119,22 @@ impl Comparison<'_> {
             (Some(_), Some(_)) => {
                 self.fail("the field's aliases match several of the writer's fields")
             }
-            (None, _) => self.require(
-                field.default.is_some(),
-                "the reader's field has no default, and the writer lacks the field",
-            ),
+            (None, _) => {
+                let Some(default) = &field.default else {
+                    return self
+                        .fail("the reader's field has no default, and the writer lacks the field");
+                };
+                match Encoder::new(self.readers, &mut self.check.steps).default(
+                    field.type_,
+                    default,
+                    1,
+                ) {
+                    Ok(()) => Ok(true),
+                    Err(error) => self.fail(format_args!(
+                        "the writer lacks the field, and the reader's default is invalid: {error}"
+                    )),
+                }
+            }
         }
     }
 }

@@ -1,15 +1,18 @@
 //! Prints an Avro record as JSON for people.
 //!
-//! Unions have no wrapper, maps are sorted by key, and logical types are text or exact numbers. A
-//! time outside the years 1 to 9999 stays a number. Other bytes are a string with one character for
-//! each byte, as in Avro's own JSON encoding.
+//! A union's value has Avro's wrapper only if `encode` would otherwise choose another branch. Maps
+//! are sorted by key, and logical types are text or exact numbers. A time outside the years 1 to
+//! 9999 stays a number. Other bytes are a string with one character for each byte, as in Avro's own
+//! JSON encoding.
 
 use apache_avro::types::Value;
 use num_bigint::BigInt;
 use uuid::Uuid;
 
-use super::{binary, Avro, Kind, Logical, DURATION_PARTS};
-use crate::limits::{at_most, check_depth};
+use super::encode::Encoder;
+use super::{binary, Avro, Kind, Logical, Type, DURATION_PARTS};
+use crate::json::Json;
+use crate::limits::{at_most, check_depth, Steps};
 use crate::logical::{print_decimal, DIGITS_MAX};
 use crate::output::Output;
 use crate::DataError;
@@ -18,14 +21,44 @@ type Printed = Result<(), DataError>;
 
 impl Avro {
     pub(crate) fn decode(&self, payload: &[u8], output: &mut Output) -> Printed {
-        self.print(self.root, &binary::read(&self.binary, payload)?, 1, output)
+        let value = binary::read(&self.binary, payload)?;
+        Printer { types: &self.types, steps: Steps::default() }.print(self.root, &value, 1, output)
+    }
+}
+
+struct Printer<'a> {
+    types: &'a [Type],
+    /// The work of finding out which wrappers are needed.
+    steps: Steps,
+}
+
+impl Printer<'_> {
+    /// Whether `encode` gives `text` to `branch`. Beyond the limit of work, the answer is no.
+    fn is_implied(&mut self, ids: &[usize], branch: usize, text: &str, depth: usize) -> bool {
+        let types = self.types;
+        let is_null = |id: &usize| matches!(types[*id].kind, Kind::Null);
+        let key = text.strip_prefix("{\"").and_then(|rest| rest.split('"').next());
+        let is_rival =
+            |id: &usize| (*id != ids[branch] && !is_null(id)) || key == Some(&types[*id].name);
+        if is_null(&ids[branch]) || !ids.iter().any(is_rival) {
+            return true;
+        }
+        let json = self.steps.spend(text.len() / 16).ok().and_then(|()| Json::parse(text).ok());
+        let mut encoder = Encoder::new(types, &mut self.steps);
+        json.is_some_and(|json| encoder.union(ids, &json, depth) == Ok(branch))
     }
 
-    fn print(&self, id: usize, value: &Value, depth: usize, output: &mut Output) -> Printed {
+    fn print(&mut self, id: usize, value: &Value, depth: usize, output: &mut Output) -> Printed {
         check_depth(depth)?;
-        match (&self.types[id].kind, value) {
+        let types = self.types;
+        match (&types[id].kind, value) {
             (Kind::Union(ids), Value::Union(branch, value)) => {
-                self.print(ids[*branch as usize], value, depth + 1, output)
+                let (branch, start) = (*branch as usize, output.text().len());
+                self.print(ids[branch], value, depth + 1, output)?;
+                match self.is_implied(ids, branch, &output.text()[start..], depth + 1) {
+                    true => Ok(()),
+                    false => output.wrap(start, &types[ids[branch]].name),
+                }
             }
             (Kind::Enum { symbols, .. }, Value::Enum(at, _)) => {
                 output.string(&symbols[*at as usize])

@@ -2,59 +2,82 @@
 //!
 //! It accepts what `decode` prints, plain numbers for times, and unions with Avro's wrapper, like
 //! `{"string": "a"}`. A missing field gets its default, and an unknown field is an error.
-//! A union's value without a wrapper goes to the first branch that accepts it. The branches that
-//! may change the value come last: records that add defaults, `double` and `float`.
+//! A wrapper with a branch's full name comes first, so that every branch can be named. Any other
+//! value goes to the first branch that accepts it. The branches that may change the value come
+//! last: records that add defaults, `double` and `float`.
+//! The bytes are written here, because apache-avro writes maps in random order.
 
-use apache_avro::types::Value;
+use std::fmt::Display;
+use std::str::FromStr;
+
 use indexmap::IndexMap;
-use num_bigint::Sign;
-use uuid::Uuid;
+use prost_reflect::prost::encoding::encode_varint;
 
-use super::{binary, Avro, Field, Kind, Logical, Type, DURATION_PARTS};
+use super::scalar::{bytes, expected, integer};
+use super::{Avro, Field, Kind, Logical, Type};
+use crate::error::choices;
 use crate::json::{self, Json};
 use crate::limits::{check_depth, Steps};
-use crate::logical::parse_decimal;
-use crate::output::parse_float;
+use crate::output::{parse_float, NOT_FINITE};
 use crate::DataError;
 
-type Converted = Result<Value, DataError>;
+type Written<T = ()> = Result<T, DataError>;
 
 impl Avro {
-    pub(crate) fn encode(&self, json: &Json) -> Result<Vec<u8>, DataError> {
-        let mut encoder =
-            Encoder { types: &self.types, steps: Steps::default(), in_default: false };
-        binary::write(&self.binary, encoder.value(self.root, json, 1)?)
+    pub(crate) fn encode(&self, json: &Json) -> Written<Vec<u8>> {
+        let mut steps = Steps::default();
+        let mut encoder = Encoder::new(&self.types, &mut steps);
+        encoder.value(self.root, json, 1)?;
+        Ok(encoder.bytes)
     }
 }
 
-struct Encoder<'a> {
+pub(super) struct Encoder<'a> {
     types: &'a [Type],
-    steps: Steps,
-    /// A default is written in terms of the underlying type, and not of the logical type.
+    steps: &'a mut Steps,
+    bytes: Vec<u8>,
+    /// A default has the underlying type and not the logical type, and never has a wrapper.
     in_default: bool,
 }
 
-impl Encoder<'_> {
-    fn value(&mut self, id: usize, json: &Json, depth: usize) -> Converted {
+impl<'a> Encoder<'a> {
+    pub(super) fn new(types: &'a [Type], steps: &'a mut Steps) -> Encoder<'a> {
+        Encoder { types, steps, bytes: Vec::new(), in_default: false }
+    }
+
+    pub(super) fn default(&mut self, id: usize, json: &Json, depth: usize) -> Written {
+        let outer = std::mem::replace(&mut self.in_default, true);
+        let written = self.value(id, json, depth);
+        self.in_default = outer;
+        written
+    }
+
+    fn value(&mut self, id: usize, json: &Json, depth: usize) -> Written {
         check_depth(depth)?;
         self.steps.spend_on(json.as_text().unwrap_or_default())?;
         let type_ = &self.types[id];
         match (&type_.kind, &json.value) {
-            (Kind::Union(ids), _) => self.union(ids, json, depth + 1),
+            (Kind::Union(ids), _) => self.union(ids, json, depth + 1).map(drop),
             (Kind::Record(fields), json::Value::Object(given)) => self.record(fields, given, depth),
             (Kind::Array(id), json::Value::Array(items)) => {
-                let items = items.iter().enumerate().map(|(position, item)| {
-                    self.value(*id, item, depth + 1).map_err(|error| error.within(position))
-                });
-                items.collect::<Result<_, _>>().map(Value::Array)
+                self.long(items.len() as i64);
+                for (position, item) in items.iter().enumerate() {
+                    self.value(*id, item, depth + 1).map_err(|error| error.within(position))?;
+                }
+                self.bytes.extend((!items.is_empty()).then_some(0));
+                Ok(())
             }
             (Kind::Map(id), json::Value::Object(entries)) => {
-                let entries = entries.iter().map(|(key, json)| {
-                    self.steps.spend_on(key)?;
-                    let value = self.value(*id, json, depth + 1);
-                    Ok((key.clone(), value.map_err(|error| error.within(key))?))
-                });
-                entries.collect::<Result<_, _>>().map(Value::Map)
+                entries.keys().try_for_each(|key| self.steps.spend_on(key))?;
+                let mut entries: Vec<_> = entries.iter().collect();
+                entries.sort_unstable_by_key(|(key, _)| *key);
+                self.long(entries.len() as i64);
+                for (key, json) in &entries {
+                    self.sized(key.as_bytes());
+                    self.value(*id, json, depth + 1).map_err(|error| error.within(key))?;
+                }
+                self.bytes.extend((!entries.is_empty()).then_some(0));
+                Ok(())
             }
             _ => {
                 let logical = type_.logical.filter(|_| !self.in_default);
@@ -62,7 +85,8 @@ impl Encoder<'_> {
                     let size = if let Kind::Fixed(size) = type_.kind { size } else { 0 };
                     self.steps.spend((precision + size) / 32)?;
                 }
-                scalar(&type_.kind, logical, json).ok_or_else(|| json.mismatch(&expected(type_)))
+                let written = self.scalar(&type_.kind, logical, json);
+                written.ok_or_else(|| json.mismatch(&expected(type_, logical)))
             }
         }
     }
@@ -72,36 +96,58 @@ impl Encoder<'_> {
         fields: &IndexMap<String, Field>,
         given: &IndexMap<String, Json>,
         depth: usize,
-    ) -> Converted {
+    ) -> Written {
         for name in given.keys() {
             self.steps.spend(name.len() / 32 + usize::from(given.len() > 16))?;
             if !fields.contains_key(name) && !self.in_default {
                 return Err(DataError::invalid("the schema has no such field").within(name));
             }
         }
-        let mut values = Vec::new();
-        for (position, (name, field)) in fields.iter().enumerate() {
-            let value = match (given.get(name), &field.default) {
+        fields.iter().try_for_each(|(name, field)| {
+            let written = match (given.get(name), &field.default) {
                 (Some(json), _) => self.value(field.type_, json, depth + 1),
-                (None, Some(default)) => {
-                    let outer = std::mem::replace(&mut self.in_default, true);
-                    let value = self.value(field.type_, default, depth + 1);
-                    self.in_default = outer;
-                    value
-                }
+                (None, Some(default)) => self.default(field.type_, default, depth + 1),
                 (None, None) => Err(DataError::invalid("the field is missing and has no default")),
             };
-            values.push((position.to_string(), value.map_err(|error| error.within(name))?));
-        }
-        Ok(Value::Record(values))
+            written.map_err(|error| error.within(name))
+        })
     }
 
-    fn union(&mut self, ids: &[usize], json: &Json, depth: usize) -> Converted {
-        let types = self.types;
+    /// Returns the branch that it has chosen.
+    pub(super) fn union(&mut self, ids: &[usize], json: &Json, depth: usize) -> Written<usize> {
         self.steps.spend(ids.len() / 4)?;
-        let mut attempts: Vec<_> = (0..ids.len()).map(|branch| (branch, json)).collect();
-        attempts.retain(|(branch, _)| may_accept(&types[ids[*branch]], json));
-        attempts.sort_by_key(|(branch, _)| match &types[ids[*branch]].kind {
+        let start = self.bytes.len();
+        // The attempt that got furthest is most likely the one that was meant.
+        let mut best: Option<((usize, bool), DataError)> = None;
+        for (branch, attempt) in self.attempts(ids, json) {
+            self.bytes.truncate(start);
+            self.long(branch as i64);
+            let Err(error) = self.value(ids[branch], attempt, depth) else { return Ok(branch) };
+            let DataError::Invalid { field, reason } = &error else { return Err(error) };
+            self.steps.spend(1 + (field.len() + reason.len()) / 32)?;
+            let is_wrapped = !std::ptr::eq(attempt, json);
+            let progress = (field.matches('/').count() + usize::from(is_wrapped), is_wrapped);
+            if best.as_ref().is_none_or(|(furthest, _)| progress >= *furthest) {
+                best = Some((progress, error));
+            }
+        }
+        Err(best.map(|(_, error)| error).unwrap_or_else(|| {
+            json.mismatch(&format!(
+                "one of {}",
+                choices(ids.iter().map(|id| &self.types[*id].name))
+            ))
+        }))
+    }
+
+    /// The branches to try in order, each with its value.
+    fn attempts<'j>(&self, ids: &[usize], json: &'j Json) -> Vec<(usize, &'j Json)> {
+        let branches = || ids.iter().map(|id| &self.types[*id]).enumerate();
+        let bare = branches().filter(|(_, type_)| may_accept(type_, json));
+        let mut attempts: Vec<_> = bare.map(|(branch, _)| (branch, json)).collect();
+        if self.in_default && json.as_str().is_none() {
+            return attempts;
+        }
+        attempts.sort_by_key(|(branch, _)| match &self.types[ids[*branch]].kind {
             Kind::Record(fields) => {
                 i32::from(Some(fields.len()) != json.as_object().map(IndexMap::len))
             }
@@ -109,31 +155,54 @@ impl Encoder<'_> {
             Kind::Double => 1,
             _ => 0,
         });
-        if let Some((name, inner)) =
-            json.as_object().filter(|it| it.len() == 1).and_then(|it| it.first())
-        {
-            let has_name =
-                |id: &usize| types[*id].name == *name || types[*id].simple_name() == name;
-            attempts.extend(ids.iter().position(has_name).map(|branch| (branch, inner)));
+        let only = json.as_object().filter(|it| it.len() == 1).and_then(|it| it.first());
+        let Some((name, inner)) = only else { return attempts };
+        let mut similar = branches().filter(|(_, type_)| type_.simple_name() == name);
+        if let Some((branch, _)) = branches().find(|(_, type_)| type_.name == *name) {
+            attempts.insert(0, (branch, inner));
+        } else if let (Some((branch, _)), None) = (similar.next(), similar.next()) {
+            attempts.push((branch, inner));
         }
-        // The attempt that got furthest is most likely the one that was meant.
-        let mut best: Option<(usize, DataError)> = None;
-        for (branch, json) in attempts {
-            let error = match self.value(ids[branch], json, depth) {
-                Ok(value) => return Ok(Value::Union(branch as u32, Box::new(value))),
-                Err(error) => error,
-            };
-            let DataError::Invalid { field, .. } = &error else { return Err(error) };
-            self.steps.spend_on(field)?;
-            let progress = field.matches('/').count();
-            if best.as_ref().is_none_or(|(furthest, _)| progress >= *furthest) {
-                best = Some((progress, error));
+        attempts
+    }
+
+    fn scalar(&mut self, kind: &Kind, logical: Option<Logical>, json: &Json) -> Option<()> {
+        match (kind, &json.value) {
+            (Kind::Null, json::Value::Null) => {}
+            (Kind::Boolean, json::Value::Bool(value)) => self.bytes.push(u8::from(*value)),
+            (Kind::Int, _) => self.long(i32::try_from(integer(logical, json)?).ok()?.into()),
+            (Kind::Long, _) => self.long(integer(logical, json)?.try_into().ok()?),
+            (Kind::Float, _) => self.bytes.extend(self.float::<f32>(json)?.to_le_bytes()),
+            (Kind::Double, _) => self.bytes.extend(self.float::<f64>(json)?.to_le_bytes()),
+            (Kind::String, json::Value::String(text)) => self.sized(text.as_bytes()),
+            (Kind::Enum { symbols, .. }, json::Value::String(symbol)) => {
+                self.long(symbols.get_index_of(symbol)? as i64);
             }
+            (Kind::Bytes, _) => self.sized(&bytes(logical, 0, json)?),
+            (Kind::Fixed(size), _) => {
+                self.bytes.extend(bytes(logical, *size, json).filter(|it| it.len() == *size)?);
+            }
+            _ => return None,
         }
-        Err(best.map(|(_, error)| error).unwrap_or_else(|| {
-            let names: Vec<_> = ids.iter().take(10).map(|id| types[*id].name.as_str()).collect();
-            json.mismatch(&format!("one of [{}]", names.join(", ")))
-        }))
+        Some(())
+    }
+
+    fn float<T: FromStr + Display + Into<f64> + Copy>(&self, json: &Json) -> Option<T> {
+        match json.as_text()? {
+            // Avro's Java library rounds a default, and also takes it as a string.
+            text if self.in_default => text.parse().ok(),
+            text if json.as_str().is_none() || NOT_FINITE.contains(&text) => parse_float(text),
+            _ => None,
+        }
+    }
+
+    fn long(&mut self, value: i64) {
+        encode_varint(((value << 1) ^ (value >> 63)) as u64, &mut self.bytes);
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        self.long(bytes.len() as i64);
+        self.bytes.extend(bytes);
     }
 }
 
@@ -145,66 +214,5 @@ fn may_accept(type_: &Type, json: &Json) -> bool {
         (Kind::Record(_) | Kind::Map(_), value) => matches!(value, json::Value::Object(_)),
         (_, json::Value::Object(_)) => matches!(type_.logical, Some(Logical::Duration)),
         _ => true,
-    }
-}
-
-fn scalar(kind: &Kind, logical: Option<Logical>, json: &Json) -> Option<Value> {
-    Some(match (kind, &json.value) {
-        (Kind::Null, json::Value::Null) => Value::Null,
-        (Kind::Boolean, json::Value::Bool(value)) => Value::Boolean(*value),
-        (Kind::Int, _) => Value::Int(integer(logical, json)?.try_into().ok()?),
-        (Kind::Long, _) => Value::Long(integer(logical, json)?.try_into().ok()?),
-        (Kind::Float, _) => Value::Float(parse_float(json)?),
-        (Kind::Double, _) => Value::Double(parse_float(json)?),
-        (Kind::String, json::Value::String(text)) => Value::String(text.clone()),
-        (Kind::Enum { symbols, .. }, json::Value::String(symbol)) => {
-            Value::Enum(symbols.get_index_of(symbol)? as u32, String::new())
-        }
-        (Kind::Bytes, _) => Value::Bytes(bytes(logical, 0, json)?),
-        (Kind::Fixed(size), _) => {
-            Value::Fixed(*size, bytes(logical, *size, json).filter(|it| it.len() == *size)?)
-        }
-        _ => return None,
-    })
-}
-
-fn integer(logical: Option<Logical>, json: &Json) -> Option<i128> {
-    match (logical, json.as_str()) {
-        (Some(Logical::Time { time, unit_ns }), Some(text)) => {
-            time.parse(text).filter(|ns| ns % unit_ns == 0).map(|ns| ns / unit_ns)
-        }
-        _ => json.as_number(),
-    }
-}
-
-/// A decimal is extended to `size` bytes.
-fn bytes(logical: Option<Logical>, size: usize, json: &Json) -> Option<Vec<u8>> {
-    match logical {
-        Some(Logical::Decimal { precision, scale }) => {
-            let unscaled = parse_decimal(json.as_text()?, precision, scale)?;
-            let bytes = unscaled.to_signed_bytes_be();
-            let sign = if unscaled.sign() == Sign::Minus { 0xff } else { 0 };
-            Some([vec![sign; size.saturating_sub(bytes.len())], bytes].concat())
-        }
-        Some(Logical::Uuid) => Some(Uuid::try_parse(json.as_str()?).ok()?.as_bytes().to_vec()),
-        Some(Logical::Duration) if json.as_object()?.len() == DURATION_PARTS.len() => {
-            let part = |name: &&str| json.get(name)?.as_number().map(u32::to_le_bytes);
-            Some(DURATION_PARTS.iter().map(part).collect::<Option<Vec<_>>>()?.concat())
-        }
-        _ => json.as_str()?.chars().map(|it| u8::try_from(it).ok()).collect(),
-    }
-}
-
-fn expected(type_: &Type) -> String {
-    match (type_.logical, &type_.kind) {
-        (Some(Logical::Time { time, .. }), _) => time.example().to_string(),
-        (Some(Logical::Decimal { precision, scale }), _) => {
-            format!("a decimal with precision {precision} and scale {scale}")
-        }
-        (Some(Logical::Uuid), _) => "a UUID".to_string(),
-        (Some(Logical::Duration), _) => format!("an object with {}", DURATION_PARTS.join(", ")),
-        (None, Kind::Enum { .. }) => format!("a symbol of {}", type_.name),
-        (None, Kind::Fixed(size)) => format!("a string of {size} bytes"),
-        (None, _) => type_.name.clone(),
     }
 }

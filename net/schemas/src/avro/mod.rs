@@ -1,6 +1,6 @@
 //! Avro schemas, as a graph of types.
 //!
-//! apache-avro reads and writes the binary encoding, but does not parse the client's text. Its
+//! apache-avro reads the binary encoding, but does not parse the client's text. Its
 //! parser reports no lines, rejects the invalid defaults that old schemas have, and copies a type
 //! once for each of its aliases, which lets a megabyte of text take gigabytes. So [`parse`] builds
 //! this graph, and [`binary`] derives the library's schema from it.
@@ -10,6 +10,7 @@ mod compatibility;
 mod decode;
 mod encode;
 mod parse;
+mod scalar;
 
 use std::collections::BTreeSet;
 
@@ -17,6 +18,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use crate::json::Json;
 use crate::logical::Time;
+use crate::text::without_comments;
 use crate::{Format, Import, SchemaError};
 
 /// The members of the logical type `duration`, each a little-endian `u32`.
@@ -59,7 +61,7 @@ enum Kind {
 struct Field {
     type_: usize,
     aliases: BTreeSet<String>,
-    /// It is validated only when a record needs it.
+    /// It is validated only when a record or a comparison needs it.
     default: Option<Json>,
 }
 
@@ -75,7 +77,8 @@ impl Avro {
     pub(crate) fn parse(mut json: Json, imports: &[Import]) -> Result<Avro, SchemaError> {
         let mut parser = parse::Parser::default();
         for import in imports {
-            let parsed = Json::parse(import.text).and_then(|mut json| parser.file(&mut json));
+            let parsed = Json::parse(&without_comments(import.text))
+                .and_then(|mut json| parser.file(&mut json));
             parsed.map_err(|error| error.in_import(import.name))?;
         }
         let root = parser.file(&mut json)?;

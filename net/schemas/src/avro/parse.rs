@@ -36,7 +36,14 @@ impl Parser {
         let root = self.schema(json, "", 1)?;
         let Some((id, line)) = self.undefined.pop_first() else { return Ok(root) };
         let name = &self.types[id].name;
-        let reason = format!("the type {name} is unknown: define it, or add a reference to it");
+        let reason = match self.types[id].simple_name() {
+            word @ ("array" | "map" | "record" | "enum" | "fixed") => {
+                format!(
+                    r#"{word} needs an object of its own: write "type": {{"type": "{word}", ...}}"#
+                )
+            }
+            _ => format!("the type {name} is unknown: define it, or add a reference to it"),
+        };
         Err(SchemaError::invalid(line, reason))
     }
 

@@ -109,11 +109,17 @@ impl<'a> Comparison<'a> {
             None => self.keywords(reader, written)?,
         };
         for (id, choice) in &written.choices {
-            // The alternatives of `anyOf` may overlap, which `oneOf` forbids.
-            if compatible || (keyword == Some("oneOf") && *choice == "anyOf") {
-                continue;
+            if compatible {
+                break;
             }
             self.check.problems.truncate(known);
+            if keyword == Some("oneOf") && *choice == "anyOf" && self.may_overlap(reader)? {
+                self.fail(
+                    "the writer's anyOf allows a value to match several alternatives, but the \
+                     reader's oneOf does not; keep anyOf",
+                )?;
+                continue;
+            }
             compatible = true;
             for (_, branch) in self.writer.nodes[*id].each(choice) {
                 self.check.steps.spend(written.nodes.len())?;
@@ -133,7 +139,7 @@ impl<'a> Comparison<'a> {
             let case = Written { types: *bit, ..written.clone() };
             let (mut is_accepted, mut closest) = (false, Vec::new());
             for (_, branch) in reader.each(keyword) {
-                if self.types_read(branch)? & bit == 0 {
+                if self.types_read(branch, 1)? & bit == 0 {
                     continue;
                 }
                 is_accepted = self.reads(branch, &case)?;
@@ -154,10 +160,23 @@ impl<'a> Comparison<'a> {
         Ok(true)
     }
 
-    fn types_read(&mut self, id: usize) -> Result<u8, Exceeded> {
+    /// Whether two alternatives of the reader's `oneOf` share a type.
+    fn may_overlap(&mut self, reader: &Node) -> Verdict {
+        let (mut seen, mut shared) = (0, 0);
+        for (_, branch) in reader.each("oneOf") {
+            let types = self.types_read(branch, 1)?;
+            shared |= seen & types;
+            seen |= types;
+        }
+        Ok(shared != 0)
+    }
+
+    /// The types that a node of the reader may accept. It follows references for a few levels.
+    fn types_read(&mut self, id: usize, level: usize) -> Result<u8, Exceeded> {
         let node = &self.reader.nodes[id];
         self.check.steps.spend(node.weight)?;
-        Ok(types_of(node))
+        let mut members = node.each("allOf").take_while(|_| level < 4);
+        members.try_fold(types_of(node), |all, (_, id)| Ok(all & self.types_read(id, level + 1)?))
     }
 
     /// Whether a node of the reader and one of the writer are the same schema.

@@ -172,7 +172,7 @@ impl<'a> Builder<'a, '_> {
                     self.check_strings(name, value)?;
                 }
                 if let ("pattern", Some(pattern)) = (name, value.as_str()) {
-                    self.graph.patterns.add(pattern, &self.place.inner(value))?;
+                    self.graph.patterns.add(pattern, false, &self.place.inner(value))?;
                 }
                 self.node.assertions.insert(name.to_string(), value.to_serde());
                 Ok(())
@@ -208,7 +208,7 @@ impl<'a> Builder<'a, '_> {
     fn child(&mut self, keyword: &'static str, key: &str, json: &'a Json) -> Built<()> {
         let place = self.place.inner(json);
         if keyword == "patternProperties" {
-            self.graph.patterns.add(key, &place)?;
+            self.graph.patterns.add(key, true, &place)?;
         }
         let id = self.graph.enqueue(place, self.depth + 1)?;
         self.node.children.entry(keyword).or_default().insert(key.to_string(), id);

@@ -8,11 +8,12 @@
 use std::cmp::Ordering::{self, Greater, Less};
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 use super::compatibility::{Comparison, Written};
 use super::{Node, ANYTHING, NOTHING};
 use crate::check::{Checker, Verdict};
+use crate::logical::parse_decimal;
 
 const NULL: u8 = 1;
 const BOOLEAN: u8 = 2;
@@ -273,9 +274,8 @@ fn implies(writer: &Node, keyword: &str, read: &Value) -> bool {
         "minLength" | "minItems" | "minProperties" => within(keyword, Less) || *read == 0,
         "uniqueItems" => *read == false || own == Some(read),
         "multipleOf" => {
-            let factors = own.and_then(Value::as_f64).zip(read.as_f64());
-            factors
-                .is_some_and(|(written, read)| written >= read && (written / read).fract() == 0.0)
+            let factors = own.and_then(Value::as_number).zip(read.as_number());
+            own == Some(read) || factors.is_some_and(|(written, read)| is_multiple(written, read))
         }
         "dependentRequired" => read.as_object().into_iter().flatten().all(|(name, required)| {
             let known: BTreeSet<_> = strings(own.and_then(|it| it.get(name))).collect();
@@ -283,6 +283,14 @@ fn implies(writer: &Node, keyword: &str, read: &Value) -> bool {
         }),
         _ => own == Some(read),
     }
+}
+
+/// Divides the numbers as the decimals that they were written as.
+pub(super) fn is_multiple(number: &Number, factor: &Number) -> bool {
+    let plain = factor.as_f64().unwrap_or_default().to_string();
+    let scale = plain.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    let scaled = |it: &Number| i128::try_from(parse_decimal(&it.to_string(), 38, scale)?).ok();
+    scaled(number).zip(scaled(factor)).is_some_and(|(it, factor)| it.checked_rem(factor) == Some(0))
 }
 
 fn compare(left: &Value, right: &Value) -> Option<Ordering> {

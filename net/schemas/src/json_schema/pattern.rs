@@ -15,9 +15,9 @@ use crate::SchemaError;
 
 const PATTERN_MAX_BYTES: usize = 4096;
 const COMPILED_MAX_BYTES: usize = 1 << 20;
-/// For all uses together, because boon compiles a pattern again for each.
+/// For all patterns together.
 const TOTAL_MAX_BYTES: usize = 32 << 20;
-/// The least that a use is charged.
+/// The least that a compilation is charged.
 const USE_BYTES: usize = 10_000;
 
 #[derive(Default)]
@@ -28,7 +28,17 @@ pub(super) struct Patterns {
 }
 
 impl Patterns {
-    pub(super) fn add(&mut self, pattern: &str, place: &Place) -> Result<(), SchemaError> {
+    /// All uses of a `pattern` share one compilation, but boon compiles a key of
+    /// `patternProperties` again for each.
+    pub(super) fn add(
+        &mut self,
+        pattern: &str,
+        is_key: bool,
+        place: &Place,
+    ) -> Result<(), SchemaError> {
+        if !is_key && self.compiled.contains_key(pattern) {
+            return Ok(());
+        }
         at_most(pattern.len(), PATTERN_MAX_BYTES, "bytes in a pattern")?;
         // A Unicode class has up to a thousand ranges, even where it is never compiled.
         let classes = pattern.matches("\\p").count() + pattern.matches("\\P").count();

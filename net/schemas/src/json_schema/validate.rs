@@ -4,10 +4,14 @@
 //! first goes through a dry run that visits every subschema that boon might, and counts the steps.
 //! `format` is an annotation, as in draft 2020-12.
 
-use boon::{CompileError, Compiler, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError};
+use boon::{
+    CompileError, Compiler, ErrorKind, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError,
+};
+use indexmap::IndexSet;
 use serde_json::{json, Map, Value};
 
 use super::graph::{keyword, Graph, Shape};
+use super::keywords::is_multiple;
 use super::pattern::Patterns;
 use super::{JsonSchema, Node, ANYTHING, NOTHING};
 use crate::json::{self, Json};
@@ -25,9 +29,13 @@ pub(super) struct Compiled {
 }
 
 pub(super) fn compile(graph: &Graph) -> Result<Compiled, SchemaError> {
-    let nodes = graph.nodes.iter().map(|node| flatten(node, &graph.patterns));
+    let mut shared = IndexSet::new();
+    let nodes = graph.nodes.iter().map(|node| flatten(node, &graph.patterns, &mut shared));
     let mut nodes: Map<_, _> = nodes.enumerate().map(|(id, node)| (id.to_string(), node)).collect();
     nodes.insert(NOTHING.to_string(), false.into());
+    nodes.extend(
+        shared.iter().enumerate().map(|(at, it)| (format!("p{at}"), json!({ "pattern": it }))),
+    );
     let (mut compiler, mut schemas) = (Compiler::new(), Schemas::new());
     // The default loader reads files.
     compiler.use_loader(Box::new(SchemeUrlLoader::new()));
@@ -45,7 +53,8 @@ pub(super) fn compile(graph: &Graph) -> Result<Compiled, SchemaError> {
     Ok(Compiled { schemas, root })
 }
 
-fn flatten(node: &Node, patterns: &Patterns) -> Value {
+/// A `pattern` becomes a reference to its position in `shared`, so that boon compiles it once.
+fn flatten<'a>(node: &Node, patterns: &'a Patterns, shared: &mut IndexSet<&'a str>) -> Value {
     let link = |id: usize| match id {
         ANYTHING | NOTHING => Value::Bool(id == ANYTHING),
         _ => json!({ "$ref": format!("#/$defs/{id}") }),
@@ -67,9 +76,12 @@ fn flatten(node: &Node, patterns: &Patterns) -> Value {
     if node.each("patternProperties").any(|(it, _)| patterns.translated(it).is_none()) {
         flat.insert("additionalProperties".to_string(), true.into());
     }
-    if let Some(pattern) = flat.get_mut("pattern").filter(|it| it.is_string()) {
-        *pattern =
-            pattern.as_str().and_then(|it| patterns.translated(it)).unwrap_or_default().into();
+    if let Some(pattern) = node.assertions.get("pattern").and_then(Value::as_str) {
+        flat.remove("pattern");
+        if let Some(translated) = patterns.translated(pattern) {
+            let position = shared.insert_full(translated).0;
+            flat.insert("$ref".to_string(), format!("#/$defs/p{position}").into());
+        }
     }
     flat.into()
 }
@@ -98,14 +110,33 @@ impl JsonSchema {
     pub(crate) fn validate(&self, json: &Json) -> Result<(), DataError> {
         DryRun { schema: self, steps: Steps::default(), recursion: 0 }.visit(self.root, json, 1)?;
         let value = json.to_serde();
-        self.compiled.schemas.validate(&value, self.compiled.root).map_err(|error| {
-            let cause = deepest(&error);
-            let tokens = cause.instance_location.tokens.iter().rev();
-            tokens.fold(DataError::invalid(&cause.kind), |error, token| match token {
-                boon::InstanceToken::Prop(name) => error.within(name),
-                boon::InstanceToken::Item(position) => error.within(position),
-            })
-        })
+        let Err(mut error) = self.compiled.schemas.validate(&value, self.compiled.root) else {
+            return Ok(());
+        };
+        if !confirm(&mut error) {
+            return Ok(());
+        }
+        let cause = deepest(&error);
+        let tokens = cause.instance_location.tokens.iter().rev();
+        Err(tokens.fold(DataError::invalid(&cause.kind), |error, token| match token {
+            boon::InstanceToken::Prop(name) => error.within(name),
+            boon::InstanceToken::Item(position) => error.within(position),
+        }))
+    }
+}
+
+/// boon divides in binary, where 19.99 is no multiple of 0.01. This removes such causes, and
+/// returns whether the error still holds.
+fn confirm(error: &mut ValidationError) -> bool {
+    let before = error.causes.len();
+    error.causes.retain_mut(confirm);
+    let removed = before - error.causes.len();
+    match &error.kind {
+        ErrorKind::MultipleOf { got, want } => !is_multiple(got, want),
+        ErrorKind::AnyOf | ErrorKind::Contains => removed == 0,
+        ErrorKind::OneOf(None) => removed != 1,
+        ErrorKind::MinContains { got, want } => got.len() + removed < *want,
+        _ => removed == 0 || removed < before,
     }
 }
 

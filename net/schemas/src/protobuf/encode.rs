@@ -2,22 +2,20 @@
 //!
 //! It accepts what `decode` prints, and the other forms of Protobuf's JSON mapping: names in camel
 //! case, integers in strings, enums as numbers, and null for a field that is not set.
-//! An unknown field, a missing required field, and two fields of one oneof are errors.
+//! An unknown field, a missing required field, and a field, key or oneof set twice are errors.
+//! The bytes are written here, in the order of field numbers and map keys, because prost-reflect
+//! writes maps in random order and drops the sign of -0.0.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::{BASE64URL_NOPAD, BASE64_NOPAD};
-use prost_reflect::prost::Message;
-use prost_reflect::{
-    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value,
-};
+use prost_reflect::prost::encoding::{encode_key, WireType};
+use prost_reflect::{Kind, MessageDescriptor, Syntax};
 
-use super::print::type_name;
+use super::scalar::{self, parse_time, sized, varint};
 use super::{wire, Protobuf, WellKnown};
-use crate::json::{self, Json};
+use crate::error::choices;
+use crate::json::{Json, Value};
 use crate::limits::{check_depth, Steps};
-use crate::logical::{parse_decimal, Time, SECOND_NS};
-use crate::output::parse_float;
 use crate::DataError;
 
 type Converted<T> = Result<T, DataError>;
@@ -30,7 +28,7 @@ impl Protobuf {
             )
         })?;
         let message = Encoder(Steps::default()).message(&descriptor, json, 1)?;
-        Ok([wire::write_indexes(&descriptor), message.encode_to_vec()].concat())
+        Ok([wire::write_indexes(&descriptor), message].concat())
     }
 
     fn find_message(&self, name: Option<&str>) -> Option<MessageDescriptor> {
@@ -42,195 +40,188 @@ impl Protobuf {
     }
 }
 
+/// What fields and extensions have in common.
+struct Field {
+    number: u32,
+    kind: Kind,
+    is_list: bool,
+    is_map: bool,
+    is_packed: bool,
+    is_group: bool,
+    has_presence: bool,
+}
+
+/// The library has no public trait for the two kinds of descriptors.
+macro_rules! field {
+    ($descriptor:ident) => {
+        Field {
+            number: $descriptor.number(),
+            kind: $descriptor.kind(),
+            is_list: $descriptor.is_list(),
+            is_map: $descriptor.is_map(),
+            // The library's `is_packed` misses the option in a file that was parsed from text.
+            is_packed: $descriptor.kind().wire_type() != WireType::LengthDelimited
+                && ($descriptor.field_descriptor_proto().options.as_ref().and_then(|it| it.packed))
+                    .unwrap_or($descriptor.parent_file().syntax() == Syntax::Proto3),
+            is_group: $descriptor.is_group(),
+            has_presence: $descriptor.supports_presence(),
+        }
+    };
+}
+
 struct Encoder(Steps);
 
 impl Encoder {
     fn message(
         &mut self,
-        descriptor: &MessageDescriptor,
+        message: &MessageDescriptor,
         json: &Json,
         depth: usize,
-    ) -> Converted<DynamicMessage> {
+    ) -> Converted<Vec<u8>> {
         check_depth(depth)?;
-        self.0.spend(4 + descriptor.fields().len() / 32)?;
-        let mut message = DynamicMessage::new(descriptor.clone());
-        let only = match (WellKnown::of(descriptor), &json.value) {
+        self.0.spend(4 + message.fields().len() / 32)?;
+        let only = match (WellKnown::of(message), &json.value) {
             (Some(WellKnown::Wrapper), _) => 1,
-            (Some(WellKnown::Value), json::Value::Null) => {
-                set(&mut message, 1, Value::EnumNumber(0))?;
-                return Ok(message);
-            }
-            (Some(WellKnown::Value), json::Value::Number(_)) => 2,
-            (Some(WellKnown::Value), json::Value::String(_)) => 3,
-            (Some(WellKnown::Value), json::Value::Bool(_)) => 4,
-            (Some(WellKnown::Value), json::Value::Object(_)) => 5,
-            (Some(WellKnown::Value), json::Value::Array(_)) => 6,
-            (Some(time), json::Value::String(_)) => {
+            (Some(WellKnown::Value), Value::Null) => return Ok(keyed(1, WireType::Varint, &[0])),
+            (Some(WellKnown::Value), Value::Number(_)) => 2,
+            (Some(WellKnown::Value), Value::String(_)) => 3,
+            (Some(WellKnown::Value), Value::Bool(_)) => 4,
+            (Some(WellKnown::Value), Value::Object(_)) => 5,
+            (Some(WellKnown::Value), Value::Array(_)) => 6,
+            (Some(time), Value::String(_)) => {
                 let (seconds, nanos) = parse_time(time, json)?;
-                set(&mut message, 1, Value::I64(seconds))?;
-                set(&mut message, 2, Value::I32(nanos))?;
-                return Ok(message);
+                let parts = [(1, seconds), (2, nanos.into())].into_iter().filter(|it| it.1 != 0);
+                return Ok(parts
+                    .flat_map(|it| keyed(it.0, WireType::Varint, &varint(it.1)))
+                    .collect());
             }
             _ => return self.members(message, json, depth),
         };
-        if let Some(field) = descriptor.get_field(only) {
-            set(&mut message, only, self.field(&field, json, depth)?)?;
-        }
-        Ok(message)
+        message.get_field(only).map_or(Ok(Vec::new()), |it| self.field(&field!(it), json, depth))
     }
 
     fn members(
         &mut self,
-        mut message: DynamicMessage,
+        message: &MessageDescriptor,
         json: &Json,
         depth: usize,
-    ) -> Converted<DynamicMessage> {
-        let descriptor = message.descriptor();
-        let mut oneofs = BTreeSet::new();
+    ) -> Converted<Vec<u8>> {
+        let known = || choices(message.fields().map(|it| it.name().to_string()));
+        let members = json.as_object();
+        let members =
+            members.ok_or_else(|| json.mismatch(&format!("an object with {}", known())))?;
+        let (mut fields, mut oneofs) = (BTreeMap::new(), BTreeSet::new());
+        for (name, json) in members {
+            let invalid = |reason: String| DataError::invalid(reason).within(name);
+            let declared = message.get_field_by_name(name).or(message.get_field_by_json_name(name));
+            let field = match &declared {
+                Some(declared) => field!(declared),
+                None => {
+                    self.0.spend(message.extensions().len() / 32)?;
+                    let extension = message.get_extension_by_json_name(name).map(|it| field!(it));
+                    extension.ok_or_else(|| {
+                        invalid(format!("the schema has no such field, only {}", known()))
+                    })?
+                }
+            };
+            let takes_null =
+                field.kind.as_message().and_then(WellKnown::of) == Some(WellKnown::Value);
+            if matches!(json.value, Value::Null) && (!takes_null || field.is_list) {
+                continue;
+            }
+            if fields.contains_key(&field.number) {
+                return Err(invalid("the field is already set under its other name".to_string()));
+            }
+            let oneof = declared.and_then(|it| it.containing_oneof());
+            if let Some(oneof) = oneof.filter(|it| !oneofs.insert(it.name().to_string())) {
+                return Err(invalid(format!("the oneof {} is already set", oneof.name())));
+            }
+            let bytes = self.field(&field, json, depth).map_err(|error| error.within(name))?;
+            fields.insert(field.number, bytes);
+        }
+        match message.fields().find(|it| it.is_required() && !fields.contains_key(&it.number())) {
+            Some(it) => Err(DataError::invalid("the required field is missing").within(it.name())),
+            None => Ok(fields.into_values().collect::<Vec<_>>().concat()),
+        }
+    }
+
+    fn field(&mut self, field: &Field, json: &Json, depth: usize) -> Converted<Vec<u8>> {
+        if let Some(entry) = field.kind.as_message().filter(|_| field.is_map) {
+            return self.map(field.number, entry, json, depth);
+        }
+        if !field.is_list {
+            let value = self.value(field, json, depth)?;
+            let is_omitted = !field.has_presence && value.iter().all(|byte| *byte == 0);
+            return Ok(if is_omitted { Vec::new() } else { field.keyed(&value) });
+        }
+        let items = json.as_array().ok_or_else(|| json.mismatch("an array"))?;
+        let mut bytes = Vec::new();
+        for (position, item) in items.iter().enumerate() {
+            let value = self.value(field, item, depth).map_err(|error| error.within(position))?;
+            bytes.extend(if field.is_packed { value } else { field.keyed(&value) });
+        }
+        if field.is_packed && !items.is_empty() {
+            bytes = keyed(field.number, WireType::LengthDelimited, &sized(&bytes));
+        }
+        Ok(bytes)
+    }
+
+    /// An entry has its key and value even if they are zero, as in Google's libraries.
+    fn map(
+        &mut self,
+        number: u32,
+        entry: &MessageDescriptor,
+        json: &Json,
+        depth: usize,
+    ) -> Converted<Vec<u8>> {
+        let [keys, values] =
+            [entry.map_entry_key_field(), entry.map_entry_value_field()].map(|it| field!(it));
+        let mut entries = BTreeMap::new();
         for (name, json) in json.as_object().ok_or_else(|| json.mismatch("an object"))? {
-            let member = self.member(&mut message, name, json, &mut oneofs, depth);
-            member.map_err(|error| error.within(name))?;
+            let key = match (&keys.kind, name.parse()) {
+                (Kind::Bool, Ok(value)) => Value::Bool(value),
+                _ => Value::String(name.clone()),
+            };
+            let key = Json { line: json.line, value: key };
+            let order =
+                scalar::integer::<i128>(&key).filter(|_| keys.kind != Kind::String).ok_or(name);
+            let key = self.value(&keys, &key, depth).map_err(|error| error.within(name))?;
+            let value = self.value(&values, json, depth + 1).map_err(|error| error.within(name))?;
+            let both = sized(&[keys.keyed(&key), values.keyed(&value)].concat());
+            if entries.insert(order, keyed(number, WireType::LengthDelimited, &both)).is_some() {
+                return Err(DataError::invalid("the map already has this key").within(name));
+            }
         }
-        if let Some(field) =
-            descriptor.fields().find(|it| it.is_required() && !message.has_field(it))
-        {
-            return Err(DataError::invalid("the required field is missing").within(field.name()));
-        }
-        Ok(message)
+        Ok(entries.into_values().collect::<Vec<_>>().concat())
     }
 
-    fn member(
-        &mut self,
-        message: &mut DynamicMessage,
-        name: &str,
-        json: &Json,
-        oneofs: &mut BTreeSet<String>,
-        depth: usize,
-    ) -> Converted<()> {
-        let descriptor = message.descriptor();
-        let field = descriptor.get_field_by_name(name).or(descriptor.get_field_by_json_name(name));
-        let Some(field) = field else {
-            self.0.spend(descriptor.extensions().len() / 32)?;
-            let extension = descriptor.get_extension_by_json_name(name);
-            let extension =
-                extension.ok_or_else(|| DataError::invalid("the schema has no such field"))?;
-            let value = self.values(
-                &extension.kind(),
-                extension.is_list(),
-                extension.is_map(),
-                json,
-                depth,
-            )?;
-            *message.get_extension_mut(&extension) = value;
-            return Ok(());
+    /// One value without its key.
+    fn value(&mut self, field: &Field, json: &Json, depth: usize) -> Converted<Vec<u8>> {
+        let Kind::Message(message) = &field.kind else {
+            let bytes = scalar::encode(&field.kind, json);
+            return bytes.ok_or_else(|| json.mismatch(&scalar::expected(&field.kind)));
         };
-        let takes_null =
-            field.kind().as_message().and_then(WellKnown::of) == Some(WellKnown::Value);
-        if matches!(json.value, json::Value::Null) && (!takes_null || field.is_list()) {
-            return Ok(());
-        }
-        if let Some(oneof) = field.containing_oneof().filter(|it| !oneofs.insert(it.name().into()))
-        {
-            return Err(DataError::invalid(format_args!(
-                "the oneof {} is already set",
-                oneof.name()
-            )));
-        }
-        set(message, field.number(), self.field(&field, json, depth)?)
-    }
-
-    fn field(&mut self, field: &FieldDescriptor, json: &Json, depth: usize) -> Converted<Value> {
-        self.values(&field.kind(), field.is_list(), field.is_map(), json, depth)
-    }
-
-    fn values(
-        &mut self,
-        kind: &Kind,
-        is_list: bool,
-        is_map: bool,
-        json: &Json,
-        depth: usize,
-    ) -> Converted<Value> {
-        if let Some(entry) = kind.as_message().filter(|_| is_map) {
-            let (keys, values) = (entry.map_entry_key_field(), entry.map_entry_value_field());
-            let entries = json.as_object().ok_or_else(|| json.mismatch("an object"))?;
-            let entries = entries.iter().map(|(name, json)| {
-                let value = match (keys.kind(), name.parse()) {
-                    (Kind::Bool, Ok(value)) => json::Value::Bool(value),
-                    _ => json::Value::String(name.clone()),
-                };
-                let key = scalar(&keys.kind(), &Json { line: json.line, value });
-                let key = key.and_then(Value::into_map_key);
-                let key = key.ok_or_else(|| DataError::invalid("the key has the wrong type"));
-                let entry =
-                    key.and_then(|key| Ok((key, self.value(&values.kind(), json, depth + 1)?)));
-                entry.map_err(|error| error.within(name))
-            });
-            return entries.collect::<Result<_, _>>().map(Value::Map);
-        }
-        if !is_list {
-            return self.value(kind, json, depth);
-        }
-        let items = json.as_array().ok_or_else(|| json.mismatch("an array"))?.iter().enumerate();
-        let items =
-            items.map(|(at, item)| self.value(kind, item, depth).map_err(|it| it.within(at)));
-        items.collect::<Result<_, _>>().map(Value::List)
-    }
-
-    fn value(&mut self, kind: &Kind, json: &Json, depth: usize) -> Converted<Value> {
-        // Each enclosing message measures the value again while it is encoded.
-        self.0.spend(depth / 8)?;
-        match kind {
-            Kind::Message(message) => self.message(message, json, depth + 1).map(Value::Message),
-            _ => scalar(kind, json)
-                .ok_or_else(|| json.mismatch(type_name(kind).trim_start_matches('.'))),
-        }
+        let bytes = self.message(message, json, depth + 1)?;
+        // Each enclosing message copies the bytes again.
+        self.0.spend(bytes.len() / 512)?;
+        Ok(if field.is_group { bytes } else { sized(&bytes) })
     }
 }
 
-fn set(message: &mut DynamicMessage, number: u32, value: Value) -> Converted<()> {
-    message.try_set_field_by_number(number, value).map_err(DataError::invalid)
+impl Field {
+    fn keyed(&self, value: &[u8]) -> Vec<u8> {
+        if !self.is_group {
+            return keyed(self.number, self.kind.wire_type(), value);
+        }
+        let mut bytes = keyed(self.number, WireType::StartGroup, value);
+        encode_key(self.number, WireType::EndGroup, &mut bytes);
+        bytes
+    }
 }
 
-fn scalar(kind: &Kind, json: &Json) -> Option<Value> {
-    Some(match (kind, &json.value) {
-        (Kind::Bool, json::Value::Bool(value)) => Value::Bool(*value),
-        (Kind::Int32 | Kind::Sint32 | Kind::Sfixed32, _) => {
-            Value::I32(json.as_text()?.parse().ok()?)
-        }
-        (Kind::Int64 | Kind::Sint64 | Kind::Sfixed64, _) => {
-            Value::I64(json.as_text()?.parse().ok()?)
-        }
-        (Kind::Uint32 | Kind::Fixed32, _) => Value::U32(json.as_text()?.parse().ok()?),
-        (Kind::Uint64 | Kind::Fixed64, _) => Value::U64(json.as_text()?.parse().ok()?),
-        (Kind::Float, _) => Value::F32(parse_float(json)?),
-        (Kind::Double, _) => Value::F64(parse_float(json)?),
-        (Kind::String, json::Value::String(text)) => Value::String(text.clone()),
-        (Kind::Bytes, json::Value::String(text)) => {
-            let text = text.trim_end_matches('=').as_bytes();
-            Value::Bytes(
-                BASE64_NOPAD.decode(text).or_else(|_| BASE64URL_NOPAD.decode(text)).ok()?.into(),
-            )
-        }
-        (Kind::Enum(values), json::Value::String(name)) => {
-            Value::EnumNumber(values.get_value_by_name(name)?.number())
-        }
-        (Kind::Enum(_), _) => Value::EnumNumber(json.as_number()?),
-        _ => return None,
-    })
-}
-
-/// The seconds and nanoseconds of a `Timestamp` or `Duration`.
-fn parse_time(well_known: WellKnown, json: &Json) -> Converted<(i64, i32)> {
-    let text = json.as_str().unwrap_or_default();
-    let (parts, expected) = if well_known == WellKnown::Timestamp {
-        let ns = Time::Utc.parse(text);
-        (ns.map(|ns| (ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS))), Time::Utc.example())
-    } else {
-        let ns = text.strip_suffix('s').and_then(|number| parse_decimal(number, 30, 9));
-        let ns = ns.and_then(|ns| i128::try_from(ns).ok());
-        (ns.map(|ns| (ns / SECOND_NS, ns % SECOND_NS)), "a duration like \"1.5s\"")
-    };
-    let parts = parts.and_then(|(seconds, nanos)| Some((seconds.try_into().ok()?, nanos as i32)));
-    parts.ok_or_else(|| json.mismatch(expected))
+fn keyed(number: u32, wire_type: WireType, value: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_key(number, wire_type, &mut bytes);
+    bytes.extend(value);
+    bytes
 }

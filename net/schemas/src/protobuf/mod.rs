@@ -1,6 +1,6 @@
 //! Protobuf schemas: proto2 and proto3, as text or as a descriptor.
 //!
-//! protox-parse parses text, and prost-reflect resolves names and reads and writes the binary
+//! protox-parse parses text, and prost-reflect resolves names and reads the binary
 //! encoding. Both trust their input in places; [`guard`] checks it first.
 //! A descriptor is printed and then parsed like any text, and the fingerprint is a hash of the
 //! printed form. So a file has one identity in whichever form it arrives.
@@ -13,6 +13,7 @@ mod guard;
 mod load;
 mod options;
 mod print;
+mod scalar;
 mod wire;
 
 use data_encoding::BASE64;

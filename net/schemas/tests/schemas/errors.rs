@@ -17,6 +17,8 @@ fn avro() {
     let rows = [
         ("'int',,", "invalid JSON at column"),
         ("'nothing'", "the type nothing is unknown"),
+        ("'array','items':'int'", "array needs an object of its own"),
+        ("/* 'int'", "invalid JSON"),
         ("7", "a type must be"),
         ("['int','int']", "contains int twice"),
         ("[['int']]", "another union"),
@@ -91,6 +93,30 @@ fn an_error_in_an_import_names_it() {
         };
         assert!(reason.starts_with("in the reference other: line 2: "), "{reason}");
     }
+}
+
+#[test]
+fn a_schema_of_another_format_is_told_its_type() {
+    let texts = [
+        (Format::Avro, record("")),
+        (Format::Json, r#"{"type":"object"}"#.to_string()),
+        (Format::Protobuf, format!("// Licence\n{}", proto3(""))),
+    ];
+    for (actual, text) in texts {
+        for format in Format::ALL.into_iter().filter(|it| *it != actual) {
+            let error = Schema::parse(format, &text, &[]).unwrap_err().to_string();
+            assert!(error.ends_with(&format!("(schemaType) to {}", actual.name())), "{error}");
+        }
+    }
+}
+
+#[test]
+fn avro_may_have_comments() {
+    let plain = r#"{"type":"fixed","name":"F","size":1,"doc":"é\"//a/*b*/\\"}"#;
+    let commented = format!("/*/ \"é\n*/{plain} // \"end");
+    assert_eq!(parse(Format::Avro, &commented).text(false), plain);
+    parse_with(Format::Avro, "\"F\"", &[("f", &commented)]);
+    rejects(Format::Avro, &[("/*\n*/ 7", "a type must be")], str::to_string);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod random_avro;
 mod random_json;
 mod random_protobuf;
 mod records;
+mod values;
 mod verdicts;
 
 use schemas::{Format, Import, Schema};

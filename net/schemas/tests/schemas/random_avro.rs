@@ -266,6 +266,7 @@ fn a_compatible_avro_reader_reads_the_writers_records() {
             let json = writer.value(&Type::Named(0), Some(random), 0).to_string();
             let bytes = written.encode(&json, None).expect(&context);
             let decoded = written.decode(&bytes, None).expect(&context);
+            assert_eq!(written.encode(&decoded, None).expect(&context), bytes, "{context}");
             assert_eq!(
                 decoded.parse::<Value>().unwrap(),
                 json.parse::<Value>().unwrap(),

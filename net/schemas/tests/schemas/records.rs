@@ -4,12 +4,12 @@ use schemas::{frame, unframe, Format, Framed, Schema, SchemaId};
 
 use crate::{parse, parse_with, proto3, record};
 
-fn round_trip(schema: &Schema, json: &str) -> String {
+pub(crate) fn round_trip(schema: &Schema, json: &str) -> String {
     let bytes = schema.encode(json, None).unwrap_or_else(|error| panic!("{error}: {json}"));
     schema.decode(&bytes, None).unwrap()
 }
 
-fn rejection(schema: &Schema, json: &str) -> String {
+pub(crate) fn rejection(schema: &Schema, json: &str) -> String {
     schema.encode(json, None).expect_err(json).to_string()
 }
 

@@ -27,6 +27,13 @@ fn avro_fields() {
         // Redpanda's issues 4120 and 16649.
         (r#"{"name":"b","type":["null","int"],"default":null}"#, a, ""),
         (r#"{"name":"b","type":["null","int"]}"#, a, "/b: the reader's field has no default"),
+        (
+            r#"{"name":"b","type":"string","default":null}"#,
+            a,
+            "default is invalid: expected string",
+        ),
+        (r#"{"name":"b","type":"float","default":16777217}"#, a, ""),
+        (r#"{"name":"b","type":"double","default":"1.5"}"#, a, ""),
         (r#"{"name":"b","type":"int","aliases":["a"]}"#, a, ""),
         (r#"{"name":"a","type":"long"}"#, a, ""),
         (a, r#"{"name":"a","type":"long"}"#, "/a: the reader's int cannot read the writer's long"),
@@ -106,6 +113,9 @@ fn json_schema() {
         (r#""properties":{"a":{"type":"string"}}"#, r#""properties":{"a":{},"b":{"type":"null"}}"#);
     let [closed_one, closed_two] =
         [one, two].map(|it| format!(r#"{it},"additionalProperties":false"#));
+    let nullable =
+        r##""anyOf":[{"type":"null"},{"$ref":"#/$defs/s"}],"$defs":{"s":{"type":"string"}}"##;
+    let numbers = r#""anyOf":[{"type":"integer"},{"type":"number"}]"#;
     let list = r##""properties":{"next":{"$ref":"#"},"n":{"maximum":5}}"##;
     let rows: &[(&str, &str, &str)] = &[
         (two, one, "/b: the reader restricts this, but the writer's object is open"),
@@ -128,6 +138,10 @@ fn json_schema() {
         (r#""oneOf":[{"type":"null"},{"type":"string"}]"#, r#""type":["string","null"]"#, ""),
         (r#""type":"string""#, r#""anyOf":[{"type":"null"},{"type":"string"}]"#, "the type null"),
         (r#""pattern":"^(?!a)","title":"new""#, r#""pattern":"^(?!a)","minLength":1"#, ""),
+        (&nullable.replace("anyOf", "oneOf"), nullable, ""),
+        (&numbers.replace("anyOf", "oneOf"), numbers, "several alternatives"),
+        (r#""multipleOf":0.01"#, r#""multipleOf":0.07"#, ""),
+        (r#""multipleOf":0.02"#, r#""multipleOf":0.07"#, "multipleOf"),
         (r#""pattern":"a""#, r#""pattern":"b""#, "pattern"),
         (r#""not":{"const":1}"#, r#""not":{"const":1},"minimum":0"#, ""),
         (r#""not":{"const":1}"#, r#""not":{"const":2}"#, "not differs"),
