@@ -176,17 +176,18 @@ pub(super) async fn copy(
             });
         }
     }
-    for (at, outcome) in send(broker, copies).await? {
-        let status = &mut statuses[at];
-        match outcome {
-            Outcome::Failed(why) => {
-                (status.state, status.problem) = ("failed".to_owned(), Some(shortened(&why)))
-            }
-            Outcome::InUse if status.problem.is_none() => status.state = "moved".to_owned(),
-            Outcome::InUse | Outcome::Taken => {}
-        }
-    }
+    send(broker, copies).await?.into_iter().for_each(|(at, it)| note(&mut statuses[at], it));
     Ok((statuses, failure))
+}
+
+fn note(status: &mut GroupStatus, outcome: Outcome) {
+    match outcome {
+        Outcome::Failed(why) => {
+            (status.state, status.problem) = ("failed".to_owned(), Some(shortened(&why)))
+        }
+        Outcome::InUse if status.problem.is_none() => status.state = "moved".to_owned(),
+        Outcome::InUse | Outcome::Taken => {}
+    }
 }
 
 /// Each copy has a number, which its outcome gets too.
