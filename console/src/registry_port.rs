@@ -5,7 +5,7 @@
 use std::io;
 use std::rc::Rc;
 
-use hyper::header::{HOST, ORIGIN};
+use hyper::header::{HOST, ORIGIN, WWW_AUTHENTICATE};
 use net::http::site::{Page, Site, Visit};
 use net::{Answer, HttpAnswer, HttpRequest, LocalFuture, Request};
 use serde_json::json;
@@ -84,5 +84,10 @@ async fn call(console: Console, mut visit: Visit) -> Result<Reply> {
 fn failed(error: Error) -> Reply {
     let code = if error.status == 403 { 40301 } else { error.status };
     let body = json!({ "error_code": code, "message": error.message });
-    Reply::of(CONTENT_TYPE, body.to_string().into()).failing(&error)
+    let reply = Reply::of(CONTENT_TYPE, body.to_string().into()).failing(&error);
+    match error.status {
+        // Some clients send their password only after this challenge.
+        401 => reply.with_header(WWW_AUTHENTICATE, "Basic realm=\"chronik\""),
+        _ => reply,
+    }
 }

@@ -2,6 +2,7 @@
 
 mod kept;
 mod object_store;
+mod schema_registry;
 mod security;
 
 use rt::IoBackend;
@@ -32,12 +33,14 @@ pub const GOSSIP_PORT: u16 = 7946;
 /// Every option.
 pub static KEYS: &[Key] = &ALL;
 
-const PARTS: [&[Key]; 5] = [BROKER, kept::KEYS, security::KEYS, object_store::KEYS, OPERATIONS];
+const PARTS: [&[Key]; 6] =
+    [BROKER, schema_registry::KEYS, kept::KEYS, security::KEYS, object_store::KEYS, OPERATIONS];
 static ALL: [Key; PARTS[0].len()
     + PARTS[1].len()
     + PARTS[2].len()
     + PARTS[3].len()
-    + PARTS[4].len()] = joined(&PARTS);
+    + PARTS[4].len()
+    + PARTS[5].len()] = joined(&PARTS);
 
 const fn joined<const N: usize>(parts: &[&[Key]]) -> [Key; N] {
     let (mut all, mut place, mut part, mut within) = ([parts[0][0]; N], 0, 0, 0);
@@ -138,24 +141,6 @@ const BROKER: &[Key] = &[
         Default::Unset("the bind address of the Kafka listener"),
         "The IP address that the metrics listener binds.",
         |config, value| config.metrics_addr = Some(value.address()),
-    ),
-    key(
-        Section::Node,
-        "schema_registry_port",
-        Kind::Integer { min: 0, max: 65_535 },
-        Default::Unset("no schema registry"),
-        "The port of the schema registry, usually 8081. It keeps its state in the topic _schemas, \
-         which no other registry may write. It has the admin listener's TLS. 0 selects a free port \
-         and prints it.",
-        |config, value| config.schema_registry_port = Some(value.number()),
-    ),
-    key(
-        Section::Node,
-        "schema_registry_addr",
-        Kind::Address,
-        Default::Unset("the address of the admin listener"),
-        "The IP address that the schema registry binds.",
-        |config, value| config.schema_registry_addr = Some(value.address()),
     ),
     key(
         Section::Node,

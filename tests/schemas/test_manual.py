@@ -42,7 +42,7 @@ class Manual(Case):
         old.register("gap", new_schema())
         records = {kind: client.write(old, kind, kind, order("old")) for kind in ORDERS}
         self.execute(new, IMPORT, OLD=old.url)
-        self.assertEqual(new.call("GET", "/schemas"), versions := old.call("GET", "/schemas"))
+        self.assertEqual(new.call("GET", "/schemas?deleted=true"), versions := old.call("GET", "/schemas?deleted=true"))
         for kind, data in records.items():
             self.assertEqual(client.read(new, kind, kind, data), order("old"))
-        self.assertGreater(new.register("later", new_schema()), max(it["id"] for it in versions))
+        self.assertGreater(new.register("later", new_schema()), max(it["id"] for it in versions) + 1000)

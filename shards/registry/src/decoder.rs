@@ -6,7 +6,7 @@ use std::sync::PoisonError;
 use schemas::{Schema, SchemaId};
 
 use crate::log::follower::Shared;
-use crate::names::Visible;
+use crate::names::{self, Visible};
 use crate::routes::by_id;
 use crate::state::Clue;
 use crate::stored::Digest;
@@ -19,7 +19,8 @@ const PARSED_MAX_BYTES: usize = 8 << 20;
 pub struct Decoder {
     state: Shared,
     visible: Visible,
-    parsed: BTreeMap<Digest, Result<Schema, String>>,
+    /// By context, in which references are resolved, and GUID.
+    parsed: BTreeMap<(String, Digest), Result<Schema, String>>,
     parsed_bytes: usize,
 }
 
@@ -53,9 +54,10 @@ impl Decoder {
             Ok(found) => found,
             Err(error) => return Some(Decoded { schema_id: named, json: Err(error.message) }),
         };
-        let (schema_id, guid) = (Some(version.id), version.schema.guid);
+        let (schema_id, key) =
+            (Some(version.id), (names::split(subject).0.to_owned(), version.schema.guid));
         let bundle =
-            (!self.parsed.contains_key(&guid)).then(|| state.bundle(subject, &version.schema));
+            (!self.parsed.contains_key(&key)).then(|| state.bundle(subject, &version.schema));
         drop(state);
         if let Some(bundle) = bundle {
             if self.is_full() {
@@ -65,10 +67,12 @@ impl Decoder {
             let files =
                 bundle.iter().flat_map(|it| it.imports.iter().map(|it| &it.1).chain([&it.schema]));
             self.parsed_bytes += files.map(|it| it.text.len()).sum::<usize>();
-            self.parsed
-                .insert(guid, bundle.and_then(|it| it.parse()).map_err(|error| error.message));
+            self.parsed.insert(
+                key.clone(),
+                bundle.and_then(|it| it.parse()).map_err(|error| error.message),
+            );
         }
-        let schema = self.parsed[&guid].as_ref().map_err(String::clone);
+        let schema = self.parsed[&key].as_ref().map_err(String::clone);
         let json = schema.and_then(|it| {
             it.decode(framed.payload, framed.indexes).map_err(|error| error.to_string())
         });

@@ -13,7 +13,9 @@ use net::ConnectionContext;
 use rt::Semaphore;
 use serde_json::json;
 use shards::api::{audit, Caller};
+use shards::coordinators::pattern::Pattern;
 use shards::metadata::access::{Operation, Resource, CLUSTER_NAME};
+use shards::metadata::Image;
 use shards::shard::samples::{Labels, Samples};
 use shards::Broker;
 
@@ -147,15 +149,30 @@ impl Service {
         loop {
             let failure = self.catch_up().await.and_then(|_| self.check_topic()).err();
             let failure = failure.filter(|_| !self.broker.keeps_clients_out()).map(|it| it.message);
-            let is_full = self.local.is_full.get()
-                && self.local.follower.counts.get().bytes > self.max_bytes() / 2;
-            let text = failure.or(is_full.then(|| "It has reached schemas_max_bytes".to_owned()));
+            let text = failure.or_else(|| self.risk().map(str::to_owned));
             let text = text.map(|it| {
-                format!("the schema registry of node {node} fails. {}", it.trim_end_matches('.'))
+                format!(
+                    "the schema registry of node {node} needs attention. {}",
+                    it.trim_end_matches('.')
+                )
             });
             *shard.common(Trouble::default).0.lock().unwrap_or_else(PoisonError::into_inner) = text;
             shard.sleep(FOLLOW_INTERVAL).await;
         }
+    }
+
+    /// What is wrong although the topic can be used.
+    fn risk(&self) -> Option<&'static str> {
+        let (broker, image) = (&self.broker, self.broker.image());
+        let topic = image.topic(TOPIC).filter(|_| broker.options().bucket.is_some());
+        if topic.is_some_and(|it| it.configs.get("backup.enable").is_some_and(|it| it == "false")) {
+            return Some(
+                "_schemas has backup.enable=false, so restored records would lack their schemas",
+            );
+        }
+        let is_full = self.local.is_full.get()
+            && self.local.follower.counts.get().bytes > self.max_bytes() / 2;
+        is_full.then_some("It has reached schemas_max_bytes")
     }
 
     async fn catch_up(&self) -> Result<Option<Place>> {
@@ -207,8 +224,14 @@ impl Service {
                 return Ok(outcome.body);
             }
         }
-        self.catch_up().await?;
-        Ok(self.run(route, call).await?.body)
+        let outcome = match (self.catch_up().await, route.kind) {
+            (Ok(_), _) => self.run(route, call).await,
+            (Err(error), Kind::Version) => {
+                self.run(route, Call { freshness: Freshness::Stale, ..call }).await.or(Err(error))
+            }
+            (Err(error), _) => Err(error),
+        };
+        Ok(outcome?.body)
     }
 
     fn authorize(
@@ -235,7 +258,7 @@ impl Service {
 
     async fn run(&self, route: Route, call: Call) -> Result<Outcome> {
         let _turn = match route.kind {
-            Kind::ById | Kind::Read => Some(self.local.reads.acquire(1).await),
+            Kind::ById | Kind::Version | Kind::Read => Some(self.local.reads.acquire(1).await),
             Kind::Check => Some(self.local.checks.acquire(1).await),
             Kind::Change { .. } => None,
         };
@@ -278,6 +301,10 @@ impl Service {
                     entry.confirm();
                     let body = response.get_or_insert(outcome.body).clone();
                     if !outcome.is_partial {
+                        // This node must not serve a deleted schema by its id.
+                        if request.method == "DELETE" {
+                            self.refresh(FOLLOW_INTERVAL).await;
+                        }
                         return Ok(body);
                     }
                 }
@@ -305,6 +332,11 @@ impl Service {
             let text = format!("{TOPIC} is a mirror of link {link}. Change the source's registry, or promote the topic.");
             return Err(Code::NotPermitted.because(text));
         }
+        if let Some(link) = copying_link(&image).filter(|_| image.topic(TOPIC).is_none()) {
+            return Err(Code::NotPermitted.because(format!(
+                "Link {link} may still copy {TOPIC}. If its source has none, add it to the link's --exclude-topics."
+            )));
+        }
         self.check_topic()?;
         let (used, max) = (self.local.follower.counts.get().bytes, self.max_bytes());
         self.local.is_full.set(outcome.growth_bytes > 0 && used + outcome.growth_bytes > max);
@@ -330,4 +362,11 @@ impl Service {
         };
         Err(Code::NotPermitted.because(format!("The topic {TOPIC} {text}.")))
     }
+}
+
+/// A link whose filter selects the topic. It would skip one that was created here, and both would give the same ids.
+fn copying_link(image: &Image) -> Option<&str> {
+    let has = |filter: &str| Pattern::new(filter).is_some_and(|it| it.matches(TOPIC));
+    let mut links = image.links().by_name.iter();
+    links.find(|(_, it)| has(&it.topics) && !has(&it.excluded_topics)).map(|(name, _)| &**name)
 }

@@ -29,6 +29,8 @@ pub(crate) struct State {
     index: BTreeSet<(Clue, Arc<str>, i32)>,
     /// The keys in the log that another registry has spelled differently.
     spellings: BTreeMap<Key, BTreeSet<Bytes>>,
+    /// The versions that CLEAR_SUBJECT has removed, and whose records are still in the log.
+    cleared: BTreeSet<(Arc<str>, i32)>,
     ids: Ids,
     /// The highest id that this node saw before it had to read the log again.
     highest_before: i32,
@@ -98,6 +100,7 @@ impl State {
                 let deleted =
                     Vec::from_iter(deleted.map(|(subject, number, _)| (subject.clone(), number)));
                 deleted.iter().for_each(|(subject, number)| self.remove(subject, *number));
+                self.cleared.extend(deleted);
             }
             (_, Change::Ids(ids)) => {
                 self.ids = Ids { highest: ids.highest.max(self.ids.highest), ..ids }
@@ -136,6 +139,7 @@ impl State {
     }
 
     fn remove(&mut self, subject: &str, number: i32) {
+        self.cleared.remove(&(subject.into(), number));
         let Some((subject, mut versions)) = self.subjects.remove_entry(subject) else { return };
         if let Some(version) = versions.remove(&number) {
             for clue in clues(&subject, &version) {
@@ -181,6 +185,13 @@ impl State {
     pub fn tombstones(&self, key: Key) -> Vec<Record> {
         let others = self.spellings.get(&key).into_iter().flatten().cloned();
         others.chain([key.encode()]).map(|key| (key, None)).collect()
+    }
+
+    /// What must precede a change of a subject's DELETE_SUBJECT record, on which its cleared versions depend.
+    pub fn tombstones_of_cleared(&self, subject: &str) -> Vec<Record> {
+        let all = self.cleared.range((subject.into(), 0)..=(subject.into(), i32::MAX));
+        all.flat_map(|(_, number)| self.tombstones(Key::Schema(subject.to_owned(), *number)))
+            .collect()
     }
 
     /// The settings that apply to a scope.

@@ -76,12 +76,12 @@ impl Stored {
             fingerprint: digest(fields.chronik_fingerprint),
             computed: Mutex::default(),
         };
-        stored.guid = digest(fields.md5).unwrap_or_else(|| stored.digest(""));
+        stored.guid = digest(fields.md5).unwrap_or_else(|| stored.digest(&[]));
         Some(stored)
     }
 
     /// Without `salt`, metadata and rules, this is the GUID that Confluent's registry gives the schema.
-    pub fn digest(&self, salt: &str) -> Digest {
+    pub fn digest(&self, salt: &[u8]) -> Digest {
         let mut md5 = Md5::new_with_prefix(self.text.as_bytes());
         for reference in &self.references {
             md5.update(&reference.name);

@@ -296,7 +296,7 @@ fn a_node_without_a_majority_serves_known_ids_and_says_that_it_fails() {
     });
     [2, 3].into_iter().for_each(|node| cluster.crash(node, rt::sim::CrashKind::Kill));
     cluster.ask(async move |client| {
-        client.shows(1, "/health", "the schema registry of node 1 fails").await;
+        client.shows(1, "/health", "the schema registry of node 1 needs attention").await;
         let status = async |id| {
             client
                 .registry(1, ("GET", &format!("/schemas/ids/{id}")), &Value::Null)

@@ -34,9 +34,9 @@ pub(super) fn subject(call: &Call) -> Result<Outcome> {
     }
     // Compaction keeps only the last such record, so it also covers the versions that an earlier one has deleted.
     let value = json!({ "subject": &**subject, "version": all.keys().next_back() });
-    let (records, summary) =
-        (vec![Key::DeleteSubject(subject.to_string()).with(&value)], counted(&numbers));
-    call.store(&state, Outcome { records, summary, ..response }, 0)
+    let mut records = state.tombstones_of_cleared(subject);
+    records.push(Key::DeleteSubject(subject.to_string()).with(&value));
+    call.store(&state, Outcome { records, summary: counted(&numbers), ..response }, 0)
 }
 
 pub(super) fn version(call: &Call) -> Result<Outcome> {
@@ -92,7 +92,8 @@ fn remove(call: &Call, state: &State, numbers: &[i32], response: Outcome) -> Res
     if state.subjects[call.subject()].len() == now.len() {
         keys.extend([Key::DeleteSubject, Key::Config, Key::Mode].map(|key| key(subject.clone())));
     }
-    let records = keys.into_iter().flat_map(|key| state.tombstones(key)).collect();
+    let mut records = state.tombstones_of_cleared(&subject);
+    records.extend(keys.into_iter().flat_map(|key| state.tombstones(key)));
     call.store(
         state,
         Outcome {

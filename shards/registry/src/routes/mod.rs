@@ -39,6 +39,8 @@ pub(crate) struct Route {
 pub(crate) enum Kind {
     /// It can succeed without catching up.
     ById,
+    /// It can succeed if catching up has failed.
+    Version,
     Read,
     /// It parses schemas.
     Check,
@@ -134,7 +136,9 @@ fn route<'a>(method: &str, segments: &[&'a str]) -> Option<(Route, &'a str, &'a 
         ("GET", ["schemas", "ids", id, "versions"]) => (open(Kind::Read, by_id::versions), "", id),
         ("GET", ["subjects", it, "versions"]) => (read(subjects::versions), it, ""),
         ("GET", ["subjects", it, "metadata"]) => (check(subjects::with_metadata), it, ""),
-        ("GET", ["subjects", it, "versions", version]) => (read(subjects::version), it, version),
+        ("GET", ["subjects", it, "versions", version]) => {
+            (of(Kind::Version, Describe, subjects::version), it, version)
+        }
         ("GET", ["subjects", it, "versions", version, "schema"]) => {
             (read(subjects::text), it, version)
         }

@@ -3,6 +3,7 @@
 //! An id is shared only by schemas with equal fingerprints, references, metadata and rules. Any other schema gets an id
 //! above all that were ever given, or in IMPORT mode one that its context does not have.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use schemas::Schema;
@@ -23,8 +24,18 @@ pub(super) struct Candidate {
     normalizes: bool,
     /// As `normalizes` says.
     fingerprint: Digest,
+    imports: Imports,
     id: Option<i32>,
     number: Option<i32>,
+    /// Only an import heeds it.
+    is_deleted: bool,
+}
+
+/// The name and the GUID of each schema that another one imports.
+type Imports = BTreeMap<String, Digest>;
+
+fn imports_of(bundle: &Bundle) -> Imports {
+    bundle.imports.iter().map(|(name, it)| (name.clone(), it.guid)).collect()
 }
 
 pub(super) fn look_up(call: &Call) -> Result<Outcome> {
@@ -54,7 +65,7 @@ pub(super) fn register(call: &Call) -> Result<Outcome> {
     let number = candidate.number.unwrap_or(next);
     let (id, schema) =
         if is_import { candidate.import(call, number)? } else { candidate.add(call, next)? };
-    let version = Version { id, schema, is_deleted: false };
+    let version = Version { id, schema, is_deleted: is_import && candidate.is_deleted };
     let record = version.to_record(&subject, number);
     if record.1.as_ref().is_some_and(|it| it.len() > RECORD_MAX_BYTES) {
         return Err(
@@ -76,6 +87,7 @@ impl Candidate {
         let mut fields: Fields = call.json()?;
         // Clients send 0 or -1 for what they leave to the registry.
         let (id, number) = (fields.id.filter(|it| *it > 0), fields.version.filter(|it| *it > 0));
+        let is_deleted = fields.deleted == Some(true);
         (fields.md5, fields.chronik_fingerprint) = (None, None);
         let state = call.state();
         let references = fields.references.as_deref_mut().unwrap_or_default();
@@ -106,23 +118,34 @@ impl Candidate {
         let is_import = state.mode(call.subject()) == "IMPORT";
         drop(state);
         let parsed = bundle.parse()?;
-        let Bundle { schema, .. } = bundle;
+        let (imports, schema) = (imports_of(&bundle), bundle.schema);
         let mut stored = Arc::into_inner(schema).expect("nothing else has seen it");
         // An imported text stays as it is, and so keeps its GUID. Only a descriptor has none of these characters.
         if !is_import || normalizes || !stored.text.contains(['{', '"', ';']) {
             stored.text = parsed.text(normalizes).into();
         }
         let fingerprint = parsed.fingerprint(normalizes);
-        (stored.guid, stored.fingerprint) = (stored.digest(""), Some(fingerprint));
-        // One text can be valid in two formats.
-        if call
-            .state()
-            .found_by(Clue::Guid(stored.guid))
-            .any(|(.., it)| !it.schema.is_copy_of(&stored))
-        {
-            stored.guid = stored.digest(&stored.format);
+        (stored.guid, stored.fingerprint) = (stored.digest(&[]), Some(fingerprint));
+        // One text can be valid in two formats, and one reference can mean another schema in another context.
+        let state = call.state();
+        let differs = |(subject, _, it): state::Found<'_>| {
+            !it.schema.is_copy_of(&stored)
+                || !state.bundle(subject, &it.schema).is_ok_and(|it| imports_of(&it) == imports)
+        };
+        if state.found_by(Clue::Guid(stored.guid)).next().is_some_and(differs) {
+            let salt = stored.format.bytes().chain(imports.values().flatten().copied());
+            stored.guid = stored.digest(&Vec::from_iter(salt));
         }
-        Ok(Candidate { stored: Arc::new(stored), parsed, normalizes, fingerprint, id, number })
+        Ok(Candidate {
+            stored: Arc::new(stored),
+            parsed,
+            normalizes,
+            fingerprint,
+            imports,
+            id,
+            number,
+            is_deleted,
+        })
     }
 
     /// The newest version of the subject with this schema, and with the id and the number that the request names.
@@ -143,11 +166,12 @@ impl Candidate {
 
     /// Apart from metadata and rules.
     fn equals(&self, call: &Call, subject: &str, other: &Arc<Stored>) -> bool {
-        let parse = || {
-            let bundle = call.state().bundle(subject, other);
-            bundle.ok()?.parse().ok()
-        };
+        let bundle = || call.state().bundle(subject, other).ok();
+        let parse = || bundle()?.parse().ok();
+        // Of two imports with one name the first counts, so the order of references can matter.
         other.is_comparable(&self.stored)
+            && (other.references == self.stored.references
+                || bundle().is_some_and(|it| imports_of(&it) == self.imports))
             && (other.text == self.stored.text
                 || other.fingerprint_by(self.normalizes, parse) == Some(self.fingerprint))
     }

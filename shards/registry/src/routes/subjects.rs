@@ -6,7 +6,7 @@ use std::sync::Arc;
 use schemas::Format;
 use serde_json::Value;
 
-use super::{described, formatted, text_of, Call, Outcome};
+use super::{described, formatted, text_of, Call, Freshness, Outcome};
 use crate::error::{Code, Result};
 use crate::names::{self, DEFAULT_CONTEXT};
 use crate::records::Version;
@@ -86,7 +86,17 @@ pub(super) fn with_metadata(call: &Call) -> Result<Outcome> {
 }
 
 fn named(call: &Call) -> Result<Value> {
-    formatted(call, |state| call.version(state, call.flag("deleted")))
+    formatted(call, |state| {
+        let found @ (subject, number, _) = call.version(state, call.flag("deleted"))?;
+        // Clients need it to use a known id, and it cannot be replaced while it is referenced.
+        let is_fixed = || {
+            call.target.item == number.to_string()
+                && state.referrers(subject, number).next().is_some()
+        };
+        (call.freshness == Freshness::Current || is_fixed())
+            .then_some(found)
+            .ok_or_else(|| Code::Unavailable.because(""))
+    })
 }
 
 fn is_listed(call: &Call, version: &Version) -> bool {

@@ -260,3 +260,68 @@ fn hidden_subjects_are_in_no_response() {
         assert!(text.contains("open") && !text.contains("secret"), "{path}: {text}");
     }
 }
+
+#[test]
+fn one_text_gets_another_guid_where_its_reference_means_another_schema() {
+    let mut registry = Registry::default();
+    let references = json!({ "references": [{ "name": "In", "subject": "in", "version": 1 }] });
+    let outer = with(avro("Out", json!([{ "name": "a", "type": "In" }])), references);
+    let guids = ["cents", "euros"].map(|it| {
+        registry
+            .register(&format!(":.{it}:in"), avro("In", json!([{ "name": it, "type": "int" }])))
+            .unwrap();
+        registry.call(&format!("POST /subjects/:.{it}:out/versions"), outer.clone()).unwrap()
+            ["guid"]
+            .clone()
+    });
+    assert_ne!(guids[0], guids[1]);
+}
+
+#[test]
+fn an_import_keeps_deleted_versions_and_leaves_a_gap() {
+    let mut registry = Registry::default();
+    assert!(registry.call("PUT /mode/a", json!({ "mode": "IMPORT" })).is_ok());
+    assert_eq!(
+        registry.register("a", with(plain("A"), json!({ "id": 5, "deleted": true }))),
+        Ok(5)
+    );
+    assert_eq!(registry.ask("GET /subjects?deletedOnly=true"), Ok(json!(["a"])));
+    assert_eq!(registry.register("b", with(plain("B"), json!({ "deleted": true }))), Ok(1006));
+    assert_eq!(registry.ask("GET /subjects"), Ok(json!(["b"])));
+}
+
+#[test]
+fn the_order_of_references_counts_only_where_it_changes_an_import() {
+    let mut registry = Registry::default();
+    let reference =
+        |name: &str, version| json!({ "name": name, "subject": name, "version": version });
+    let using = |name, used, references: Value| {
+        with(
+            avro(name, json!([{ "name": "a", "type": used }])),
+            json!({ "references": references }),
+        )
+    };
+    registry.register("Money", avro("Money", json!([{ "name": "cents", "type": "int" }]))).unwrap();
+    registry.register("Money", plain("Money")).unwrap();
+    registry.register("Line", using("Line", "Money", json!([reference("Money", 1)]))).unwrap();
+    for (version, is_shared) in [(1, true), (2, false)] {
+        let (line, money) = (reference("Line", 1), reference("Money", version));
+        let ids =
+            [("a", json!([line, money])), ("b", json!([money, line]))].map(|(subject, all)| {
+                registry
+                    .register(&format!("{subject}{version}"), using("Order", "Line", all))
+                    .unwrap()
+            });
+        assert_eq!(ids[0] == ids[1], is_shared);
+    }
+}
+
+#[test]
+fn versions_that_another_registry_has_cleared_do_not_return() {
+    let mut registry = Registry::default();
+    (1..=3).for_each(|version| foreign(&mut registry, "a", version, version, json!({})));
+    registry.append(Key::DeleteSubject("a".to_owned()).with(&json!({ "version": 3 })));
+    registry.append(Key::ClearSubject("a".to_owned()).with(&json!({})));
+    registry.register("a", plain("A")).unwrap();
+    assert_eq!(registry.ask("DELETE /subjects/a"), Ok(json!([1])));
+}

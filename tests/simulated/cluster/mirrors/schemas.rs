@@ -31,6 +31,16 @@ fn a_registry_moves_through_a_link_and_an_id_keeps_its_schema() {
         assert!(book.register(&target, 3, "New").await.is_err_and(|it| it.contains("42205")));
 
         target.link_order("pause", "").await;
+        let deleted = target.call(1, &requests::delete_topic("_schemas", 10_000, 4), 4).await;
+        assert_eq!(deleted.responses[0].error_code, 0);
+        assert!(book
+            .register(&target, 1, "New")
+            .await
+            .is_err_and(|it| it.contains("may still copy")));
+        target.link_order("resume", "").await;
+        target.caught_up().await;
+
+        target.link_order("pause", "").await;
         target.shard.sleep(Duration::from_secs(2)).await;
         book.give_up(&book.add(&source, 3).await.unwrap());
         target.promote("&force=true").await;
