@@ -48,7 +48,7 @@ pub fn wait_for_highest_level(cluster: &mut Cluster) -> u16 {
 
 #[test]
 fn what_this_build_founds_has_its_highest_level() {
-    assert!(is_at(&Broker::start(), 7));
+    assert!(is_at(&Broker::start(), 8));
     let mut cluster = Cluster::new();
     cluster.begin(&[1, 2]);
     cluster.wait_for(&[1, 2]);
@@ -62,7 +62,7 @@ fn what_this_build_founds_has_its_highest_level() {
     assert!(is_at(cluster.node(1), 0), "the third listed node may run an older release");
     cluster.begin(&[3]);
     cluster.wait_for(&[3]);
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 7)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 8)));
 }
 
 #[test]
@@ -71,12 +71,12 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     let address = cluster.address(1);
     let shows = |part: &str| cluster_command(&address, &["status"]).1.contains(part);
     eventually("all are shown", || shows("format level 0; all nodes support level 8"));
-    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-7\n")));
+    assert!(shows(concat!(env!("CARGO_PKG_VERSION"), "    0-8\n")));
     let refuses = |arguments: &[&str], reason: &str| {
         let (is_done, said) = cluster_command(&address, &[&["upgrade"], arguments].concat());
         assert!(!is_done && said.contains(reason), "{said}");
     };
-    refuses(&["--level=8"], "supports format levels up to 7, not 8");
+    refuses(&["--level=9"], "supports format levels up to 8, not 9");
     let (is_done, said) = cluster_command(&address, &["upgrade", "--dry-run"]);
     assert!(is_done && said.contains("level 1: ") && said.contains("is final"), "{said}");
     cluster.node(3).terminate();
@@ -88,7 +88,7 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     eventually("it is raised", || {
         cluster_command(&address, &["upgrade"]).1.contains("level 8 now")
     });
-    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 7)));
+    eventually("all have the level", || (1..=3).all(|node| is_at(cluster.node(node), 8)));
     assert_eq!(
         cluster_command(&address, &["upgrade"]).1,
         "the cluster is at format level 8 already\n"
@@ -133,7 +133,7 @@ fn kafkas_tools_see_and_raise_the_level() {
         (nodes.ask(2, &request, |_| 0).error_code, finalized())
     };
     assert_eq!(update(&[("chronik.version", 1)], true), (0, None));
-    assert_eq!(update(&[("chronik.version", 8)], false), (95, None));
+    assert_eq!(update(&[("chronik.version", 9)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1), ("group.version", 9)], false), (95, None));
     assert_eq!(update(&[("chronik.version", 1)], false), (0, Some(1)));
     assert_eq!(update(&[("chronik.version", 0)], false), (95, Some(1)));
@@ -167,7 +167,7 @@ fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
         (22, &[0; 8], "needs format level 2"),
         (200, &[], "unknown kind 200"),
         (24, &[4; 9], "needs format level 4"),
-        (17, &[8, 0], "format level 8"),
+        (17, &[9, 0], "format level 9"),
         (17, &[1, 0], "node 3 does not answer"),
         (9, &[99, 0], "feature level 99"),
     ];
