@@ -34,7 +34,7 @@ pub const GOSSIP_PORT: u16 = 7946;
 pub static KEYS: &[Key] = &ALL;
 
 const PARTS: [&[Key]; 6] =
-    [BROKER, schema_registry::KEYS, kept::KEYS, security::KEYS, object_store::KEYS, OPERATIONS];
+    [BROKER, kept::KEYS, security::KEYS, object_store::KEYS, OPERATIONS, schema_registry::KEYS];
 static ALL: [Key; PARTS[0].len()
     + PARTS[1].len()
     + PARTS[2].len()

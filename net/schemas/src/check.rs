@@ -105,7 +105,7 @@ impl<Pair> Check<Pair> {
             Ok(true) => Vec::new(),
             Ok(false) if self.problems.is_empty() => vec!["/: the schemas differ".to_string()],
             Ok(false) => self.problems,
-            Err(Exceeded(why)) => vec![format!("/: the schemas are too complex to compare: {why}")],
+            Err(Exceeded(why)) => vec![format!("/: the schemas are too complex to compare: {why}; split the subject, or use the level NONE")],
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::config::value::Kind;
 
 pub const KEYS: &[Key] = &[
     key(
-        Section::Node,
+        Section::Operations,
         "schema_registry_port",
         Kind::Integer { min: 0, max: 65_535 },
         Default::Unset("no schema registry"),
@@ -16,7 +16,7 @@ pub const KEYS: &[Key] = &[
         |config, value| config.schema_registry_port = Some(value.number()),
     ),
     key(
-        Section::Node,
+        Section::Operations,
         "schema_registry_addr",
         Kind::Address,
         Default::Unset("the address of the admin listener"),

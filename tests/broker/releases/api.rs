@@ -52,8 +52,9 @@ impl Api {
     /// Every GET returns the fields that the file requires. The node has the workload's data.
     pub fn assert_served(&self) {
         for (path, operations) in pairs(&self.file["paths"]) {
-            // Only a node without a cluster responds to the latter.
-            if operations["get"].is_null() || path == "/waiting" {
+            // These need a node without a cluster, or one with a schema registry.
+            let needs_other_node = path == "/waiting" || path.starts_with("/subjects");
+            if operations["get"].is_null() || needs_other_node {
                 continue;
             }
             let name = if path.starts_with("/groups") { "consumer" } else { "orders" };

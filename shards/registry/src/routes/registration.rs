@@ -75,10 +75,12 @@ pub(super) fn register(call: &Call) -> Result<Outcome> {
     let (summary, growth_bytes) =
         (format!("version {number}, id {id}"), state::size_bytes(&subject, &version.schema));
     let response = Outcome::of(described((&subject, number, &version)))?;
+    // The other registry may have given higher ids than are imported.
+    let highest = id.saturating_add(if is_import { state::ID_GAP } else { 0 });
     call.store(
         &call.state(),
         Outcome { records: vec![record], summary, growth_bytes, ..response },
-        id,
+        highest,
     )
 }
 
