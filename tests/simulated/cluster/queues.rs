@@ -44,6 +44,15 @@ struct Ledger {
     /// Acceptances and rejections that a broker has confirmed, with the order in which that happened.
     confirmed: BTreeMap<Place, usize>,
     is_draining: bool,
+    /// The nodes that were dead for good when the drain began. Their timeouts would use up [`PROGRESS_LIMIT`].
+    dead: Vec<usize>,
+}
+
+impl Ledger {
+    fn random_node(&self, client: &ClusterClient) -> usize {
+        let mut nodes = std::iter::repeat_with(|| client.random_node());
+        nodes.find(|node| !self.dead.contains(node)).expect("the nodes repeat")
+    }
 }
 
 pub struct Workers(Rc<RefCell<Ledger>>);
@@ -87,15 +96,18 @@ impl Workers {
     /// To be called when the faults have ended and nothing is produced any more.
     pub fn drain(&self, stage: &Stage) -> Result<(), String> {
         self.0.borrow_mut().is_draining = true;
+        self.0.borrow_mut().dead =
+            (1..=stage.nodes).filter(|node| stage.cluster.is_dead(*node)).collect();
         let ledger = self.0.clone();
         let outcome = stage.cluster.job(async move |client| {
             let (mut deadline, mut lags) = (client.shard.now() + PROGRESS_LIMIT, Vec::new());
+            let node = || ledger.borrow().random_node(&client);
             while client.shard.now() < deadline {
-                if let Some(new) = lags_of(&client).await.ok().filter(|it| *it != lags) {
+                if let Some(new) = lags_of(&client, node()).await.ok().filter(|it| *it != lags) {
                     (deadline, lags) = (client.shard.now() + PROGRESS_LIMIT, new);
                 }
                 if lags.len() == PARTITIONS && lags.iter().all(|(_, lag)| *lag == 0) {
-                    if let Ok(letters) = dead_letters(&client).await {
+                    if let Ok(letters) = dead_letters(&client, node()).await {
                         return check(&ledger.borrow(), &lags, &letters);
                     }
                 }
@@ -118,21 +130,20 @@ fn check(ledger: &Ledger, starts: &[(i64, i64)], letters: &BTreeSet<Place>) -> R
     }
 }
 
-async fn coordinator(client: &ClusterClient) -> Result<usize, Broken> {
-    let found =
-        client.ask(client.random_node(), &super::client::coordinator_request(GROUP), 4).await?;
+async fn coordinator(client: &ClusterClient, asked: usize) -> Result<usize, Broken> {
+    let found = client.ask(asked, &super::client::coordinator_request(GROUP), 4).await?;
     usize::try_from(found.coordinators[0].node_id.0).or(Err(Broken))
 }
 
 /// The start offset and the lag of each partition.
-async fn lags_of(client: &ClusterClient) -> Result<Vec<(i64, i64)>, Broken> {
+async fn lags_of(client: &ClusterClient, asked: usize) -> Result<Vec<(i64, i64)>, Broken> {
     Ok(share::lags(
-        &client.ask(coordinator(client).await?, &share::describe_offsets(GROUP), 1).await?,
+        &client.ask(coordinator(client, asked).await?, &share::describe_offsets(GROUP), 1).await?,
     ))
 }
 
-async fn dead_letters(client: &ClusterClient) -> Result<BTreeSet<Place>, Broken> {
-    let shown = client.ask(client.random_node(), &requests::metadata(&[LETTERS]), 12).await?;
+async fn dead_letters(client: &ClusterClient, asked: usize) -> Result<BTreeSet<Place>, Broken> {
+    let shown = client.ask(asked, &requests::metadata(&[LETTERS]), 12).await?;
     let leader = usize::try_from(shown.topics[0].partitions.first().ok_or(Broken)?.leader_id.0)
         .or(Err(Broken))?;
     let (mut letters, mut offset) = (BTreeSet::new(), 0);
@@ -184,14 +195,15 @@ impl Worker {
     /// nodes lead, and keeps asking a leader that was replaced.
     async fn session(&self) -> Result<(), Broken> {
         let (client, shard) = (&self.client, &self.client.shard);
+        let node = || self.ledger.borrow().random_node(client);
         client
-            .ask(coordinator(client).await?, &share::heartbeat(GROUP, &self.name, 0, TOPIC), 1)
+            .ask(
+                coordinator(client, node()).await?,
+                &share::heartbeat(GROUP, &self.name, 0, TOPIC),
+                1,
+            )
             .await?;
-        let topic = client
-            .ask(client.random_node(), &requests::metadata(&[TOPIC]), 12)
-            .await?
-            .topics
-            .remove(0);
+        let topic = client.ask(node(), &requests::metadata(&[TOPIC]), 12).await?.topics.remove(0);
         let partition = topic.partitions.get(shard.random() as usize % PARTITIONS).ok_or(Broken)?;
         let mut connection =
             client.connect(usize::try_from(partition.leader_id.0).or(Err(Broken))?).await?;
