@@ -167,6 +167,10 @@ pub async fn read_offset(
     let view = history.borrow().offsets.view(group, place, life);
     let offset = wire::committed(client, group, place).await?;
     let mut history = history.borrow_mut();
+    let offset = offset.map_err(|code| {
+        history.refused = format!("coordinator {code}");
+        Broken
+    })?;
     let outcome = history.offsets.fetched(group, place, &view, offset);
     history.check(outcome);
     Ok(offset)

@@ -60,8 +60,8 @@ fn mutation_ignore_checksum() {
 #[test]
 #[ignore = "tests/simulate.sh --mutations runs it"]
 fn mutation_checkpoint_before_sync() {
-    // If the offsets of groups are lost, their coordinator is not available.
-    let signs = ["LOST", "refused: coordinator 15"];
+    // If the offsets of groups are lost, their coordinator is not available, or never finishes loading.
+    let signs = ["LOST", "refused: coordinator 15", "refused: coordinator 14"];
     is_revealed(Mutation::CheckpointBeforeSync, Faults::Crashes, 20, &signs);
 }
 

@@ -193,8 +193,12 @@ pub async fn commit(
     Ok(client.commit(&request).await?)
 }
 
-/// A group's offset of a partition, -1 for none, once the coordinator answers for it.
-pub async fn committed(client: &mut Connection, group: &str, place: Place) -> Result<i64, Broken> {
+/// A group's offset of a partition, -1 for none, or the coordinator's error code.
+pub async fn committed(
+    client: &mut Connection,
+    group: &str,
+    place: Place,
+) -> Result<Result<i64, i16>, Broken> {
     let (topic, partition) = topic_of(place);
-    offset_or_code(client.committed(group, topic, partition).await?).map_err(|_| Broken)
+    Ok(offset_or_code(client.committed(group, topic, partition).await?))
 }
