@@ -59,6 +59,8 @@ impl ClusterClient {
     /// The status and the body of a request about the link, once any node responds with another status than 503.
     pub async fn link(&self, verb: &str, parameters: &str) -> (u16, String) {
         let method = if verb == "status" { "GET" } else { "POST" };
+        // A creation connects to the source twice, and waits 5 s for each bootstrap broker that is dead.
+        let patience = if verb == "create" { 5 * PATIENCE } else { PATIENCE };
         loop {
             let address = SocketAddr::new(self.addresses[self.any_node() - 1], PORT);
             let head = format!(
@@ -75,7 +77,7 @@ impl ClusterClient {
                     response.split_once("\r\n\r\n")?.1.to_owned(),
                 ))
             };
-            match self.shard.timeout(PATIENCE, asking).await {
+            match self.shard.timeout(patience, asking).await {
                 Ok(Some((status, body))) if status != 503 => return (status, body),
                 _ => self.shard.sleep(PAUSE).await,
             }
