@@ -271,7 +271,12 @@ impl Operator {
             seconds += 4;
             backlog_bytes = backlog_bytes.max(newest_point(bucket).behind_bytes);
             status = self.http("GET", "/backup/status".to_owned());
-            if status.contains("backup reclaim") {
+            if status.contains("lacks the restore points") && !self.beneath_mount.is_empty() {
+                self.note("the objects beneath the mount are copied to the bucket");
+                let present = bucket.objects();
+                let absent = self.beneath_mount.drain(..).filter(|it| !present.contains_key(&it.0));
+                absent.for_each(|(key, bytes)| bucket.tamper(&key, Some(bytes)));
+            } else if status.contains("backup reclaim") {
                 self.post("/backup/reclaim".to_owned());
                 first = newest_point(bucket).number + 1;
             }

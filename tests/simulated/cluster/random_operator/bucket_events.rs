@@ -165,7 +165,7 @@ impl Operator {
             self.restart_all();
         }
         self.stage.run_for(500, 12_000)?;
-        hide();
+        self.beneath_mount.extend(hide());
         objects.into_iter().for_each(|(key, bytes)| bucket.tamper(&key, Some(bytes)));
         Ok(())
     }

@@ -176,6 +176,8 @@ struct Operator {
     /// The lost objects whose records the disks may lack, as they were.
     only_copies: BTreeMap<String, Bytes>,
     flipped_objects: BTreeSet<String>,
+    /// What the cluster has written to the mount point while the bucket was unmounted.
+    beneath_mount: Vec<(String, Bytes)>,
     migration: Option<migration::Migration>,
 }
 
@@ -219,6 +221,7 @@ impl Operator {
             tiered,
             only_copies,
             flipped_objects,
+            beneath_mount: Vec::new(),
             migration: None,
         }
     }
