@@ -47,7 +47,7 @@ pub enum AppendError {
     #[error("out of order sequence number")]
     OutOfOrderSequence,
     /// The batch would overtake the retry of the producer's previous batch.
-    #[error("the producer's previous batch has failed, and must be sent again before this one")]
+    #[error("the producer's previous batch is missing; send this one again after it")]
     AheadOfRetry,
     /// The producer has been replaced by one with a higher epoch.
     #[error("producer epoch is older than the latest")]
@@ -147,6 +147,15 @@ impl Partition {
     pub fn may_lack_earlier(&self, batch: &Batch) -> bool {
         let info = producer_of(&batch.header, &batch.bytes);
         info.is_some_and(|info| self.producers.may_lack_earlier(&info))
+    }
+
+    /// Whether a batch must be refused once, because earlier ones may be in flight to another node.
+    pub(super) fn refuses_latecomer(&mut self, batch: &BatchHeader) -> bool {
+        batch.base_sequence > 0
+            && self.is_replicated()
+            && self.is_leader()
+            && self.producers.status(batch.producer_id).is_none()
+            && self.latecomers.refuse(batch)
     }
 
     pub(crate) fn lacks_space(&self) -> bool {

@@ -115,7 +115,10 @@ impl Backlog {
         let group = partition.identity().owner.group;
         let follows_failure = self.shared.failed.borrow_mut().take_previous(group, &batch.header);
         // A follower gives its usual answer, so that the client looks for the leader.
-        if follows_failure && partition.is_leader() && partition.may_lack_earlier(batch) {
+        let overtakes =
+            follows_failure && partition.is_leader() && partition.may_lack_earlier(batch);
+        // This comes first, so that a batch for which both hold is refused only once.
+        if partition.refuses_latecomer(&batch.header) || overtakes {
             return Err(AppendError::AheadOfRetry);
         }
         partition.append_of_client(batch)

@@ -13,6 +13,9 @@
 //! So the [backlog](super::backlog) refuses the second batch with a retriable error too, and the
 //! producer sends both again in their order. Each failure refuses the next batch only once. A
 //! producer may have given up the first batch, and then it needs Kafka's answer to go on.
+//!
+//! The first batch may also have gone to another node, whose failures this one cannot know. See
+//! [`Latecomers`].
 
 use std::collections::BTreeSet;
 
@@ -23,6 +26,9 @@ use super::producers::sequence_after;
 /// At least this many of the newest failures are remembered, and at most twice as many. They take
 /// about 1 MB. Many are never asked for, because the producer has turned to another node.
 const REMEMBERED_MIN: usize = 8192;
+
+/// Batches overtake at the beginning of a term. A leader that has refused this many appends the rest as Kafka does.
+const LATECOMERS_MAX: usize = 256;
 
 /// Where one batch of a producer ends and its next one begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,6 +91,23 @@ impl<P: Ord> FailedBatches<P> {
     }
 }
 
+/// The batches that a leader has refused in its term, because their producer was new to the partition and
+/// their sequence was above 0.
+///
+/// The Java producer sends to a new leader while earlier batches are in flight to the old one. If the later
+/// batch were appended, every retry of the earlier ones would be out of order until they expire. It repeats
+/// a batch only when the earlier ones are complete, so one refusal restores the order. A producer that the
+/// partition has forgotten loses one round trip.
+#[derive(Default)]
+pub struct Latecomers(BTreeSet<Boundary>);
+
+impl Latecomers {
+    /// True only the first time that a batch arrives.
+    pub fn refuse(&mut self, batch: &BatchHeader) -> bool {
+        self.0.len() < LATECOMERS_MAX && Boundary::before(batch).is_some_and(|it| self.0.insert(it))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use net::builder::BatchBuilder;
@@ -114,6 +137,13 @@ mod tests {
         let mut failed = FailedBatches::default();
         failed.note((), Boundary::after(&header(-1, -1, -1)));
         assert!(failed.is_empty());
+    }
+
+    #[test]
+    fn no_latecomer_is_refused_twice_however_many_there_are() {
+        let mut latecomers = Latecomers::default();
+        let mut refused = || (0..1000).filter(|id| latecomers.refuse(&header(*id, 0, 1))).count();
+        assert_eq!([refused(), refused()], [LATECOMERS_MAX, 0]);
     }
 
     #[test]

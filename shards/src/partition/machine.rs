@@ -31,6 +31,7 @@ impl Machine for Partition {
         self.in_sync = None;
         if term != had_term {
             self.admissions = Default::default();
+            self.latecomers = Default::default();
         }
         self.leadership = match self.leadership {
             _ if change.is_leader => match change.first_index {

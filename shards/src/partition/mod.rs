@@ -54,6 +54,7 @@ pub use waiters::{Outcome, Wait};
 use crate::config::{segment_config, TopicConfig};
 use elections::Elections;
 use expiry::LeaderClock;
+use failed_batches::Latecomers;
 use log_archive::{LogArchive, Replicas, Successors};
 use log_staging::LogStaging;
 use producers::ProducerStates;
@@ -97,6 +98,7 @@ pub struct Partition {
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
+    latecomers: Latecomers,
     open_since: OpenSince,
     /// What the node counts for `producers`.
     producers_share: Share,
@@ -173,6 +175,7 @@ impl Partition {
             committed_index: log.last_entry().0,
             producers,
             admissions: Admissions::default(),
+            latecomers: Latecomers::default(),
             open_since: OpenSince::default(),
             successors: None,
             clock: None,

@@ -148,9 +148,9 @@ fn a_failure_in_another_partition_holds_nothing_up() {
     with_topic(1).client(|client| async move {
         let mut connection = client.connect_to(1).await;
         for (topic, partition) in [("missing", 0), (TOPIC, 1)] {
-            assert_eq!(connection.send_to(topic, partition, NEW, 0).await, UNKNOWN_TOPIC);
+            assert_eq!(connection.send_to(topic, partition, KNOWN, 4).await, UNKNOWN_TOPIC);
         }
-        assert_eq!(connection.send(NEW, 1).await, 0);
+        assert_eq!(connection.send(KNOWN, 5).await, OUT_OF_ORDER);
     });
 }
 
@@ -183,6 +183,37 @@ fn retries_come_first_at_a_new_replica() {
         client.assign(1, TOPIC, 0, &[2]).await;
         client.await_leader(2).await;
         client.connect_to(2).await.assert_retries_come_first().await;
+    });
+}
+
+/// The new leader has never seen the batch that was sent to the old one.
+#[test]
+fn a_first_batch_that_went_to_the_old_leader_is_not_overtaken() {
+    for (replicas, assignment) in [(3, &[2, 1, 3][..]), (1, &[2])] {
+        with_topic(replicas).client(move |client| async move {
+            client.assign(1, TOPIC, 0, assignment).await;
+            client.await_leader(2).await;
+            assert_eq!(client.connect_to(1).await.send(NEW, 0).await, NOT_LEADER);
+            let mut connection = client.connect_to(2).await;
+            for later in [1, 2] {
+                assert_eq!(connection.send(NEW, later).await, NOT_ENOUGH_REPLICAS);
+            }
+            for again in [0, 1, 2] {
+                assert_eq!(connection.send(NEW, again).await, 0, "sequence {again} again");
+            }
+        });
+    }
+}
+
+/// Its state has expired, or the topic was created again.
+#[test]
+fn a_forgotten_producer_is_refused_only_once() {
+    with_topic(3).client(|client| async move {
+        let mut connection = client.connect_to(1).await;
+        for (sequence, code) in [(5, NOT_ENOUGH_REPLICAS), (6, NOT_ENOUGH_REPLICAS), (5, 0), (6, 0)]
+        {
+            assert_eq!(connection.send(NEW, sequence).await, code, "sequence {sequence}");
+        }
     });
 }
 
