@@ -13,7 +13,7 @@ use net::ConnectionContext;
 use rt::Semaphore;
 use serde_json::json;
 use shards::api::{audit, Caller};
-use shards::coordinators::pattern::Pattern;
+use shards::coordinators::pattern::Selection;
 use shards::metadata::access::{Operation, Resource, CLUSTER_NAME};
 use shards::metadata::Image;
 use shards::shard::samples::{Labels, Samples};
@@ -366,7 +366,8 @@ impl Service {
 
 /// A link whose filter selects the topic. It would skip one that was created here, and both would give the same ids.
 fn copying_link(image: &Image) -> Option<&str> {
-    let has = |filter: &str| Pattern::new(filter).is_some_and(|it| it.matches(TOPIC));
-    let mut links = image.links().by_name.iter();
-    links.find(|(_, it)| has(&it.topics) && !has(&it.excluded_topics)).map(|(name, _)| &**name)
+    image.links().by_name.iter().find_map(|(name, link)| {
+        let selection = Selection::new(&link.topics, &link.excluded_topics).ok()?;
+        selection.has(TOPIC).then_some(&**name)
+    })
 }

@@ -56,6 +56,25 @@ impl Pattern {
     }
 }
 
+/// The names that one expression includes and another does not exclude.
+pub struct Selection(Pattern, Pattern);
+
+impl Selection {
+    pub fn new(included: &str, excluded: &str) -> Result<Selection, String> {
+        let compile = |expression: &str| {
+            let mistake = || {
+                format!("`{expression:.100}` is not a regular expression, or is too large; `.*` matches all names")
+            };
+            Pattern::new(expression).ok_or_else(mistake)
+        };
+        Ok(Selection(compile(included)?, compile(excluded)?))
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        !name.is_empty() && self.0.matches(name) && !self.1.matches(name)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

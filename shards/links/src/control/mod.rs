@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rt::Instant;
-use shards::coordinators::pattern::Pattern;
+use shards::coordinators::pattern::Selection;
 use shards::metadata::{Command, Image, LinkStep, Mirror, TopicId};
 use shards::Broker;
 
@@ -154,23 +154,4 @@ async fn submit(broker: &Broker, step: LinkStep) -> Result<(), String> {
     let submitting =
         shards::api::Admin::submit(broker, Command::Link { step }, Duration::from_secs(20));
     submitting.await.map(drop).map_err(|error| error.to_string())
-}
-
-/// The names that one expression includes and another does not exclude.
-struct Selection(Pattern, Pattern);
-
-impl Selection {
-    fn new(included: &str, excluded: &str) -> Result<Selection, String> {
-        let compile = |expression: &str| {
-            let mistake = || {
-                format!("`{expression:.100}` is not a regular expression, or is too large; `.*` matches all names")
-            };
-            Pattern::new(expression).ok_or_else(mistake)
-        };
-        Ok(Selection(compile(included)?, compile(excluded)?))
-    }
-
-    fn has(&self, name: &str) -> bool {
-        !name.is_empty() && self.0.matches(name) && !self.1.matches(name)
-    }
 }
