@@ -239,8 +239,7 @@ part_simulate() {
     fake_cargo
     copy tests/simulate.sh
     check "tests/simulate.sh passes in every mode if the tests do"
-    for mode in 5 --cluster --parts --mutations --founding --long; do run tests/simulate.sh $mode; done
-    run tests/simulate.sh --search 1
+    for mode in 5 --cluster --parts --mutations --founding --long --search; do run tests/simulate.sh $mode; done
     check "tests/simulate.sh fails if one of several programs aborts or fails"
     fails env ABORTS=chronik-shards tests/simulate.sh --parts
     prints ' FAILED$'

@@ -46,14 +46,7 @@ count() {
 }
 
 if [ "${1:-}" = --search ]; then
-    count CHRONIK_SECONDS "${2:-60}"
-    left=$CHRONIK_SECONDS end=$((SECONDS + CHRONIK_SECONDS)) status=0
-    # Crashed brokers leave reference cycles behind, about 70 MB for each seed. So a process runs only 50 seeds.
-    while [ "$left" -gt 0 ]; do
-        tests/simulate.sh "--cluster=${3:-survives_its_operator}" --seconds "$left" 50 fresh || status=1
-        left=$((end - SECONDS))
-    done
-    exit $status
+    set -- "--cluster=${3:-survives_its_operator}" --seconds "${2:-60}" 1000000000 fresh
 fi
 mode=broker default=500 first=0 cluster_test=survive_every_fault
 case ${1:-} in

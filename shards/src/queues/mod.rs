@@ -44,9 +44,25 @@ pub struct Queues {
     create_topic: CreateTopic,
 }
 
+/// Breaks the reference cycle between the queues and their broker when the shard drops its tasks.
+struct Ending(Rc<Queues>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        drop(self.0.table.take());
+        self.0.stores.clear();
+    }
+}
+
 impl Feature for Queues {
     fn start(&self, broker: &Broker) {
-        broker.shard().spawn(dead_letters::remind_leaders(broker.clone())).detach();
+        let (ending, reminding) =
+            (Ending(Queues::of(broker)), dead_letters::remind_leaders(broker.clone()));
+        let task = async move {
+            let _ending = ending;
+            reminding.await;
+        };
+        broker.shard().spawn(task).detach();
     }
 
     fn calls(&self) -> &'static [Call] {

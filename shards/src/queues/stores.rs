@@ -42,6 +42,10 @@ impl Stores {
         waiting.push_back(queue.clone());
     }
 
+    pub fn clear(&self) {
+        drop(self.waiting.take());
+    }
+
     /// The next queues with their versions, and their windows. `None` ends the task.
     fn take(&self, home: GroupId) -> Option<(Vec<Sent>, Vec<Bytes>)> {
         let (mut queues, mut windows, mut bytes) = (Vec::new(), Vec::new(), 0);

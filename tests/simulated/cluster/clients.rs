@@ -60,14 +60,10 @@ impl ClusterClient {
         answer.map_err(|_| Broken)?.map_err(|_| Broken)
     }
 
-    pub fn random_node(&self) -> usize {
-        1 + self.shard.random() as usize % self.addresses.len()
-    }
-
     /// A partition as some node shows it.
     async fn shown(&self, partition: usize) -> Result<MetadataResponsePartition, Broken> {
         let all = MetadataRequest::default().with_topics(None);
-        let topics = self.ask(self.random_node(), &all, 12).await?.topics;
+        let topics = self.ask(self.any_node(), &all, 12).await?.topics;
         let is_named = |topic: &MetadataResponseTopic| {
             topic.name.as_ref().is_some_and(|name| &*name.0 == TOPIC)
         };
@@ -94,7 +90,7 @@ impl ClusterClient {
 
     async fn producer_id(&self) -> Result<i64, Broken> {
         let request = requests::init_producer(None, 60_000);
-        let answer = self.ask(self.random_node(), &request, 2).await?;
+        let answer = self.ask(self.any_node(), &request, 2).await?;
         if answer.error_code == 0 {
             Ok(answer.producer_id.0)
         } else {
@@ -223,7 +219,7 @@ pub async fn read(client: ClusterClient, history: Shared, partitions: usize) {
     let mut positions = vec![0; partitions];
     loop {
         let partition = client.shard.random() as usize % partitions;
-        let node = client.random_node();
+        let node = client.any_node();
         let position = &mut positions[partition];
         if client.shard.random().is_multiple_of(40) {
             *position = 0;
@@ -255,7 +251,7 @@ pub async fn read(client: ClusterClient, history: Shared, partitions: usize) {
 pub async fn measure(client: ClusterClient, history: Shared, partitions: usize) {
     loop {
         let partition = client.shard.random() as usize % partitions;
-        let (node, reached) = (client.random_node(), history.borrow().reached(partition));
+        let (node, reached) = (client.any_node(), history.borrow().reached(partition));
         let answer = client.ask(node, &end_request(TOPIC, partition), 5).await;
         if let Ok(answer) = answer {
             let told = &answer.topics[0].partitions[0];
@@ -276,7 +272,7 @@ pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
     let (mut group, mut offset) = (first, 0);
     while !history.borrow().finish {
         let name = format!("group {group}");
-        let found = client.ask(client.random_node(), &coordinator_request(&name), 4).await;
+        let found = client.ask(client.any_node(), &coordinator_request(&name), 4).await;
         let found =
             found.ok().and_then(|answer| usize::try_from(answer.coordinators[0].node_id.0).ok());
         let Some(coordinator) = found else {
@@ -302,7 +298,7 @@ pub async fn commit(client: ClusterClient, history: Shared, first: usize) {
 pub async fn watch_offsets(client: ClusterClient, history: Shared, first: usize) {
     let mut group = first;
     loop {
-        let node = client.random_node();
+        let node = client.any_node();
         let least = history.borrow().offset_of(group);
         let name = format!("group {group}");
         let answer = client.ask(node, &committed_request(&name, TOPIC), 7).await;

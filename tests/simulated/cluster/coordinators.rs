@@ -230,7 +230,7 @@ impl Consumer {
     }
 
     async fn step(&mut self) -> Result<(), Broken> {
-        let asked = self.client.random_node();
+        let asked = self.client.any_node();
         let found = self.client.ask(asked, &coordinator_request("readers"), 4).await?;
         let node = usize::try_from(found.coordinators[0].node_id.0).map_err(|_| Broken)?;
         self.heartbeat(node).await?;

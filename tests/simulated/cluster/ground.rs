@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use rt::sim::{CrashKind, Disk, DiskImage, Link, NodeId, World, WorldOptions};
@@ -48,8 +48,21 @@ struct StopOrders {
     starting: BTreeSet<i32>,
 }
 
+/// The options of every shard that was started. A broker keeps them for as long as it is in memory.
+#[derive(Default)]
+struct Brokers(Rc<RefCell<Vec<Weak<Options>>>>);
+
+impl Drop for Brokers {
+    fn drop(&mut self) {
+        let kept = self.0.borrow().iter().filter(|it| it.strong_count() > 0).count();
+        assert!(kept == 0 || std::thread::panicking(), "KEPT: {kept} shards are still in memory");
+    }
+}
+
 pub struct Cluster {
     pub world: World,
+    /// Dropped after the world.
+    _brokers: Brokers,
     /// Broker ids are 1, 2, ...
     nodes: Vec<NodeId>,
     refusals: Refusals,
@@ -175,13 +188,15 @@ impl Cluster {
         let world = World::new(seed, machines);
         let (refusals, serving, ids) = (Refusals::default(), Starts::default(), Ids::default());
         let (stops, survivor) = (Stops::default(), Survivor::default());
+        let _brokers = Brokers::default();
         let brokers = (1..).zip(times).map(|(node, time)| {
             let seen = (refusals.clone(), serving.clone(), ids.clone(), stops.clone());
             let survivor = survivor.clone();
             let (first, nodes) = (world.now() + *time, times.len());
-            let options = options.clone();
+            let (options, started) = (options.clone(), _brokers.0.clone());
             world.add_node(&host(node), SHARDS, move |shard| {
-                let (seen, options) = (seen.clone(), at_distance(options(node, nodes)));
+                let (seen, options) = (seen.clone(), Arc::new(at_distance(options(node, nodes))));
+                started.borrow_mut().push(Arc::downgrade(&options));
                 let survivor = survivor.clone();
                 async move {
                     shard.sleep_until(first).await;
@@ -195,8 +210,18 @@ impl Cluster {
         let nodes: Vec<NodeId> = brokers.collect();
         let empty_disk = world.disk(nodes[0]).after(CrashKind::Kill, 0);
         let dead = RefCell::default();
-        let cluster =
-            Cluster { world, nodes, refusals, serving, ids, stops, survivor, empty_disk, dead };
+        let cluster = Cluster {
+            world,
+            _brokers,
+            nodes,
+            refusals,
+            serving,
+            ids,
+            stops,
+            survivor,
+            empty_disk,
+            dead,
+        };
         cluster.link(|_, _| distance().map(Link::with_round_trip));
         cluster
     }
@@ -254,7 +279,7 @@ impl Cluster {
     pub fn start_clone(&self, node: usize, options: Options, mount_point: &str) -> NodeId {
         let seen =
             (self.refusals.clone(), self.serving.clone(), self.ids.clone(), self.stops.clone());
-        let main = move |shard| broker(shard, CLONE, options.clone(), seen.clone());
+        let main = move |shard| broker(shard, CLONE, Arc::new(options.clone()), seen.clone());
         let clone = self.world.add_node("clone", SHARDS, main);
         self.world.set_name("clone", Some(clone));
         let copies = [self.world.disk(clone), self.world.disk_at(clone, mount_point)];
@@ -267,7 +292,7 @@ impl Cluster {
     /// Starts a node of another cluster, of which nothing is recorded.
     pub fn start_stranger(&self, host: &str, options: Options) -> NodeId {
         self.world.add_node(host, SHARDS, move |shard| {
-            broker(shard, CLONE, options.clone(), Default::default())
+            broker(shard, CLONE, Arc::new(options.clone()), Default::default())
         })
     }
 
@@ -483,13 +508,13 @@ async fn stand_alone(shard: &Shard, options: &Options) {
 async fn broker(
     shard: Shard,
     node: usize,
-    options: Options,
+    options: Arc<Options>,
     (refusals, serving, ids, stops): (Refusals, Starts, Ids, Stops),
 ) {
     if shard.id() == ShardId(0) {
         stops.borrow_mut().starting.insert(node as i32);
     }
-    match bootstrap::start(&shard, &Arc::new(options), |_| {}).await {
+    match bootstrap::start(&shard, &options, |_| {}).await {
         Ok(broker) => {
             if shard.id() == ShardId(0) {
                 stops.borrow_mut().starting.remove(&(node as i32));

@@ -84,7 +84,7 @@ pub async fn found(client: &ClusterClient) {
 impl Member {
     /// One generation, as long as it lasts.
     async fn take_part(&mut self) -> Result<(), Broken> {
-        let any = self.client.random_node();
+        let any = self.client.any_node();
         let found = self.client.ask(any, &coordinator_request(GROUP), 4).await?;
         let node = usize::try_from(found.coordinators[0].node_id.0).map_err(|_| Broken)?;
         let joined = self.join(node).await?;

@@ -50,7 +50,7 @@ struct Ledger {
 
 impl Ledger {
     fn random_node(&self, client: &ClusterClient) -> usize {
-        let mut nodes = std::iter::repeat_with(|| client.random_node());
+        let mut nodes = std::iter::repeat_with(|| client.any_node());
         nodes.find(|node| !self.dead.contains(node)).expect("the nodes repeat")
     }
 }

@@ -31,7 +31,7 @@ fn replicas(partition: usize, moves: usize) -> Vec<i32> {
 async fn probe(client: ClusterClient, gaps: Gaps) {
     loop {
         for partition in 0..PARTITIONS {
-            let asked = client.random_node();
+            let asked = client.any_node();
             let batch = BatchBuilder::new().record(0, None, Some(b"probe")).build();
             let request = produce_request("moving", partition, batch.expect("a batch").bytes);
             // Whoever is asked names the leader.
@@ -59,8 +59,7 @@ async fn move_all(client: ClusterClient, rounds: RangeInclusive<usize>) {
     for moves in rounds {
         for partition in 0..PARTITIONS {
             let nodes = replicas(partition, moves);
-            while !client.try_assign(client.random_node(), "moving", partition as i32, &nodes).await
-            {
+            while !client.try_assign(client.any_node(), "moving", partition as i32, &nodes).await {
                 client.shard.sleep(Duration::from_millis(50)).await;
             }
         }
@@ -125,7 +124,7 @@ impl ClusterClient {
     /// Waits until a partition has exactly these replicas, all in sync, and no move is under way.
     async fn arrived(&self, topic: &str, partition: usize, nodes: &[i32]) {
         loop {
-            let shown = self.partitions(self.random_node(), topic).await;
+            let shown = self.partitions(self.any_node(), topic).await;
             let Some(shown) = shown.get(partition) else { continue };
             let replicas: Vec<i32> = shown.replica_nodes.iter().map(|node| node.0).collect();
             if replicas == nodes && shown.isr_nodes.len() == nodes.len() {

@@ -15,7 +15,7 @@ use crate::cluster::history::Shared;
 /// Writes short and long batches with few keys to the other topic, so that it is compacted and cut all the time.
 pub(super) async fn churn(client: ClusterClient, history: Shared) {
     while !history.borrow().finish {
-        let (random, node) = (client.shard.random(), client.random_node());
+        let (random, node) = (client.shard.random(), client.any_node());
         let value = vec![b'.'; [100, 3_000, 40_000][random as usize % 3]];
         let key = [(random >> 8) as u8 % 4];
         let batch =

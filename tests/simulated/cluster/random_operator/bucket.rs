@@ -84,7 +84,7 @@ fn compare(cluster: &Cluster, acknowledged: &Acknowledged) -> Result<(), String>
         async move {
             let (next, until) =
                 (|| left.borrow().keys().next().copied(), client.shard.now() + LIMIT);
-            let mut node = client.random_node();
+            let mut node = client.any_node();
             while let Some(offset) = next().filter(|_| client.shard.now() < until) {
                 let response = client.ask(node, &fetch_request(TIERED, 0, offset), 11).await.ok();
                 let records =
@@ -98,7 +98,7 @@ fn compare(cluster: &Cluster, acknowledged: &Acknowledged) -> Result<(), String>
                     }
                 }
                 if next() == Some(offset) {
-                    node = client.random_node();
+                    node = client.any_node();
                     client.shard.sleep(INTERVAL / 10).await;
                 }
             }
