@@ -68,7 +68,7 @@ pub struct Limits {
     pub queue_max_bytes: usize,
     /// The size of one write.
     pub write_max_bytes: usize,
-    /// Payloads that are read back from the log at the same time, for all peers of the shard.
+    /// Appends whose payloads are read back from the log at the same time, for all peers of the shard.
     pub payload_reads_max: u64,
     /// Concurrent requests of one connection.
     pub calls_max: u64,

@@ -33,6 +33,9 @@ const MESSAGE_BYTES: usize = 64;
 const ENTRY_BYTES: usize = 64;
 /// The position of the payload's length in the descriptor of an entry (raft/FORMAT.md).
 const LENGTH_AT: std::ops::Range<usize> = 24..28;
+/// Concurrent reads of one append's payloads. Each entry takes a read, while a single write stores many of them, so
+/// with one read at a time a follower would hardly gain on small batches.
+const READS_PER_APPEND: usize = 16;
 
 pub(crate) struct Link {
     purpose: Purpose,
@@ -248,11 +251,14 @@ impl Inner {
         let Some(member) = self.member() else { return false };
         let owner = outgoing.from;
         let _turn = self.reads.acquire(1).await;
-        for payload in &mut outgoing.payloads {
-            let OutgoingPayload::Wal(index, term) = *payload else { continue };
-            match member.raft.read_payload(owner, index, term).await {
-                Some(bytes) => *payload = OutgoingPayload::Memory(vec![bytes]),
-                None => return false,
+        let read = async |payload: &mut OutgoingPayload| {
+            let OutgoingPayload::Wal(index, term) = *payload else { return true };
+            let bytes = member.raft.read_payload(owner, index, term).await;
+            bytes.map(|bytes| *payload = OutgoingPayload::Memory(vec![bytes])).is_some()
+        };
+        for payloads in outgoing.payloads.chunks_mut(READS_PER_APPEND) {
+            if rt::join_all(payloads.iter_mut().map(&read)).await.contains(&false) {
+                return false;
             }
         }
         true

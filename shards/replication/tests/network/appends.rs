@@ -85,6 +85,29 @@ fn a_payload_that_is_gone_is_reported() {
     assert_eq!(reported, [(1, 13, 2)]);
 }
 
+/// A read takes 1.5 ms on average, so one after the other they would take more than a second.
+#[test]
+fn the_payloads_of_an_append_are_read_concurrently() {
+    let (world, record) =
+        cluster(1, WorldOptions::default(), &[1, 1], |node, shard, net| async move {
+            shard.sleep(Duration::from_secs(1)).await;
+            if node == 1 {
+                let mut whole = append(4, 1, 2, 1, None);
+                for next in (2..=800).map(|index| append(4, 1, 2, index, None)) {
+                    whole.message.entries.extend(next.message.entries);
+                    whole.payloads.extend(next.payloads);
+                }
+                net.send(vec![whole]);
+            }
+        });
+    world.run_for(Duration::from_millis(1400));
+    let arrived = select(&record, |got| match &got.event {
+        Event::Message { payload, .. } => Some(payload.clone()),
+        _ => None,
+    });
+    assert!(arrived == [Vec::from_iter((1..=800).map(|at| payload(4, at, length(4, at))))]);
+}
+
 /// Answers return to the shard that sent the append.
 #[test]
 fn answers_return_on_the_connection_of_the_appends() {
