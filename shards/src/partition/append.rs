@@ -149,13 +149,15 @@ impl Partition {
         info.is_some_and(|info| self.producers.may_lack_earlier(&info))
     }
 
-    /// Whether a batch must be refused once, because earlier ones may be in flight to another node.
-    pub(super) fn refuses_latecomer(&mut self, batch: &BatchHeader) -> bool {
-        batch.base_sequence > 0
+    /// Whether a batch must be refused once, because earlier ones may have gone to another node.
+    pub(super) fn refuses_latecomer(&mut self, batch: &Batch) -> bool {
+        let (header, since) = (&batch.header, self.latecomers.since);
+        header.base_sequence > 0
             && self.is_replicated()
             && self.is_leader()
-            && self.producers.status(batch.producer_id).is_none()
-            && self.latecomers.refuse(batch)
+            && self.producers.status(header.producer_id).is_none_or(|last| last.index < since)
+            && self.may_lack_earlier(batch)
+            && self.latecomers.refuse(header)
     }
 
     pub(crate) fn lacks_space(&self) -> bool {

@@ -118,7 +118,7 @@ impl Backlog {
         let overtakes =
             follows_failure && partition.is_leader() && partition.may_lack_earlier(batch);
         // This comes first, so that a batch for which both hold is refused only once.
-        if partition.refuses_latecomer(&batch.header) || overtakes {
+        if partition.refuses_latecomer(batch) || overtakes {
             return Err(AppendError::AheadOfRetry);
         }
         partition.append_of_client(batch)

@@ -15,11 +15,12 @@
 //! producer may have given up the first batch, and then it needs Kafka's answer to go on.
 //!
 //! The first batch may also have gone to another node, whose failures this one cannot know. See
-//! [`Latecomers`].
+//! `Latecomers`.
 
 use std::collections::BTreeSet;
 
 use net::batch::BatchHeader;
+use wal::Index;
 
 use super::producers::sequence_after;
 
@@ -27,7 +28,7 @@ use super::producers::sequence_after;
 /// about 1 MB. Many are never asked for, because the producer has turned to another node.
 const REMEMBERED_MIN: usize = 8192;
 
-/// Batches overtake at the beginning of a term. A leader that has refused this many appends the rest as Kafka does.
+/// Batches overtake at the beginning of a term. After this many refusals, a leader follows Kafka's rules alone.
 const LATECOMERS_MAX: usize = 256;
 
 /// Where one batch of a producer ends and its next one begins.
@@ -91,20 +92,28 @@ impl<P: Ord> FailedBatches<P> {
     }
 }
 
-/// The batches that a leader has refused in its term, because their producer was new to the partition and
-/// their sequence was above 0.
+/// The batches that a leader has refused in its term, because their producer had not written in this term and
+/// earlier batches were missing.
 ///
-/// The Java producer sends to a new leader while earlier batches are in flight to the old one. If the later
-/// batch were appended, every retry of the earlier ones would be out of order until they expire. It repeats
-/// a batch only when the earlier ones are complete, so one refusal restores the order. A producer that the
-/// partition has forgotten loses one round trip.
+/// Producers send to a new leader before they have repeated what failed at the old one. Besides the harm above,
+/// the Java producer repeats an overtaken first batch until it expires. Clients repeat batches in order, so one
+/// refusal is enough. A producer that the partition has forgotten loses one round trip.
 #[derive(Default)]
-pub struct Latecomers(BTreeSet<Boundary>);
+pub(super) struct Latecomers {
+    /// The first entry of the term.
+    pub since: Index,
+    refused: BTreeSet<Boundary>,
+}
 
 impl Latecomers {
+    pub fn since(since: Index) -> Latecomers {
+        Latecomers { since, refused: BTreeSet::new() }
+    }
+
     /// True only the first time that a batch arrives.
     pub fn refuse(&mut self, batch: &BatchHeader) -> bool {
-        self.0.len() < LATECOMERS_MAX && Boundary::before(batch).is_some_and(|it| self.0.insert(it))
+        let has_room = self.refused.len() < LATECOMERS_MAX;
+        has_room && Boundary::before(batch).is_some_and(|start| self.refused.insert(start))
     }
 }
 

@@ -10,6 +10,7 @@ use wal::Index;
 
 use super::append::producer_of;
 use super::control::Control;
+use super::failed_batches::Latecomers;
 use super::log_archive::Successor;
 use super::log_staging::staged_at;
 
@@ -31,7 +32,10 @@ impl Machine for Partition {
         self.in_sync = None;
         if term != had_term {
             self.admissions = Default::default();
-            self.latecomers = Default::default();
+            self.latecomers = Latecomers::default();
+        }
+        if let Some(first_index) = change.first_index {
+            self.latecomers = Latecomers::since(first_index);
         }
         self.leadership = match self.leadership {
             _ if change.is_leader => match change.first_index {

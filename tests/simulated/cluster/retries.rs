@@ -186,21 +186,15 @@ fn retries_come_first_at_a_new_replica() {
     });
 }
 
-/// The new leader has never seen the batch that was sent to the old one.
+/// The new leader has never seen the batches that were sent to the old one.
 #[test]
-fn a_first_batch_that_went_to_the_old_leader_is_not_overtaken() {
+fn retries_come_first_after_a_failure_at_the_old_leader() {
     for (replicas, assignment) in [(3, &[2, 1, 3][..]), (1, &[2])] {
         with_topic(replicas).client(move |client| async move {
             client.assign(1, TOPIC, 0, assignment).await;
             client.await_leader(2).await;
-            assert_eq!(client.connect_to(1).await.send(NEW, 0).await, NOT_LEADER);
-            let mut connection = client.connect_to(2).await;
-            for later in [1, 2] {
-                assert_eq!(connection.send(NEW, later).await, NOT_ENOUGH_REPLICAS);
-            }
-            for again in [0, 1, 2] {
-                assert_eq!(connection.send(NEW, again).await, 0, "sequence {again} again");
-            }
+            client.connect_to(1).await.send_failing_batches(NOT_LEADER).await;
+            client.connect_to(2).await.assert_retries_come_first().await;
         });
     }
 }
