@@ -11,12 +11,19 @@ use kafka_protocol::messages::{ApiKey, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use net::builder::BatchBuilder;
 use net::compress::Codec;
+use net::flexible::Flexible;
 use net::registry::{advertised, Api};
 use net::schema::sample::{stretched, Palette, Shape};
+use net::streams::{
+    CopartitionGroup, DescribeRequest, HeartbeatRequest, KeyValue, Subtopology, TaskIds,
+    TaskOffset, TopicInfo, DESCRIBE_KEY, HEARTBEAT_KEY,
+};
+use requests::streams;
 
 use crate::hostile::{create, produce};
 use crate::kept::{batch_of, commit, create_topic, init, join, subscribe};
 use crate::metrics::{commit_to, scrape, value};
+use crate::queues::streams_heartbeat;
 use crate::support::confined::limit_memory;
 use crate::support::length::short_or_long;
 use crate::support::memory::Memory;
@@ -137,6 +144,30 @@ fn requests(
     all
 }
 
+/// `send` makes a request with this many bytes and elements, and returns the size of the response.
+fn assert_cheap(
+    broker: &mut Broker,
+    what: &str,
+    (size, elements): (usize, usize),
+    send: impl FnOnce(&Broker) -> Option<usize>,
+) -> Option<usize> {
+    Memory::forget_peak(broker.process());
+    let (before, stored) = (Memory::of(broker.process()).peak_resident_bytes, stored_bytes(broker));
+    let began = std::time::Instant::now();
+    let answer = send(broker);
+    broker.assert_alive();
+    let grown = Memory::of(broker.process()).peak_resident_bytes.saturating_sub(before);
+    let (stored, took) = (stored_bytes(broker) - stored, began.elapsed());
+    println!(
+        "{what}: {size} bytes, answer {answer:?}, {} MiB, {stored} stored, {took:?}",
+        grown >> 20
+    );
+    assert!(grown < MEMORY_MAX_BYTES && stored < STORED_MAX_BYTES, "{what}");
+    // The state, what the request has named, and a message for each element.
+    assert!(answer.unwrap_or(0) < (3 << 20) + 3 * size + 520 * elements, "{what}");
+    answer
+}
+
 #[test]
 fn no_request_of_any_api_exhausts_a_node_with_large_state() {
     let mut seed = variable("CHRONIK_COSTS_SEED", 1) as u64;
@@ -149,23 +180,10 @@ fn no_request_of_any_api_exhausts_a_node_with_large_state() {
     let (mut answered, mut asked) = (0, 0);
     for api in apis {
         for (what, version, body) in requests(&broker, api, &mut random) {
-            Memory::forget_peak(broker.process());
-            let (before, stored) =
-                (Memory::of(broker.process()).peak_resident_bytes, stored_bytes(&broker));
-            let began = std::time::Instant::now();
-            let answer = send(&broker, api, version, &body);
-            broker.assert_alive();
-            let grown = Memory::of(broker.process()).peak_resident_bytes.saturating_sub(before);
-            let stored = stored_bytes(&broker) - stored;
-            let (size, took) = (body.len(), began.elapsed());
-            println!(
-                "{what}: {size} bytes, answer {answer:?}, {} MiB, {stored} stored, {took:?}",
-                grown >> 20
-            );
-            assert!(grown < MEMORY_MAX_BYTES && stored < STORED_MAX_BYTES, "{what}");
-            // The state, what the request has named, and a message for each element.
             let elements = net::schema::check(api, version, &body).unwrap_or(0) as usize;
-            assert!(answer.unwrap_or(0) < (3 << 20) + 3 * size + 520 * elements, "{what}");
+            let answer = assert_cheap(&mut broker, &what, (body.len(), elements), |broker| {
+                send(broker, api, version, &body)
+            });
             (answered, asked) = (answered + usize::from(answer.is_some()), asked + 1);
         }
     }
@@ -173,6 +191,91 @@ fn no_request_of_any_api_exhausts_a_node_with_large_state() {
         asked > short_or_long(50, 300) && 10 * answered > 8 * asked,
         "{answered} of {asked} have reached their handlers"
     );
+}
+
+/// Adds an element with this name and number to one array of a heartbeat.
+type Stretch = fn(&mut HeartbeatRequest, String, i32);
+
+fn first(request: &mut HeartbeatRequest) -> &mut Subtopology {
+    &mut request.topology.as_mut().unwrap().subtopologies[0]
+}
+
+fn topic(name: String) -> TopicInfo {
+    TopicInfo { name, ..TopicInfo::default() }
+}
+
+fn offset(partition: i32) -> TaskOffset {
+    TaskOffset { subtopology_id: "0".into(), partition, offset: 1 }
+}
+
+/// The codec has no definitions for streams groups. The arrays of tasks are sent after the member has joined.
+const STREAMS_ARRAYS: [(&str, Stretch); 11] = [
+    ("subtopologies", |it, name, number| {
+        let (id, source_topics) = (number.to_string(), vec![name]);
+        let all = &mut it.topology.as_mut().unwrap().subtopologies;
+        all.push(Subtopology { id, source_topics, ..Subtopology::default() });
+    }),
+    ("sources", |it, name, _| first(it).source_topics.push(name)),
+    ("changelogs", |it, name, _| first(it).state_changelog_topics.push(topic(name))),
+    ("sinks", |it, name, _| first(it).repartition_sink_topics.push(name)),
+    ("repartitions", |it, name, _| first(it).repartition_source_topics.push(topic(name))),
+    ("configs", |it, key, _| {
+        first(it).state_changelog_topics[0].configs.push(KeyValue { key, value: String::new() })
+    }),
+    ("copartitions", |it, _, _| {
+        let group = CopartitionGroup { source_topics: vec![0], ..CopartitionGroup::default() };
+        first(it).copartition_groups.push(group);
+    }),
+    ("tags", |it, key, _| {
+        it.client_tags.get_or_insert_default().push(KeyValue { key, value: String::new() })
+    }),
+    ("tasks", |it, _, number| {
+        let tasks = TaskIds { subtopology_id: "0".into(), partitions: vec![number] };
+        it.active_tasks.get_or_insert_default().push(tasks);
+        (it.standby_tasks, it.warmup_tasks) = (Some(Vec::new()), Some(Vec::new()));
+    }),
+    ("task offsets", |it, _, number| it.task_offsets.get_or_insert_default().push(offset(number))),
+    ("task ends", |it, _, number| it.task_end_offsets.get_or_insert_default().push(offset(number))),
+];
+
+#[test]
+fn no_request_of_a_streams_group_exhausts_a_node_with_large_state() {
+    let (mut broker, names) = (large_state(), names());
+    let mut wire = Wire::connect(broker.port());
+    let mut assert_answered = |what: &str, key: i16, body: &[u8], elements| {
+        // Version 1, a correlation id, an empty client id and no tagged fields.
+        let frame = [&key.to_be_bytes()[..], &[0, 1], &[0; 7], body].concat();
+        let answer = assert_cheap(&mut broker, what, (body.len(), elements), |broker| {
+            let mut wire = Wire::connect(broker.port());
+            wire.send_frame(&frame);
+            wire.receive().map(|response| response.len())
+        });
+        assert!(answer.is_some(), "{what}");
+    };
+    // The number of elements is just within the limits of a topology, or of a request.
+    let variants = [(8, 990, true), (8, 9_990, true), (8, 50_000, false), (240, 3_900, true)];
+    for (array, (name, stretch)) in STREAMS_ARRAYS.into_iter().enumerate() {
+        let chosen =
+            variants.into_iter().cycle().skip(array).take(short_or_long(1, variants.len()));
+        for (length, count, is_numbered) in chosen {
+            let group = format!("{}-{length}-{count}", name.replace(' ', "-"));
+            let mut request = streams::join(&group, "a", &names[0]);
+            if name.starts_with("task") {
+                let joined = streams_heartbeat(&mut wire, &request);
+                request = streams::stay(&group, "a", joined.member_epoch);
+            }
+            for number in (1..=count).map(|it| if is_numbered { it } else { 1 }) {
+                stretch(&mut request, format!("{number:0length$}"), number);
+            }
+            assert_answered(&group, HEARTBEAT_KEY, &request.encode(1), count as usize);
+            let group_ids = vec![group.clone(); 20_000];
+            let describe = DescribeRequest { group_ids, ..DescribeRequest::default() };
+            assert_answered("its description", DESCRIBE_KEY, &describe.encode(1), 20_000);
+        }
+    }
+    let group_ids = Vec::from_iter((0..100_000).map(|it| it.to_string()));
+    let describe = DescribeRequest { group_ids, ..DescribeRequest::default() };
+    assert_answered("unknown groups", DESCRIBE_KEY, &describe.encode(1), 100_000);
 }
 
 #[test]
