@@ -48,6 +48,7 @@ mod rolling;
 mod schemas;
 mod secured;
 mod sites;
+mod streams;
 mod successions;
 mod transactional;
 mod two_clusters;

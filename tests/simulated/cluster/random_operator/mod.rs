@@ -5,7 +5,8 @@
 //! compaction and retention happen all the time. `deletions.rs` checks every deletion, and
 //! `service.rs` checks writes and health while the faults last. There must never be a second
 //! cluster. When the faults have ended, every replica must be in sync and have every acknowledged
-//! record, and the workers of a share group must have finished each one.
+//! record, and the workers of a share group must have finished each one. Each task of a
+//! streams group must have one owner.
 
 mod accidents;
 mod actions;
@@ -41,6 +42,7 @@ use crate::cluster::ground::{discovering, joining, options, Cluster};
 use crate::cluster::mirrors;
 use crate::cluster::queues::Workers;
 use crate::cluster::schemas::{with_registry, Book};
+use crate::cluster::streams::Application;
 use crate::disk::said::{heard, Lines};
 use crate::seeds::for_seeds;
 
@@ -229,6 +231,7 @@ impl Operator {
     /// Returns the number of actions and faults, and of promotions.
     fn run(&mut self) -> Result<(u64, u64), String> {
         let (mut events, workers) = (0, Workers::start(&self.stage));
+        let application = Application::start(&self.stage);
         self.create_or_delete();
         if self.settings.borrow().has_link {
             self.begin_migration();
@@ -257,6 +260,7 @@ impl Operator {
         self.calm()?;
         self.stage.settle()?;
         workers.drain(&self.stage)?;
+        application.finish(&self.stage)?;
         schemas.map(|book| book.finish(&self.stage)).transpose()?;
         let promotions = self.end_migration()?;
         if self.kinds.contains(&Kind::ForceBootstrap) && self.stage.below(0, 1) == 0 {
