@@ -7,7 +7,7 @@ use super::kinds::Kind;
 use super::{run, HEAVY_EVERY};
 
 fn reveal(mutation: Mutation, kinds: &[Kind], signs: &[&str]) {
-    assert_revealed(mutation, 60, signs, |seed| violation(seed, mutation, kinds));
+    assert_revealed(mutation, 150, signs, |seed| violation(seed, mutation, kinds));
 }
 
 /// Only the first line, because the log after it may contain any word.
