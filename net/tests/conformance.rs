@@ -53,9 +53,9 @@ fn note(key: ApiKey) -> &'static str {
              add its partition to a transaction. If an idempotent producer's batch fails with a \
              retriable error and is not stored, its next batch fails once with \
              `NOT_ENOUGH_REPLICAS`; Kafka returns `OUT_OF_ORDER_SEQUENCE_NUMBER`, or appends the \
-             batch if the producer is new to the partition. In a cluster, a producer's first batch \
-             for a leader also fails once in this way if earlier ones are missing, because they \
-             may have gone to the old leader."
+             batch if the producer is new to the partition. Once a partition in a cluster has had a \
+             second election, a batch also fails once in this way if earlier ones are missing, \
+             because they may have gone to the old leader."
         }
         K::Fetch => {
             "Responses contain only complete batches. A consumer that sets `client.rack` is \

@@ -151,13 +151,11 @@ impl Partition {
 
     /// Whether a batch must be refused once, because earlier ones may have gone to another node.
     pub(super) fn refuses_latecomer(&mut self, batch: &Batch) -> bool {
-        let (header, since) = (&batch.header, self.latecomers.since);
-        header.base_sequence > 0
-            && self.is_replicated()
+        self.latecomers.is_some()
+            && batch.header.base_sequence > 0
             && self.is_leader()
-            && self.producers.status(header.producer_id).is_none_or(|last| last.index < since)
             && self.may_lack_earlier(batch)
-            && self.latecomers.refuse(header)
+            && self.latecomers.as_mut().is_some_and(|it| it.refuse(&batch.header))
     }
 
     pub(crate) fn lacks_space(&self) -> bool {

@@ -20,7 +20,6 @@
 use std::collections::BTreeSet;
 
 use net::batch::BatchHeader;
-use wal::Index;
 
 use super::producers::sequence_after;
 
@@ -92,28 +91,19 @@ impl<P: Ord> FailedBatches<P> {
     }
 }
 
-/// The batches that a leader has refused in its term, because their producer had not written in this term and
-/// earlier batches were missing.
+/// The batches that a leader has refused in its term, because earlier ones were missing and may have gone to
+/// an earlier leader.
 ///
 /// Producers send to a new leader before they have repeated what failed at the old one. Besides the harm above,
 /// the Java producer repeats an overtaken first batch until it expires. Clients repeat batches in order, so one
 /// refusal is enough. A producer that the partition has forgotten loses one round trip.
 #[derive(Default)]
-pub(super) struct Latecomers {
-    /// The first entry of the term.
-    pub since: Index,
-    refused: BTreeSet<Boundary>,
-}
+pub(super) struct Latecomers(BTreeSet<Boundary>);
 
 impl Latecomers {
-    pub fn since(since: Index) -> Latecomers {
-        Latecomers { since, refused: BTreeSet::new() }
-    }
-
     /// True only the first time that a batch arrives.
     pub fn refuse(&mut self, batch: &BatchHeader) -> bool {
-        let has_room = self.refused.len() < LATECOMERS_MAX;
-        has_room && Boundary::before(batch).is_some_and(|start| self.refused.insert(start))
+        self.0.len() < LATECOMERS_MAX && Boundary::before(batch).is_some_and(|it| self.0.insert(it))
     }
 }
 

@@ -14,7 +14,7 @@ use super::failed_batches::Latecomers;
 use super::log_archive::Successor;
 use super::log_staging::staged_at;
 
-use super::{Leadership, Partition};
+use super::{Leadership, Partition, FIRST_INDEX};
 
 /// An offset at which a control entry lets the partition or its log begin.
 enum Start {
@@ -32,11 +32,9 @@ impl Machine for Partition {
         self.in_sync = None;
         if term != had_term {
             self.admissions = Default::default();
-            self.latecomers = Latecomers::default();
         }
-        if let Some(first_index) = change.first_index {
-            self.latecomers = Latecomers::since(first_index);
-        }
+        let is_successor = change.first_index.is_some_and(|first| first > FIRST_INDEX.next());
+        self.latecomers = (is_successor && self.is_replicated()).then(Latecomers::default);
         self.leadership = match self.leadership {
             _ if change.is_leader => match change.first_index {
                 Some(first_index) => Leadership::Elected { term, first_index },

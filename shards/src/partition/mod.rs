@@ -73,6 +73,10 @@ const INTERNAL_SEGMENT_MAX_BYTES: u64 = 4 << 20;
 /// A partition, shared between the Raft driver and the handlers of its shard.
 pub type PartitionRef = Rc<RefCell<Partition>>;
 
+/// The index with which every replica of a new group starts. It is not 0, so that an empty replica
+/// cannot be mistaken for one of the group.
+pub const FIRST_INDEX: Index = Index(5);
+
 /// Which partition of which topic this is, and which replica of it.
 #[derive(Clone, Debug)]
 pub struct Identity {
@@ -98,7 +102,8 @@ pub struct Partition {
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
-    latecomers: Latecomers,
+    /// Only while this replica leads, and another one may have led before it.
+    latecomers: Option<Latecomers>,
     open_since: OpenSince,
     /// What the node counts for `producers`.
     producers_share: Share,
@@ -175,7 +180,7 @@ impl Partition {
             committed_index: log.last_entry().0,
             producers,
             admissions: Admissions::default(),
-            latecomers: Latecomers::default(),
+            latecomers: None,
             open_since: OpenSince::default(),
             successors: None,
             clock: None,

@@ -67,6 +67,8 @@ impl Connection {
                 let code = self.send(producer, again).await;
                 assert_eq!(code, 0, "producer {producer}, sequence {again} again");
             }
+            // A leader that had a predecessor refuses it once more.
+            self.send(producer, failed + 9).await;
             assert_eq!(self.send(producer, failed + 9).await, OUT_OF_ORDER, "a real gap");
         }
     }
@@ -148,9 +150,9 @@ fn a_failure_in_another_partition_holds_nothing_up() {
     with_topic(1).client(|client| async move {
         let mut connection = client.connect_to(1).await;
         for (topic, partition) in [("missing", 0), (TOPIC, 1)] {
-            assert_eq!(connection.send_to(topic, partition, KNOWN, 4).await, UNKNOWN_TOPIC);
+            assert_eq!(connection.send_to(topic, partition, NEW, 0).await, UNKNOWN_TOPIC);
         }
-        assert_eq!(connection.send(KNOWN, 5).await, OUT_OF_ORDER);
+        assert_eq!(connection.send(NEW, 1).await, 0);
     });
 }
 
@@ -199,11 +201,32 @@ fn retries_come_first_after_a_failure_at_the_old_leader() {
     }
 }
 
-/// Its state has expired, or the topic was created again.
 #[test]
-fn a_forgotten_producer_is_refused_only_once() {
+fn all_retries_come_first_after_several_failures_at_the_old_leader() {
+    with_a_new_leader().client(|client| async move {
+        let mut connection = client.connect_to(2).await;
+        for (producer, failed) in FAILING {
+            for (later, code) in [(0, 0), (2, NOT_ENOUGH_REPLICAS), (1, 0), (2, 0)] {
+                assert_eq!(connection.send(producer, failed + later).await, code, "{producer}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_first_leader_refuses_no_batch_for_an_earlier_one() {
     with_topic(3).client(|client| async move {
         let mut connection = client.connect_to(1).await;
+        assert_eq!(connection.send(KNOWN, 5).await, OUT_OF_ORDER);
+        assert_eq!(connection.send(NEW, 5).await, 0);
+    });
+}
+
+/// Its state has expired.
+#[test]
+fn a_forgotten_producer_is_refused_only_once() {
+    with_a_new_leader().client(|client| async move {
+        let mut connection = client.connect_to(2).await;
         for (sequence, code) in [(5, NOT_ENOUGH_REPLICAS), (6, NOT_ENOUGH_REPLICAS), (5, 0), (6, 0)]
         {
             assert_eq!(connection.send(NEW, sequence).await, code, "sequence {sequence}");

@@ -32,10 +32,7 @@ use crate::partition::PartitionRef;
 use crate::shard::disk_failure;
 
 pub use crate::compat::{retention_config, segment_config};
-
-/// The index with which every replica of a new group starts. It is not 0, so that an empty replica
-/// cannot be mistaken for one of the group.
-pub const FIRST_INDEX: Index = Index(5);
+pub use crate::partition::FIRST_INDEX;
 
 /// The folder of the segments within the data folder.
 pub const FOLDER: &str = wal::folders::TOPICS_FOLDER;
