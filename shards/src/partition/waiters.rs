@@ -64,6 +64,8 @@ pub struct Waiters {
     data: Readers,
     stable: Readers,
     leadership: Vec<oneshot::Sender<Outcome>>,
+    /// A request may begin to wait for its append only after the deletion. Nothing would end that wait.
+    is_deleted: bool,
 }
 
 /// Waits until an end of the log exceeds their offsets.
@@ -75,11 +77,11 @@ struct Readers {
 
 impl Waiters {
     pub fn wait_for_commit(&mut self, index: Index, committed: Index) -> Wait {
-        wait_for(&mut self.commits, index, committed)
+        wait_for(&mut self.commits, index, committed, self.is_deleted)
     }
 
     pub fn wait_for_persist(&mut self, index: Index) -> Wait {
-        wait_for(&mut self.persists, index, self.persisted)
+        wait_for(&mut self.persists, index, self.persisted, self.is_deleted)
     }
 
     /// Waits until the high watermark exceeds `offset`.
@@ -157,6 +159,8 @@ impl Waiters {
 
     /// The partition was deleted.
     pub fn fail_all(&mut self) {
+        self.is_deleted = true;
+        self.leadership.clear();
         self.end(Outcome::Deleted);
     }
 
@@ -199,9 +203,12 @@ impl Readers {
     }
 }
 
-fn wait_for(waits: &mut Queue, index: Index, reached: Index) -> Wait {
+fn wait_for(waits: &mut Queue, index: Index, reached: Index, is_deleted: bool) -> Wait {
     if index <= reached {
         return Wait::Over(Outcome::Done);
+    }
+    if is_deleted {
+        return Wait::Over(Outcome::Deleted);
     }
     let (sender, receiver) = rt::oneshot();
     // Only the retry of a batch waits for an earlier entry than the last one.
@@ -280,7 +287,13 @@ mod tests {
         let mut waiters = Waiters::default();
         let mut data = waiters.wait_for_data(0, 0, false);
         let mut commit = waiters.wait_for_commit(Index(9), Index(0));
+        let leadership = waiters.wait_for_leadership(false);
         waiters.fail_all();
+        let later =
+            [waiters.wait_for_commit(Index(9), Index(0)), waiters.wait_for_persist(Index(9))];
+        for mut wait in later.into_iter().chain([leadership]) {
+            assert_eq!(outcome(&mut wait), Some(Outcome::Deleted));
+        }
         assert_eq!(outcome(&mut data), Some(Outcome::Deleted));
         assert_eq!(outcome(&mut commit), Some(Outcome::Deleted));
         assert_eq!(outcome(&mut waiters.wait_for_data(0, 0, true)), Some(Outcome::Deleted));
