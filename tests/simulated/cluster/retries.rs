@@ -68,7 +68,8 @@ impl Connection {
                 assert_eq!(code, 0, "producer {producer}, sequence {again} again");
             }
             // A leader that had a predecessor refuses it once more.
-            self.send(producer, failed + 9).await;
+            let code = self.send(producer, failed + 9).await;
+            assert!([NOT_ENOUGH_REPLICAS, OUT_OF_ORDER].contains(&code), "a real gap: {code}");
             assert_eq!(self.send(producer, failed + 9).await, OUT_OF_ORDER, "a real gap");
         }
     }
