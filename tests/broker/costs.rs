@@ -23,7 +23,7 @@ use requests::streams;
 use crate::hostile::{create, produce};
 use crate::kept::{batch_of, commit, create_topic, init, join, subscribe};
 use crate::metrics::{commit_to, scrape, value};
-use crate::queues::streams_heartbeat;
+use crate::queues::{streams_frame, streams_heartbeat};
 use crate::support::confined::limit_memory;
 use crate::support::length::short_or_long;
 use crate::support::memory::Memory;
@@ -243,11 +243,9 @@ fn no_request_of_a_streams_group_exhausts_a_node_with_large_state() {
     let (mut broker, names) = (large_state(), names());
     let mut wire = Wire::connect(broker.port());
     let mut assert_answered = |what: &str, key: i16, body: &[u8], elements| {
-        // Version 1, a correlation id, an empty client id and no tagged fields.
-        let frame = [&key.to_be_bytes()[..], &[0, 1], &[0; 7], body].concat();
         let answer = assert_cheap(&mut broker, what, (body.len(), elements), |broker| {
             let mut wire = Wire::connect(broker.port());
-            wire.send_frame(&frame);
+            wire.send_frame(&streams_frame(key, body));
             wire.receive().map(|response| response.len())
         });
         assert!(answer.is_some(), "{what}");

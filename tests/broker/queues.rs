@@ -39,13 +39,15 @@ fn connect(broker: &Broker) -> Wire {
     wire
 }
 
+/// Version 1, a correlation id, an empty client id and no tagged fields.
+pub fn streams_frame(key: i16, body: &[u8]) -> Vec<u8> {
+    [&key.to_be_bytes()[..], &[0, 1], &[0; 7], body].concat()
+}
+
 pub fn streams_heartbeat(wire: &mut Wire, request: &HeartbeatRequest) -> HeartbeatResponse {
     let mut response = HeartbeatResponse::default();
     eventually("the coordinator responds", || {
-        // Version 1, a correlation id, an empty client id and no tagged fields.
-        wire.send_frame(
-            &[&HEARTBEAT_KEY.to_be_bytes()[..], &[0, 1], &[0; 7], &request.encode(1)].concat(),
-        );
+        wire.send_frame(&streams_frame(HEARTBEAT_KEY, &request.encode(1)));
         response = Flexible::decode(&wire.receive().expect("a response")[5..], 1).unwrap();
         !LOADING.contains(&response.error_code)
     });
