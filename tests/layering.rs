@@ -102,16 +102,14 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        ".",
+        "app",
         &[
             "rt",
             "security",
             "wal",
             "raft",
             "net",
-            "replication",
             "shards",
-            "founding",
             "backup",
             "links",
             "bootstrap",
@@ -120,13 +118,29 @@ const EDGES: &[(&str, &[&str])] = &[
             "cloud",
             "lines",
             "schemas",
+        ],
+    ),
+    (
+        ".",
+        &[
+            "app",
+            "rt",
+            "security",
+            "wal",
+            "raft",
+            "net",
+            "shards",
+            "backup",
+            "bootstrap",
+            "client",
+            "schemas",
             "requests",
         ],
     ),
 ];
 
 /// The folders whose code does not run under the seeded simulator. Tests are exempt as well.
-const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "src/", "net/lines/"];
+const NOT_SIMULATED: &[&str] = &["rt/", "perf/", "app/", "src/", "net/lines/"];
 
 /// What the simulated crates must not name, and what they use instead.
 const BANNED: &[(&str, &str)] = &[
@@ -326,11 +340,11 @@ fn only_the_admin_crate_builds_administrative_requests() {
         "OffsetFetch",
     ];
     let mut problems = Vec::new();
-    for (name, source) in sources(|it| it.starts_with("src/") || it.starts_with("console/src/")) {
+    for (name, source) in sources(|it| it.starts_with("app/") || it.starts_with("console/src/")) {
         let code = shipped(&source);
         for (end, _) in code.match_indices("Request::default") {
             let api = code[..end].rsplit(|it: char| !it.is_alphanumeric()).next().unwrap();
-            let is_member = name.starts_with("src/cli/consume/") && of_members.contains(&api);
+            let is_member = name.starts_with("app/src/cli/consume/") && of_members.contains(&api);
             if !is_member && !of_records.contains(&api) {
                 problems.push(format!("{name}:{}: {api}Request", line_of(&code, end)));
             }
@@ -342,12 +356,16 @@ fn only_the_admin_crate_builds_administrative_requests() {
 /// A file that handles responses of our routes may assign to a field of its own output, but reads none by name.
 #[test]
 fn responses_of_our_routes_are_read_through_their_types() {
-    let folders =
-        ["src/cli/cluster/", "src/cli/backup/", "src/cli/link/", "console/src/api/cluster/"];
+    let folders = [
+        "app/src/cli/cluster/",
+        "app/src/cli/backup/",
+        "app/src/cli/link/",
+        "console/src/api/cluster/",
+    ];
     let untyped = [".get(\"", ".pointer(", ".as_array(", ".as_object(", ".as_u64(", ".is_null("];
     let mut problems = Vec::new();
     for (name, source) in
-        sources(|it| it.starts_with("src/cli/") || it.starts_with("console/src/api/"))
+        sources(|it| it.starts_with("app/src/cli/") || it.starts_with("console/src/api/"))
     {
         let code = shipped(&source);
         let is_named = |path: &&str| !mentions(&code, path).is_empty();
