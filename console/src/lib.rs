@@ -96,6 +96,7 @@ impl Feature for State {
         Some(Box::new(move |visit| Box::pin(http::answer(console, visit))))
     }
 
+    #[inline(never)]
     fn calls(&self) -> &'static [Call] {
         shards::calls! { broker, question;
             nodes::CALL, Meta => nodes::answer(Console::of(broker), question).await;

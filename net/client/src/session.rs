@@ -118,6 +118,22 @@ impl<E: ClusterError> Session<E> {
         Ok(checked(&what, topic.error_code, None).map(|()| topic)?)
     }
 
+    /// The highest of these versions that the broker serves. All request types share this code.
+    async fn version(
+        &self,
+        broker: Option<i32>,
+        api: net::ApiKey,
+        sent: RangeInclusive<i16>,
+    ) -> Result<i16, E> {
+        let mut connection = self.find_and_take(broker).await?;
+        let served = connection.versions_of(&self.shard, api as i16).await?;
+        let is_served = |version: &i16| served.as_ref().is_some_and(|it| it.contains(version));
+        let unsupported = || Error::Unsupported { address: connection.address.clone(), api };
+        let version = sent.rev().find(is_served).ok_or_else(unsupported)?;
+        self.connections.borrow_mut().insert(broker, connection);
+        Ok(version)
+    }
+
     /// As [`Session::take`], also for a broker that the last Metadata response lacked.
     async fn find_and_take(&self, broker: Option<i32>) -> Result<Connection, E> {
         if broker.is_some_and(|id| !self.brokers.borrow().contains_key(&id)) {
@@ -190,9 +206,7 @@ impl<E: ClusterError> Cluster for Session<E> {
     }
 
     async fn request<R: Sent>(&self, broker: Option<i32>, request: R) -> Result<R::Response, E> {
-        let mut connection = self.find_and_take(broker).await?;
-        let version = connection.version::<R>(&self.shard).await?;
-        self.connections.borrow_mut().insert(broker, connection);
+        let version = self.version(broker, R::API, R::SENT_VERSIONS).await?;
         self.exchange(broker, &request, version).await
     }
 
@@ -237,13 +251,6 @@ impl Connection {
             .iter()
             .find(|api| api.api_key == key)
             .map(|api| api.min_version..=api.max_version))
-    }
-
-    async fn version<R: Sent>(&mut self, shard: &Shard) -> Result<i16, Error> {
-        let served = self.versions_of(shard, R::KEY).await?;
-        let is_served = |version: &i16| served.as_ref().is_some_and(|it| it.contains(version));
-        let unsupported = || Error::Unsupported { address: self.address.clone(), api: R::API };
-        R::SENT_VERSIONS.rev().find(is_served).ok_or_else(unsupported)
     }
 
     async fn call<R: Request>(

@@ -54,10 +54,12 @@ impl Feature for Links {
         }
     }
 
+    #[inline(never)]
     fn calls(&self) -> &'static [Call] {
         calls::CALLS
     }
 
+    #[inline(never)]
     fn routes(&self) -> &'static [Route] {
         http::ROUTES
     }

@@ -48,6 +48,7 @@ impl Feature for Registry {
         }
     }
 
+    #[inline(never)]
     fn calls(&self) -> &'static [Call] {
         log::leader::CALLS
     }

@@ -42,10 +42,12 @@ impl Feature for Backup {
         start(broker);
     }
 
+    #[inline(never)]
     fn calls(&self) -> &'static [Call] {
         bucket::calls::CALLS
     }
 
+    #[inline(never)]
     fn routes(&self) -> &'static [Route] {
         http::ROUTES
     }

@@ -295,11 +295,18 @@ impl Broker {
 
     /// Executes a command of `__meta`; resolves when its outcome is visible on every shard.
     pub async fn submit(&self, command: Command) -> Result<Outcome, SubmitError> {
+        self.begin_submission(command).await
+    }
+
+    /// Not async, so that the crates that submit commands do not each compile the submission.
+    fn begin_submission(
+        &self,
+        command: Command,
+    ) -> CallFuture<Broker, Result<Outcome, SubmitError>> {
         let now_ms = self.shard().wall_ms();
         self.call(META_SHARD, move |broker| async move {
             submission::submit(&broker, command.encode(now_ms)).await
         })
-        .await
     }
 
     /// The controller; on shard 0 only.

@@ -28,6 +28,9 @@ pub trait Feature: Any {
     fn start(&self, _: &Broker) {}
 
     /// The calls of other nodes to which it responds; see [`crate::calls`].
+    ///
+    /// Mark this and [`Feature::routes`] `#[inline(never)]`. Otherwise the crate that plugs the
+    /// feature in compiles every handler again.
     fn calls(&self) -> &'static [Call] {
         &[]
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use client::{Cluster, ClusterError, Error};
 use net::client::ClientError;
-use net::{ErrorCode, StrBytes};
+use net::{ErrorCode, LocalFuture, StrBytes};
 use rt::{uring, IoBackend, Shard};
 
 use super::credentials;
@@ -36,28 +36,33 @@ where
     F: Future<Output = Result<T, Failure>> + 'static,
     T: Send + 'static,
 {
-    let body = Arc::new(Mutex::new(Some(body)));
     let output = Arc::new(Mutex::new(None));
     let slot = output.clone();
+    let store = |shard| async move {
+        let result = body(shard).await;
+        *slot.lock().unwrap_or_else(|poisoned| poisoned.into_inner()) = Some(result);
+    };
+    run_shard(backend, Box::new(|shard| Box::pin(store(shard))))?;
+    let result = output.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).take();
+    result.unwrap_or_else(|| Err(Failure::new(Exit::Failed, "the command was stopped")))
+}
+
+/// Not generic, so that all commands share one copy.
+fn run_shard(
+    backend: IoBackend,
+    body: Box<dyn FnOnce(Shard) -> LocalFuture<()> + Send>,
+) -> Result<(), Failure> {
+    let body = Arc::new(Mutex::new(Some(body)));
     let options = uring::Options { shards: Some(1), cpus: Some(Vec::new()) };
     let main = move |shard: Shard| {
         let body = body.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).take();
-        let future = body.map(|body| body(shard));
-        let slot = slot.clone();
-        async move {
-            if let Some(future) = future {
-                let result = future.await;
-                *slot.lock().unwrap_or_else(|poisoned| poisoned.into_inner()) = Some(result);
-            }
-        }
+        body.expect("there is one shard")(shard)
     };
     let unable = |error: uring::LaunchError| {
         Failure::new(Exit::Machine, error.to_string())
             .hint("`chronik-server doctor` shows what to change on this machine")
     };
-    uring::launch_on(backend, options, main).map_err(unable)?.join().map_err(unable)?;
-    let result = output.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).take();
-    result.unwrap_or_else(|| Err(Failure::new(Exit::Failed, "the command was stopped")))
+    uring::launch_on(backend, options, main).map_err(unable)?.join().map_err(unable)
 }
 
 /// Opens a session and runs a command's body in it.

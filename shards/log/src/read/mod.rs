@@ -22,7 +22,7 @@ use wal::read_errors::is_corruption;
 
 use super::partition::{PartitionInner, PartitionLog};
 use super::state::{ReadBound, SegmentPart, Source};
-use super::types::{Offset, Position};
+use super::types::{Local, Offset, Position};
 use crate::read::index_rebuild::rebuild_index;
 use crate::read::segment_identity::ForeignSegment;
 use crate::segment::batch::{BatchFault, BatchHead};
@@ -238,9 +238,19 @@ impl PartitionInner {
         ReadError::Damaged { base_offset, position: Position(0), offset, fault: Damage::Missing }
     }
 
+    /// Boxed, so that the crates that read a log do not each compile the disk read.
+    fn read_segment<'a>(
+        &'a self,
+        part: SegmentPart,
+        bound: ReadBound,
+        answer: &'a mut ReadAnswer,
+    ) -> Local<'a, Result<(), ReadError>> {
+        Box::pin(self.walk_segment(part, bound, answer))
+    }
+
     /// Reads from one segment. If the index has led to a wrong position, it is rebuilt from the
     /// segment once, and the read is repeated.
-    async fn read_segment(
+    async fn walk_segment(
         &self,
         part: SegmentPart,
         bound: ReadBound,
