@@ -11,6 +11,7 @@
 
 mod healing;
 mod room;
+mod transfer;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -22,11 +23,12 @@ use rt::{Instant, Mutation, Notify, Shard, Task};
 use wal::{FrameNumber, GroupId, Index, Owner, RecoveredReplica, ReplicaId, Term, Wal, WalError};
 
 pub use self::room::AcceptsRecords;
+pub use self::transfer::TransferOutcome;
 use crate::catch_up::{CatchUp, Ration};
 use crate::driver::{
     Answer, Awaited, Broken, Call, Driver, DriverOptions, Effects, Fetch, Follower, JournalError,
     MachineRef, MembershipError, MembershipStep, OpenError, Opened, Outgoing, ProposeError,
-    ReadError, Status, TakeOver, TermsFetch, TransferError, WalJournal, TICK_SLOTS,
+    ReadError, Status, TakeOver, TermsFetch, WalJournal, TICK_SLOTS,
 };
 use crate::{
     payload_of, ArchiveRef, Descriptor, EntryKind, PayloadError, Proposal, StagingRef, Wanted,
@@ -293,20 +295,6 @@ impl Groups {
         let placed = self.inner.driver.borrow_mut().propose_membership(group, steps)?;
         self.wake();
         Ok(placed)
-    }
-
-    /// Transfers the leadership of a group to another replica. Resolves when that replica leads, or
-    /// when the transfer has failed.
-    pub async fn transfer_leader(
-        &self,
-        group: GroupId,
-        to: ReplicaId,
-    ) -> Result<(), TransferError> {
-        self.inner.check_open()?;
-        let outcome = self.inner.driver.borrow_mut().transfer_leader(group, to)?;
-        self.wake();
-        // The sender is dropped if the replica is removed or the groups end.
-        outcome.await.unwrap_or(Err(TransferError::Refused(ProposeError::Closed)))
     }
 
     /// Makes a replica campaign now.

@@ -32,7 +32,9 @@ pub use archive::{
 pub use entry::{
     body_of, entry_of, head_of, payload_of, Descriptor, EntryKind, Proposal, DESCRIPTOR_BYTES,
 };
-pub use groups::{payload_max_bytes, AcceptsRecords, Groups, GroupsOptions, Outbound};
+pub use groups::{
+    payload_max_bytes, AcceptsRecords, Groups, GroupsOptions, Outbound, TransferOutcome,
+};
 pub use head::{
     decode_checkpoint, sole_voter, HeadError, RaftHead, HEAD_MAX_BYTES, META_REPLICAS_MAX,
     REPLICAS_MAX,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_raft::driver::{
-    DriverOptions, JournalError, Opened, Outgoing, OutgoingPayload, ProposeError,
+    DriverOptions, JournalError, Opened, Outgoing, OutgoingPayload, ProposeError, TransferError,
 };
 use chronik_raft::{
     transport, Appending, Committed, Descriptor, EntryKind, Groups, GroupsOptions, Leadership,
@@ -672,35 +672,64 @@ impl Outbound for Beside {
     }
 }
 
+/// Replicas 1 to 3 of group 1, which has elected a leader and rests.
+async fn three_replicas(shard: &Shard) -> Vec<Groups> {
+    let model = Rc::default();
+    let replicas = Rc::new(RefCell::new(Vec::new()));
+    for number in 1..=3 {
+        let dir = shard.create_dir(&format!("/data/wal{number}")).await.expect("a folder");
+        let identity = Identity { node: [number as u8; 16], shard: ShardId(0), generation: 1 };
+        let (wal, _) = Wal::open(shard, dir, small_log(), identity).await.expect("a log");
+        let driver = DriverOptions { rest_ticks: 5, ..DriverOptions::default() };
+        let options = GroupsOptions { driver, ..GroupsOptions::default() };
+        let groups = Groups::new(shard, wal, options);
+        let voters = [1, 2, 3].map(ReplicaId);
+        let machine = Recorder::new(number, &model);
+        let owner = Owner { group: GroupId(1), replica: ReplicaId(number) };
+        groups.create(owner, &voters, Index(5), Term(5), machine).expect("a new group");
+        let beside = Beside { shard: shard.clone(), replicas: Rc::clone(&replicas) };
+        groups.set_outbound(Rc::new(beside));
+        replicas.borrow_mut().push(groups);
+    }
+    let replicas = replicas.borrow().clone();
+    replicas.iter().for_each(Groups::start);
+    shard.sleep(Duration::from_secs(20)).await;
+    assert!(replicas.iter().all(|groups| groups.rests(GroupId(1))));
+    replicas
+}
+
+fn leads(groups: &Groups) -> bool {
+    groups.status(GroupId(1)).is_some_and(|it| it.is_leader)
+}
+
 /// A leader is fenced while its group rests, and nothing else happens on its shard.
 #[test]
 fn the_followers_of_a_fenced_leader_elect_another_one() {
     rt::sim::run(1, |shard| async move {
-        let model = Rc::default();
-        let replicas = Rc::new(RefCell::new(Vec::new()));
-        let owner = |number| Owner { group: GroupId(1), replica: ReplicaId(number) };
-        for number in 1..=3 {
-            let dir = shard.create_dir(&format!("/data/wal{number}")).await.expect("a folder");
-            let identity = Identity { node: [number as u8; 16], shard: ShardId(0), generation: 1 };
-            let (wal, _) = Wal::open(&shard, dir, small_log(), identity).await.expect("a log");
-            let driver = DriverOptions { rest_ticks: 5, ..DriverOptions::default() };
-            let options = GroupsOptions { driver, ..GroupsOptions::default() };
-            let groups = Groups::new(&shard, wal, options);
-            let voters = [1, 2, 3].map(ReplicaId);
-            let machine = Recorder::new(number, &model);
-            groups.create(owner(number), &voters, Index(5), Term(5), machine).expect("a new group");
-            let beside = Beside { shard: shard.clone(), replicas: Rc::clone(&replicas) };
-            groups.set_outbound(Rc::new(beside));
-            replicas.borrow_mut().push(groups);
-        }
-        let replicas = replicas.borrow().clone();
-        replicas.iter().for_each(Groups::start);
-        shard.sleep(Duration::from_secs(20)).await;
-        assert!(replicas.iter().all(|groups| groups.rests(GroupId(1))));
-        let leads = |groups: &Groups| groups.status(GroupId(1)).is_some_and(|it| it.is_leader);
+        let replicas = three_replicas(&shard).await;
         let leader = replicas.iter().position(leads).expect("a leader");
-        replicas[leader].fence(owner(leader as u64 + 1), "a test");
+        let owner = Owner { group: GroupId(1), replica: ReplicaId(leader as u64 + 1) };
+        replicas[leader].fence(owner, "a test");
         shard.sleep(Duration::from_secs(10)).await;
         assert!(replicas.iter().any(leads), "the others do not know that they have no leader");
+    });
+}
+
+#[test]
+#[deny(unused_must_use)]
+fn a_leadership_is_transferred_whether_or_not_the_call_is_awaited() {
+    rt::sim::run(1, |shard| async move {
+        let replicas = three_replicas(&shard).await;
+        let first = replicas.iter().position(leads).expect("a leader");
+        let second = (first + 1) % 3;
+        let transfer = |from: usize, to: usize| {
+            replicas[from].transfer_leader(GroupId(1), ReplicaId(to as u64 + 1))
+        };
+        transfer(first, second);
+        shard.sleep(Duration::from_secs(1)).await;
+        assert!(leads(&replicas[second]));
+        assert_eq!(transfer(second, 8).await, Err(TransferError::NoVoter(ReplicaId(9))));
+        assert_eq!(transfer(second, first).await, Ok(()));
+        assert!(leads(&replicas[first]));
     });
 }
