@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use kafka_protocol::messages::UnregisterBrokerRequest;
 use metadata::{Image, NodeId, ProducerIdBlock};
 use net::{ConnectionContext, RequestKind, ResponseKind};
@@ -116,6 +117,22 @@ impl Feature for Hooked {
 
     fn site(&self, broker: &Broker, path: &str) -> Option<net::http::site::Site> {
         self.0.site(broker, path)
+    }
+}
+
+/// The feature that responds to the console's calls, with the interface of its predecessor.
+struct Plugged {
+    feature: Rc<dyn Feature>,
+    call: Call,
+}
+
+impl Hooks for Plugged {
+    fn site(&self, broker: &Broker, path: &str) -> Option<net::http::site::Site> {
+        self.feature.site(broker, path)
+    }
+
+    fn call(&self, broker: Broker, question: Bytes) -> net::LocalFuture<Option<Bytes>> {
+        (self.call.respond)(broker, question)
     }
 }
 
@@ -253,10 +270,16 @@ impl Broker {
         }
     }
 
-    /// What `set_console` was given.
+    /// What `set_console` was given, or else the installed console. None if there is neither.
     #[deprecated(note = "use `feature`")]
     pub fn console(&self) -> Option<Rc<dyn Hooks>> {
-        self.feature::<Hooked>().map(|hooked| hooked.0.clone())
+        if let Some(hooked) = self.feature::<Hooked>() {
+            return Some(hooked.0.clone());
+        }
+        self.features().all().into_iter().find_map(|feature| {
+            let call = *feature.calls().iter().find(|call| call.kind == CALL)?;
+            Some(Rc::new(Plugged { feature, call }) as Rc<dyn Hooks>)
+        })
     }
 
     /// The absolute path of the first data directory.

@@ -53,8 +53,12 @@ fn a_broker_works_through_its_deprecated_functions() {
         let mut options = options::Options::new(meta::NodeId(1), "/data".into());
         options.wal_budget_bytes = 64 << 20;
         options.disk_reserve_bytes = 0;
+        options.console = true;
         let broker: Broker = bootstrap::start(&shard, &Arc::new(options), |_| {}).await.unwrap();
         assert_eq!(broker.data_folder(), "/data");
+        let console = broker.console().expect("the console is on");
+        assert!(console.site(&broker, "/api/v1/topics").is_some());
+        assert!(console.site(&broker, "/metrics").is_none());
 
         let address = SocketAddr::from(([127, 0, 0, 1], PORT + 100));
         shards::listen::open(&broker, address.port()).unwrap();
