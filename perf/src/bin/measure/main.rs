@@ -1,26 +1,25 @@
 //! `measure`: runs rows against the null broker, Chronik and Apache Kafka, writes tables, and prints
 //! the figures of one broker alone. `perf/run` builds everything and calls it.
 
-use std::path::{Path, PathBuf};
+mod session;
+
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use chronik_perf::runs::kernel_setting::KernelSetting;
-use chronik_perf::runs::lab::{Tools, Turn};
-use chronik_perf::runs::machine::{commit, Machine};
+use chronik_perf::runs::lab::Tools;
 use chronik_perf::runs::record::{self, Record};
 use chronik_perf::runs::rows::{self, Row, ELSEWHERE, ROWS};
 use chronik_perf::runs::sites::{check, links::Links};
-use chronik_perf::runs::stage::{Setup, Stage};
 use chronik_perf::runs::subject::Subject;
 use chronik_perf::runs::{report, table};
 use chronik_perf::{figures, PerfError};
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
 
+use session::Session;
+
 /// The exit code with which a step of `.ci/run` says that this machine cannot run it.
 const NOT_CHECKED: u8 = 77;
-/// Kafka is not warm while a turn takes less than this part of its lowest processor time for each GB so far.
-const FALLING: f64 = 0.95;
 
 fn main() -> ExitCode {
     let matches = command().get_matches();
@@ -136,6 +135,10 @@ fn scale(matches: &ArgMatches) -> f64 {
     *matches.get_one("scale").expect("it has a default")
 }
 
+fn rounds(matches: &ArgMatches) -> u32 {
+    *matches.get_one("rounds").expect("it has a default")
+}
+
 fn tools(matches: &ArgMatches) -> Result<Tools, PerfError> {
     let program = std::env::current_exe().map_err(PerfError::io("this program"))?;
     let work = path(matches, "work").cloned();
@@ -171,18 +174,8 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
         subjects.push(subject.ok_or_else(|| PerfError::Unfit(format!("no subject {name}")))?);
     }
     subjects.iter().try_for_each(|subject| tools.server_of(*subject).map(drop))?;
-    let warm_up = matches.get_one("warm-up").copied().unwrap_or((60.0 * scale(matches)) as u64);
-    let congestion = steady()?;
-    let mut session = Session {
-        out: path(matches, "out").expect("it is required"),
-        scale: scale(matches),
-        rounds: *matches.get_one("rounds").expect("it has a default"),
-        machine: Machine::describe(&tools.work),
-        commit: commit(),
-        congestion: congestion.in_force(),
-        tools: &tools,
-        stage: Stage::new(Duration::from_secs(warm_up)),
-    };
+    let out = path(matches, "out").expect("it is required");
+    let mut session = Session::new(&tools, matches)?;
     for (row, name, usual) in chosen {
         let wanted = |subject: &Subject| match subjects.is_empty() {
             true => {
@@ -195,10 +188,10 @@ fn run(matches: &ArgMatches) -> Result<(), PerfError> {
             println!("{}: not a question to any of these", row.name);
         }
         session.warm_up(row, &asked)?;
-        for round in 1..=session.rounds {
+        for round in 1..=rounds(matches) {
             for subject in &asked {
-                let record = session.ask(row, *subject, &format!("round {round}"))?;
-                record::append(session.out, &Record { row: name.to_owned(), ..record })?;
+                let record = session.ask(row, *subject, &format!("round {round} {subject}"))?;
+                record::append(out, &Record { row: name.to_owned(), ..record })?;
             }
         }
     }
@@ -209,72 +202,4 @@ fn write_pages(matches: &ArgMatches) -> Result<(), PerfError> {
     let out = path(matches, "out").expect("it is required");
     table::write(out)?;
     path(matches, "page").map_or(Ok(()), |page| report::write(out, page))
-}
-
-/// What all runs of one call have in common.
-struct Session<'a> {
-    tools: &'a Tools,
-    stage: Stage,
-    out: &'a Path,
-    scale: f64,
-    rounds: u32,
-    machine: Machine,
-    commit: String,
-    congestion: &'a str,
-}
-
-impl Session<'_> {
-    /// Gives the brokers that stay running a turn that does not count, and Kafka as many as it needs.
-    fn warm_up(&mut self, row: &Row, subjects: &[Subject]) -> Result<(), PerfError> {
-        self.stage.begin_row(row.setup);
-        self.stage.use_one_core(row.is_on_one_core());
-        if row.setup == Setup::Fresh {
-            return Ok(());
-        }
-        // Kafka is last in a round. Here it is first, so that it warms up together with its producer.
-        for &subject in subjects.iter().rev() {
-            self.stage.prepare(subject, self.tools)?;
-            let mut last_cost = f64::INFINITY;
-            loop {
-                let cost = self.ask(row, subject, "warm-up")?.figures.get("cpu_s_per_gb").copied();
-                let falling = cost.filter(|it| subject.is_kafka() && *it < FALLING * last_cost);
-                if falling.is_none() && !self.stage.is_cold(subject) {
-                    break;
-                }
-                last_cost = cost.map_or(last_cost, |it| it.min(last_cost));
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs a row on a subject once, and prints the result.
-    fn ask(&mut self, row: &Row, subject: Subject, when: &str) -> Result<Record, PerfError> {
-        let Session { tools, scale, .. } = *self;
-        let started_ms = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
-        let begin = Instant::now();
-        let mut turn = Turn { tools, stage: &mut self.stage, subject, scale, commands: Vec::new() };
-        let figures = (row.run)(&mut turn)?;
-        let commands = turn.commands;
-        self.stage.end_turn(subject, begin.elapsed())?;
-        let shown: Vec<String> = row
-            .figures
-            .iter()
-            .filter_map(|figure| {
-                let value = figures.get(figure.name)?;
-                Some(format!("{} {value:.*}", figure.title, figure.decimals))
-            })
-            .collect();
-        println!("{} {when} {subject}: {}", row.name, shown.join(", "));
-        Ok(Record {
-            row: row.name.to_owned(),
-            subject: subject.name().to_owned(),
-            started_ms,
-            commit: self.commit.clone(),
-            congestion: self.congestion.to_owned(),
-            scale,
-            machine: self.machine.clone(),
-            commands,
-            figures,
-        })
-    }
 }
