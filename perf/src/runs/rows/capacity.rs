@@ -11,7 +11,7 @@ use super::{figure, Figure, Row, STORING};
 use crate::error::PerfError;
 use crate::light::{Load, Shape};
 use crate::load::topics;
-use crate::process;
+use crate::process::{self, CpuClock};
 use crate::runs::fio::{self, Pattern};
 use crate::runs::lab::{run, Turn};
 use crate::runs::metrics;
@@ -29,7 +29,7 @@ const STEP: Duration = Duration::from_millis(250);
 /// The limits of the lead-in. A turn that reaches one is measured, but marked as not sustained.
 const STEPS_MAX: u64 = 120;
 const LEAD_IN_MAX_BYTES: u64 = 8 << 30;
-/// The resolution of CPU times.
+/// The resolution of the kernel's CPU time.
 const TICK: Duration = Duration::from_millis(10);
 /// A rise of less than this is no new maximum.
 const RISE_BYTES: f64 = 4.0 * MB;
@@ -41,6 +41,7 @@ const FIGURES: &[Figure] = &[
     figure("consumed_mb_s", "consumed MB/s", 0),
     figure("p50_ms", "p50 ms", 1),
     figure("p99_ms", "p99 ms", 1),
+    figure("cpu_us_per_request", "broker CPU us/request", 3),
     figure("cpu_s_per_gb", "broker CPU-s/GB", 2),
     figure("written_per_byte", "written/payload", 2),
     figure("fio_mb_s", "fio MB/s", 0),
@@ -217,12 +218,13 @@ fn drive(
         steps += 1;
     }
     let (before, kernel_before) = (broker.usage()?, process::kernel_time(broker.pid())?);
+    let cpu_before = CpuClock::read(broker.pid())?;
     let period = load.run_for(Duration::from_secs_f64(10.0 * scale))?;
+    let cpu_s = CpuClock::read(broker.pid())?.since(&cpu_before).as_secs_f64();
     let kernel = (process::kernel_time(broker.pid())? - kernel_before).max(TICK);
     let (after, unflushed) = (broker.usage()?, unflushed_bytes(broker, subject)?);
     let (seconds, requests) = (period.took.as_secs_f64(), period.latency_us.len() as f64);
-    let (payload, cpu_s) =
-        (requests * request_bytes as f64, (after.cpu - before.cpu).as_secs_f64());
+    let payload = requests * request_bytes as f64;
     let latency_ms = |quantile| period.latency_us.value_at_quantile(quantile) as f64 / 1e3;
     let is_sustained = calm == CALM_STEPS && unflushed <= most + RISE_BYTES + payload / 20.0;
     let consumed = period.consumed_records as f64 * shape.record_bytes as f64 / MB / seconds;
@@ -232,6 +234,7 @@ fn drive(
         ("kernel_requests_s", requests / kernel.as_secs_f64()),
         ("p50_ms", latency_ms(0.5)),
         ("p99_ms", latency_ms(0.99)),
+        ("cpu_us_per_request", cpu_s * 1e6 / requests),
         ("cpu_s_per_gb", cpu_s / (payload / MB / 1024.0)),
         ("written_per_byte", (after.written_bytes - before.written_bytes) as f64 / payload),
         ("broker_cores", cpu_s / seconds),
