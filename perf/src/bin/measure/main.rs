@@ -1,6 +1,8 @@
-//! `measure`: runs rows against the null broker, Chronik and Apache Kafka, writes tables, and prints
-//! the figures of one broker alone. `perf/run` builds everything and calls it.
+//! `measure`: runs rows against the null broker, Chronik and Apache Kafka, writes tables, compares
+//! two binaries, and prints the figures of one broker alone. `perf/run` builds and calls it.
 
+mod compare;
+mod paired;
 mod session;
 
 use std::path::PathBuf;
@@ -25,6 +27,10 @@ fn main() -> ExitCode {
     let matches = command().get_matches();
     let done = match matches.subcommand() {
         Some(("run", matches)) => run(matches),
+        Some(("compare", matches)) => compare::run(matches),
+        Some(("uses-kafka", matches)) => {
+            compare::row(matches).map(|row| println!("{}", compare::uses_kafka(row)))
+        }
         Some(("table", matches)) => write_pages(matches),
         Some(("figures", matches)) => tools(matches).and_then(|tools| {
             let _congestion = steady()?;
@@ -61,21 +67,30 @@ fn folder(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name("PATH").value_parser(value_parser!(PathBuf)).help(help)
 }
 
-fn command() -> Command {
-    let scale = Arg::new("scale")
+fn scale_option(default: &'static str) -> Arg {
+    Arg::new("scale")
         .long("scale")
-        .default_value("1")
+        .default_value(default)
         .value_parser(value_parser!(f64))
-        .help("Part of the full amount of records and seconds");
-    let warm_up = Arg::new("warm-up")
+        .help("Part of the full amount of records and seconds")
+}
+
+fn rounds_option(default: &'static str) -> Arg {
+    Arg::new("rounds")
+        .long("rounds")
+        .default_value(default)
+        .value_parser(value_parser!(u32).range(1..))
+}
+
+fn warm_up_option() -> Arg {
+    Arg::new("warm-up")
         .long("warm-up")
         .value_name("SECONDS")
         .value_parser(value_parser!(u64))
-        .help("How long Kafka and its producer work before they count; default: 60 times --scale");
-    let rounds = Arg::new("rounds")
-        .long("rounds")
-        .default_value("5")
-        .value_parser(value_parser!(u32).range(1..));
+        .help("How long Kafka and its producer work before they count; default: 60 times --scale")
+}
+
+fn command() -> Command {
     let names = Subject::ALL.map(Subject::name).join(", ");
     let subjects = Arg::new("subjects").long("subjects").value_delimiter(',');
     let subjects = subjects.action(ArgAction::Append).help(format!("Only these: {names}"));
@@ -100,14 +115,15 @@ fn command() -> Command {
                         .action(ArgAction::Append)
                         .help("Or `all`, or `report`"),
                 )
-                .arg(rounds)
+                .arg(rounds_option("5"))
                 .arg(subjects)
-                .arg(warm_up)
+                .arg(warm_up_option())
                 .arg(page.clone())
                 .arg(folder("out", "Where results are appended").required(true))
-                .arg(scale.clone())
+                .arg(scale_option("1"))
                 .args(places.clone()),
         )
+        .subcommands(compare_commands(&places[2..]))
         .subcommand(
             Command::new("table")
                 .about("Writes the page and the plots of a folder of results")
@@ -122,13 +138,31 @@ fn command() -> Command {
         .subcommand(
             Command::new("figures")
                 .about("Idle cost, start to first produce, the stall that a burst causes")
-                .arg(scale)
+                .arg(scale_option("1"))
                 .args(places),
         )
 }
 
+fn compare_commands(places: &[Arg]) -> [Command; 2] {
+    let row = Arg::new("row").value_name("ROW").required(true);
+    let binary = |name: &'static str, help: &'static str| {
+        Arg::new(name).required(true).value_parser(value_parser!(PathBuf)).help(help)
+    };
+    let compare = Command::new("compare")
+        .about("Compares two binaries on one row, and says whether they differ beyond the noise")
+        .arg(row.clone())
+        .arg(binary("A", "The broker binary that is the baseline"))
+        .arg(binary("B", "The broker binary that is compared with it"))
+        .args([rounds_option("6"), scale_option("0.15"), warm_up_option()])
+        .arg(folder("out", "Where raw results are appended"))
+        .args(places);
+    // With this, perf/run finds out whether it must fetch Kafka's jars.
+    [compare, Command::new("uses-kafka").hide(true).arg(row)]
+}
+
+/// `None` also if the subcommand has no such option.
 fn path<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a PathBuf> {
-    matches.get_one(name)
+    matches.try_get_one(name).ok().flatten()
 }
 
 fn scale(matches: &ArgMatches) -> f64 {
