@@ -8,6 +8,7 @@
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../clients/lib.sh"
+. "$here/base-image.sh"
 binary=$(realpath "${1:?usage: container.sh BINARY}")
 if [ "$(id -u)" != 0 ]; then
     echo "the container image was NOT checked: that needs root"
@@ -26,27 +27,11 @@ clean() {
 trap clean EXIT
 images=(buildah --root "$work/images" --runroot "$work/run" --storage-driver vfs)
 
-# put PROGRAM: copies it to the base, with its libraries.
-put() {
-    local file
-    for file in "$(realpath "$1")" $(ldd "$1" | grep -o '/[^ ]*'); do
-        install -D "$file" "$work/base$file"
-    done
-}
-
 check "the image is built"
-mkdir -p "$work"/base/usr/{bin,lib,lib64}
-ln -s usr/bin usr/lib usr/lib64 "$work/base"
-for program in sh mkdir chown; do put "$(command -v $program)"; done
-put "$binary"
-rm "$work/base$binary"
-ln -s "$(realpath /bin/sh)" "$work/base/usr/bin/sh"
+make_base_image "$binary" "${images[@]}"
 install -D -s "$binary" "$work/build/source/target/release/chronik-server"
 mkdir -p "$work/build/etc/ssl/certs"
 touch "$work/build/etc/ssl/certs/ca-certificates.crt"
-run "${images[@]}" from --name base scratch
-run "${images[@]}" add -q base "$work/base" /
-run "${images[@]}" commit -q base docker.io/library/debian:bookworm-slim
 # The folder takes the place of the stage that compiles.
 run "${images[@]}" build --format docker --isolation chroot --pull-never --build-context "build=$work/build" -t chronik \
     -f "$here/../../deploy/Containerfile" "$work/build"
