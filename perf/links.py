@@ -53,6 +53,7 @@ def string(text: str) -> bytes:
 
 
 def wait_until(condition: Callable[[], object]) -> None:
+    """Polls more often than the launcher, because the end of a wait is a measurement."""
     deadline = time.monotonic() + 240
     while not condition():
         if time.monotonic() > deadline:
@@ -200,7 +201,7 @@ def distant(lab: Lab) -> None:
 
     def site(namespace: str, host: str) -> Broker:
         flags = f"--data-dir {lab.directory}/{host} --bind-addr {host} --advertised-addr {host} --kafka-port {PORT} --link-sources-dir {lab.directory}"
-        return Broker(lab, lab.start(["nsenter", f"--net={namespace}", lab.binary, "standalone", "--shards", "1", *flags.split()]), PORT, host)
+        return Broker(lab, lab.broker(f"--shards 1 {flags}", ["nsenter", f"--net={namespace}"]), PORT, host)
 
     namespaces = ask("").split()
     if not namespaces or ctypes.CDLL(None).setns(os.open(f"/proc/{network.pid}/ns/net", os.O_RDONLY), 0) != 0:

@@ -20,8 +20,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+from launcher import Process, broker  # type: ignore[import-not-found]
 
 PORT = 19300
 RECORDS = 500_000
@@ -47,13 +50,16 @@ class Lab:
         self.directory = stack.enter_context(tempfile.TemporaryDirectory())
 
     def start(self, command: list[str]) -> subprocess.Popen[bytes]:
-        process = self.stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        self.stack.callback(process.kill)
+        process: subprocess.Popen[bytes] = self.stack.enter_context(Process(command, os.devnull))
         return process
+
+    def broker(self, flags: str, prefix: Iterable[str] = ()) -> subprocess.Popen[bytes]:
+        process: subprocess.Popen[bytes] = broker(self.binary, *flags.split(), prefix=prefix, log=os.devnull)
+        return self.stack.enter_context(process)
 
     def node(self, number: int, flags: str) -> subprocess.Popen[bytes]:
         flags += "".join(f" --{name.replace('.', '-')} {value}" for name, value in SETTINGS.items())
-        return self.start([self.binary, "standalone", "--data-dir", f"{self.directory}/{number}", "--bind-addr", "127.0.0.1", *flags.split()])
+        return self.broker(f"--data-dir {self.directory}/{number} --bind-addr 127.0.0.1 {flags}")
 
     def single(self) -> subprocess.Popen[bytes]:
         return self.node(0, f"--kafka-port {PORT} --advertised-addr 127.0.0.1")
