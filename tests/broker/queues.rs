@@ -44,18 +44,22 @@ pub fn streams_frame(key: i16, body: &[u8]) -> Vec<u8> {
     [&key.to_be_bytes()[..], &[0, 1], &[0; 7], body].concat()
 }
 
+pub fn streams_request<R: Flexible>(wire: &mut Wire, key: i16, request: &impl Flexible) -> R {
+    wire.send_frame(&streams_frame(key, &request.encode(1)));
+    R::decode(&wire.receive().expect("a response")[5..], 1).unwrap()
+}
+
 pub fn streams_heartbeat(wire: &mut Wire, request: &HeartbeatRequest) -> HeartbeatResponse {
     let mut response = HeartbeatResponse::default();
     eventually("the coordinator responds", || {
-        wire.send_frame(&streams_frame(HEARTBEAT_KEY, &request.encode(1)));
-        response = Flexible::decode(&wire.receive().expect("a response")[5..], 1).unwrap();
+        response = streams_request(wire, HEARTBEAT_KEY, request);
         !LOADING.contains(&response.error_code)
     });
     response
 }
 
 /// A member of `workers` with a session for `jobs`.
-struct Worker {
+pub struct Worker {
     wire: Wire,
     topic: Uuid,
     epoch: i32,
@@ -69,8 +73,14 @@ impl Worker {
             code = wire.request(1, &share::heartbeat("workers", "a", 0, "jobs")).error_code;
             !LOADING.contains(&code)
         });
+        (Worker::at(broker.port()), code)
+    }
+
+    /// Sends no heartbeat.
+    pub fn at(port: u16) -> Worker {
+        let mut wire = Wire::connect(port);
         let topic = wire.request(12, &requests::metadata(&["jobs"])).topics[0].topic_id;
-        (Worker { wire, topic, epoch: 0 }, code)
+        Worker { wire, topic, epoch: 0 }
     }
 
     fn fetch(&mut self, verdicts: &[(i64, i8)], max_records: i32) -> ShareFetchResponse {
@@ -79,12 +89,12 @@ impl Worker {
         self.wire.request(1, &request.with_max_records(max_records).with_max_wait_ms(max_records))
     }
 
-    fn acknowledge(&mut self, verdicts: &[(i64, i8)]) {
+    pub fn acknowledge(&mut self, verdicts: &[(i64, i8)]) {
         assert_eq!(self.fetch(verdicts, 0).responses[0].partitions[0].acknowledge_error_code, 0);
     }
 
     /// The next offsets with their delivery counts.
-    fn take(&mut self) -> Vec<(i64, i16)> {
+    pub fn take(&mut self) -> Vec<(i64, i16)> {
         let mut taken = Vec::new();
         eventually("records are acquired", || {
             let partitions =

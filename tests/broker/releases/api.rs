@@ -52,9 +52,8 @@ impl Api {
     /// Every GET returns the fields that the file requires. The node has the workload's data.
     pub fn assert_served(&self) {
         for (path, operations) in pairs(&self.file["paths"]) {
-            // These need a node without a cluster, or one with a schema registry.
-            let needs_other_node = path == "/waiting" || path.starts_with("/subjects");
-            if operations["get"].is_null() || needs_other_node {
+            // Only a node without a cluster serves `/waiting`.
+            if operations["get"].is_null() || path == "/waiting" {
                 continue;
             }
             let name = if path.starts_with("/groups") { "consumer" } else { "orders" };

@@ -15,13 +15,31 @@ use net::records::DecompressedRecords;
 use requests::text;
 
 use super::nodes::{message, Nodes};
+use super::setup::Setup;
 use super::tiered::EXCLUDED;
 use super::workload::{BEGIN_MS, COMPACTED, TRANSACTIONAL_ID};
+use super::{has_links, links, queues, schemas, FIRST};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+pub const GROUP: i8 = 32;
 /// A position in a batch.
 const AFTER_LEADER_EPOCH: usize = 16;
+
+/// Everything that the release can store.
+pub fn all(setup: &Setup, nodes: &Nodes) -> String {
+    let mut text = of(nodes, setup.release != FIRST);
+    if has_links(&setup.release) {
+        let lines =
+            [restorable_of_level_8(setup, nodes), queues::members(nodes), links::contents(nodes)];
+        text += &(lines.concat().join("\n") + "\n");
+    }
+    text
+}
+
+fn restorable_of_level_8(setup: &Setup, nodes: &Nodes) -> Vec<String> {
+    [queues::progress(nodes), commits(nodes, links::READERS), schemas::contents(setup)].concat()
+}
 
 /// `is_later`: the release has transactions, users and ACLs.
 pub fn of(nodes: &Nodes, is_later: bool) -> String {
@@ -34,7 +52,7 @@ pub fn of(nodes: &Nodes, is_later: bool) -> String {
         for found in topic.partitions {
             let number = found.partition_index;
             lines.push(format!("replicas {name} {number} {:?}", found.replica_nodes));
-            if !topic.is_internal {
+            if !topic.is_internal && name != schemas::TOPIC {
                 lines.extend(partition(nodes, &name, number));
             }
         }
@@ -53,8 +71,11 @@ pub fn of(nodes: &Nodes, is_later: bool) -> String {
 }
 
 /// What a restore from the bucket keeps. The cluster id, leader epochs and producers are new then.
-pub fn restorable(nodes: &Nodes) -> String {
+pub fn restorable(setup: &Setup, nodes: &Nodes) -> String {
     let mut lines = access(nodes);
+    if has_links(&setup.release) {
+        lines.extend(restorable_of_level_8(setup, nodes));
+    }
     for line in of(nodes, false).lines() {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["cluster" | "replicas" | "batch" | "epoch" | "producer" | "group", ..] => continue,
@@ -84,7 +105,7 @@ pub fn assert_same(expected: &str, found: &str, what: &str) {
 }
 
 /// The settings that somebody has changed.
-fn settings(nodes: &Nodes, kind: i8, name: &str) -> Vec<String> {
+pub fn settings(nodes: &Nodes, kind: i8, name: &str) -> Vec<String> {
     let resource = message!(DescribeConfigsResource {
         resource_type: kind,
         resource_name: text(name),
@@ -92,7 +113,11 @@ fn settings(nodes: &Nodes, kind: i8, name: &str) -> Vec<String> {
     });
     let request = message!(DescribeConfigsRequest { resources: vec![resource] });
     let mut answer = nodes.ask(4, &request, |it| it.results[0].error_code);
-    let is_set = |source| if kind == TOPIC { source == 1 } else { [2, 3].contains(&source) };
+    let is_set = |source| match kind {
+        TOPIC => source == 1,
+        GROUP => source == 8,
+        _ => [2, 3].contains(&source),
+    };
     let set = answer.results.remove(0).configs.into_iter().filter(|it| is_set(it.config_source));
     set.map(|it| format!("setting {name} {} {:?} {}", it.name, it.value, it.config_source))
         .collect()
@@ -202,20 +227,24 @@ fn producers(nodes: &Nodes, topic: &str, number: i32) -> Vec<String> {
     answer.topics[0].partitions[0].active_producers.iter().map(line).collect()
 }
 
+pub fn commits(nodes: &Nodes, group: &str) -> Vec<String> {
+    let request = message!(OffsetFetchRequest { group_id: text(group), topics: None });
+    let mut lines = Vec::new();
+    for topic in nodes.ask(7, &request, |it| it.error_code).topics {
+        lines.extend(topic.partitions.iter().map(|it| {
+            let (number, offset) = (it.partition_index, it.committed_offset);
+            format!("commit {group} {} {number} {offset} {:?}", topic.name.0, it.metadata)
+        }));
+    }
+    lines
+}
+
 /// How often the nodes of a cluster are asked for their groups.
 const LISTINGS: usize = 8;
 
 fn groups(nodes: &Nodes) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
-    for name in ["classic", "consumer", "simple"] {
-        let request = message!(OffsetFetchRequest { group_id: text(name), topics: None });
-        for topic in nodes.ask(7, &request, |it| it.error_code).topics {
-            lines.extend(topic.partitions.iter().map(|it| {
-                let (number, offset) = (it.partition_index, it.committed_offset);
-                format!("commit {name} {} {number} {offset} {:?}", topic.name.0, it.metadata)
-            }));
-        }
-    }
+    lines.extend(["classic", "consumer", "simple"].iter().flat_map(|it| commits(nodes, it)));
     // A group that moves between two nodes while they are asked is listed by neither.
     for _ in 0..LISTINGS {
         for port in &nodes.0 {

@@ -10,12 +10,13 @@ use kafka_protocol::messages::MetadataRequest;
 
 use super::levels::{admin_command, cluster_command};
 use super::nodes::{message, Nodes};
-use super::{files_below, member_flags, workload};
+use super::setup::Setup;
+use super::{files_below, workload};
 use crate::cluster::Cluster;
 use crate::support::http::get;
 use crate::support::{eventually, running};
 
-pub fn break_and_heal(cluster: &mut Cluster, release: &str, program: &Path) {
+pub fn break_and_heal(cluster: &mut Cluster, setup: &Setup, program: &Path) {
     corrupt_a_replica(cluster);
     let (nodes, first) = (Nodes::of_cluster(cluster), cluster.address(1));
     let succeeds = |line: &str| {
@@ -29,7 +30,7 @@ pub fn break_and_heal(cluster: &mut Cluster, release: &str, program: &Path) {
     wait_until_healed(cluster);
     cluster.node(3).kill();
     eventually("it is replaced", || succeeds("cluster remove 3 --replace --accept-loss"));
-    cluster.begin_at(3, running(program), tempfile::tempdir().unwrap(), &member_flags(release, 3));
+    cluster.begin_at(3, running(program), tempfile::tempdir().unwrap(), &setup.member_flags(3));
     cluster.wait_for(&[3]);
     wait_until_healed(cluster);
     (0..3).for_each(produce);

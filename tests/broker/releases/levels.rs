@@ -8,9 +8,8 @@ use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest, Updat
 use requests::text;
 
 use super::nodes::{message, Nodes};
-use super::{
-    admin_token_file, assert_whole, open_cluster, open_node, workload, BEFORE_LEVELS, FIRST,
-};
+use super::setup::{admin_token_file, Setup};
+use super::{assert_whole, open_cluster, open_node, workload, BEFORE_LEVELS, FIRST};
 use crate::cluster::Cluster;
 use crate::support::http::get;
 use crate::support::wire::Wire;
@@ -27,6 +26,12 @@ pub fn admin_command(address: &str, arguments: &[&str]) -> (bool, String) {
     command.args(arguments).args(["-b", address]);
     let ended = output(command.env("CHRONIK_ADMIN_TOKEN_FILE", admin_token_file()));
     (ended.status.success(), String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap())
+}
+
+/// Runs a command that must succeed.
+pub fn succeed(address: &str, arguments: &[&str]) {
+    let (is_done, said) = admin_command(address, arguments);
+    assert!(is_done, "{arguments:?}: {said}");
 }
 
 pub fn is_at(broker: &Broker, level: u16) -> bool {
@@ -67,7 +72,8 @@ fn what_this_build_founds_has_its_highest_level() {
 
 #[test]
 fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
-    let mut cluster = open_cluster(BEFORE_LEVELS, "cluster-stopped");
+    let setup = Setup::of(BEFORE_LEVELS);
+    let mut cluster = open_cluster(&setup, "cluster-stopped");
     let address = cluster.address(1);
     let shows = |part: &str| cluster_command(&address, &["status"]).1.contains(part);
     eventually("all are shown", || shows("format level 0; all nodes support level 8"));
@@ -103,12 +109,12 @@ fn the_level_is_raised_when_all_members_answer_and_keeps_old_releases_out() {
     cluster.node(1).wait_for_line("node 3 runs a release that is too old for this cluster");
     cluster.begin(&[2, 3]);
     cluster.wait_until_ready();
-    assert_whole(&Nodes::of_cluster(&cluster), BEFORE_LEVELS, "cluster-stopped");
+    assert_whole(&setup, &Nodes::of_cluster(&cluster), "cluster-stopped");
 }
 
 #[test]
 fn kafkas_tools_see_and_raise_the_level() {
-    let broker = open_node(FIRST, "node-stopped");
+    let broker = open_node(&Setup::of(FIRST), "node-stopped");
     let nodes = Nodes::of_broker(&broker);
     let finalized = || {
         let request = message!(ApiVersionsRequest {
@@ -141,7 +147,7 @@ fn kafkas_tools_see_and_raise_the_level() {
 
 #[test]
 fn share_and_streams_groups_are_refused_until_the_level_is_raised() {
-    let broker = open_node(FIRST, "node-stopped");
+    let broker = open_node(&Setup::of(FIRST), "node-stopped");
     let mut wire = Wire::connect(broker.port());
     let find = message!(FindCoordinatorRequest { key: text("g") });
     eventually("there is a coordinator", || wire.request(2, &find).error_code == 0);
@@ -161,7 +167,7 @@ fn share_and_streams_groups_are_refused_until_the_level_is_raised() {
 
 #[test]
 fn a_leader_refuses_a_command_that_a_member_could_not_apply() {
-    let mut cluster = open_cluster(BEFORE_LEVELS, "cluster-stopped");
+    let mut cluster = open_cluster(&Setup::of(BEFORE_LEVELS), "cluster-stopped");
     cluster.node(3).terminate();
     let commands: [(u8, &[u8], &str); 6] = [
         (22, &[0; 8], "needs format level 2"),

@@ -7,9 +7,15 @@ mod api;
 mod contents;
 mod healing;
 mod levels;
+mod links;
 mod nodes;
+mod offline;
+mod outputs;
+mod queues;
 mod recording;
 mod rolling;
+mod schemas;
+mod setup;
 mod surface;
 mod tiered;
 mod workload;
@@ -17,7 +23,6 @@ mod yaml;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 
 use tempfile::TempDir;
 
@@ -25,33 +30,16 @@ use crate::cluster::Cluster;
 use crate::support::length::short_or_long;
 use crate::support::{output, run, Broker};
 use nodes::Nodes;
+use setup::Setup;
 
-/// Small logs, and nothing expires however old the folders get.
-const FLAGS: [&str; 8] = [
-    "--wal-budget-bytes=64MiB",
-    "--offsets-topic-num-partitions=2",
-    "--offsets-retention-minutes=2147483647",
-    "--producer-id-expiration-ms=2147483647",
-    "--group-initial-rebalance-delay-ms=0",
-    "--log-retention-check-interval-ms=200",
-    "--log-retention-ms=-1",
-    "--shards=2",
-];
-/// For releases with clusters.
-const LATER_FLAGS: [&str; 6] = [
-    "--transaction-state-log-num-partitions=2",
-    "--transactional-id-expiration-ms=2147483647",
-    "--log-cleaner-backoff-ms=100",
-    "--acls-enabled=true",
-    "--super-users=User:ANONYMOUS",
-    "--raft-snapshot-threshold=512",
-];
 /// The release before clusters.
 const FIRST: &str = "444127c";
 /// The release of format level 0.
 const BEFORE_LEVELS: &str = "26be897";
 /// The first release with format levels, a bucket, several data directories and `/api/v1`.
 const WITH_LEVELS: &str = "71c90a5";
+/// The first release with share groups, streams groups, links and a schema registry.
+const WITH_LINKS: &str = "7519e5a";
 const ENDINGS: [&str; 2] = ["stopped", "killed"];
 
 /// The endings that are opened. A killed node has both segments and a WAL to recover.
@@ -64,31 +52,9 @@ fn has_levels(release: &str) -> bool {
     ![FIRST, BEFORE_LEVELS].contains(&release)
 }
 
-/// As [`flags`], for a node that has a rack and admits new members.
-fn member_flags(release: &str, node: usize) -> Vec<&'static str> {
-    let rack = ["--rack=fra", "--rack=ams", "--rack=lon"][node - 1];
-    let mut flags = flags(release);
-    if has_levels(release) {
-        flags.extend([rack, "--raft-trusted-network=true"]);
-    }
-    flags
-}
-
-fn flags(release: &str) -> Vec<&'static str> {
-    let later = [&LATER_FLAGS[..], &["--admin-token-file", admin_token_file()]].concat();
-    [&FLAGS[..], if release == FIRST { &[] } else { &later }].concat()
-}
-
-/// With ACLs, changes over HTTP need a token.
-fn admin_token_file() -> &'static str {
-    static PATH: LazyLock<String> = LazyLock::new(|| {
-        let path = format!("{}/admin-token", env!("CARGO_TARGET_TMPDIR"));
-        let file = tempfile::NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        std::fs::write(&file, "the-token-of-these-tests\n").unwrap();
-        file.persist(&path).unwrap();
-        path
-    });
-    &PATH
+/// Whether this is [`WITH_LINKS`] or a later release.
+fn has_links(release: &str) -> bool {
+    has_levels(release) && release != WITH_LEVELS
 }
 
 fn folder_of(release: &str) -> PathBuf {
@@ -99,7 +65,7 @@ fn releases() -> Vec<String> {
     let entries = folder_of("").read_dir().unwrap().map(Result::unwrap);
     let folders = entries.filter(|entry| entry.path().is_dir());
     let names: Vec<_> = folders.map(|entry| entry.file_name().into_string().unwrap()).collect();
-    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS]
+    assert!([FIRST, BEFORE_LEVELS, WITH_LEVELS, WITH_LINKS]
         .iter()
         .all(|known| names.iter().any(|name| name == known)));
     names
@@ -126,22 +92,24 @@ fn recorded(release: &str, name: &str) -> String {
 }
 
 /// Compares everything that the nodes serve with what the release has served.
-fn assert_whole(nodes: &Nodes, release: &str, name: &str) {
-    let found = contents::of(nodes, release != FIRST);
+fn assert_whole(setup: &Setup, nodes: &Nodes, name: &str) {
+    let release = &setup.release;
+    let found = contents::all(setup, nodes);
     contents::assert_same(&recorded(release, name), &found, &format!("{release}/{name}"));
 }
 
-fn open_node(release: &str, name: &str) -> Broker {
-    let mut broker = Broker::begin_at(Box::new(|_| {}), unpack(release, name), &flags(release));
+fn open_node(setup: &Setup, name: &str) -> Broker {
+    let folder = unpack(&setup.release, name);
+    let mut broker = Broker::begin_at(Box::new(|_| {}), folder, &setup.flags(1));
     broker.wait_until_ready();
     broker
 }
 
-fn open_cluster(release: &str, name: &str) -> Cluster {
+fn open_cluster(setup: &Setup, name: &str) -> Cluster {
     let mut cluster = Cluster::new();
     for node in 1..=3 {
-        let folder = unpack(release, &format!("{name}-{node}"));
-        cluster.begin_at(node, Box::new(|_| {}), folder, &member_flags(release, node));
+        let folder = unpack(&setup.release, &format!("{name}-{node}"));
+        cluster.begin_at(node, Box::new(|_| {}), folder, &setup.member_flags(node));
     }
     cluster.wait_until_ready();
     cluster
@@ -153,20 +121,22 @@ fn a_node_of_every_release_opens_whole_and_goes_on() {
         releases().iter().flat_map(|it| endings().map(move |ending| (it, ending)))
     {
         let name = format!("node-{ending}");
-        let mut broker = open_node(release, &name);
+        let setup = Setup::of(release);
+        let mut broker = open_node(&setup, &name);
         let nodes = Nodes::of_broker(&broker);
         assert_eq!(broker.log().contains("migration: done"), release == FIRST, "{}", broker.log());
-        assert_whole(&nodes, release, &name);
+        assert_whole(&setup, &nodes, &name);
         broker.kill();
         broker.restart();
-        assert_whole(&nodes, release, &name);
+        assert_whole(&setup, &nodes, &name);
         workload::go_on(&nodes, &recorded(release, &name));
-        let before = contents::of(&nodes, release != FIRST);
+        workload::go_on_with_level_8(&setup, &nodes);
+        let before = contents::all(&setup, &nodes);
         broker.terminate();
         let checked = run(&["repair", "--data-dir", broker.data_dir().to_str().unwrap()]);
         assert_eq!(checked.stdout, b"no partition needs a repair\n", "{checked:?}");
         broker.restart();
-        contents::assert_same(&before, &contents::of(&nodes, release != FIRST), &name);
+        contents::assert_same(&before, &contents::all(&setup, &nodes), &name);
     }
 }
 
@@ -175,10 +145,15 @@ fn a_cluster_of_every_release_opens_whole_and_goes_on() {
     let releases = releases();
     for release in releases.iter().filter(|release| *release != FIRST) {
         for name in endings().map(|ending| format!("cluster-{ending}")) {
-            let cluster = open_cluster(release, &name);
+            let setup = Setup::of(release);
+            let cluster = open_cluster(&setup, &name);
             let nodes = Nodes::of_cluster(&cluster);
-            assert_whole(&nodes, release, &name);
+            assert_whole(&setup, &nodes, &name);
             workload::go_on(&nodes, &recorded(release, &name));
+            // A link needs seconds to find its source. The short variant waits for one node only.
+            if short_or_long(false, true) {
+                workload::go_on_with_level_8(&setup, &nodes);
+            }
         }
     }
 }

@@ -1,10 +1,14 @@
 //! Requests to whichever node of a cluster can answer them.
 
+use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::protocol::Request;
+use net::flexible::Flexible;
 
 use crate::cluster::Cluster;
+use crate::queues::streams_request;
 use crate::support::wire::Wire;
 use crate::support::{Broker, PATIENCE};
 
@@ -21,16 +25,42 @@ impl Nodes {
     }
 
     /// Asks one node after the other, until `error` finds code 0 in an answer.
-    pub fn ask<R: Request<Response: std::fmt::Debug>>(
+    pub fn ask<R: Request<Response: Debug>>(
         &self,
         version: i16,
         request: &R,
         error: impl Fn(&R::Response) -> i16,
     ) -> R::Response {
+        self.repeat(|wire| wire.request(version, request), error)
+    }
+
+    /// The same for a request of streams groups.
+    pub fn ask_streams<R: Flexible + Debug>(
+        &self,
+        key: i16,
+        request: &impl Flexible,
+        error: impl Fn(&R) -> i16,
+    ) -> R {
+        self.repeat(|wire| streams_request(wire, key, request), error)
+    }
+
+    /// The port of the node that leads partition 0.
+    pub fn leader_of(&self, topic: &str) -> u16 {
+        let error = |it: &MetadataResponse| it.topics[0].partitions[0].error_code;
+        let metadata = self.ask(12, &requests::metadata(&[topic]), error);
+        self.0[metadata.topics[0].partitions[0].leader_id.0 as usize - 1]
+    }
+
+    /// The address of the first node.
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.0[0])
+    }
+
+    fn repeat<R: Debug>(&self, send: impl Fn(&mut Wire) -> R, error: impl Fn(&R) -> i16) -> R {
         let deadline = Instant::now() + PATIENCE;
         loop {
             for port in &self.0 {
-                let response = Wire::connect(*port).request(version, request);
+                let response = send(&mut Wire::connect(*port));
                 if error(&response) == 0 {
                     return response;
                 }

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::levels::wait_for_highest_level;
+use super::links::Source;
 use super::nodes::Nodes;
-use super::{contents, files_below, flags, folder_of, has_levels, healing, member_flags};
+use super::setup::Setup;
+use super::{contents, files_below, folder_of, has_levels, has_links, healing, offline};
 use super::{surface, tiered, workload, ENDINGS, FIRST};
 use crate::cluster::Cluster;
 use crate::support::{eventually, output, running, Broker};
@@ -23,20 +25,34 @@ fn record() {
     let (release, program) = given();
     std::fs::create_dir_all(folder_of(&release)).unwrap();
     let mut surface = BTreeSet::new();
+    let source = has_links(&release).then(|| Source::create(running(&program)));
     for ending in ENDINGS {
         if has_levels(&release) {
-            surface.extend(tiered::record(&release, &program, ending));
+            tiered::record(&release, &program, ending, source.as_ref());
         }
-        surface.extend(record_node(&release, &program, ending));
+        surface.extend(record_node(&release, &program, ending, source.as_ref()));
         if release != FIRST {
-            surface.extend(record_cluster(&release, &program, ending));
+            surface.extend(record_cluster(&release, &program, ending, source.as_ref()));
         }
+    }
+    if let Some(source) = source {
+        source.archive(&release);
+        offline::record(&release, &program);
+    }
+    if has_levels(&release) {
+        surface.extend(surface::of_tiered_archive(&release, &program));
     }
     store(&release, "surface", &surface.into_iter().map(|line| line + "\n").collect::<String>());
 }
 
-fn record_node(release: &str, program: &Path, ending: &str) -> BTreeSet<String> {
-    let mut broker = Broker::begin(running(program), &std::env::temp_dir(), &flags(release));
+fn record_node(
+    release: &str,
+    program: &Path,
+    ending: &str,
+    source: Option<&Source>,
+) -> BTreeSet<String> {
+    let setup = Setup::of(release);
+    let mut broker = Broker::begin(running(program), &std::env::temp_dir(), &setup.flags(1));
     broker.wait_until_ready();
     let nodes = Nodes::of_broker(&broker);
     workload::begin(&nodes);
@@ -51,23 +67,36 @@ fn record_node(release: &str, program: &Path, ending: &str) -> BTreeSet<String> 
         workload::later_features(&nodes);
         eventually("a topic is compacted", || is_compacted(&broker.data_dir().join("topics")));
     }
+    if let Some(source) = source {
+        workload::level_8(&setup, &nodes, source);
+        workload::snapshot_metadata(&nodes);
+    }
     workload::end(&nodes);
     let name = format!("node-{ending}");
-    store(release, &name, &contents::of(&nodes, release != FIRST));
-    surface.extend(surface::of_node(broker.port()));
+    store(release, &name, &contents::all(&setup, &nodes));
+    // What a node reports of its links varies. The tiered archive gives these names.
+    if source.is_none() {
+        surface.extend(surface::of_node(broker.port()));
+    }
     end(&mut broker, ending);
     pack(release, &name, &broker);
     surface
 }
 
-fn record_cluster(release: &str, program: &Path, ending: &str) -> BTreeSet<String> {
+fn record_cluster(
+    release: &str,
+    program: &Path,
+    ending: &str,
+    source: Option<&Source>,
+) -> BTreeSet<String> {
+    let setup = Setup::of(release);
     let mut cluster = Cluster::new();
     for node in 1..=3 {
         cluster.begin_at(
             node,
             running(program),
             tempfile::tempdir().unwrap(),
-            &member_flags(release, node),
+            &setup.member_flags(node),
         );
     }
     cluster.wait_until_ready();
@@ -84,7 +113,8 @@ fn record_cluster(release: &str, program: &Path, ending: &str) -> BTreeSet<Strin
     eventually("a topic is compacted", || is_compacted(&cluster.node(1).data_dir().join("topics")));
     if has_levels(release) {
         workload::leader_racks(&nodes);
-        healing::break_and_heal(&mut cluster, release, program);
+        healing::break_and_heal(&mut cluster, &setup, program);
+        source.into_iter().for_each(|source| workload::level_8(&setup, &nodes, source));
         // One cluster keeps these commands in its log, and the other their results in a snapshot.
         if ending == "stopped" {
             workload::snapshot_metadata(&nodes);
@@ -92,7 +122,7 @@ fn record_cluster(release: &str, program: &Path, ending: &str) -> BTreeSet<Strin
     }
     workload::end(&nodes);
     let name = format!("cluster-{ending}");
-    store(release, &name, &contents::of(&nodes, true));
+    store(release, &name, &contents::all(&setup, &nodes));
     let metrics =
         surface::of_node(cluster.port(1)).into_iter().filter(|line| line.starts_with("metric"));
     let metrics = metrics.collect();

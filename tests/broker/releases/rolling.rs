@@ -10,9 +10,11 @@ use std::time::{Duration, Instant};
 use shards::metadata::FORMAT_LEVEL;
 
 use super::levels::{cluster_command, is_at, wait_for_highest_level};
+use super::links::Source;
 use super::nodes::Nodes;
 use super::recording::given;
-use super::{contents, flags, has_levels, workload};
+use super::setup::Setup;
+use super::{contents, has_levels, has_links, queues, schemas, workload};
 use crate::cluster::{judge, tell, Cluster, TOPIC};
 use crate::load::Load;
 use crate::support::{eventually, running, Host};
@@ -24,9 +26,11 @@ const PARTITIONS: usize = 6;
 fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     let (release, program) = given();
     let (old, new) = (|| running(&program), || -> Host { Box::new(|_| {}) });
+    let setup = Setup::of(&release);
+    let source = has_links(&release).then(|| Source::create(old()));
     let mut cluster = Cluster::new();
     for node in 1..=3 {
-        cluster.begin_at(node, old(), tempfile::tempdir().unwrap(), &flags(&release));
+        cluster.begin_at(node, old(), tempfile::tempdir().unwrap(), &setup.flags(node));
     }
     cluster.wait_until_ready();
     eventually("all are listed", || (1..=3).all(|node| cluster.brokers(node).len() == 3));
@@ -50,6 +54,7 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
         if has_levels(&release) {
             workload::leader_racks(&nodes);
         }
+        source.iter().for_each(|source| workload::level_8(&setup, &nodes, source));
         replace(&mut cluster, &load, 3, new());
         workload::end(&nodes);
         replace(&mut cluster, &load, 2, old());
@@ -61,7 +66,7 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
     judge(&cluster, load);
     let allowed = std::env::var("CHRONIK_SILENCE_SECONDS").map_or(1, |it| it.parse().unwrap());
     assert!(silence <= Duration::from_secs(allowed));
-    let before = contents::of(&nodes, true);
+    let before = contents::all(&setup, &nodes);
     eventually("all have the level", || {
         (1..=3).all(|node| is_at(cluster.node(node), FORMAT_LEVEL))
     });
@@ -74,7 +79,15 @@ fn a_cluster_is_upgraded_rolled_back_and_raised_under_load() {
         node.move_to(new());
     }
     node.restart();
-    contents::assert_same(&before, &contents::of(&nodes, true), "after the start of the release");
+    contents::assert_same(
+        &before,
+        &contents::all(&setup, &nodes),
+        "after the start of the release",
+    );
+    if has_links(&release) {
+        queues::go_on(&nodes);
+        schemas::go_on(&setup);
+    }
 }
 
 /// Restarts a node with another binary, as the manual says.

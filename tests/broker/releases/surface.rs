@@ -8,19 +8,26 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::api::Api;
-use super::{open_node, recorded, releases, tiered, BEFORE_LEVELS, WITH_LEVELS};
+use super::links::{self, Source};
+use super::nodes::Nodes;
+use super::setup::Setup;
+use super::{has_links, open_node, outputs, recorded, releases, schemas, tiered};
+use super::{BEFORE_LEVELS, WITH_LINKS};
 use crate::support::http::{get, request};
-use crate::support::{command_of, output, ports};
+use crate::support::{command_of, output, ports, running};
 
 pub type Lines = BTreeSet<String>;
 
 #[test]
 fn no_name_of_a_release_is_gone() {
-    let broker = open_node(BEFORE_LEVELS, "node-stopped");
-    let mut today = of_program(Path::new(env!("CARGO_BIN_EXE_chronik-server")), broker.port());
-    today.extend(of_node(broker.port()));
-    let with_bucket = tiered::open(WITH_LEVELS, "tiered-stopped");
-    today.extend(of_node_with_api(with_bucket.port()));
+    let program = Path::new(env!("CARGO_BIN_EXE_chronik-server"));
+    // Both parts wait for seconds: one for a link, and the other for a port.
+    let mut today = std::thread::scope(|scope| {
+        let tiered = scope.spawn(|| of_tiered_archive(WITH_LINKS, program));
+        let broker = open_node(&Setup::of(BEFORE_LEVELS), "node-stopped");
+        let lines = &of_program(program, broker.port()) | &of_node(broker.port());
+        &lines | &tiered.join().unwrap()
+    });
     // Some metrics appear only in a cluster, or after an event. Another test holds this page against the binary.
     let metrics = document("docs/reference/metrics.md");
     let rows = metrics.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
@@ -117,17 +124,34 @@ fn exit_codes(program: &Path, used_port: u16) -> Lines {
         .collect()
 }
 
-/// As [`of_node`], with the names of `/api/v1`.
-pub fn of_node_with_api(port: u16) -> Lines {
-    let api = Api::of_node(port);
+/// As [`of_node`], with the names that need a bucket, the console, links or the schema registry.
+pub fn of_tiered_archive(release: &str, program: &Path) -> Lines {
+    let setup = Setup::of(release);
+    let source = has_links(release).then(|| Source::open(running(program), release));
+    source.iter().for_each(|source| source.connect(&setup));
+    let broker = tiered::open(running(program), &setup, "tiered-stopped");
+    let api = Api::of_node(broker.port());
     api.assert_served();
-    &api.names() | &of_node(port)
+    if source.is_none() {
+        return &api.names() | &of_node(broker.port());
+    }
+    let nodes = Nodes::of_broker(&broker);
+    links::wait_for_reports(&nodes);
+    let mut lines = &api.names() | &schemas::names(&setup);
+    // The registry has counted responses by now, and the commands have not changed the links yet.
+    lines.extend(of_node(broker.port()));
+    lines.extend(outputs::names(program, &setup, &nodes));
+    lines
 }
 
 /// What a running node answers over HTTP. The routes that are tried are those of the manual.
 pub fn of_node(port: u16) -> Lines {
     let (mut lines, manual) = (Lines::new(), document("docs/reference/http.md"));
-    for (path, _) in manual.lines().filter_map(|line| line.strip_prefix("| `/")?.split_once('`')) {
+    let cells = manual
+        .lines()
+        .filter(|line| line.starts_with("| `/"))
+        .filter_map(|line| line.split('|').nth(1));
+    for path in cells.flat_map(|cell| cell.split('`').filter_map(|it| it.strip_prefix('/'))) {
         for method in ["GET", "POST"] {
             let answer = request(port, method, &format!("/{path}"));
             if ![404, 405].contains(&answer.status) {
@@ -147,7 +171,7 @@ pub fn of_node(port: u16) -> Lines {
     lines
 }
 
-fn fields(value: &Value, above: &str, lines: &mut Lines) {
+pub fn fields(value: &Value, above: &str, lines: &mut Lines) {
     value
         .as_array()
         .into_iter()

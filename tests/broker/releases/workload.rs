@@ -8,8 +8,10 @@ use net::builder::BatchBuilder;
 use net::compress::Codec;
 use requests::text;
 
-use super::contents;
+use super::links::{self, Source};
 use super::nodes::{message, Nodes};
+use super::setup::Setup;
+use super::{contents, has_links, queues, schemas};
 
 pub const BEGIN_MS: i64 = 1_700_000_000_000;
 pub const COMPACTED: &str = "compacted";
@@ -125,6 +127,22 @@ pub fn leader_racks(nodes: &Nodes) {
     send(nodes, "placed", 0, plain(1, 10));
 }
 
+/// What came with release 7519e5a, whose highest format level is 8.
+pub fn level_8(setup: &Setup, nodes: &Nodes, source: &Source) {
+    queues::store(nodes);
+    schemas::store(setup);
+    links::store(setup, nodes, source);
+}
+
+/// Clients go on with that, if the release has it.
+pub fn go_on_with_level_8(setup: &Setup, nodes: &Nodes) {
+    if has_links(&setup.release) {
+        queues::go_on(nodes);
+        schemas::go_on(setup);
+        links::go_on(setup, nodes);
+    }
+}
+
 fn secure(nodes: &Nodes) {
     let user = message!(alter_user_scram_credentials_request::ScramCredentialUpsertion {
         name: text("alice"),
@@ -227,7 +245,10 @@ pub fn produce(nodes: &Nodes, topic: &str, partition: i32, batch: Bytes) -> i64 
 }
 
 pub fn create(nodes: &Nodes, name: &str, partitions: i32, settings: &[(&str, &str)]) {
-    let topic = requests::new_topic(name, partitions, -1, settings);
+    create_with(nodes, requests::new_topic(name, partitions, -1, settings));
+}
+
+pub fn create_with(nodes: &Nodes, topic: create_topics_request::CreatableTopic) {
     nodes.ask(7, &requests::create_topics([topic], TIMEOUT_MS), |it| it.topics[0].error_code);
 }
 
@@ -251,7 +272,7 @@ fn find_coordinator(nodes: &Nodes, kind: i8, key: &str) {
     });
 }
 
-fn producer_id(nodes: &Nodes, transactional: Option<&str>) -> (i64, i16) {
+pub fn producer_id(nodes: &Nodes, transactional: Option<&str>) -> (i64, i16) {
     transactional.into_iter().for_each(|id| find_coordinator(nodes, 1, id));
     let answer =
         nodes.ask(2, &requests::init_producer(transactional, TIMEOUT_MS), |it| it.error_code);
@@ -273,11 +294,15 @@ fn join_classic(nodes: &Nodes) -> (String, i32) {
 }
 
 pub fn commit(nodes: &Nodes, group: &str, member: Option<(String, i32)>, offset: i64) {
-    find_coordinator(nodes, 0, group);
     let (member, generation) = member.unwrap_or((String::new(), -1));
     let offsets = (0..3).map(|number| (number, offset + i64::from(number)));
     let request = requests::commit(group, "orders", offsets, group)
         .with_generation_id_or_member_epoch(generation)
         .with_member_id(text(&member));
-    nodes.ask(9, &request, |it| it.topics[0].partitions[0].error_code);
+    commit_with(nodes, &request);
+}
+
+pub fn commit_with(nodes: &Nodes, request: &OffsetCommitRequest) {
+    find_coordinator(nodes, 0, &request.group_id);
+    nodes.ask(9, request, |it| it.topics[0].partitions[0].error_code);
 }
