@@ -4,14 +4,14 @@
 #   tests/public-api.sh [COMMIT]        default: the last release
 #
 # It compares rustdoc's JSON, follows re-exports between our crates, and ignores version numbers. A new field, variant or required
-# trait item fails too, if a program could list all of them. tests/public-api/exceptions.txt has the accepted differences.
+# trait item fails too, if a program could list all of them. An `async fn` may become a `fn` that returns a future.
 # It does not see behaviour, the values of constants and discriminants, braces added to a unit struct or variant, the auto traits
 # of returned futures, the methods of types without a public path, or the versions of other projects' types.
 # Exits with 77 if this clone does not have the commit.
 set -euo pipefail
 [ $# -le 1 ] || { sed -n '2,/^set/{s/^# \{0,1\}//p}' "$0" >&2; exit 2; }
 cd "$(dirname "$0")/.."
-release=${1:-71c90a5}
+release=${1:-7519e5a}
 if ! commit=$(git rev-parse --verify --quiet "$release^{commit}"); then
     echo "NOT CHECKED: this clone does not have the commit $release; \`git fetch --unshallow\` gets the history" >&2
     exit 77
@@ -42,4 +42,4 @@ if [ ! -d "$released" ]; then
     mv "$target/doc" "$released"
 fi
 describe .
-python3 -B tests/public-api/compare.py "$released" "$target/doc" tests/public-api/exceptions.txt
+python3 -B tests/public-api/compare.py "$released" "$target/doc"

@@ -1,6 +1,6 @@
 """Prints what a release offered and the tree lacks or has changed, and fails if there is any.
 
-    python3 compare.py RELEASE_JSON_DIRECTORY TREE_JSON_DIRECTORY [EXCEPTIONS_FILE]
+    python3 compare.py RELEASE_JSON_DIRECTORY TREE_JSON_DIRECTORY
 
 Each public item becomes a set of facts, and every fact of the release must still hold.
 """
@@ -27,6 +27,7 @@ class Describer:
     moved: dict[Item, str]
     # What `Self` and the parameters of a type alias stand for.
     bindings: dict[str, str] = field(default_factory=dict)
+    is_in_trait: bool = False
 
     def facts(self) -> Facts:
         item = self.item
@@ -54,16 +55,56 @@ class Describer:
 
     def function(self) -> Facts:
         header, signature = self.item.inner["header"], self.item.inner["sig"]
-        qualifiers = "async " * header["is_async"] + "unsafe " * header["is_unsafe"]
+        unsafe = "unsafe " * header["is_unsafe"]
         inputs = ", ".join("self: " * (name == "self") + self.text(each) for name, each in signature["inputs"])
         output = self.text(signature["output"]) or "()"
-        yield "", f"{qualifiers}fn({inputs}) -> {output} {self.text(self.item.inner['generics'])}"
+        generics = self.text(self.item.inner["generics"])
+        # A function that returns a future serves the callers of an `async fn`, but not its implementors.
+        if not header["is_async"] and not self.is_in_trait and (awaited := self.awaited(signature["output"])):
+            yield "", f"async {unsafe}fn({inputs}) -> {awaited} {generics}"
+        yield "", f"{'async ' * header['is_async']}{unsafe}fn({inputs}) -> {output} {generics}"
         if header["is_const"]:
             yield " as const fn", "const"
 
+    def awaited(self, node: Json) -> str | None:
+        """The output of a type that is a future."""
+        match node:
+            case {"impl_trait": bounds}:
+                traits = [each["trait_bound"]["trait"] for each in bounds if "trait_bound" in each]
+            case {"dyn_trait": within}:
+                traits = [each["trait"] for each in within["traits"]]
+            case {"resolved_path": path}:
+                return self.awaited_path(path)
+            case _:
+                return None
+        for future in filter(self.is_future, traits):
+            for constraint in future["args"]["angle_bracketed"]["constraints"] if future["args"] else []:
+                return self.text(constraint["binding"]["equality"])
+        return None
+
+    def awaited_path(self, node: Json) -> str | None:
+        target = self.target(node)
+        if target is None:
+            return None
+        if target.definition in ("core::pin::Pin", "alloc::boxed::Box"):
+            return self.awaited(node["args"]["angle_bracketed"]["args"][0]["type"])
+        if target.json and target.kind == "type_alias":
+            return self.within(target, node).awaited(target.inner["type"])
+        if target.json and target.kind in ("struct", "enum"):
+            within = self.within(target, node)
+            for block in (each.inner for each in target.children(target.inner["impls"])):
+                if block["trait"] and not block["blanket_impl"] and within.is_future(block["trait"]):
+                    outputs = (each for each in target.children(block["items"]) if each.kind == "assoc_type")
+                    return within.text(next(outputs).inner["type"])
+        return None
+
+    def is_future(self, trait: Json) -> bool:
+        target = self.target(trait)
+        return target is not None and target.definition == "core::future::future::Future"
+
     def trait(self) -> Facts:
         inner = self.item.inner
-        yield from self.members("::", inner["items"])
+        yield from replace(self, is_in_trait=True).members("::", inner["items"])
         default = {"function": "has_body", "assoc_const": "value", "assoc_type": "type"}
         required = [each for each in self.item.children(inner["items"]) if not each.inner[default[each.kind]]]
         yield " required items", names(required)
@@ -135,16 +176,23 @@ class Describer:
         return str(node)
 
     def path(self, node: Json) -> str:
-        target = self.item.crate.item(node["id"])
-        if target.number not in target.crate.json["paths"]:
+        target = self.target(node)
+        if target is None:
             return str(node["path"]) + self.text(node["args"])
-        target = self.workspace.resolve(target)
         if target.json and target.kind == "type_alias":
-            parameters = [each["name"] for each in target.inner["generics"]["params"]]
-            arguments = node["args"]["angle_bracketed"]["args"] if node["args"] else []
-            bindings = dict(zip(parameters, map(self.text, arguments)))
-            return replace(self, item=target, bindings=bindings).text(target.inner["type"])
+            return self.within(target, node).text(target.inner["type"])
         return self.moved.get(target, target.definition) + self.text(node["args"])
+
+    def target(self, node: Json) -> Item | None:
+        """What a path names, if rustdoc knows its definition."""
+        target = self.item.crate.item(node["id"])
+        return self.workspace.resolve(target) if target.number in target.crate.json["paths"] else None
+
+    def within(self, target: Item, node: Json) -> "Describer":
+        """Describes the target of a path, with the path's arguments in place of its parameters."""
+        parameters = [each["name"] for each in target.inner["generics"]["params"]]
+        arguments = node["args"]["angle_bracketed"]["args"] if node["args"] else []
+        return replace(self, item=target, bindings=dict(zip(parameters, map(self.text, arguments))))
 
 
 def names(items: list[Item]) -> str:
@@ -171,15 +219,11 @@ def breaks(release: Workspace, tree: Workspace) -> Facts:
                     yield path + member, "is missing" if now is None else f"changed\n    was: {fact}\n    now: {now}"
 
 
-def main(release_directory: str, tree_directory: str, exceptions_file: str | None = None) -> int:
+def main(release_directory: str, tree_directory: str) -> int:
     release, tree = Workspace(Path(release_directory)), Workspace(Path(tree_directory))
     if not release.paths:
         sys.exit(f"error: {release_directory} describes no public item: remove it, and run the check again")
-    lines = Path(exceptions_file).read_text().splitlines() if exceptions_file else []
-    exceptions = {line for line in lines if line and not line.startswith("#")}
-    found = dict(breaks(release, tree))
-    problems = [f"{name}: {problem}" for name, problem in found.items() if name not in exceptions]
-    problems += [f"{name}: is no break; remove it from {exceptions_file}" for name in sorted(exceptions - set(found))]
+    problems = [f"{name}: {problem}" for name, problem in dict(breaks(release, tree)).items()]
     print(*problems, f"public API: {len(release.paths)} released paths, {len(problems)} problems", sep="\n")
     return 1 if problems else 0
 
