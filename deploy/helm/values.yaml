@@ -1,7 +1,7 @@
 # With these defaults and the release name `chronik`, the chart renders deploy/kubernetes/chronik.yaml.
 # The chart creates no Secrets. Create those that you name here in the namespace of the release.
 
-image: chronik-server:0.3.0
+image: chronik-server:0.4.0
 # Before you lower this, run `chronik-server cluster remove` for each affected pod.
 replicas: 3
 # The number of pods that bootstrap the cluster. Leave it unchanged when you scale.
