@@ -19,6 +19,10 @@ Facts = Iterator[tuple[str, str]]
 IGNORED_TRAITS = {"Freeze", "StructuralPartialEq", "UnsafeUnpin", "UnwindSafe", "RefUnwindSafe"}
 
 
+def first_argument(path: Json) -> Json:
+    return path["args"]["angle_bracketed"]["args"][0]["type"]
+
+
 @dataclass(frozen=True)
 class Describer:
     workspace: Workspace
@@ -66,7 +70,7 @@ class Describer:
         if header["is_const"]:
             yield " as const fn", "const"
 
-    def awaited(self, node: Json) -> str | None:
+    def awaited(self, node: Json, is_pinned: bool = False) -> str | None:
         """The output of a type that is a future."""
         match node:
             case {"impl_trait": bounds}:
@@ -74,7 +78,7 @@ class Describer:
             case {"dyn_trait": within}:
                 traits = [each["trait"] for each in within["traits"]]
             case {"resolved_path": path}:
-                return self.awaited_path(path)
+                return self.awaited_path(path, is_pinned)
             case _:
                 return None
         for future in filter(self.is_future, traits):
@@ -82,12 +86,14 @@ class Describer:
                 return self.text(constraint["binding"]["equality"])
         return None
 
-    def awaited_path(self, node: Json) -> str | None:
+    def awaited_path(self, node: Json, is_pinned: bool) -> str | None:
         target = self.target(node)
         if target is None:
             return None
-        if target.definition in ("core::pin::Pin", "alloc::boxed::Box"):
-            return self.awaited(node["args"]["angle_bracketed"]["args"][0]["type"])
+        if target.definition == "core::pin::Pin":
+            return self.awaited(first_argument(node), is_pinned=True)
+        if target.definition == "alloc::boxed::Box":
+            return self.awaited(first_argument(node)) if is_pinned else None
         if target.json and target.kind == "type_alias":
             return self.within(target, node).awaited(target.inner["type"])
         if target.json and target.kind in ("struct", "enum"):
