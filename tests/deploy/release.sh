@@ -47,6 +47,7 @@ printf '[storage]\ndriver = "vfs"\ngraphroot = "%s"\nrunroot = "%s"\n' "$work/im
     >"$CONTAINERS_STORAGE_CONF"
 install -D /dev/stdin "$work/bin/gh" <<END
 #!/bin/sh
+[ "\$2" != view ] || exec test -e "$work/gh-arguments"
 printf '%s\n' "\$@" >"$work/gh-arguments"
 END
 PATH=$work/bin:$PATH
@@ -69,7 +70,7 @@ run tar -tvzf "$dist/chronik-$version-linux-$own.tar.gz"
 prints "^-rwxr-xr-x root/root .* chronik-$version/chronik-server$"
 prints "/LICENSE$"
 run dpkg-deb --field "$dist/chronik_${version}_$own.deb" Version
-prints "^$version$"
+prints "^${version/-/\~}$"
 
 check "all three start, produce and consume"
 run "$release" smoke "$dist"
@@ -124,4 +125,8 @@ prints_count 5 "^$dist/"
 prints_count 5 "^$dist/(chronik.*\.(tar\.gz|deb)|SHA256SUMS)$"
 run env -C "$dist" sha256sum --check SHA256SUMS
 prints_count 4 ': OK$'
+
+check "a release is published only once"
+fails "$release" publish "v$version" "$dist" "$registry/Owner/Chronik"
+prints 'is published already'
 summary "release script"
