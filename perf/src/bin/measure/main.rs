@@ -71,8 +71,13 @@ fn scale_option(default: &'static str) -> Arg {
     Arg::new("scale")
         .long("scale")
         .default_value(default)
-        .value_parser(value_parser!(f64))
+        .value_parser(parse_scale)
         .help("Part of the full amount of records and seconds")
+}
+
+fn parse_scale(text: &str) -> Result<f64, &'static str> {
+    let scale = text.parse().ok().filter(|it: &f64| it.is_finite() && *it > 0.0);
+    scale.ok_or("expected a number above 0, such as 0.25")
 }
 
 fn rounds_option(default: &'static str) -> Arg {
