@@ -8,7 +8,7 @@ use std::fmt;
 /// The 97.5% quantiles of Student's t for 1 to 10 degrees of freedom.
 const T_QUANTILES: [f64; 10] =
     [12.7062, 4.3027, 3.1824, 2.7764, 2.5706, 2.4469, 2.3646, 2.3060, 2.2622, 2.2281];
-/// So many rounds agree in their sign by chance with a probability of 1/32, which is below 5%.
+/// By chance, six rounds have the same sign with a probability of 1/32, which is below 5%.
 const SIGN_TEST_ROUNDS_MIN: usize = 6;
 /// A smaller standard deviation, relative to the mean, is only a rounding error.
 const DEVIATION_MIN: f64 = 1e-9;
