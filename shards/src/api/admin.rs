@@ -98,7 +98,7 @@ pub trait Admin {
         std::future::ready(Ok((groups, Vec::new())))
     }
 
-    /// Whether clients may be sent to a registered broker; to this node they always may.
+    /// Whether clients may be sent to a registered broker; to this node they may until it drains.
     fn is_alive(&self, node: NodeId) -> bool;
 
     /// Whether Metadata lists a registered broker. It does for a while after the broker has gone.
@@ -124,7 +124,7 @@ pub trait Admin {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     pub leader: Option<NodeId>,
-    /// The Raft term, -1 if unknown.
+    /// The Raft term of the leader, or of the last one that is known. It never decreases.
     pub epoch: i32,
     /// Sorted by id.
     pub in_sync: Vec<NodeId>,

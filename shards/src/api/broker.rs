@@ -23,6 +23,7 @@ use crate::config::{LeaderRacks, Settings};
 use crate::partition::epoch_of;
 use crate::shard::controller::quorum;
 use crate::shard::leaders::leader_moves::{LeaderMove, MoveError};
+use crate::shard::nodes::RemoteLeader;
 use crate::shard::{Broker, META_SHARD};
 
 /// How long the creation of partitions waits for their leaders. It takes this long only if most of a
@@ -71,28 +72,9 @@ impl Admin for Broker {
             // Whoever led it cannot change anything now, this node included.
             return Leadership { epoch: -1, ..Leadership::default() };
         }
-        let Some(term) = self.led_in(group) else {
-            let nobody = Leadership { leader: None, epoch: -1, in_sync: Vec::new() };
-            // An epoch that is not reserved yet, as far as this node knows, is not shown yet.
-            let elsewhere = self
-                .nodes()
-                .leader_of(group)
-                .filter(|leader| group == META_GROUP || leader.term <= self.image().epochs_max());
-            return elsewhere.map_or(nobody, |leader| Leadership {
-                leader: Some(leader.node),
-                epoch: epoch_of(leader.term),
-                in_sync: leader.in_sync,
-            });
-        };
-        debug_assert!(
-            term <= self.image().epochs_max(),
-            "leader epochs are reserved before \
-                                                          clients see them"
-        );
-        let leader = self.node_id();
-        let mut in_sync = self.nodes().in_sync(&self.image(), group);
-        in_sync.retain(|node| self.nodes().is_alive(*node));
-        Leadership { leader: Some(leader), epoch: epoch_of(term), in_sync }
+        let mut known = last_leadership(self, group);
+        known.in_sync.retain(|node| !self.is_draining(*node));
+        known
     }
 
     fn probable_leader(&self, group: GroupId) -> Option<NodeId> {
@@ -140,7 +122,7 @@ impl Admin for Broker {
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
-        self.nodes().may_serve(&Broker::image(self), node)
+        self.nodes().may_serve(&Broker::image(self), node) && !self.is_draining(node)
     }
 
     fn is_listed(&self, node: NodeId) -> bool {
@@ -172,6 +154,29 @@ impl Admin for Broker {
     async fn quorum(&self) -> Quorum {
         self.call(META_SHARD, |broker| async move { quorum::describe(&broker).await }).await
     }
+}
+
+/// The leader of the last term that this shard knows. Without one, the epoch stays: clients discard their own epoch
+/// when they see -1, and librdkafka then drops records that it has fetched.
+fn last_leadership(broker: &Broker, group: GroupId) -> Leadership {
+    let (image, nodes) = (broker.image(), broker.nodes());
+    let last = nodes.last_term(group);
+    if let Some(term) = broker.led_in(group).filter(|term| Some(*term) >= last) {
+        debug_assert!(term <= image.epochs_max(), "epochs are reserved before clients see them");
+        let mut in_sync = nodes.in_sync(&image, group);
+        in_sync.retain(|node| nodes.is_alive(*node));
+        return Leadership { leader: Some(broker.node_id()), epoch: epoch_of(term), in_sync };
+    }
+    // An epoch that is not reserved yet, as far as this node knows, is not shown yet.
+    let shown = last.map(|term| term.min(image.epochs_max()));
+    let is_shown = |it: &RemoteLeader| {
+        group == META_GROUP || (Some(it.term) == last && Some(it.term) == shown)
+    };
+    if let Some(RemoteLeader { node, term, in_sync }) = nodes.leader_of(group).filter(is_shown) {
+        return Leadership { leader: Some(node), epoch: epoch_of(term), in_sync };
+    }
+    let epoch = image.partition_by_group(group).map(|it| shown.unwrap_or(it.partition.first_term));
+    Leadership { leader: None, epoch: epoch.map_or(-1, epoch_of), in_sync: Vec::new() }
 }
 
 /// Counts what a command adds until the image has it. Only these reservations are shares of the two allowances.

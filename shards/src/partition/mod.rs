@@ -315,6 +315,13 @@ impl Partition {
         end.map_or((-1, -1), |(epoch, end)| (epoch, end.0))
     }
 
+    /// Whether [`Partition::end_of_epoch`] needs no confirmation by a majority. Earlier epochs have ended for good once
+    /// an entry of this term is committed. Nobody else appends in this term, so an isolated leader has all of it.
+    pub(crate) fn knows_end_of(&self, epoch: i32) -> bool {
+        let own = self.leader_epoch();
+        (self.is_leader() && epoch < own) || (self.is_isolated() && epoch <= own)
+    }
+
     pub fn log_start(&self) -> i64 {
         self.log.remote_start().unwrap_or(self.log.log_start()).0
     }

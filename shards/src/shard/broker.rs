@@ -319,11 +319,32 @@ impl Broker {
     /// epochs. To be called at the start, before the ports open. After that, only new groups elect
     /// leaders here, and their terms are reserved when their topics are created.
     pub async fn reserve_epochs(&self) -> Result<(), SubmitError> {
+        self.recall_epochs().await;
         let newest = self.inner.led.borrow().values().max().copied();
         self.reserve_epochs_up_to(newest).await
     }
 
-    /// The same for leaders that were elected since.
+    /// Gives every shard the term of the last entry in each replica of this node, which is the epoch to show until a
+    /// leader is known.
+    async fn recall_epochs(&self) {
+        let of_shard = |broker: Broker| {
+            let last = |it: &PartitionRef| {
+                let partition = it.borrow();
+                (partition.identity().owner.group, partition.log().last_entry().1)
+            };
+            std::future::ready(Vec::from_iter(
+                broker.partition_table().partitions().iter().map(last),
+            ))
+        };
+        let terms: Arc<[(GroupId, Term)]> = self.call_all(of_shard).await.concat().into();
+        let note = move |broker: Broker| {
+            terms.iter().for_each(|(group, term)| broker.nodes().note_term(*group, *term));
+            std::future::ready(())
+        };
+        self.call_all(note).await;
+    }
+
+    /// Reserves the terms of leaders that were elected after the start.
     pub(super) async fn reserve_epochs_up_to(
         &self,
         newest: Option<Term>,

@@ -85,7 +85,7 @@ fn coordinator<G: Groups>(
 ) -> Coordinator {
     let leader = || {
         let (partition, _) = home_of(&groups.image(), topic, &key)?;
-        let leader = groups.leadership(partition).leader;
+        let leader = groups.leadership(partition).leader.filter(|node| groups.is_alive(*node));
         let node = leader.or_else(|| groups.probable_leader(partition))?;
         let host = groups.host(groups.image().broker(node)?, context)?;
         Some((node, host))

@@ -25,11 +25,12 @@ impl<'a> CurrentLeaders<'a> {
         CurrentLeaders { broker, context: context.clone(), endpoints: BTreeMap::new() }
     }
 
-    /// The leader of a partition, if `error` says that it is not this node and this node knows it.
+    /// The leader of a partition, if `error` says that the client has an old leader or epoch, and this node knows better.
     pub fn after(&mut self, error: ErrorCode, group: Option<GroupId>) -> Option<Leader> {
-        let group = group.filter(|_| error == ErrorCode::NotLeaderOrFollower)?;
+        let is_fenced = error == ErrorCode::FencedLeaderEpoch;
+        let group = group.filter(|_| is_fenced || error == ErrorCode::NotLeaderOrFollower)?;
         let known = self.broker.leadership(group);
-        let node = known.leader.filter(|node| *node != self.broker.node_id())?;
+        let node = known.leader.filter(|node| is_fenced || *node != self.broker.node_id())?;
         let image = self.broker.image();
         let registered = image.broker(node).filter(|_| self.broker.is_alive(node))?;
         let host = self.broker.host(registered, &self.context)?;

@@ -77,9 +77,10 @@ async fn look_up_one(broker: &Broker, ask: &Ask<EpochQuery>) -> EpochAnswer {
     if let Some(error) = error {
         return (error, -1, -1);
     }
-    let is_confirmed = confirm_leader(&partition).await;
+    let is_settled = partition.borrow().knows_end_of(ask.what.leader_epoch);
+    let may_respond = is_settled || confirm_leader(&partition).await;
     let partition = partition.borrow();
-    if !is_confirmed {
+    if !may_respond {
         // Records that consumers have read may be missing from what it knows to be committed.
         return (ErrorCode::OffsetNotAvailable, -1, -1);
     }
