@@ -23,7 +23,7 @@ const FAILING_KINDS: &[Kind] = &[Kind::DiskFull, Kind::NoOauthKeys];
 pub(super) async fn ready(broker: &Broker) -> HttpAnswer {
     let health = Health::of(broker).await;
     let (code, first) = match () {
-        _ if broker.is_stopping() => (503, "the broker is stopping"),
+        _ if is_stopping(broker) => (503, "the broker is stopping"),
         _ if broker.keeps_clients_out() => (
             503,
             "the cluster serves no clients before it is restored, or knows that it need not be",
@@ -35,7 +35,7 @@ pub(super) async fn ready(broker: &Broker) -> HttpAnswer {
 }
 
 pub(super) fn synced(broker: &Broker) -> HttpAnswer {
-    if broker.is_stopping() {
+    if is_stopping(broker) {
         return HttpAnswer::text(503, "the broker is stopping\n");
     }
     if broker.nodes().has_synced() {
@@ -54,7 +54,7 @@ pub(super) async fn health(broker: &Broker) -> HttpAnswer {
     let mut problems = health.with_peers(broker).await;
     problems.retain(|it| it.severity == Severity::Critical || health.problems.contains(it));
     let (code, status) = match () {
-        _ if broker.is_stopping() => (503, "stopping"),
+        _ if is_stopping(broker) => (503, "stopping"),
         _ if broker.keeps_clients_out() => (503, "waiting"),
         _ if FAILING_KINDS.iter().any(|kind| health.has_own(broker, *kind)) => (503, "degraded"),
         _ if problems.is_empty() => (200, "ready"),
@@ -78,6 +78,10 @@ pub(super) async fn health(broker: &Broker) -> HttpAnswer {
         "problem_details": details(problems),
     });
     super::json(code, &body)
+}
+
+fn is_stopping(broker: &Broker) -> bool {
+    broker.is_stopping() || broker.is_draining(broker.node_id())
 }
 
 pub(super) fn details(problems: Vec<Problem>) -> Vec<Verbatim<ProblemDetail>> {

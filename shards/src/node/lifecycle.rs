@@ -2,7 +2,7 @@
 //!
 //! A start opens the write-ahead log and the Raft groups, then the metadata (on shard 0), then the
 //! partitions of this shard, then the port. A stop does the reverse: it gives the leaderships to other
-//! nodes, drops connections and requests in flight, flushes data to segments, and closes the log. A stop only saves
+//! nodes, lets clients find those, drops connections and requests in flight, flushes data to segments, and closes the log. A stop only saves
 //! time at the next start: a killed process loses no record either.
 
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ use crate::shard::controller::decided::catch_up;
 use crate::shard::controller::{opening, rebuild, MetaArchive};
 use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
-use crate::shard::leaders::hand_over::hand_over;
+use crate::shard::leaders::drain::drain;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
 use crate::shard::nodes::{distances, Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
@@ -237,7 +237,7 @@ pub fn stop(broker: Broker, limit: Duration) -> LocalFuture<()> {
 
 async fn stop_parts(broker: Broker, limit: Duration) {
     let started = broker.shard().now();
-    hand_over(&broker).await;
+    drain(&broker).await;
     broker.set_stopping();
     let limit = limit.saturating_sub(broker.shard().now().saturating_since(started));
     let flush = broker.partition_table().storage().flush_all();

@@ -7,6 +7,7 @@
 //!                     the longest record batch that it accepts, in bytes u64; u8: 1 if one of its disks is slow
 //! notice 3  hangs     a shard of the sender does not run: groups that rest must see for themselves who leads
 //! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
+//! notice 5  draining  the sender is about to stop; repeated until it has. Releases up to 0.3.0 ignore it
 //! ```
 //! Numbers are little-endian.
 
@@ -19,6 +20,7 @@ use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 
 use crate::shard::feature::Responder;
+use crate::shard::leaders::drain::DRAINING;
 use crate::shard::leaders::hearsay::{encode_leaders, read_leaders, Led};
 use crate::shard::leaders::leaderships;
 use crate::shard::leaders::pulse::HANGS;
@@ -117,6 +119,10 @@ impl Handlers for NodeRequests {
             HEALTH => return self.note_health(node, body),
             HANGS => return self.wake_groups_with(node),
             OFFLINE => return self.note_offline(node, body),
+            DRAINING => {
+                let now = self.broker.shard().now();
+                return self.broker.nodes().departures().note_draining(node, now);
+            }
             _ => return,
         }
         match decode_leaders(body) {
@@ -130,9 +136,8 @@ impl Handlers for NodeRequests {
     fn peer_changed(&self, event: PeerEvent) {
         // Groups rest only as long as the connections between their nodes last.
         self.wake_groups_with(event.node);
-        let is_up = event.change == PeerChange::Up;
         let (nodes, now) = (self.broker.nodes(), self.broker.shard().now());
-        nodes.departures().note(event.node, is_up, now);
+        nodes.departures().note(event.node, event.change, now);
         match event.change {
             PeerChange::Up => nodes.relapses().note_up(event.node, now),
             PeerChange::Refused | PeerChange::Silent => nodes.relapses().note_down(event.node, now),

@@ -398,6 +398,11 @@ impl Broker {
         self.inner.stopping.get()
     }
 
+    /// Whether a node, which may be this one, has transferred its leaderships and is about to stop.
+    pub(crate) fn is_draining(&self, node: NodeId) -> bool {
+        self.nodes().departures().is_draining(node, self.shard().now())
+    }
+
     pub fn set_stopping(&self) {
         self.inner.stopping.set(true);
         self.inner.stopped.notify_all();

@@ -2,12 +2,16 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use net::{ApiKey, ErrorCode};
+use rt::Instant;
 
 /// Larger batches are counted with this size; frames are smaller.
 const BATCH_MAX_BYTES: u64 = 1 << 31;
+/// A client that sends one Produce request without records sends many.
+const EMPTY_PRODUCE_LOGGED_EVERY: Duration = Duration::from_secs(10);
 
 use crate::config::ConnectionRefusal;
 use crate::shard::health::{Cache, Failures};
@@ -27,6 +31,7 @@ pub struct Stats {
     batch_bytes: RefCell<Histogram<u64>>,
     /// Errors returned to clients, by API key and code.
     errors: RefCell<BTreeMap<(i16, i16), u64>>,
+    empty_produce_logged_at: Cell<Option<Instant>>,
     pub(crate) failures: Failures,
     pub(super) health: Cache,
 }
@@ -46,6 +51,7 @@ impl Default for Stats {
             blocked_compactions: Cell::default(),
             batch_bytes: RefCell::new(batch_bytes.expect("constant, legal bounds")),
             errors: RefCell::default(),
+            empty_produce_logged_at: Cell::default(),
             failures: Failures::default(),
             health: Cache::default(),
         }
@@ -53,6 +59,13 @@ impl Default for Stats {
 }
 
 impl Stats {
+    pub(crate) fn should_warn_of_empty_produce(&self, now: Instant) -> bool {
+        let last = &self.empty_produce_logged_at;
+        let is_due = last.get().is_none_or(|at| now >= at + EMPTY_PRODUCE_LOGGED_EVERY);
+        last.update(|at| if is_due { Some(now) } else { at });
+        is_due
+    }
+
     /// A batch was appended; bytes with its header.
     pub fn appended(&self, bytes: u64, records: u64) {
         self.bytes_in.set(self.bytes_in.get() + bytes);

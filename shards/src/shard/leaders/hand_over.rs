@@ -26,29 +26,11 @@ struct Finished(Arc<AtomicU16>);
 
 /// Returns when no shard of this node leads a group that another node could lead, or after the limit.
 /// Until then all shards keep their connections, since heartbeats of one go through another.
-pub(crate) async fn hand_over(broker: &Broker) {
-    if broker.nodes().network().is_none() {
-        return;
-    }
+pub(super) async fn hand_over(broker: &Broker) {
     let shard = broker.shard();
     let finished = shard.common(Finished::default);
-    let give_all = async {
-        loop {
-            let heirs = heirs(broker);
-            if heirs.is_empty() {
-                break;
-            }
-            let transfers = heirs.into_iter().map(|(group, heir)| {
-                let groups = broker.groups().clone();
-                async move { groups.transfer_leader(group, heir).await }
-            });
-            // A transfer that failed is tried again, perhaps with another heir.
-            let _ = rt::join_all(transfers.collect::<Vec<_>>()).await;
-            shard.sleep(PAUSE).await;
-        }
-    };
     let started = shard.now();
-    let _ = shard.timeout(LIMIT, give_all).await;
+    let _ = shard.timeout(LIMIT, transfer_all(broker)).await;
     let left = heirs(broker).len();
     if left > 0 {
         tracing::warn!("{left} partition(s) found no other leader in time; they elect one now");
@@ -63,6 +45,23 @@ pub(crate) async fn hand_over(broker: &Broker) {
     let _ = shard.timeout(rest, all).await;
 }
 
+/// Returns when this shard leads no group that another node could lead.
+pub(super) async fn transfer_all(broker: &Broker) {
+    loop {
+        let heirs = heirs(broker);
+        if heirs.is_empty() {
+            return;
+        }
+        let transfers = heirs.into_iter().map(|(group, heir)| {
+            let groups = broker.groups().clone();
+            async move { groups.transfer_leader(group, heir).await }
+        });
+        // A transfer that failed is tried again, perhaps with another heir.
+        let _ = rt::join_all(transfers.collect::<Vec<_>>()).await;
+        broker.shard().sleep(PAUSE).await;
+    }
+}
+
 /// The groups of this shard that this node leads, with the replica that should lead them next.
 fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
     let (groups, image) = (broker.groups(), broker.image());
@@ -74,7 +73,7 @@ fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
         let followers = if leads { groups.followers(group) } else { Vec::new() };
         let can_lead = |replica: ReplicaId| {
             let node = broker.nodes().node_of(&image, group, replica);
-            node.is_some_and(|node| broker.nodes().is_alive(node))
+            node.is_some_and(|node| broker.nodes().is_alive(node) && !broker.is_draining(node))
         };
         let able =
             followers.iter().filter(|it| it.is_voter && it.is_active && can_lead(it.replica));

@@ -250,6 +250,9 @@ fn successor(
 
 /// Has another replica lead a group, if it is able to.
 pub(crate) fn hand_over(broker: &Broker, group: GroupId, to: ReplicaId) {
+    if broker.node_of(group, to).is_some_and(|node| broker.is_draining(node)) {
+        return;
+    }
     let groups = broker.groups().clone();
     let moving = async move {
         if let Err(error) = groups.transfer_leader(group, to).await {

@@ -1,5 +1,6 @@
 //! Who leads a partition or `__meta`, and how leaderships move between nodes.
 
+pub(crate) mod drain;
 pub(crate) mod hand_over;
 pub(crate) mod hearsay;
 pub mod leader_moves;

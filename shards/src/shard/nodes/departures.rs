@@ -1,22 +1,29 @@
-//! Since when other nodes are gone. One per shard.
+//! Which nodes are gone or about to stop, and for how long Metadata still lists them. One per shard.
 //!
-//! Clients are shown such a node for a while, as Kafka shows a broker until its session ends. If a coordinator
-//! leaves the list of brokers while requests to it are under way, transactions of librdkafka hang for good.
+//! If a coordinator leaves the list of brokers while requests to it are under way, transactions of librdkafka hang for
+//! good. Java's share consumers, however, wait for their old leader for as long as it is listed.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metadata::NodeId;
+use replication::PeerChange;
 use rt::Instant;
 
-/// The default of Kafka's `broker.session.timeout.ms`.
-const SHOWN_FOR: Duration = Duration::from_secs(9);
+/// For a node that does not respond, to which requests may wait: the default of Kafka's `broker.session.timeout.ms`.
+const SILENT_LISTED_FOR: Duration = Duration::from_secs(9);
+/// For a node that drains or whose process has ended. Requests to it fail at once.
+pub(crate) const STOPPED_LISTED_FOR: Duration = Duration::from_secs(1);
+/// A node that drains repeats its notice, so one that expires cannot outlast a restart.
+const DRAINING_EXPIRES_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub struct Departures {
     /// None for a node that is up. Nodes that were never up are missing.
-    left: RefCell<BTreeMap<NodeId, Option<Instant>>>,
+    listed_until: RefCell<BTreeMap<NodeId, Option<Instant>>>,
+    /// When each node has last said that it drains.
+    draining: RefCell<BTreeMap<NodeId, Instant>>,
     /// When this shard has first seen each member, with its present data folder.
     known: RefCell<BTreeMap<NodeId, Instant>>,
     /// Members that have the id of an earlier one.
@@ -24,13 +31,32 @@ pub struct Departures {
 }
 
 impl Departures {
-    pub fn note(&self, node: NodeId, is_up: bool, now: Instant) {
-        let mut nodes = self.left.borrow_mut();
-        if is_up {
-            nodes.insert(node, None);
-        } else if let Some(since) = nodes.get_mut(&node) {
-            since.get_or_insert(now);
+    pub fn note(&self, node: NodeId, change: PeerChange, now: Instant) {
+        match change {
+            PeerChange::Up => {
+                self.listed_until.borrow_mut().insert(node, None);
+                self.draining.borrow_mut().remove(&node);
+            }
+            PeerChange::Refused => self.unlist(node, now + STOPPED_LISTED_FOR),
+            PeerChange::Closed | PeerChange::Silent => self.unlist(node, now + SILENT_LISTED_FOR),
         }
+    }
+
+    /// A node that runs, which may be this one, is about to stop.
+    pub fn note_draining(&self, node: NodeId, now: Instant) {
+        self.draining.borrow_mut().insert(node, now);
+        self.listed_until.borrow_mut().entry(node).or_default();
+        self.unlist(node, now + STOPPED_LISTED_FOR);
+    }
+
+    fn unlist(&self, node: NodeId, at_last: Instant) {
+        if let Some(until) = self.listed_until.borrow_mut().get_mut(&node) {
+            *until = Some(until.map_or(at_last, |earlier| earlier.min(at_last)));
+        }
+    }
+
+    pub fn is_draining(&self, node: NodeId, now: Instant) -> bool {
+        self.draining.borrow().get(&node).is_some_and(|at| now < *at + DRAINING_EXPIRES_AFTER)
     }
 
     pub fn note_new(&self, member: NodeId, now: Instant) {
@@ -51,7 +77,6 @@ impl Departures {
 
     /// Whether a node is up, or was a short while ago.
     pub fn is_shown(&self, node: NodeId, now: Instant) -> bool {
-        let is_recent = |since: Instant| now.saturating_since(since) < SHOWN_FOR;
-        self.left.borrow().get(&node).is_some_and(|since| since.is_none_or(is_recent))
+        self.listed_until.borrow().get(&node).is_some_and(|until| until.is_none_or(|it| now < it))
     }
 }

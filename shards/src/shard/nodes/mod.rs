@@ -5,7 +5,7 @@
 
 pub(crate) mod batch_limits;
 pub(crate) mod clocks;
-mod departures;
+pub(crate) mod departures;
 pub(crate) mod distances;
 pub mod orders;
 mod relapses;

@@ -119,6 +119,9 @@ impl Queue {
             batches: batches(body).count(),
             elsewhere: None,
         };
+        if pending.batches == 0 {
+            warn_of_empty(broker, request);
+        }
         let checks = Checks::new(broker, request, body, all.clock.1);
         let mut checked = std::mem::take(&mut all.checked);
         checked.reserve(pending.batches);
@@ -243,6 +246,19 @@ impl InFlight {
         }
         writer.finish(request.throttle_time_ms, &leaders.endpoints());
         Reply::Written
+    }
+}
+
+/// The response cannot carry an error, so the log is the only place to tell.
+#[cold]
+fn warn_of_empty(broker: &Broker, request: &Request) {
+    if broker.stats().should_warn_of_empty_produce(broker.shard().now()) {
+        tracing::warn!(
+            peer = %request.context.peer,
+            client_id = ?request.client_id.as_deref().unwrap_or_default(),
+            "a Produce request has no records. KafkaJS can send such requests after a broker has \
+             failed, and then drops records but reports success: restart that producer"
+        );
     }
 }
 
