@@ -511,9 +511,17 @@ pub fn check_group_and_session(
     }
 }
 
-/// A group id that can be kept: not empty, and short enough for a record.
+/// The id of a group that can have members: not empty, and short enough for a record.
 pub fn check_group_id(group: &str) -> Result<(), GroupError> {
-    match group.is_empty() || group.len() > STRING_MAX_BYTES {
+    match group.is_empty() {
+        true => Err(GroupError::InvalidGroupId),
+        false => check_offsets_group_id(group),
+    }
+}
+
+/// The id of a group that only stores offsets may be empty. Java consumers up to 2.1 use that id if none is set.
+pub fn check_offsets_group_id(group: &str) -> Result<(), GroupError> {
+    match group.len() > STRING_MAX_BYTES {
         true => Err(GroupError::InvalidGroupId),
         false => Ok(()),
     }

@@ -12,7 +12,9 @@
 use std::ops::Bound;
 use std::rc::Rc;
 
-use super::coordinator::{check_group_id, Coordinator, GroupsConfig, Turn, STRING_MAX_BYTES};
+use super::coordinator::{
+    check_group_id, check_offsets_group_id, Coordinator, GroupsConfig, Turn, STRING_MAX_BYTES,
+};
 use super::group::{Group, State};
 use super::memory::{offset_bytes, topic_bytes};
 use super::records::{OffsetKey, OffsetValue, Record};
@@ -27,7 +29,7 @@ impl Coordinator {
         topics: &TopicIds,
         request: Commit,
     ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
-        check_group_id(&request.group)?;
+        check_offsets_group_id(&request.group)?;
         self.reject_share_group(&request.group)?;
         self.check_room_for_commit(&request, false)?;
         if !self.groups.contains_key(request.group.as_str()) {
@@ -121,7 +123,7 @@ impl Coordinator {
 
     /// DeleteGroups: only a group without members can be deleted; its offsets go with it.
     pub fn delete_group(&mut self, now: Now, group: &str) -> Result<(), GroupError> {
-        check_group_id(group)?;
+        check_offsets_group_id(group)?;
         self.check_dead_letters(group, |_| true)?;
         let mut turn = self.turn(group, now).ok_or(GroupError::GroupIdNotFound)?;
         if !turn.group.is_empty() {

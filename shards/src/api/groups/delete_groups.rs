@@ -1,6 +1,6 @@
 //! DeleteGroups (key 42), versions 0 to 3. KIP-229. Each group has its own outcome.
 
-use coordinators::consumer_groups::coordinator::check_group_id;
+use coordinators::consumer_groups::coordinator::check_offsets_group_id;
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::consumer_groups::types::GroupError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -20,7 +20,7 @@ pub async fn handle<G: Groups>(groups: &G, request: DeleteGroupsRequest) -> Dele
 }
 
 async fn delete<G: Groups>(groups: &G, group: String) -> Result<(), GroupError> {
-    check_group_id(&group)?;
+    check_offsets_group_id(&group)?;
     let (shard_group, partition) = home(groups, &group)?;
     let call = move |coordinators: Coordinators| async move {
         coordinators.delete_group(partition, group).await

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinators::consumer_groups::coordinator::check_group_id;
+use coordinators::consumer_groups::coordinator::check_offsets_group_id;
 use coordinators::consumer_groups::records::OffsetValue;
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::consumer_groups::types::{FetchedTopic, GroupError};
@@ -151,7 +151,7 @@ async fn fetch<G: Groups>(
     asked: Asked,
     stable: bool,
 ) -> Result<Vec<FetchedTopic>, GroupError> {
-    check_group_id(&group)?;
+    check_offsets_group_id(&group)?;
     let (shard_group, partition) = home(groups, &group)?;
     let call = move |coordinators: Coordinators| async move {
         coordinators.fetch(partition, group, member, asked).await
