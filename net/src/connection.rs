@@ -255,10 +255,19 @@ impl Connection {
         };
         let running = pin!(running);
         let mut running = self.shard.in_background(|| !self.context.is_authenticated(), running);
-        match self.shard.timeout(self.network.limits.login, &mut running).await {
-            Ok(ended) => ended,
-            Err(rt::Elapsed) if self.context.is_authenticated() => running.await,
-            Err(rt::Elapsed) => Ended::Stopped("the client has not logged in in time"),
+        // It is polled after `running`, in which the login takes place.
+        let logged_in = poll_fn(|_| match self.context.is_authenticated() {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        });
+        let waiting = rt::either(logged_in, self.network.login_timeout(&self.shard));
+        let outcome = rt::either(&mut running, waiting).await;
+        match outcome {
+            Either::Left(ended) => ended,
+            Either::Right(Either::Left(())) => running.await,
+            Either::Right(Either::Right(())) => {
+                Ended::Stopped("the client has not logged in in time")
+            }
         }
     }
 

@@ -38,7 +38,7 @@ pub struct Limits {
     pub stall_when_short: Duration,
     /// How long requests in flight may run after the client has gone or was refused.
     pub linger: Duration,
-    /// The time for a TLS handshake, and again for the first SASL login.
+    /// The time for a TLS handshake, and again for the first SASL login. See [`Network::allow_slow_logins`] for more.
     pub login: Duration,
     /// Whether GET, HEAD, POST, PUT, PATCH and DELETE on the Kafka port are answered as HTTP.
     pub http_sniffing: bool,
@@ -85,8 +85,17 @@ pub struct Network {
     pub password_checks: Rc<rt::Semaphore>,
     /// Changes of delegation tokens take turns.
     pub token_changes: Rc<rt::Semaphore>,
+    slow_logins: Rc<SlowLogins>,
     next_connection: Rc<Cell<u64>>,
     tls_warned_at_ms: Rc<Cell<Option<i64>>>,
+}
+
+/// The connections that have exceeded [`Limits::login`].
+#[derive(Default)]
+struct SlowLogins {
+    count_max: Cell<usize>,
+    /// Each of them holds a clone.
+    token: Rc<()>,
 }
 
 impl Network {
@@ -100,8 +109,25 @@ impl Network {
             denial_lines: Rc::default(),
             password_checks: Rc::new(rt::Semaphore::new(1)),
             token_changes: Rc::new(rt::Semaphore::new(1)),
+            slow_logins: Rc::default(),
             next_connection: Rc::default(),
             tls_warned_at_ms: Rc::default(),
+        }
+    }
+
+    /// So many connections at a time may take up to [`Limits::idle`] for their handshake or login. Java's consumer makes
+    /// one step of them in each call of `poll`, however seldom that is.
+    pub fn allow_slow_logins(&self, count_max: usize) {
+        self.slow_logins.count_max.set(count_max);
+    }
+
+    /// Resolves when a handshake or login that begins now has taken too long.
+    pub(crate) async fn login_timeout(&self, shard: &rt::Shard) {
+        shard.sleep(self.limits.login).await;
+        let SlowLogins { count_max, token } = &*self.slow_logins;
+        if Rc::strong_count(token) <= count_max.get() {
+            let _held = Rc::clone(token);
+            shard.sleep(self.limits.idle.saturating_sub(self.limits.login)).await;
         }
     }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rt::Either;
 use security::sasl::{Issuer, Mechanism, Users};
 use security::tls::{explain, Acceptor, PrincipalRules, Transport};
 use security::Reloadable;
@@ -62,12 +63,12 @@ impl Listener {
         let mut handshake = Box::pin(self.handshake(stream, tls.current(), context));
         // Many handshakes at once must not delay the clients that are connected already.
         let handshake = shard.in_background(|| true, handshake.as_mut());
-        let reason = match shard.timeout(network.limits.login, handshake).await {
-            Ok(Ok(transport)) => return Some(transport),
+        let reason = match rt::either(handshake, network.login_timeout(shard)).await {
+            Either::Left(Ok(transport)) => return Some(transport),
             // Load balancers connect and close to check the port.
-            Ok(Err(error)) if error.kind() != io::ErrorKind::Other => return None,
-            Ok(Err(error)) => explain(&error),
-            Err(rt::Elapsed) => "it has not completed the handshake in time".to_owned(),
+            Either::Left(Err(error)) if error.kind() != io::ErrorKind::Other => return None,
+            Either::Left(Err(error)) => explain(&error),
+            Either::Right(()) => "it has not completed the handshake in time".to_owned(),
         };
         add(&network.stats.tls_failures, 1);
         if network.refusal_lines.allows(shard.now()) {

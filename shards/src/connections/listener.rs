@@ -28,6 +28,9 @@ use crate::shard::Broker;
 
 /// The pause after a failed accept, for example because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Connections that are slow to authenticate take at most a quarter of `max.connections`, and at most this many on a node.
+const SLOW_LOGINS_DIVISOR: u32 = 4;
+const SLOW_LOGINS_MAX: u32 = 1024;
 
 fn listen_options(addr: SocketAddr, reuse_port: bool) -> ListenOptions {
     ListenOptions { reuse_port, ..ListenOptions::new(addr) }
@@ -198,6 +201,8 @@ fn serve(
     let (demands, service) =
         (users::demands(broker, &listener), Rc::new(Service::new(broker.clone())));
     let (shard, network) = (broker.shard().clone(), broker.network().clone());
+    let share = broker.connection_limits().total_max / SLOW_LOGINS_DIVISOR;
+    network.allow_slow_logins((share.min(SLOW_LOGINS_MAX) / u32::from(shard.count())) as usize);
     let connection: net::LocalFuture<_> = match arrival {
         Arrival::Accepted(accepted) => {
             let stream = shard.adopt(accepted);
