@@ -214,11 +214,14 @@ pub fn defaults(
 /// The defaults for replicas with so many nodes; `set` is the replication factor, if it is set.
 pub fn replicas(nodes: usize, set: Option<i64>) -> Vec<(&'static str, Value)> {
     let replicas = set.unwrap_or(nodes.min(USUAL_REPLICAS) as i64);
+    // Every group and transaction depends on the internal topics, whatever the replicas of its own topics.
+    let internal =
+        if nodes < USUAL_REPLICAS { replicas } else { replicas.max(USUAL_REPLICAS as i64) };
     vec![
         ("replication_factor", Value::Integer(replicas)),
         ("min_insync_replicas", Value::Integer(replicas / 2 + 1)),
-        ("offsets_topic_replication_factor", Value::Integer(replicas)),
-        ("transaction_state_log_replication_factor", Value::Integer(replicas)),
+        ("offsets_topic_replication_factor", Value::Integer(internal)),
+        ("transaction_state_log_replication_factor", Value::Integer(internal)),
     ]
 }
 
@@ -675,7 +678,7 @@ mod tests {
         assert_eq!(config.node_id, 2);
         assert_eq!((config.kafka_port, config.advertised_port), (19092, Some(9092)));
         assert_eq!(config.kafka["min.insync.replicas"], "1");
-        assert_eq!(config.kafka["offsets.topic.replication.factor"], "1");
+        assert_eq!(config.kafka["offsets.topic.replication.factor"], "3");
     }
 
     #[test]

@@ -651,7 +651,7 @@ const BROKER: &[Key] = &[
     kafka(Section::Groups, "group_initial_rebalance_delay_ms"),
     kafka(Section::Groups, "group_max_size"),
     kafka(Section::Groups, "offsets_topic_num_partitions"),
-    kafka(Section::Groups, "offsets_topic_replication_factor").in_cluster("replication_factor"),
+    kafka(Section::Groups, "offsets_topic_replication_factor").in_cluster("at least 3"),
     kafka(Section::Groups, "offsets_retention_minutes"),
     kafka(Section::Groups, "offset_metadata_max_bytes"),
     kafka(Section::Groups, "group_consumer_assignors"),
@@ -703,7 +703,7 @@ const BROKER: &[Key] = &[
     kafka(Section::Transactions, "transaction_remove_expired_transaction_cleanup_interval_ms"),
     kafka(Section::Transactions, "transaction_state_log_num_partitions"),
     kafka(Section::Transactions, "transaction_state_log_replication_factor")
-        .in_cluster("replication_factor"),
+        .in_cluster("at least 3"),
     key(
         Section::Limits,
         "cache_memory_bytes",
