@@ -81,7 +81,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The minimum value of a group's consumer.session.timeout.ms."),
     row("group.consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly, "The session timeout of the consumer protocol (KIP-848): a member that sends no heartbeat for this long is removed from its group."),
     row("group.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524_288), ClusterWide, "The maximum size of a buffer that the group coordinator caches for reuse.").without(Effect::None("the coordinator keeps no such buffer")),
-    row("group.initial.rebalance.delay.ms", Int, Some("0"), AtLeast(0), ReadOnly, "How long the coordinator waits for more consumers to join an empty group before the first rebalance. Apache Kafka's default is 3000."),
+    row("group.initial.rebalance.delay.ms", Int, Some("400"), AtLeast(0), ReadOnly, "How long the coordinator waits for more consumers to join an empty group before the first rebalance. Apache Kafka's default is 3000."),
     row("group.max.session.timeout.ms", Int, Some("1800000"), AtLeast(1), ReadOnly, "The maximum session timeout that a member of a classic group can request."),
     row("group.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly, "The maximum number of members in a classic consumer group."),
     row("group.min.session.timeout.ms", Int, Some("6000"), AtLeast(1), ReadOnly, "The minimum session timeout that a member of a classic group can request."),

@@ -452,7 +452,7 @@ fn brokers_describe_where_their_values_come_from() {
     assert_eq!(config.num_partitions, 3);
     assert!(config.auto_create_topics && config.delete_topics);
     assert_eq!(config.offsets_retention_ms, 604_800_000);
-    assert_eq!(config.group_initial_rebalance_delay_ms, 0);
+    assert_eq!(config.group_initial_rebalance_delay_ms, 400);
     assert!(self::settings().with("no.such", "1").is_err());
     assert!(self::settings().with("num.partitions", "0").is_err());
 }
