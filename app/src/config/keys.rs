@@ -572,6 +572,7 @@ const BROKER: &[Key] = &[
             .in_cluster("3, or the number of peers if there are fewer")
     },
     kafka(Section::Topics, "min_insync_replicas").in_cluster("a majority of replication_factor"),
+    kafka(Section::Topics, "spare_replicas"),
     kafka(Section::Topics, "message_max_bytes"),
     kafka(Section::Topics, "compression_type"),
     kafka(Section::Topics, "log_message_timestamp_type"),

@@ -10,7 +10,7 @@ use metadata::{ConfigChange, Configs};
 use super::definition::{elements, Definition, Type};
 use super::error::ConfigError;
 use super::layers::BrokerView;
-use super::{broker, client_metrics, group, topic};
+use super::{broker, client_metrics, group, spare_replicas, topic};
 
 /// One change of a request: a key and an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,14 @@ pub fn replacing(
     let changes: Vec<Change> = configs.iter().map(as_set).collect();
     check_shape(&changes)?;
     let changes = changes.into_iter().map(|c| ConfigChange { name: c.name, value: c.value });
-    validated(target, changes.collect(), true)
+    let mut changes: Vec<ConfigChange> = changes.collect();
+    // Clients do not see this value, so they cannot repeat it.
+    let name = spare_replicas::TOPIC_KEY.to_owned();
+    let hidden = target.set().get(&name).filter(|value| *value == spare_replicas::AUTO);
+    if hidden.is_some() && changes.iter().all(|change| change.name != name) {
+        changes.push(ConfigChange { name, value: hidden.cloned() });
+    }
+    validated(target, changes, true)
 }
 
 /// Checks that do not depend on the resource.

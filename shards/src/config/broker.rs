@@ -20,7 +20,7 @@ use super::definition::{address_limits, elements, Definition};
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
 use super::topic::Described;
-use super::{dead_nodes, leader_racks};
+use super::{dead_nodes, leader_racks, spare_replicas};
 
 /// What the operator set for this node, under Kafka's names, in canonical form.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -273,7 +273,7 @@ pub fn validate(changed: &Configs, one_broker: bool) -> Result<Configs, ConfigEr
     if let Some(names) = names_of(|mode| matches!(mode, Mode::ReadOnly | Mode::Fixed)) {
         return Err(ConfigError::Static(names));
     }
-    for name in [leader_racks::KEY, dead_nodes::KEY] {
+    for name in [leader_racks::KEY, dead_nodes::KEY, spare_replicas::BROKER_KEY] {
         if one_broker && changed.contains_key(name) {
             return Err(ConfigError::AllBrokersOnly(name));
         }

@@ -192,6 +192,7 @@ pub static BROKER_KEYS: &[BrokerKey] = &[
     row("sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, PerBroker, "The interval between attempts to renew a Kerberos ticket.").without(KERBEROS),
     row("share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524_288), ClusterWide, "The maximum size of a buffer that the share coordinator caches for reuse.").without(Effect::None("the group coordinator stores the state of share groups")),
     row("socket.request.max.bytes", Int, Some("104857600"), AtLeast(1024), ReadOnly, "The maximum size of a request. The broker closes a connection that sends a larger one."),
+    row("spare.replicas", String, Some("new"), OneOf(&["new", "all", "none"]), ClusterWide, "Which topics with two replicas get a third one, so that they survive the failure of a node: new topics, all topics, or none. A topic's spare.replica overrides it. Specific to Chronik."),
     row("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("1000"), AtLeast(1), ReadOnly, "The interval at which timed-out transactions are aborted. Apache Kafka's default is 10000."),
     row("transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1), ReadOnly, "The maximum transaction timeout that a producer can request."),
     row("transaction.partition.verification.enable", Boolean, Some("true"), Any, ClusterWide, "Whether to verify that a partition was added to a transaction before appending transactional records to it.").without(Effect::None("partitions always check that")),

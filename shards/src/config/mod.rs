@@ -28,6 +28,7 @@ pub mod leader_racks;
 mod link_sources;
 pub mod options;
 mod security;
+pub(crate) mod spare_replicas;
 pub mod timings;
 pub mod topic;
 mod topic_table;

@@ -12,9 +12,8 @@ use super::bucket::{self, Tiering};
 use super::definition::Definition;
 use super::error::ConfigError;
 use super::layers::{BrokerView, Source, Synonym};
-use super::leader_racks;
 use super::topic_table::{Synonymous, TopicKey, TOPIC_KEYS};
-use super::Settings;
+use super::{leader_racks, spare_replicas, Settings};
 
 /// A mirror has the effective values of its source, whose defaults may differ. The other keys concern the cluster.
 pub const MIRRORED_KEYS: [&str; 14] = [
@@ -194,6 +193,9 @@ pub(super) fn value(name: &str, configs: &Configs, brokers: &BrokerView<'_>) -> 
 
 impl Described {
     pub(super) fn is_shown(&self) -> bool {
+        if self.definition.name == spare_replicas::TOPIC_KEY {
+            return self.value.as_ref().is_some_and(|value| value != spare_replicas::AUTO);
+        }
         let is_ours = ["backup.enable", leader_racks::KEY].contains(&self.definition.name);
         // Kafka omits a throttle that is not set, and Cruise Control waits for that after a deletion.
         let is_throttle = [
@@ -234,7 +236,14 @@ fn in_topic_unit(synonym: &Synonym, chain: &[Synonymous]) -> String {
 impl TopicConfig {
     /// Only this field of [`TopicConfig::resolve`], which costs much more.
     pub(crate) fn min_insync_replicas(configs: &Configs, brokers: &BrokerView<'_>) -> usize {
-        value("min.insync.replicas", configs, brokers).and_then(|it| it.parse().ok()).unwrap_or(1)
+        let set = value("min.insync.replicas", configs, brokers).and_then(|it| it.parse().ok());
+        match set.filter(|count: &usize| *count > 0).unwrap_or(1) {
+            // It is capped at the replication factor, of which a spare is no part.
+            count if spare_replicas::is_marked(configs) => {
+                count.min(spare_replicas::SHOWN_REPLICAS)
+            }
+            count => count,
+        }
     }
 
     /// Computes the effective configuration of a topic from its own values, those of the brokers,
@@ -292,7 +301,7 @@ impl TopicConfig {
             },
             timestamp_before_max_ms: long("message.timestamp.before.max.ms"),
             timestamp_after_max_ms: long("message.timestamp.after.max.ms"),
-            min_insync_replicas: size("min.insync.replicas"),
+            min_insync_replicas: TopicConfig::min_insync_replicas(configs, brokers) as u32,
             retention_bytes: u64::try_from(long("retention.bytes")).ok(),
             retention_ms: Some(long("retention.ms")).filter(|ms| *ms >= 0),
             segment_bytes: size("segment.bytes"),

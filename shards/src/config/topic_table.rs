@@ -1,4 +1,4 @@
-//! The topic configurations of Kafka, `backup.enable` and `leader.racks`. Constant data.
+//! The topic configurations of Kafka, `backup.enable`, `leader.racks` and `spare.replica`. Constant data.
 
 use super::definition::{Definition, Effect, Rule, Type};
 
@@ -36,7 +36,7 @@ const FILES: Effect = Effect::None("the broker manages segment and index files i
 const MAX: Option<&str> = Some("9223372036854775807");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 39] = [
+pub static TOPIC_KEYS: [TopicKey; 40] = [
     row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],
         "Whether the topic's records are backed up to the object store. If false, a restore creates an empty topic that continues at the same offsets. Specific to Chronik."),
     row("cleanup.policy", Type::List, Some("delete"), Rule::OneOf(&["compact", "delete"]), &[same("log.cleanup.policy")],
@@ -114,6 +114,8 @@ pub static TOPIC_KEYS: [TopicKey; 39] = [
         "The maximum random jitter subtracted from segment.ms, so that segments do not all roll at once."),
     row("segment.ms", Type::Long, Some("604800000"), Rule::AtLeast(1), &[same("log.roll.ms"), hours("log.roll.hours")],
         "The age at which a segment is rolled even if it is not full."),
+    row("spare.replica", Type::String, None, Rule::OneOf(&["true", "false", "auto"]), &[],
+        "Whether partitions with two replicas get a third one, which Kafka's APIs do not show, so that they survive the failure of a node. It overrides the broker's spare.replicas. The broker itself sets auto. Specific to Chronik."),
     row("unclean.leader.election.enable", Type::Boolean, Some("false"), Rule::Any, &[same("unclean.leader.election.enable")],
         "Whether an out-of-sync replica can be elected leader, at the risk of data loss.")
         .without(Effect::None("Raft never elects a replica that lacks committed records")),

@@ -68,7 +68,9 @@ impl ClusterClient {
             topic.name.as_ref().is_some_and(|name| &*name.0 == TOPIC)
         };
         let topic = topics.into_iter().find(is_named).ok_or(Broken)?;
-        topic.partitions.into_iter().nth(partition).ok_or(Broken)
+        let shown = topic.partitions.into_iter().nth(partition).ok_or(Broken)?;
+        assert!(shown.leader_epoch >= 0, "a client would forget its epoch: {shown:?}");
+        Ok(shown)
     }
 
     async fn leader_of(&self, partition: usize) -> Result<usize, Broken> {

@@ -14,10 +14,11 @@ use super::{names, topics};
 use crate::cli::client::connect::{in_session, Session};
 use crate::failure::Failure;
 
-/// Both are the majority.
+/// The response does not say whether the topic has got a spare replica.
 const TWO_REPLICAS: &str =
-    "warning: both replicas must run for a write, so the failure of one node stops \
-     writes; 3 replicas survive it\n";
+    "warning: with only 2 replicas, both must run for a write, so the failure of one node stops \
+     writes. With 3 or more nodes, the topic therefore gets a third, spare replica, unless \
+     spare.replica is false or the broker's spare.replicas is none\n";
 
 pub fn command() -> Command {
     Command::new("create")

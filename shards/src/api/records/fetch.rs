@@ -24,6 +24,7 @@ use uuid::Uuid;
 use crate::api::authorization::Caller;
 use crate::api::quotas;
 use crate::api::records::current_leaders::CurrentLeaders;
+use crate::config::spare_replicas::is_spare_of;
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
 use crate::fetch::waves::Waves;
 use crate::fetch::{self, FetchedPartition, Item};
@@ -348,13 +349,18 @@ impl Slots {
         let (image, nodes) = (broker.image(), broker.nodes());
         let is_there = |node: &NodeId| {
             let registered = image.broker(*node);
-            registered.is_some_and(|it| it.rack.as_deref() == Some(rack)) && nodes.is_alive(*node)
+            registered.is_some_and(|it| it.rack.as_deref() == Some(rack))
+                && nodes.is_alive(*node)
+                && !broker.is_draining(*node)
         };
         for items in self.items.values_mut() {
             items.retain(|item| {
                 let is_led = broker.led_in(item.group).is_some();
+                // Java's consumer ignores a replica that Metadata does not show, and would ask again for ever.
+                let is_usable =
+                    |node: &NodeId| is_there(node) && !is_spare_of(&image, item.group, *node);
                 let nearer =
-                    is_led.then(|| nodes.in_sync(&image, item.group).into_iter().find(is_there));
+                    is_led.then(|| nodes.in_sync(&image, item.group).into_iter().find(is_usable));
                 let Some(nearer) = nearer.flatten() else { return true };
                 let answer = FetchedPartition::failed(item.slot, ErrorCode::None);
                 self.found[item.slot] = Some(FetchedPartition { nearer: Some(nearer), ..answer });

@@ -368,7 +368,7 @@ fn a_commit_names_what_does_not_exist_and_asks_about_the_rest() {
         assert_eq!(commit_codes(&ask!(node, 8, unknown.clone() => OffsetCommit)), [22]);
         assert_eq!(commit_codes(&ask!(node, 9, unknown => OffsetCommit)), [69]);
         let nobody = commit(-1, "", "t", &[0]).with_group_id(group(""));
-        assert_eq!(commit_codes(&ask!(node, 9, nobody => OffsetCommit)), [24]);
+        assert_eq!(commit_codes(&ask!(node, 9, nobody => OffsetCommit)), [0]);
         let nothing = ask!(node, 9, commit(-1, "", "t", &[]) => OffsetCommit);
         assert_eq!(nothing.topics, [], "a topic without partitions is not answered");
     });
@@ -392,10 +392,8 @@ fn offsets_are_fetched_in_every_version() {
             let metadata = fetched.topics[0].partitions[1].metadata.as_deref();
             assert_eq!(metadata, Some(""), "never null");
             let nobody = ask!(node, version, asked.with_group_id(group("")) => OffsetFetch);
-            match version {
-                1 => assert_eq!(nobody.topics[0].partitions[0].error_code, 24),
-                _ => assert_eq!((nobody.error_code, nobody.topics.len()), (24, 0)),
-            }
+            let unnamed = &nobody.topics[0].partitions[0];
+            assert_eq!((nobody.error_code, unnamed.error_code), (0, 0));
         }
         for version in 8..=9 {
             let all = |name: &str| {
@@ -411,7 +409,7 @@ fn offsets_are_fetched_in_every_version() {
             let fetched = ask!(node, version, request => OffsetFetch);
             let shown: Vec<(i16, usize)> =
                 fetched.groups.iter().map(|group| (group.error_code, group.topics.len())).collect();
-            assert_eq!(shown, [(0, 1), (0, 0), (24, 0)]);
+            assert_eq!(shown, [(0, 1), (0, 0), (0, 1)]);
             assert_eq!(fetched.groups[0].topics[0].partitions[0].committed_offset, 42);
         }
     });
@@ -464,7 +462,7 @@ fn groups_are_listed_described_and_deleted() {
             ]);
             let deleted = ask!(node, version, request => DeleteGroups).results;
             let codes: Vec<i16> = deleted.iter().map(|one| one.error_code).collect();
-            assert_eq!(codes, [69, 0, 24]);
+            assert_eq!(codes, [69, 0, 69]);
         }
     });
 }

@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments (key 45), versions 0 and 1, and ListPartitionReassignments (key 46),
 //! version 0. KIP-455. The leaders of the partitions carry the moves out (`cluster/membership/reassignments.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition,
@@ -19,11 +19,13 @@ use metadata::{Command, Image, NodeId, Partition, Topic};
 use net::ErrorCode;
 use wal::GroupId;
 
-use super::replica_assignment::check_manual;
+use super::replica_assignment::{check_manual, Placer};
 use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{broker_ids, topic_name};
+use crate::config::spare_replicas::{is_marked, is_wanted, marking, shown, SHOWN_REPLICAS};
+use crate::config::BrokerView;
 
 /// The group of a partition and the nodes that it is to have; no nodes take a move back.
 type Asked = (GroupId, Vec<NodeId>);
@@ -39,6 +41,7 @@ pub async fn handle_alter<A: Admin>(
         topic.partitions.iter().map(|asked| check(&image, &topic.name, asked, may_resize))
     });
     let mut moves: Vec<Result<Asked, Refusal>> = asked.collect();
+    follow_spares(admin, &image, &mut moves).await;
     let command = |partitions| Command::MoveReplicas { partitions };
     items::submit(admin, moves.iter_mut(), SUBMIT_TIMEOUT, command).await;
     let mut results = moves.into_iter();
@@ -66,14 +69,40 @@ pub async fn handle_alter<A: Admin>(
     }
 }
 
+/// A reassignment names the replicas that clients see. To two nodes it keeps a spare replica, and to three it ends the
+/// topic's spares.
+async fn follow_spares<A: Admin>(admin: &A, image: &Image, moves: &mut [Result<Asked, Refusal>]) {
+    let view = BrokerView::new(admin.settings(), image);
+    let mut placer = Placer::new(image, admin.shards(), |node| admin.is_alive(node));
+    let mut unmarked = BTreeMap::new();
+    for (group, nodes) in moves.iter_mut().flatten() {
+        let found = image.partition_by_group(*group);
+        let Some(found) = found.filter(|it| is_marked(&it.topic.configs)) else { continue };
+        if nodes.len() > SHOWN_REPLICAS {
+            unmarked.insert(found.topic.id, marking(found.topic, false));
+        } else if is_wanted(&found.topic.configs, &view) {
+            let present = found.partition.wanted_nodes();
+            placer.add_spare(nodes, present.get(SHOWN_REPLICAS..).unwrap_or_default());
+        }
+    }
+    if unmarked.is_empty() {
+        return;
+    }
+    let command = Command::AlterConfigs { resources: unmarked.into_values().collect() };
+    if let Err(error) = admin.submit(command, SUBMIT_TIMEOUT).await {
+        let refusal = Refusal::from(error);
+        moves.iter_mut().filter(|it| it.is_ok()).for_each(|it| *it = Err(refusal.clone()));
+    }
+}
+
 fn check(
     image: &Image,
     topic: &TopicName,
     asked: &ReassignablePartition,
     may_resize: bool,
 ) -> Result<Asked, Refusal> {
-    let found = image.topic(topic).and_then(|topic| topic.partition(asked.partition_index));
-    let Some(partition) = found else {
+    let found = image.topic(topic).and_then(|it| Some((it, it.partition(asked.partition_index)?)));
+    let Some((topic, partition)) = found else {
         let message = "This server does not host this topic-partition.";
         return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
     };
@@ -85,10 +114,13 @@ fn check(
     };
     let wanted: Vec<NodeId> = replicas.iter().map(|id| NodeId(id.0)).collect();
     check_manual(image, &wanted)?;
-    if !may_resize && wanted.len() != partition.wanted().len() {
+    let replicas = match partition.wanted().len() {
+        3 if is_marked(&topic.configs) => SHOWN_REPLICAS,
+        replicas => replicas,
+    };
+    if !may_resize && wanted.len() != replicas {
         let message = format!(
-            "The partition has {} replicas, and the request names {}.",
-            partition.wanted().len(),
+            "The partition has {replicas} replicas, and the request names {}.",
             wanted.len()
         );
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
@@ -113,7 +145,8 @@ pub fn handle_list<A: Admin>(
     let topics = image.topics().filter_map(|topic| {
         let numbered = (0..).zip(&topic.partitions);
         let moving = numbered.filter(|(number, _)| is_asked(topic, *number));
-        let moving: Vec<_> = moving.filter_map(|(number, one)| ongoing(number, one)).collect();
+        let moving: Vec<_> =
+            moving.filter_map(|(number, one)| ongoing(topic, number, one)).collect();
         let answer = OngoingTopicReassignment::default().with_name(topic_name(&topic.name));
         (!moving.is_empty()).then(|| answer.with_partitions(moving))
     });
@@ -122,10 +155,15 @@ pub fn handle_list<A: Admin>(
         .with_topics(topics.collect())
 }
 
-fn ongoing(number: i32, partition: &Partition) -> Option<OngoingPartitionReassignment> {
-    let moving = partition.moving.as_ref()?;
-    let all = || partition.replicas.iter().map(|replica| replica.node);
-    let adding = moving.to.iter().copied().filter(|node| !moving.from.contains(node));
+fn ongoing(
+    topic: &Topic,
+    number: i32,
+    partition: &Partition,
+) -> Option<OngoingPartitionReassignment> {
+    let (moving, shown) = (partition.moving.as_ref()?, shown(topic, partition, None));
+    let all = || shown.iter().copied();
+    let is_added = |node: &NodeId| !moving.from.contains(node) && shown.contains(node);
+    let adding = moving.to.iter().copied().filter(is_added);
     let removing = all().filter(|node| !moving.to.contains(node));
     let answer = OngoingPartitionReassignment::default()
         .with_partition_index(number)

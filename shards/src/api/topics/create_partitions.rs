@@ -12,7 +12,7 @@ use kafka_protocol::messages::create_partitions_request::{
 use kafka_protocol::messages::create_partitions_response::{
     CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
-use metadata::{Assignment, Command, Image, MorePartitions, NodeId};
+use metadata::{Assignment, Command, Configs, Image, MorePartitions, NodeId};
 use net::ErrorCode;
 
 use super::create_topics::{Plan, Whole};
@@ -20,6 +20,8 @@ use super::replica_assignment::{self, Placer};
 use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
 use crate::api::items;
+use crate::config::spare_replicas::{is_marked, is_wanted};
+use crate::config::BrokerView;
 
 pub async fn handle<A: Admin>(
     admin: &A,
@@ -54,11 +56,16 @@ fn plan<A: Admin>(
         partitions: asked_partitions(image, &request.topics),
     };
     let mut placer = Placer::new(image, admin.shards(), |node| admin.is_alive(node));
+    let view = BrokerView::new(admin.settings(), image);
+    let gets_spares = |configs: &Configs| is_marked(configs) && is_wanted(configs, &view);
     whole.plan(
         &request.topics,
         |topic| &topic.name,
         |topic| {
-            let more = check(image, &mut placer, topic)?;
+            let mut more = check(image, &mut placer, topic)?;
+            if image.topic(&topic.name).is_some_and(|it| gets_spares(&it.configs)) {
+                more.added.iter_mut().for_each(|nodes| _ = placer.add_spare(nodes, &[]));
+            }
             let Some(setting) = admin.setting_that_uses(&topic.name) else { return Ok(more) };
             Err(Refusal::new(
                 ErrorCode::PolicyViolation,

@@ -21,6 +21,7 @@ use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{check_topic_name, text, METADATA_LOG};
+use crate::config::spare_replicas::{self, SHOWN_REPLICAS};
 use crate::config::{topic, BrokerConfig, BrokerView, ConfigError};
 
 /// The maximum number of new partitions in one request.
@@ -138,13 +139,41 @@ fn check(
     topic: &CreatableTopic,
 ) -> Result<Checked, Refusal> {
     check_new_name(image, &topic.name)?;
-    let configs = check_configs(view, topic)?;
-    let assignments = if topic.assignments.is_empty() {
+    let mut configs = check_configs(view, topic)?;
+    let mut assignments = if topic.assignments.is_empty() {
         place(placer, config, topic.num_partitions, topic.replication_factor)?
     } else {
         manual(image, topic)?
     };
+    add_spares(placer, view, &mut assignments, &mut configs);
     Ok((assignments, configs.into_iter().collect()))
+}
+
+/// Gives a topic with two replicas its spare replicas, if there is a third node and the operator has not refused them.
+fn add_spares(
+    placer: &mut Placer<'_>,
+    view: &BrokerView<'_>,
+    assignments: &mut [Assignment],
+    configs: &mut Configs,
+) {
+    let has_two = assignments.iter().all(|nodes| nodes.len() == SHOWN_REPLICAS);
+    if !has_two || spare_replicas::is_refused(configs, view) {
+        return;
+    }
+    for nodes in assignments {
+        if placer.add_spare(nodes, &[]) {
+            let mark = configs.entry(spare_replicas::TOPIC_KEY.to_owned());
+            mark.or_insert_with(|| spare_replicas::AUTO.to_owned());
+        }
+    }
+}
+
+/// The replication factor that clients see.
+fn shown_replicas(topic: &NewTopic) -> usize {
+    match topic.partitions.first().map_or(0, Vec::len) {
+        3 if spare_replicas::is_marked(&topic.configs.iter().cloned().collect()) => SHOWN_REPLICAS,
+        replicas => replicas,
+    }
 }
 
 pub(crate) fn check_new_name(image: &Image, name: &str) -> Result<(), Refusal> {
@@ -261,12 +290,17 @@ async fn submit<A: Admin>(admin: &A, plan: &mut Plan<NewTopic>, timeout: Duratio
                 "topic {name} has 2 replicas: both must run for a write, so the failure of one node stops \
                  writes; 3 replicas survive it"
             );
+        } else if shown_replicas(topic) < replicas {
+            tracing::warn!(
+                "topic {name} has 2 replicas and gets a third, spare replica, so that it survives the failure of \
+                 a node. It needs the disk space of 3 replicas; set spare.replicas=none to create topics without it"
+            );
         }
     }
 }
 
 fn created<A: Admin>(admin: &A, version: i16, topic: NewTopic) -> CreatableTopicResult {
-    let replicas = topic.partitions.first().map_or(0, Vec::len);
+    let replicas = shown_replicas(&topic);
     let result = CreatableTopicResult::default()
         .with_name(TopicName(text(&topic.name)))
         .with_error_message(None)
@@ -346,7 +380,10 @@ fn default_topic<A: Admin>(
         }
         _ => (-1, -1, Vec::new()),
     };
-    let partitions = place(placer, config, partitions, replicas)?;
+    let mut partitions = place(placer, config, partitions, replicas)?;
+    let mut configs: Configs = configs.into_iter().collect();
+    add_spares(placer, &BrokerView::new(admin.settings(), image), &mut partitions, &mut configs);
+    let configs = configs.into_iter().collect();
     Ok(NewTopic { id: new_topic_id(admin, image), name: name.to_owned(), partitions, configs })
 }
 

@@ -109,13 +109,13 @@ fn page<A: Admin>(
 ) -> DescribeTopicPartitionsResponseTopic {
     let numbered = (0..).zip(&topic.partitions).take(end).skip(first);
     let partitions = numbered.map(|(number, partition)| {
-        let status = PartitionStatus::of(admin, partition);
+        let status = PartitionStatus::of(admin, topic, partition);
         DescribeTopicPartitionsResponsePartition::default()
             .with_error_code(status.code.code())
             .with_partition_index(number)
             .with_leader_id(status.leader)
             .with_leader_epoch(status.epoch)
-            .with_replica_nodes(broker_ids(partition.replicas.iter().map(|r| r.node)))
+            .with_replica_nodes(broker_ids(status.replicas))
             .with_isr_nodes(broker_ids(status.in_sync))
             .with_eligible_leader_replicas(Some(Vec::new()))
             .with_last_known_elr(Some(Vec::new()))

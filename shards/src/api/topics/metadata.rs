@@ -21,7 +21,7 @@ use super::create_topics;
 use crate::api::admin::Admin;
 use crate::api::audit;
 use crate::api::names::{broker_id, broker_ids, check_topic_name, text, topic_name, METADATA_LOG};
-use crate::config::BrokerConfig;
+use crate::config::{spare_replicas, BrokerConfig};
 
 /// The operations that are allowed without an authorizer, as Kafka's bit sets of ACL operations.
 pub(in crate::api) const CLUSTER_OPERATIONS: i32 = 8096;
@@ -229,12 +229,19 @@ impl<A: Admin> Builder<'_, A> {
             .with_name(Some(topic_name(&topic.name)))
             .with_topic_id(topic.id.0)
             .with_is_internal(topic.is_internal())
-            .with_partitions(partitions.map(|(number, p)| self.partition(number, p)).collect())
+            .with_partitions(
+                partitions.map(|(number, p)| self.partition(topic, number, p)).collect(),
+            )
             .with_topic_authorized_operations(self.operations())
     }
 
-    fn partition(&self, number: i32, partition: &Partition) -> MetadataResponsePartition {
-        let mut status = PartitionStatus::of(self.admin, partition);
+    fn partition(
+        &self,
+        topic: &Topic,
+        number: i32,
+        partition: &Partition,
+    ) -> MetadataResponsePartition {
+        let mut status = PartitionStatus::of(self.admin, topic, partition);
         let leader = self.image.broker(NodeId(status.leader.0));
         if leader.is_some_and(|leader| leader.endpoint(self.listener).is_none()) {
             status.leader = BrokerId(-1);
@@ -247,7 +254,7 @@ impl<A: Admin> Builder<'_, A> {
             .with_error_code(status.code.code())
             .with_partition_index(number)
             .with_leader_id(status.leader)
-            .with_replica_nodes(broker_ids(partition.replicas.iter().map(|r| r.node)))
+            .with_replica_nodes(broker_ids(status.replicas))
             .with_isr_nodes(broker_ids(status.in_sync));
         if self.version >= 5 {
             answer = answer.with_offline_replicas(broker_ids(status.offline));
@@ -265,16 +272,18 @@ pub(super) struct PartitionStatus {
     /// -1 if there is no leader, or if it cannot be reached.
     pub leader: BrokerId,
     pub epoch: i32,
+    pub replicas: Vec<NodeId>,
     pub in_sync: Vec<NodeId>,
     pub offline: Vec<NodeId>,
 }
 
 impl PartitionStatus {
-    pub fn of<A: Admin>(admin: &A, partition: &Partition) -> PartitionStatus {
+    pub fn of<A: Admin>(admin: &A, topic: &Topic, partition: &Partition) -> PartitionStatus {
         let leadership = admin.leadership(partition.group);
-        let nodes = || partition.replicas.iter().map(|replica| replica.node);
         let leader = leadership.leader.filter(|node| admin.is_alive(*node));
         let leader = leader.or_else(|| admin.probable_leader(partition.group));
+        let replicas = spare_replicas::shown(topic, partition, leader);
+        let nodes = || replicas.iter().copied();
         let code = match leader {
             Some(_) => ErrorCode::None,
             None => ErrorCode::LeaderNotAvailable,
@@ -286,6 +295,7 @@ impl PartitionStatus {
             // In the order of the replicas, as operators compare the two lists.
             in_sync: nodes().filter(|node| leadership.in_sync.contains(node)).collect(),
             offline: nodes().filter(|node| !admin.is_alive(*node)).collect(),
+            replicas,
         }
     }
 }

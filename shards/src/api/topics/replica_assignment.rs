@@ -13,6 +13,7 @@ use wal::shard_of;
 
 use crate::api::errors::Refusal;
 use crate::cluster::membership::spread::Spread;
+use crate::config::spare_replicas::SHOWN_REPLICAS;
 
 /// The placer counts leaders by shard for this number of the newest partitions. The limit bounds the cost of a request.
 pub(super) const RECENT_PARTITIONS: usize = 4096;
@@ -81,6 +82,21 @@ impl Placer<'_> {
             spread.order(nodes);
         }
         Ok(assignments)
+    }
+
+    /// Adds a spare replica to an assignment of two nodes, on one of `preferred` if possible. Returns whether it has.
+    pub fn add_spare(&mut self, nodes: &mut Assignment, preferred: &[NodeId]) -> bool {
+        if nodes.len() != SHOWN_REPLICAS {
+            return false;
+        }
+        let brokers = self.brokers.iter().zip(&self.are_alive);
+        let alive =
+            Vec::from_iter(brokers.filter(|(_, is_alive)| **is_alive).map(|(node, _)| *node));
+        let preferred = Vec::from_iter(preferred.iter().copied().filter(|it| alive.contains(it)));
+        let mut choices = [&preferred, &alive, &self.brokers].into_iter();
+        let spare = choices.find_map(|able| self.spread.choose(nodes, able));
+        nodes.extend(spare);
+        spare.is_some()
     }
 }
 

@@ -3,19 +3,23 @@
 //! `__consumer_offsets` is created at its first use, perhaps while some nodes are missing. If it kept that
 //! number of replicas, one failure could take the committed offsets away. So the leader of `__meta` adds
 //! replicas on nodes that have joined since, as `kafka-reassign-partitions` would. The state topics of features
-//! grow likewise. On shard 0.
+//! grow likewise, and topics with two replicas get the spare replicas that the operator has asked for. On shard 0.
 
 use std::time::Duration;
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
-use metadata::{Assignment, GroupId, Image, NodeId};
+use metadata::{Assignment, Command, GroupId, Image, NodeId, Topic};
 
 use super::spread::Spread;
+use crate::config::spare_replicas::{self, is_marked, marking, SHOWN_REPLICAS};
+use crate::config::BrokerView;
 use crate::shard::controller::submission;
 use crate::shard::Broker;
 
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The topics of one command, which must stay small.
+const MARKED_AT_ONCE: usize = 500;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -39,24 +43,42 @@ async fn grow(broker: &Broker) {
         broker.config().internal_topic(name).map_or(0, |(_, replicas)| replicas as usize)
     };
     let is_alive = |node| broker.nodes().is_alive(node);
-    let partitions = due(&image, &replicas, &is_alive);
+    let view = BrokerView::new(&broker.options().settings, &image);
+    let lacks_spares = |topic: &Topic| {
+        spare_replicas::is_wanted(&topic.configs, &view)
+            && replicas(&topic.name) <= SHOWN_REPLICAS
+            && topic
+                .partitions
+                .iter()
+                .any(|it| it.moving.is_none() && it.replicas.len() == SHOWN_REPLICAS)
+    };
+    // The mark comes first, so that clients never see three replicas.
+    let unmarked = image.topics().filter(|it| !is_marked(&it.configs) && lacks_spares(it));
+    let resources = Vec::from_iter(unmarked.take(MARKED_AT_ONCE).map(|it| marking(it, true)));
+    if !resources.is_empty() {
+        let _ = broker.submit(Command::AlterConfigs { resources }).await;
+        return;
+    }
+    let wanted = |topic: &Topic| match lacks_spares(topic) {
+        true => SHOWN_REPLICAS + 1,
+        false => replicas(&topic.name),
+    };
+    let partitions = due(&image, &wanted, &is_alive);
     if partitions.is_empty() {
         return;
     }
     let count = partitions.len();
     match submission::reassign(broker, partitions).await {
-        Ok(_) => tracing::info!(
-            "the cluster has grown: {count} partitions of internal topics get more replicas"
-        ),
-        Err(error) => tracing::debug!("internal topics get no more replicas yet: {error}"),
+        Ok(_) => tracing::info!("{count} partitions get the replicas that their topics lack"),
+        Err(error) => tracing::debug!("topics get no more replicas yet: {error}"),
     }
 }
 
-/// The partitions of internal topics with fewer than `replicas`, although more live nodes could have one,
+/// The partitions with fewer than `replicas`, although more live nodes could have one,
 /// with all the nodes that they are to be on. Their leaders are spread over these.
 fn due(
     image: &Image,
-    replicas: &dyn Fn(&str) -> usize,
+    replicas: &dyn Fn(&Topic) -> usize,
     is_alive: &dyn Fn(NodeId) -> bool,
 ) -> Vec<(GroupId, Assignment)> {
     if image.leaving().len() > 0 {
@@ -64,14 +86,14 @@ fn due(
         return Vec::new();
     }
     let nodes: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
-    let internal =
-        image.topics().filter(|topic| replicas(&topic.name) > 0 && !image.is_restoring(topic));
-    let partitions = internal.flat_map(|topic| {
-        topic.partitions.iter().enumerate().map(|it| (it, replicas(&topic.name)))
+    let topics = image.topics().map(|topic| (topic, replicas(topic)));
+    let topics = topics.filter(|(topic, replicas)| *replicas > 0 && !image.is_restoring(topic));
+    let partitions = topics.flat_map(|(topic, replicas)| {
+        topic.partitions.iter().enumerate().map(move |it| (it, replicas, is_marked(&topic.configs)))
     });
     let able: Vec<NodeId> = nodes.iter().copied().filter(|node| is_alive(*node)).collect();
     let mut spread = None;
-    let grown = partitions.filter_map(|((number, partition), replicas)| {
+    let grown = partitions.filter_map(|((number, partition), replicas, has_spares)| {
         let mut all: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
         let free = able.iter().filter(|node| !all.contains(node)).count();
         let grown = replicas.min(all.len() + free);
@@ -84,8 +106,10 @@ fn due(
         while all.len() < grown {
             all.push(spread.choose(&all, &able)?);
         }
-        let first = nodes[number % nodes.len()];
-        all.sort_by_key(|node| (*node < first, *node));
+        if !has_spares {
+            let first = nodes[number % nodes.len()];
+            all.sort_by_key(|node| (*node < first, *node));
+        }
         Some((partition.group, all))
     });
     grown.collect()

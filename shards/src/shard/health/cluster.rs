@@ -10,6 +10,8 @@ use metadata::{GroupId, Image, NodeId, Partition, Topic};
 use net::text::counted;
 
 use super::{named, node, Kind, Problem, PARTITIONS_AT_ONCE};
+use crate::config::spare_replicas::{is_refused, SHOWN_REPLICAS};
+use crate::config::BrokerView;
 use crate::shard::Broker;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,6 +66,7 @@ pub(super) async fn check(
         }
     }
     let mut problems = of_nodes(broker, &image);
+    problems.extend(of_replication_factors(broker, &image));
     problems.extend(affected.iter().filter_map(|(kind, all)| all.problem(*kind)));
     (problems, counts)
 }
@@ -92,6 +95,37 @@ fn of_nodes(broker: &Broker, image: &Image) -> Vec<Problem> {
     let is_full = |node: &NodeId| *node != own && nodes.is_alive(*node) && nodes.is_full(*node);
     problems.extend(image.brokers().map(|it| it.id).filter(is_full).map(node::disk_full));
     problems
+}
+
+/// The topics that the failure of one node would stop, although the cluster has enough nodes to prevent that. One replica
+/// of a client's topic is a deliberate choice, as in Kafka.
+fn of_replication_factors(broker: &Broker, image: &Image) -> Vec<Problem> {
+    if image.staying().count() <= SHOWN_REPLICAS {
+        return Vec::new();
+    }
+    let view = BrokerView::new(&broker.options().settings, image);
+    let has = |topic: &Topic, count: usize| {
+        let wanted =
+            |it: &Partition| it.moving.as_ref().map_or(it.replicas.len(), |it| it.to.len());
+        topic.partitions.iter().any(|it| wanted(it) == count)
+    };
+    let problem = |kind, is_affected: &dyn Fn(&Topic) -> bool, effect: &str| {
+        let mut topics = image.topics().filter(|it| is_affected(it));
+        let example = &topics.next()?.name;
+        let count = counted(1 + topics.count(), "topic");
+        Some(Problem::new(kind, None, format!("in {count}, for example {example}, {effect}")))
+    };
+    let two = problem(
+        Kind::TwoReplicas,
+        &|it| has(it, SHOWN_REPLICAS) && !is_refused(&it.configs, &view),
+        "partitions have two replicas and reject writes while either is down",
+    );
+    let one = problem(
+        Kind::InternalTopicUnreplicated,
+        &|it| it.is_internal() && has(it, 1),
+        "committed offsets or transactions have one replica and are lost with its disk",
+    );
+    two.into_iter().chain(one).collect()
 }
 
 /// Why a partition rejects writes with acks=all, and the nodes that cause it.

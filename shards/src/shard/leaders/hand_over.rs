@@ -12,6 +12,7 @@ use metadata::META_GROUP;
 use raft::driver::Follower;
 use wal::{GroupId, ReplicaId};
 
+use crate::config::spare_replicas::is_spare_of;
 use crate::config::LeaderRacks;
 use crate::shard::{Broker, META_SHARD};
 
@@ -89,7 +90,13 @@ fn heirs(broker: &Broker) -> Vec<(GroupId, ReplicaId)> {
             node.is_some_and(|node| broker.nodes().has_sound_disks(node))
                 && groups.is_current(group, it.replica)
         };
-        let heir = able.max_by_key(|it| (is_sound(it), Reverse(rank(it)), it.matched))?.replica;
+        // A spare leads only if it must, because clients then see other replicas.
+        let is_shown = |it: &Follower| {
+            let node = broker.nodes().node_of(&image, group, it.replica);
+            is_sound(it) && node.is_some_and(|node| !is_spare_of(&image, group, node))
+        };
+        let order = |it: &&Follower| (is_sound(it), Reverse(rank(it)), is_shown(it), it.matched);
+        let heir = able.max_by_key(order)?.replica;
         Some((group, heir))
     };
     metadata.into_iter().chain(partitions).filter_map(heir).collect()

@@ -45,13 +45,13 @@ fn nothing_is_served_before_a_login() {
 }
 
 #[test]
-fn a_stranger_gets_little_memory_little_time_and_no_http() {
+fn a_stranger_gets_little_memory_limited_time_and_no_http() {
     run(
         |_| {},
         |node| async move {
             let cases: [(&[u8], u64); 4] = [
-                (b"", 10),
-                (b"\0\0\x30\0", 10),
+                (b"", 600),
+                (b"\0\0\x30\0", 60),
                 (b"\0\0\x30\x01", 0),
                 (b"GET /metrics HTTP/1.0\r\n\r\n", 0),
             ];
@@ -61,6 +61,35 @@ fn a_stranger_gets_little_memory_little_time_and_no_http() {
                 let end = client.receive_frame().await;
                 assert!(matches!(end, Err(ClientError::Closed | ClientError::Io(_))), "{end:?}");
                 assert_eq!(node.shard.now().saturating_since(start).as_secs(), seconds);
+            }
+        },
+    );
+}
+
+#[test]
+fn some_clients_may_log_in_slowly() {
+    run(
+        |_| {},
+        |node| async move {
+            let limit = requests::set_config((4, ""), "max.connections", "8");
+            assert_eq!(
+                node.client("admin").await.call(&limit, 1).await.unwrap().responses[0].error_code,
+                0
+            );
+            // The second round gets the places of clients that have logged in, and are still connected.
+            let mut served = Vec::new();
+            for round in 1..=2 {
+                let mut clients = Vec::new();
+                for _ in 0..4 {
+                    clients.push(node.connect(PORT).await);
+                }
+                node.shard.sleep(250 * SECOND).await;
+                for mut client in clients {
+                    if node.log_in(&mut client, "alice").await.is_ok() {
+                        served.push(client);
+                    }
+                }
+                assert_eq!(served.len(), 2 * round, "a quarter of max.connections may wait");
             }
         },
     );

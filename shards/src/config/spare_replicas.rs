@@ -1,0 +1,87 @@
+//! Spare replicas: the third replica of a topic with replication factor 2. Pure; any shard.
+//!
+//! A write needs a majority, and the majority of two replicas is both. So such a topic gets a third, ordinary replica, the
+//! last of each assignment. Kafka's APIs leave it out, because tools that manage topics would try to remove it for ever.
+//!
+//! The topic configuration `spare.replica` records this. The broker's own value, `auto`, is not described, and survives a
+//! request that replaces all configurations. The broker configuration `spare.replicas` says which topics get that value.
+
+use metadata::{
+    AlteredResource, ConfigChange, ConfigResource, Configs, GroupId, Image, NodeId, Partition,
+    Topic,
+};
+
+use super::broker;
+use super::layers::BrokerView;
+
+pub(crate) const TOPIC_KEY: &str = "spare.replica";
+pub(crate) const BROKER_KEY: &str = "spare.replicas";
+pub(crate) const AUTO: &str = "auto";
+
+/// The replication factor that clients see. With the spare, there is one more replica.
+pub(crate) const SHOWN_REPLICAS: usize = 2;
+
+/// Whether the last of three replicas of this topic is a spare.
+pub(crate) fn is_marked(configs: &Configs) -> bool {
+    configs.get(TOPIC_KEY).is_some_and(|value| value != "false")
+}
+
+/// Whether the operator wants a topic to stay at two replicas.
+pub(crate) fn is_refused(configs: &Configs, brokers: &BrokerView<'_>) -> bool {
+    match configs.get(TOPIC_KEY).filter(|value| *value != AUTO) {
+        Some(value) => value == "false",
+        None => scope(brokers) == Some("none"),
+    }
+}
+
+/// Whether the partitions of an existing topic get a spare if they have two replicas.
+pub(crate) fn is_wanted(configs: &Configs, brokers: &BrokerView<'_>) -> bool {
+    !is_refused(configs, brokers) && (is_marked(configs) || scope(brokers) == Some("all"))
+}
+
+fn scope<'a>(brokers: &BrokerView<'a>) -> Option<&'a str> {
+    brokers.value(broker::definition(BROKER_KEY)?)
+}
+
+/// The change that marks a topic, or removes the mark.
+pub(crate) fn marking(topic: &Topic, is_marked: bool) -> AlteredResource {
+    let change =
+        ConfigChange { name: TOPIC_KEY.to_owned(), value: is_marked.then(|| AUTO.to_owned()) };
+    AlteredResource {
+        resource: ConfigResource::Topic(topic.id),
+        changes: vec![change],
+        replace: false,
+    }
+}
+
+/// Whether a node has a spare replica. During a reassignment, it may be one of the first two before or afterwards.
+pub(crate) fn is_spare(topic: &Topic, partition: &Partition, node: NodeId) -> bool {
+    if !is_marked(&topic.configs) {
+        return false;
+    }
+    let is_shown = |nodes: &[NodeId]| match nodes {
+        [first, second, _] => node == *first || node == *second,
+        all => all.contains(&node),
+    };
+    match &partition.moving {
+        Some(moving) => !is_shown(&moving.from) && !is_shown(&moving.to),
+        None => matches!(&partition.replicas[..], [_, _, last] if last.node == node),
+    }
+}
+
+/// The same for the partition of a Raft group.
+pub(crate) fn is_spare_of(image: &Image, group: GroupId, node: NodeId) -> bool {
+    image.partition_by_group(group).is_some_and(|it| is_spare(it.topic, it.partition, node))
+}
+
+/// The replicas that clients see. A spare that is the leader takes the last place.
+pub(crate) fn shown(topic: &Topic, partition: &Partition, leader: Option<NodeId>) -> Vec<NodeId> {
+    let nodes = partition.replicas.iter().map(|replica| replica.node);
+    let mut shown = Vec::from_iter(nodes.filter(|node| !is_spare(topic, partition, *node)));
+    if let Some((last, leader)) = shown.last_mut().zip(leader) {
+        if is_spare(topic, partition, leader) {
+            *last = leader;
+        }
+    }
+    shown
+}

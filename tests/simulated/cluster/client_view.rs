@@ -1,0 +1,158 @@
+//! What clients see of a cluster while its nodes stop, die, are cut off and return.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use kafka_protocol::messages::{MetadataRequest, MetadataResponse, OffsetForLeaderEpochRequest};
+use rt::sim::CrashKind;
+use rt::Instant;
+
+use crate::cluster::client::{fetch_request, name, ClusterClient};
+use crate::cluster::ground::Cluster;
+use crate::cluster::write;
+use crate::seeds::for_seeds;
+
+const SECOND: Duration = Duration::from_secs(1);
+const FENCED_LEADER_EPOCH: i16 = 74;
+
+/// Each Metadata response with the node that sent it, and when it arrived.
+type Seen = Rc<RefCell<Vec<(usize, Instant, MetadataResponse)>>>;
+
+fn with_topic(seed: u64, partitions: usize, replicas: i16) -> Cluster {
+    let cluster = Cluster::new(seed, 3);
+    cluster.await_starts(1);
+    cluster.client(move |client| async move {
+        client.acquainted(3).await;
+        assert_eq!(client.alter(1, (4, ""), "spare.replicas", "none").await, 0);
+        assert_eq!(client.create(1, "spread", partitions, replicas).await, 0);
+        write(&client, 1, 0..2).await;
+    });
+    cluster
+}
+
+/// Asks every node for Metadata, again and again.
+fn watch(cluster: &Cluster, pause: Duration) -> Seen {
+    let seen = Seen::default();
+    for node in 1..=3 {
+        let seen = seen.clone();
+        cluster.job(async move |client: ClusterClient| -> () {
+            let all = MetadataRequest::default().with_topics(None);
+            loop {
+                if let Ok(response) = client.ask(node, &all, 12).await {
+                    seen.borrow_mut().push((node, client.shard.now(), response));
+                }
+                client.shard.sleep(pause).await;
+            }
+        });
+    }
+    seen
+}
+
+fn lists(response: &MetadataResponse, node: i32) -> bool {
+    response.brokers.iter().any(|broker| broker.node_id.0 == node)
+}
+
+#[test]
+fn no_node_shows_an_older_epoch_or_an_unlisted_leader() {
+    for_seeds(2, |seed| {
+        let cluster = with_topic(seed, 3, 3);
+        cluster.world.run_for(SECOND);
+        let seen = watch(&cluster, Duration::from_millis(10));
+        cluster.stop(1);
+        cluster.revive(1);
+        cluster.crash(2, CrashKind::Kill);
+        cluster.world.run_for(2 * SECOND);
+        cluster.revive(2);
+        cluster.isolate(3);
+        cluster.world.run_for(4 * SECOND);
+        let (mut last, mut leaderless) = (BTreeMap::new(), 0);
+        for (node, _, response) in seen.borrow().iter() {
+            for partition in &response.topics[0].partitions {
+                let (leader, epoch) = (partition.leader_id.0, partition.leader_epoch);
+                let before = last.insert((*node, partition.partition_index), epoch);
+                assert!(epoch >= before.unwrap_or(0), "node {node}: {epoch} after {before:?}");
+                assert!(leader < 0 || lists(response, leader), "node {node}: {response:?}");
+                leaderless += usize::from(leader < 0);
+            }
+        }
+        assert!(leaderless > 0, "no response has shown an election");
+    });
+}
+
+#[test]
+fn a_node_is_unlisted_before_it_closes_its_connections() {
+    let cluster = with_topic(1, 3, 3);
+    let seen = watch(&cluster, Duration::from_millis(20));
+    cluster.world.run_for(SECOND);
+    let signalled = cluster.world.now();
+    cluster.stop(1);
+    cluster.world.run_for(3 * SECOND);
+    let last = |is_wanted: &dyn Fn(usize, &MetadataResponse) -> bool| {
+        let seen = seen.borrow();
+        seen.iter().rfind(|(node, _, response)| is_wanted(*node, response)).expect("a response").1
+    };
+    let (listed, open) = (last(&|_, response| lists(response, 1)), last(&|node, _| node == 1));
+    assert!(listed >= signalled + SECOND / 2, "requests to its coordinators have time to end");
+    assert!(open >= listed + SECOND / 2, "listed until {listed:?}, and open until {open:?}");
+    cluster.revive(1);
+    cluster.client(|client| async move { client.acquainted(3).await });
+}
+
+#[test]
+fn a_killed_node_is_listed_for_a_second() {
+    let cluster = with_topic(1, 1, 3);
+    cluster.crash(3, CrashKind::Kill);
+    for is_listed in [true, false] {
+        cluster.world.run_for(SECOND * 3 / 4);
+        assert_eq!(lists(&cluster.ask(async |client| client.metadata(1).await), 3), is_listed);
+    }
+}
+
+#[test]
+fn a_fetch_with_an_old_epoch_is_told_the_leader() {
+    let cluster = with_topic(1, 1, 3);
+    cluster.client(|client| async move {
+        client.in_sync(2, "spread", &[1, 2, 3]).await;
+        let topic = client.metadata(1).await.topics.remove(0);
+        let (leader, epoch) = (topic.partitions[0].leader_id, topic.partitions[0].leader_epoch);
+        let mut request = fetch_request("spread", 0, 0);
+        request.topics[0].topic_id = topic.topic_id;
+        request.topics[0].partitions[0].current_leader_epoch = epoch - 1;
+        for node in 1..=2 {
+            let response = client.call(node, &request, 16).await;
+            let told = &response.responses[0].partitions[0];
+            let hint = (told.current_leader.leader_id, told.current_leader.leader_epoch);
+            assert_eq!((told.error_code, hint), (FENCED_LEADER_EPOCH, (leader, epoch)));
+            assert_eq!(response.node_endpoints[0].node_id, leader);
+        }
+    });
+}
+
+#[test]
+fn the_last_of_two_replicas_tells_where_its_epochs_end() {
+    let cluster = with_topic(1, 1, 2);
+    let before = cluster.ask(async |client| client.partitions(1, "spread").await.remove(0));
+    let [stopped, other] = [0, 1].map(|at| before.replica_nodes[at].0 as usize);
+    cluster.stop(stopped);
+    cluster.world.run_for(3 * SECOND);
+    cluster.client(move |client| async move {
+        let current = client.partitions(other, "spread").await[0].leader_epoch;
+        assert!(current > before.leader_epoch);
+        for epoch in [before.leader_epoch, current] {
+            let partition = OffsetForLeaderPartition::default()
+                .with_current_leader_epoch(current)
+                .with_leader_epoch(epoch);
+            let topic = OffsetForLeaderTopic::default()
+                .with_topic(name("spread"))
+                .with_partitions(vec![partition]);
+            let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+            let told = client.call(other, &request, 4).await.topics[0].partitions.remove(0);
+            assert_eq!((told.error_code, told.leader_epoch, told.end_offset), (0, epoch, 2));
+        }
+    });
+}
