@@ -65,11 +65,7 @@ fn note(key: ApiKey) -> &'static str {
             "An auto-created topic exists by the time the response is sent. A topic with neither \
              a name nor an ID returns `INVALID_REQUEST` instead of `UNKNOWN_SERVER_ERROR`."
         }
-        K::OffsetCommit => "An empty group ID returns `INVALID_GROUP_ID`.",
-        K::OffsetFetch => {
-            "An empty group ID returns `INVALID_GROUP_ID`. Partitions are deduplicated in the \
-             response."
-        }
+        K::OffsetFetch => "Partitions are deduplicated in the response.",
         K::FindCoordinator => "A lookup of a share coordinator returns `INVALID_REQUEST`.",
         K::JoinGroup => {
             "If a member repeats its request on another connection, the first request returns \

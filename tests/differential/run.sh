@@ -27,6 +27,7 @@ settings=(
     group.consumer.max.size=4
     group.consumer.min.heartbeat.interval.ms=100
     group.consumer.min.session.timeout.ms=1000
+    group.initial.rebalance.delay.ms=0
     group.share.assignment.interval.ms=0
     group.share.max.size=3
     group.share.min.record.lock.duration.ms=1000
@@ -64,7 +65,6 @@ transaction.state.log.min.isr=1
 share.coordinator.state.topic.num.partitions=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
-group.initial.rebalance.delay.ms=0
 P
     printf '%s\n' "${settings[@]}" >>"$folder/$id.properties"
     place=(--kafka-port "$our_port" --advertised-addr 127.0.0.1)
