@@ -135,6 +135,6 @@ fn lower_setting(topic: &str) -> &'static str {
         "__transaction_state" => {
             "restart all nodes with a lower transaction_state_log_replication_factor, and then "
         }
-        _ => "",
+        _ => "set spare.replica=false on the topic if one of them is a spare, and ",
     }
 }

@@ -12,7 +12,7 @@ use metadata::sizes::Sizes;
 use metadata::{Command, Image, NodeId, Outcome, SubmitError, TopicId, HEALING_LEVEL, META_GROUP};
 use net::allowances::{Allowances, Claimant, Share};
 use net::ConnectionContext;
-use wal::GroupId;
+use wal::{GroupId, Term};
 
 use crate::api::groups::Groups;
 use crate::api::topics::packing::pack;
@@ -72,9 +72,7 @@ impl Admin for Broker {
             // Whoever led it cannot change anything now, this node included.
             return Leadership { epoch: -1, ..Leadership::default() };
         }
-        let mut known = last_leadership(self, group);
-        known.in_sync.retain(|node| !self.is_draining(*node));
-        known
+        last_leadership(self, group)
     }
 
     fn probable_leader(&self, group: GroupId) -> Option<NodeId> {
@@ -160,8 +158,14 @@ impl Admin for Broker {
 /// when they see -1, and librdkafka then drops records that it has fetched.
 fn last_leadership(broker: &Broker, group: GroupId) -> Leadership {
     let (image, nodes) = (broker.image(), broker.nodes());
-    let last = nodes.last_term(group);
-    if let Some(term) = broker.led_in(group).filter(|term| Some(*term) >= last) {
+    let last = nodes.last_leaders().term(group);
+    // A node that is cut off hears of no successor.
+    let is_transferring = |_: &Term| {
+        nodes.last_leaders().awaits_successor(group, broker.shard().now())
+            && nodes.unreachable(&image).1
+    };
+    let own = broker.led_in(group).filter(|term| Some(*term) >= last);
+    if let Some(term) = own.or_else(|| last.filter(is_transferring)) {
         debug_assert!(term <= image.epochs_max(), "epochs are reserved before clients see them");
         let mut in_sync = nodes.in_sync(&image, group);
         in_sync.retain(|node| nodes.is_alive(*node));

@@ -338,7 +338,9 @@ impl Broker {
         };
         let terms: Arc<[(GroupId, Term)]> = self.call_all(of_shard).await.concat().into();
         let note = move |broker: Broker| {
-            terms.iter().for_each(|(group, term)| broker.nodes().note_term(*group, *term));
+            terms
+                .iter()
+                .for_each(|(group, term)| broker.nodes().last_leaders().note(*group, *term));
             std::future::ready(())
         };
         self.call_all(note).await;

@@ -112,7 +112,10 @@ fn one_broker_becomes_four_and_survives_a_lost_disk() {
     eventually("the new node gets its share", || command(fourth, "cluster rebalance").0);
     assert!(succeeds(first, "cluster rebalance --dry-run").contains("no replica needs to move"));
 
-    succeeds(first, "topic create pairs --partitions 4 --replication-factor 2");
+    succeeds(
+        first,
+        "topic create pairs --partitions 4 --replication-factor 2 --config spare.replica=false",
+    );
     succeeds(first, "topic create singles --partitions 4 --replication-factor 1");
     produce(first, "pairs");
     one.kill();

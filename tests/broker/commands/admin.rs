@@ -268,6 +268,8 @@ fn a_partition_moves_between_nodes_and_a_move_is_cancelled() {
     eventually("the records have moved", || shown("next_offset") == json!([3, 0]));
     assert_eq!(ask("topic trim t --before-offset end --yes")["records"], 3);
 
+    ask("topic alter t --set spare.replica=false");
+    assert_eq!(ask("partition move t 0 --to 2,1 --yes")["partitions"][0]["from"], json!([2, 1, 3]));
     cluster.node(3).terminate();
     assert_eq!(ask("partition move t 0 --to 2,1,3 --no-wait")["finished"], false);
     assert_eq!(

@@ -99,6 +99,9 @@ fn a_node_is_unlisted_before_it_closes_its_connections() {
     let (listed, open) = (last(&|_, response| lists(response, 1)), last(&|node, _| node == 1));
     assert!(listed >= signalled + SECOND / 2, "requests to its coordinators have time to end");
     assert!(open >= listed + SECOND / 2, "listed until {listed:?}, and open until {open:?}");
+    let mut failed = Vec::from_iter(seen.take().into_iter().flat_map(|it| it.2.topics));
+    failed.retain(|topic| topic.partitions.iter().any(|it| it.error_code != 0));
+    assert_eq!(failed, [], "a planned stop shows no partition without a leader");
     cluster.revive(1);
     cluster.client(|client| async move { client.acquainted(3).await });
 }

@@ -445,11 +445,11 @@ impl ClusterClient {
 
 /// Its partitions have other leaders at once. Clients must have dealt with that before the node leaves their list.
 #[test]
-fn a_dead_node_stays_among_the_brokers_for_some_seconds() {
+fn a_silent_node_stays_among_the_brokers_for_some_seconds() {
     let cluster = with_records(1, 1);
-    cluster.crash(3, CrashKind::Kill);
+    cluster.isolate(3);
     cluster.client(|client| async move {
-        client.shard.sleep(Duration::from_secs(2)).await;
+        client.shard.sleep(Duration::from_secs(4)).await;
         assert!(!client.leaders(1, "spread").await.contains(&3));
         assert_eq!(client.metadata(1).await.brokers.len(), 3);
         client.shard.sleep(Duration::from_secs(8)).await;

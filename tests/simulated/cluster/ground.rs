@@ -26,7 +26,7 @@ pub const LIMIT: Duration = Duration::from_secs(60);
 /// So that some batches are staged, and most are not.
 pub const STAGED_MIN_BYTES: u32 = 5_000;
 /// What a stop in order may take for its segments.
-const STOP_LIMIT: Duration = Duration::from_secs(2);
+const STOP_LIMIT: Duration = Duration::from_secs(4);
 /// The slowest disk takes five seconds for each operation, and a stop may wait for more than ten.
 const SLOWEST_STOP: Duration = Duration::from_secs(300);
 

@@ -55,6 +55,7 @@ fn a_partition_with_too_few_replicas_in_sync_is_reported() {
     for on in [&[1, 3][..], &[1, 2, 3]] {
         let cluster = with_partition(on, |_| {});
         cluster.client(|client| async move {
+            client.set(1, "spread", "spare.replica", "false").await;
             client.set(1, "spread", "min.insync.replicas", "3").await;
             client.await_health().await;
         });

@@ -101,6 +101,7 @@ fn the_death_of_a_node_wakes_no_partition_that_it_has_no_replica_of() {
     let bytes_after_death = |partitions: i32| {
         let cluster = settled(1);
         cluster.client(move |client| async move {
+            assert_eq!(client.alter(1, (4, ""), "spare.replicas", "none").await, 0);
             let topic = requests::placed_topic("idle", partitions, &[1, 2]);
             let request = requests::create_topics([topic], 30_000);
             assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);

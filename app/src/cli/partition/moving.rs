@@ -19,8 +19,8 @@ use crate::failure::{Exit, Failure};
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The wait is given up when no broker has answered for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// How long a broker may show the old replicas after a move has ended.
-const LAG_MAX: Duration = Duration::from_secs(5);
+/// How long a broker may show the old replicas after a move has ended, or a spare replica that still leads.
+const LAG_MAX: Duration = Duration::from_secs(20);
 
 /// The nodes of each partition.
 pub fn replicas(topic: &MetadataResponseTopic) -> BTreeMap<i32, Vec<i32>> {

@@ -125,10 +125,15 @@ fn answer(body: &ListOffsetsRequest, version: i16, found: Vec<OffsetAnswer>) -> 
             let Some(one) = found.next() else { break };
             // The codec refuses an epoch in a version that has no field for it.
             let epoch = if version >= 4 { one.epoch } else { -1 };
+            // KIP-207: older clients do not know this code, and would not refresh their metadata.
+            let error = match one.error {
+                ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
+                error => error,
+            };
             answered.partitions.push(
                 ListOffsetsPartitionResponse::default()
                     .with_partition_index(partition.partition_index)
-                    .with_error_code(one.error.code())
+                    .with_error_code(error.code())
                     .with_timestamp(one.timestamp)
                     .with_offset(one.offset)
                     .with_leader_epoch(epoch),

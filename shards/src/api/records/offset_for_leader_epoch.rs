@@ -81,8 +81,9 @@ async fn look_up_one(broker: &Broker, ask: &Ask<EpochQuery>) -> EpochAnswer {
     let may_respond = is_settled || confirm_leader(&partition).await;
     let partition = partition.borrow();
     if !may_respond {
-        // Records that consumers have read may be missing from what it knows to be committed.
-        return (ErrorCode::OffsetNotAvailable, -1, -1);
+        // Records that consumers have read may be missing from what it knows to be committed. After this
+        // code, unlike after OFFSET_NOT_AVAILABLE, all clients refresh their metadata.
+        return (ErrorCode::NotLeaderOrFollower, -1, -1);
     }
     let (epoch, end) = partition.end_of_epoch(ask.what.leader_epoch);
     (ErrorCode::None, epoch, end)

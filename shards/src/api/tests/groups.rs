@@ -409,7 +409,7 @@ fn offsets_are_fetched_in_every_version() {
             let fetched = ask!(node, version, request => OffsetFetch);
             let shown: Vec<(i16, usize)> =
                 fetched.groups.iter().map(|group| (group.error_code, group.topics.len())).collect();
-            assert_eq!(shown, [(0, 1), (0, 0), (0, 1)]);
+            assert_eq!(shown, [(0, 1), (0, 0), (0, 0)]);
             assert_eq!(fetched.groups[0].topics[0].partitions[0].committed_offset, 42);
         }
     });

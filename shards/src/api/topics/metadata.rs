@@ -293,7 +293,9 @@ impl PartitionStatus {
             leader: leader.map_or(BrokerId(-1), broker_id),
             epoch: leadership.epoch,
             // In the order of the replicas, as operators compare the two lists.
-            in_sync: nodes().filter(|node| leadership.in_sync.contains(node)).collect(),
+            in_sync: nodes()
+                .filter(|it| leadership.in_sync.contains(it) && admin.is_alive(*it))
+                .collect(),
             offline: nodes().filter(|node| !admin.is_alive(*node)).collect(),
             replicas,
         }

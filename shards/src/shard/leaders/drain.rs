@@ -27,6 +27,13 @@ pub(crate) async fn drain(broker: &Broker) {
     let Some(network) = broker.nodes().network() else { return };
     let shard = broker.shard();
     hand_over(broker).await;
+    // Otherwise Metadata would show no leader for a moment.
+    let successors = async {
+        while broker.nodes().last_leaders().awaits_any_successor(shard.now()) {
+            shard.sleep(INTERVAL / 10).await;
+        }
+    };
+    let _ = shard.timeout(STOPPED_LISTED_FOR, successors).await;
     shard.spawn(announce(broker.clone(), network.clone())).detach();
     let stays = |node| network.is_up(node) && !broker.is_draining(node);
     let end = shard.now() + DRAIN_TIME;

@@ -11,6 +11,7 @@ use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::progress::Progress;
 use crate::config::leader_racks::{preferred, LeaderRacks};
+use crate::config::spare_replicas::is_spare_of;
 use crate::partition::PartitionRef;
 use crate::shard::{Broker, META_SHARD};
 
@@ -245,7 +246,13 @@ fn successor(
         let slow = || replicas.iter().filter(|_| broker.is_disk_full()).find(has_space);
         return sound.or_else(slow).map(|it| it.id);
     }
-    settled.filter(|_| !broker.nodes().is_kept(group, now))
+    // While a spare leads, clients see other replicas than were assigned, so it does not wait for one to settle.
+    let relieves = |it: &&Replica| {
+        racks.rank(it.node) <= racks.rank(own) && broker.groups().is_current(group, it.id)
+    };
+    let others = replicas.iter().filter(|_| is_spare_of(image, group, own)).filter(can_lead);
+    let relief = || others.clone().find(relieves).map(|it| it.id);
+    settled.or_else(relief).filter(|_| !broker.nodes().is_kept(group, now))
 }
 
 /// Has another replica lead a group, if it is able to.

@@ -7,6 +7,7 @@ pub(crate) mod batch_limits;
 pub(crate) mod clocks;
 pub(crate) mod departures;
 pub(crate) mod distances;
+mod last_leaders;
 pub mod orders;
 mod relapses;
 
@@ -25,6 +26,7 @@ use super::disks::slow::SlowDisks;
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
 use super::nodes::departures::Departures;
+use super::nodes::last_leaders::LastLeaders;
 use super::nodes::orders::Orders;
 use super::nodes::relapses::Relapses;
 
@@ -117,8 +119,7 @@ struct Inner {
     membership: Option<Membership>,
     /// Of groups that another node leads.
     leaders: RefCell<BTreeMap<GroupId, RemoteLeader>>,
-    /// The highest term in which each group is known to have had a leader, on any node.
-    last_terms: RefCell<BTreeMap<GroupId, Term>>,
+    last_leaders: LastLeaders,
     /// Nodes that this one does not hear, but the leader of `__meta` does.
     heard_of: RefCell<BTreeSet<NodeId>>,
     /// Nodes whose disk is full.
@@ -162,7 +163,7 @@ impl Nodes {
             own,
             membership,
             leaders: RefCell::default(),
-            last_terms: RefCell::default(),
+            last_leaders: LastLeaders::default(),
             heard_of: RefCell::default(),
             full: RefCell::default(),
             offline: RefCell::default(),
@@ -359,7 +360,7 @@ impl Nodes {
 
     /// Takes note of a leader on another node; an older one than is known changes nothing.
     pub fn note_leader(&self, group: GroupId, leader: RemoteLeader) {
-        self.note_term(group, leader.term);
+        self.inner.last_leaders.note(group, leader.term);
         let mut leaders = self.inner.leaders.borrow_mut();
         if leaders.get(&group).is_none_or(|known| known.term <= leader.term) {
             leaders.insert(group, leader);
@@ -369,22 +370,15 @@ impl Nodes {
     /// This node leads a group in `term`: whoever led it before will not be shown again when this node
     /// does not lead it any more.
     pub fn forget_leader(&self, group: GroupId, term: Term) {
-        self.note_term(group, term);
+        self.inner.last_leaders.note(group, term);
         let mut leaders = self.inner.leaders.borrow_mut();
         if leaders.get(&group).is_some_and(|known| known.term < term) {
             leaders.remove(&group);
         }
     }
 
-    /// A group has had a leader in this term. A candidate's term does not count, because clients would ignore the leader
-    /// of an earlier one.
-    pub(crate) fn note_term(&self, group: GroupId, term: Term) {
-        let mut terms = self.inner.last_terms.borrow_mut();
-        terms.entry(group).and_modify(|last| *last = term.max(*last)).or_insert(term);
-    }
-
-    pub(crate) fn last_term(&self, group: GroupId) -> Option<Term> {
-        self.inner.last_terms.borrow().get(&group).copied()
+    pub(crate) fn last_leaders(&self) -> &LastLeaders {
+        &self.inner.last_leaders
     }
 
     /// The process of a node has ended, so it leads nothing until it says so again.
@@ -534,7 +528,7 @@ impl Nodes {
         // A group that is not known yet is about to be.
         let may_exist = |group: GroupId| exists(group) || !image.has_given(group);
         self.inner.leaders.borrow_mut().retain(|group, _| may_exist(*group));
-        self.inner.last_terms.borrow_mut().retain(|group, _| may_exist(*group));
+        self.inner.last_leaders.retain(may_exist);
         self.inner.in_sync.borrow_mut().retain(|group, _| exists(*group));
         self.inner.kept.borrow_mut().retain(|group, _| exists(*group));
     }

@@ -106,9 +106,9 @@ impl Broker {
     pub(crate) async fn note_lost(&self, lost: Vec<GroupId>) {
         let note = move |broker: Broker| {
             let mut led = broker.inner.led.borrow_mut();
-            lost.iter().for_each(|group| {
-                led.remove(group);
-            });
+            for (group, term) in lost.iter().filter_map(|group| led.remove_entry(group)) {
+                broker.nodes().last_leaders().note_resigned(group, term, broker.shard().now());
+            }
             std::future::ready(())
         };
         self.call_all(note).await;
