@@ -56,7 +56,10 @@ impl<'a> LeaderRacks<'a> {
 /// The replicas that a partition is to have, in the order in which they should lead. Empty for other groups.
 pub fn preferred(image: &Image, group: GroupId) -> Vec<Replica> {
     let wanted = image.partition_by_group(group).map(|it| it.partition.wanted());
-    LeaderRacks::of(image, group).order(wanted.unwrap_or_default())
+    let mut replicas = LeaderRacks::of(image, group).order(wanted.unwrap_or_default());
+    // While a spare leads, clients see other replicas than were assigned.
+    replicas.sort_by_key(|it| super::spare_replicas::is_spare_of(image, group, it.node));
+    replicas
 }
 
 /// The names in any list that are the rack of no node. Each has a topic with that list, or none for the cluster's.

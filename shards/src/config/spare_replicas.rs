@@ -6,9 +6,11 @@
 //! The topic configuration `spare.replica` records this. The broker's own value, `auto`, is not described, and survives a
 //! request that replaces all configurations. The broker configuration `spare.replicas` says which topics get that value.
 
+use std::collections::BTreeSet;
+
 use metadata::{
-    AlteredResource, ConfigChange, ConfigResource, Configs, GroupId, Image, NodeId, Partition,
-    Topic,
+    AlteredResource, Command, ConfigChange, ConfigResource, Configs, GroupId, Image, NodeId,
+    Partition, Topic,
 };
 
 use super::broker;
@@ -20,6 +22,9 @@ pub(crate) const AUTO: &str = "auto";
 
 /// The replication factor that clients see. With the spare, there is one more replica.
 pub(crate) const SHOWN_REPLICAS: usize = 2;
+
+/// The topics of one command, which must fit into a WAL file.
+const CHANGED_AT_ONCE: usize = 1000;
 
 /// Whether the last of three replicas of this topic is a spare.
 pub(crate) fn is_marked(configs: &Configs) -> bool {
@@ -43,15 +48,25 @@ fn scope<'a>(brokers: &BrokerView<'a>) -> Option<&'a str> {
     brokers.value(broker::definition(BROKER_KEY)?)
 }
 
-/// The change that marks a topic, or removes the mark.
-pub(crate) fn marking(topic: &Topic, is_marked: bool) -> AlteredResource {
-    let change =
-        ConfigChange { name: TOPIC_KEY.to_owned(), value: is_marked.then(|| AUTO.to_owned()) };
-    AlteredResource {
-        resource: ConfigResource::Topic(topic.id),
-        changes: vec![change],
+/// The command that marks these topics; none if there are none.
+pub(crate) fn marking<'a>(topics: impl Iterator<Item = &'a Topic>) -> Option<Command> {
+    setting(topics, Some(AUTO))
+}
+
+/// The command that shows the spares of these topics as ordinary replicas; none if they have none.
+pub(crate) fn unmarking<'a>(topics: impl Iterator<Item = &'a Topic>) -> Option<Command> {
+    setting(topics.filter(|topic| is_marked(&topic.configs)), None)
+}
+
+fn setting<'a>(topics: impl Iterator<Item = &'a Topic>, value: Option<&str>) -> Option<Command> {
+    let altered = |id| AlteredResource {
+        resource: ConfigResource::Topic(id),
+        changes: vec![ConfigChange { name: TOPIC_KEY.to_owned(), value: value.map(str::to_owned) }],
         replace: false,
-    }
+    };
+    let ids = BTreeSet::from_iter(topics.map(|topic| topic.id));
+    let resources = Vec::from_iter(ids.into_iter().take(CHANGED_AT_ONCE).map(altered));
+    (!resources.is_empty()).then_some(Command::AlterConfigs { resources })
 }
 
 /// Whether a node has a spare replica. During a reassignment, it may be one of the first two before or afterwards.

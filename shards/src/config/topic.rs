@@ -236,14 +236,7 @@ fn in_topic_unit(synonym: &Synonym, chain: &[Synonymous]) -> String {
 impl TopicConfig {
     /// Only this field of [`TopicConfig::resolve`], which costs much more.
     pub(crate) fn min_insync_replicas(configs: &Configs, brokers: &BrokerView<'_>) -> usize {
-        let set = value("min.insync.replicas", configs, brokers).and_then(|it| it.parse().ok());
-        match set.filter(|count: &usize| *count > 0).unwrap_or(1) {
-            // It is capped at the replication factor, of which a spare is no part.
-            count if spare_replicas::is_marked(configs) => {
-                count.min(spare_replicas::SHOWN_REPLICAS)
-            }
-            count => count,
-        }
+        value("min.insync.replicas", configs, brokers).and_then(|it| it.parse().ok()).unwrap_or(1)
     }
 
     /// Computes the effective configuration of a topic from its own values, those of the brokers,
@@ -301,7 +294,7 @@ impl TopicConfig {
             },
             timestamp_before_max_ms: long("message.timestamp.before.max.ms"),
             timestamp_after_max_ms: long("message.timestamp.after.max.ms"),
-            min_insync_replicas: TopicConfig::min_insync_replicas(configs, brokers) as u32,
+            min_insync_replicas: size("min.insync.replicas"),
             retention_bytes: u64::try_from(long("retention.bytes")).ok(),
             retention_ms: Some(long("retention.ms")).filter(|ms| *ms >= 0),
             segment_bytes: size("segment.bytes"),

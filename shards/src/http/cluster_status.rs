@@ -99,7 +99,8 @@ pub async fn status(broker: &Broker, reached: Option<&str>) -> Value {
         let found = broker.leadership(partition.group);
         let leader = found.leader.filter(|node| broker.nodes().is_heard_of(*node));
         count += 1;
-        under_replicated += usize::from(found.in_sync.len() < partition.replicas.len());
+        let in_sync = found.in_sync.iter().filter(|node| !broker.is_draining(**node)).count();
+        under_replicated += usize::from(in_sync < partition.replicas.len());
         leads.extend(leader);
     }
     let led_by = |node: NodeId| leads.iter().filter(|leader| **leader == node).count();

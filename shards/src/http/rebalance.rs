@@ -23,6 +23,7 @@ use super::{json, leader_requests, parameters};
 use crate::api::Admin;
 use crate::cluster::membership::balance::{self, Wish};
 use crate::cluster::membership::{draining, pace, standing_by, MOVED_PARTITIONS_MAX};
+use crate::config::spare_replicas::{unmarking, SHOWN_REPLICAS};
 use crate::shard::replicas::survey::Survey;
 use crate::shard::Broker;
 
@@ -77,6 +78,11 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
             broker.submit(Command::LimitMoves { bytes_per_second }).await?;
         }
         submit(broker, &moves).await?;
+        if asked.wish.replicas > Some(SHOWN_REPLICAS) {
+            while let Some(command) = unmarking(broker.image().topics().map(|topic| &**topic)) {
+                broker.submit(command).await?;
+            }
+        }
     }
     let status = if leaders.failed.is_empty() { 200 } else { 503 };
     Ok(json(status, &json!(Rebalance { leaders, replicas })))

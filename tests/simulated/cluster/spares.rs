@@ -30,6 +30,8 @@ async fn assignments(client: &ClusterClient) -> Vec<Vec<i32>> {
     loop {
         client.shard.sleep(Duration::from_secs(3)).await;
         if client.call(1, &moves, 0).await.topics.is_empty() {
+            // A spare may still lead.
+            client.shard.sleep(Duration::from_secs(12)).await;
             let partitions = client.partitions(1, "spread").await.into_iter();
             return partitions.map(|it| it.replica_nodes.iter().map(|id| id.0).collect()).collect();
         }
@@ -68,7 +70,7 @@ fn two_replicas_survive_a_restart_and_the_loss_of_each_node() {
     for_seeds(1, |seed| {
         let cluster = cluster(seed, 3);
         cluster.client(|client| async move {
-            let topic = requests::new_topic("spread", 2, 2, &[("min.insync.replicas", "3")]);
+            let topic = requests::new_topic("spread", 2, 2, &[("min.insync.replicas", "2")]);
             let created = client.call(1, &requests::create_topics([topic], 30_000), 5).await;
             assert_eq!(
                 (created.topics[0].error_code, created.topics[0].replication_factor),
@@ -105,6 +107,12 @@ fn tools_see_what_they_have_asked_for() {
         for rack in ["rack3", "rack4"] {
             assert_eq!(client.nearer(1, "spread", 0, rack).await, -1, "a spare is not offered");
         }
+        for rack in ["rack3", "rack4"] {
+            client.set(1, "spread", "leader.racks", rack).await;
+            assert_eq!(assignments(&client).await, [[1, 2]], "a spare is no preferred leader");
+        }
+        client.set(1, "spread", "leader.racks", "").await;
+        assert_eq!(client.alter(1, ALL_BROKERS, "spare.replicas", "none").await, 0);
         for nodes in [&[4, 3][..], &[3, 1], &[3, 1, 2]] {
             client.assign(1, "spread", 0, nodes).await;
             assert_eq!(
@@ -137,6 +145,48 @@ fn an_operator_refuses_spares_and_adds_them_later() {
         client.assign(1, "spread", 0, &[1, 2]).await;
         assert_eq!((assignments(&client).await.remove(0), copies(&client).await), (vec![1, 2], 2));
     });
+}
+
+#[test]
+fn a_higher_replication_factor_shows_the_spares() {
+    cluster(1, 3).client(|client| async move {
+        assert_eq!(client.create(1, "spread", 1, 2).await, 0);
+        client.post(1, "/admin/rebalance?replication_factor=3").await;
+        assert_eq!(assignments(&client).await[0].len(), 3);
+    });
+}
+
+/// A reassignment that waits for the lost node would hide that the other replica has every record.
+#[test]
+fn a_partition_gets_no_spare_while_one_of_its_replicas_is_down() {
+    let cluster = cluster(1, 3);
+    cluster.client(|client| async move {
+        assert_eq!(client.alter(1, ALL_BROKERS, "spare.replicas", "none").await, 0);
+        let request =
+            requests::create_topics([requests::placed_topic("spread", 1, &[1, 2])], 30_000);
+        assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
+    });
+    cluster.stop(2);
+    cluster.client(|client| async move {
+        assert_eq!(client.alter(1, ALL_BROKERS, "spare.replicas", "all").await, 0);
+        assert_eq!(assignments(&client).await, [[1, 2]]);
+    });
+}
+
+#[test]
+fn a_corrupt_leader_is_refilled_from_the_spare() {
+    let cluster = cluster(1, 3);
+    cluster.client(|client| async move {
+        let request =
+            requests::create_topics([requests::placed_topic("spread", 1, &[1, 2])], 30_000);
+        assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
+        write(&client, 1, 0..5).await;
+    });
+    cluster.stop(1);
+    assert_eq!(cluster.damage_segments(1), 1);
+    cluster.revive(1);
+    cluster.world.run_for(Duration::from_secs(60));
+    assert_eq!(cluster.ask(async |client| client.fetch(1, "spread", 0, 0, 11).await.records), 5);
 }
 
 #[test]

@@ -24,7 +24,7 @@ use uuid::Uuid;
 use crate::api::authorization::Caller;
 use crate::api::quotas;
 use crate::api::records::current_leaders::CurrentLeaders;
-use crate::config::spare_replicas::is_spare_of;
+use crate::config::spare_replicas::shown;
 use crate::fetch::sessions::{Ask, LastAnswer, Plan, SessionRequest, TopicKey};
 use crate::fetch::waves::Waves;
 use crate::fetch::{self, FetchedPartition, Item};
@@ -357,8 +357,13 @@ impl Slots {
             items.retain(|item| {
                 let is_led = broker.led_in(item.group).is_some();
                 // Java's consumer ignores a replica that Metadata does not show, and would ask again for ever.
-                let is_usable =
-                    |node: &NodeId| is_there(node) && !is_spare_of(&image, item.group, *node);
+                let is_shown = |node: &NodeId| {
+                    let (found, leader) = (image.partition_by_group(item.group), broker.node_id());
+                    found.is_some_and(|it| {
+                        shown(it.topic, it.partition, Some(leader)).contains(node)
+                    })
+                };
+                let is_usable = |node: &NodeId| is_there(node) && is_shown(node);
                 let nearer =
                     is_led.then(|| nodes.in_sync(&image, item.group).into_iter().find(is_usable));
                 let Some(nearer) = nearer.flatten() else { return true };

@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments (key 45), versions 0 and 1, and ListPartitionReassignments (key 46),
 //! version 0. KIP-455. The leaders of the partitions carry the moves out (`cluster/membership/reassignments.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition,
@@ -24,7 +24,7 @@ use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
 use crate::api::errors::Refusal;
 use crate::api::items;
 use crate::api::names::{broker_ids, topic_name};
-use crate::config::spare_replicas::{is_marked, is_wanted, marking, shown, SHOWN_REPLICAS};
+use crate::config::spare_replicas::{is_marked, is_wanted, shown, unmarking, SHOWN_REPLICAS};
 use crate::config::BrokerView;
 
 /// The group of a partition and the nodes that it is to have; no nodes take a move back.
@@ -41,9 +41,17 @@ pub async fn handle_alter<A: Admin>(
         topic.partitions.iter().map(|asked| check(&image, &topic.name, asked, may_resize))
     });
     let mut moves: Vec<Result<Asked, Refusal>> = asked.collect();
-    follow_spares(admin, &image, &mut moves).await;
+    let raised = moves.iter().flatten().filter(|(_, nodes)| nodes.len() > SHOWN_REPLICAS);
+    let raised = BTreeSet::from_iter(raised.map(|(group, _)| *group));
+    add_spares(admin, &image, &mut moves);
     let command = |partitions| Command::MoveReplicas { partitions };
     items::submit(admin, moves.iter_mut(), SUBMIT_TIMEOUT, command).await;
+    let raised = moves.iter().flatten().filter(|(group, _)| raised.contains(group));
+    let topics = raised.filter_map(|(group, _)| Some(&**image.partition_by_group(*group)?.topic));
+    if let Some(command) = unmarking(topics) {
+        // If this fails, clients still see two replicas, and the same request can be repeated.
+        let _ = admin.submit(command, SUBMIT_TIMEOUT).await;
+    }
     let mut results = moves.into_iter();
     let responses = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut results).map(|(asked, result)| {
@@ -69,29 +77,18 @@ pub async fn handle_alter<A: Admin>(
     }
 }
 
-/// A reassignment names the replicas that clients see. To two nodes it keeps a spare replica, and to three it ends the
-/// topic's spares.
-async fn follow_spares<A: Admin>(admin: &A, image: &Image, moves: &mut [Result<Asked, Refusal>]) {
+/// A reassignment names the replicas that clients see, so one to two nodes keeps the partition's spare.
+fn add_spares<A: Admin>(admin: &A, image: &Image, moves: &mut [Result<Asked, Refusal>]) {
     let view = BrokerView::new(admin.settings(), image);
     let mut placer = Placer::new(image, admin.shards(), |node| admin.is_alive(node));
-    let mut unmarked = BTreeMap::new();
     for (group, nodes) in moves.iter_mut().flatten() {
         let found = image.partition_by_group(*group);
         let Some(found) = found.filter(|it| is_marked(&it.topic.configs)) else { continue };
-        if nodes.len() > SHOWN_REPLICAS {
-            unmarked.insert(found.topic.id, marking(found.topic, false));
-        } else if is_wanted(&found.topic.configs, &view) {
-            let present = found.partition.wanted_nodes();
-            placer.add_spare(nodes, present.get(SHOWN_REPLICAS..).unwrap_or_default());
+        let present = found.partition.wanted_nodes();
+        let spare = present.get(SHOWN_REPLICAS..).unwrap_or_default();
+        if !spare.is_empty() || is_wanted(&found.topic.configs, &view) {
+            placer.add_spare(nodes, spare);
         }
-    }
-    if unmarked.is_empty() {
-        return;
-    }
-    let command = Command::AlterConfigs { resources: unmarked.into_values().collect() };
-    if let Err(error) = admin.submit(command, SUBMIT_TIMEOUT).await {
-        let refusal = Refusal::from(error);
-        moves.iter_mut().filter(|it| it.is_ok()).for_each(|it| *it = Err(refusal.clone()));
     }
 }
 

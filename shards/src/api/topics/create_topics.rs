@@ -376,7 +376,12 @@ fn default_topic<A: Admin>(
     let (partitions, replicas, configs) = match config.internal_topic(name).or_else(of_feature) {
         // It gets the other replicas when more nodes have joined (`cluster/membership/growth.rs`).
         Some((partitions, replicas)) => {
-            (partitions, replicas.min(image.staying().count().max(1) as i16), internal_configs())
+            let possible = match image.staying().count().max(1) as i16 {
+                // With two replicas, all groups would stop with either node.
+                2 if replicas > 2 && config.default_replication_factor == 1 => 1,
+                nodes => replicas.min(nodes),
+            };
+            (partitions, possible, internal_configs())
         }
         _ => (-1, -1, Vec::new()),
     };

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use coordinators::consumer_groups::OFFSETS_TOPIC;
-use metadata::{Assignment, Command, GroupId, Image, NodeId, Topic};
+use metadata::{Assignment, GroupId, Image, NodeId, Topic};
 
 use super::spread::Spread;
 use crate::config::spare_replicas::{self, is_marked, marking, SHOWN_REPLICAS};
@@ -18,8 +18,6 @@ use crate::shard::Broker;
 
 /// Between two looks at the image.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The topics of one command, which must stay small.
-const MARKED_AT_ONCE: usize = 500;
 
 /// Runs for as long as the shard lives.
 pub(crate) async fn follow(broker: Broker) {
@@ -54,9 +52,8 @@ async fn grow(broker: &Broker) {
     };
     // The mark comes first, so that clients never see three replicas.
     let unmarked = image.topics().filter(|it| !is_marked(&it.configs) && lacks_spares(it));
-    let resources = Vec::from_iter(unmarked.take(MARKED_AT_ONCE).map(|it| marking(it, true)));
-    if !resources.is_empty() {
-        let _ = broker.submit(Command::AlterConfigs { resources }).await;
+    if let Some(command) = marking(unmarked.map(|topic| &**topic)) {
+        let _ = broker.submit(command).await;
         return;
     }
     let wanted = |topic: &Topic| match lacks_spares(topic) {

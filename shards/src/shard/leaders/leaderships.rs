@@ -230,7 +230,8 @@ fn successor(
     };
     let replicas = preferred(image, group);
     let first = replicas.first()?;
-    let is_better = |it: &&Replica| it.id == first.id || racks.rank(it.node) < racks.rank(own);
+    let rank = |node| (is_spare_of(image, group, node), racks.rank(node));
+    let is_better = |it: &&Replica| it.id == first.id || rank(it.node) < rank(own);
     let better = replicas.iter().filter(can_lead).filter(is_better);
     let probation = |node| match racks.is_empty() {
         true => Duration::ZERO,
@@ -246,13 +247,7 @@ fn successor(
         let slow = || replicas.iter().filter(|_| broker.is_disk_full()).find(has_space);
         return sound.or_else(slow).map(|it| it.id);
     }
-    // While a spare leads, clients see other replicas than were assigned, so it does not wait for one to settle.
-    let relieves = |it: &&Replica| {
-        racks.rank(it.node) <= racks.rank(own) && broker.groups().is_current(group, it.id)
-    };
-    let others = replicas.iter().filter(|_| is_spare_of(image, group, own)).filter(can_lead);
-    let relief = || others.clone().find(relieves).map(|it| it.id);
-    settled.or_else(relief).filter(|_| !broker.nodes().is_kept(group, now))
+    settled.filter(|_| !broker.nodes().is_kept(group, now))
 }
 
 /// Has another replica lead a group, if it is able to.

@@ -26,7 +26,7 @@ pub fn of(status: &Status) -> Value {
             "count": partitions().count(),
             "without_leader": partitions().filter(|it| it.leader.is_none()).count(),
             "rejecting_writes": status.http.partitions.rejecting_writes,
-            "under_replicated": partitions().filter(|it| it.is_under_replicated()).count(),
+            "under_replicated": status.under_replicated(),
         },
         "lacking": lacking.map(partition).collect::<Value>(),
         "moves": status.moves,

@@ -129,6 +129,12 @@ impl Status {
         Some(self.http.partitions.rejecting_writes? > 0 || fails)
     }
 
+    /// Only the HTTP response counts spare replicas.
+    fn under_replicated(&self) -> usize {
+        let shown = self.partitions.iter().filter(|it| it.is_under_replicated()).count();
+        shown.max(self.http.partitions.under_replicated)
+    }
+
     fn has_quorum(&self) -> bool {
         let voters = self.voters();
         voters.iter().filter(|node| node.is_up()).count() > voters.len() / 2

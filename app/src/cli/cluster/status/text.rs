@@ -114,7 +114,12 @@ fn lacking(status: &Status) -> String {
     behind.retain(|it| it.is_under_replicated());
     let all = partitions.len();
     if offline.is_empty() && behind.is_empty() {
-        return format!("\nall replicas of {all} partitions are in sync\n");
+        return match status.under_replicated() {
+            0 => format!("\nall replicas of {all} partitions are in sync\n"),
+            count => {
+                format!("\n{count} of {all} partitions lack a replica in sync, such as a spare\n")
+            }
+        };
     }
     let paragraph = |found: &[&Partition], what: &str| match found.len() {
         0 => String::new(),
