@@ -176,6 +176,17 @@ need_node_modules() {
     fi
 }
 
+# Installs the packages of python/requirements.txt once, and sets `venv`.
+need_python_clients() { need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"; }
+
+# in_namespaces COMMAND…: with a network, mounts and processes of its own, which end with it. Returns 77 if this machine allows none.
+in_namespaces() {
+    local spaces=(unshare --net --mount --pid --fork --kill-child --mount-proc)
+    need ip iproute2
+    "${spaces[@]}" true || { echo "this machine allows no namespaces, so $1 was not run" && return 77; }
+    "${spaces[@]}" "$@"
+}
+
 # compacted_topic NAME: in a topic of `broker`, offset 0 is kept, offset 1 is removed, and offset 2 is longer than the 1 MiB that
 # clients fetch. Needs a short log.cleaner.backoff.ms.
 compacted_topic() {

@@ -9,7 +9,7 @@ set -u
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 broker=${1:?usage: python.sh HOST:PORT}
-need_python "python-$(cksum <"$here/python/requirements.txt" | cut -d' ' -f1)" -r "$here/python/requirements.txt"
+need_python_clients
 
 check "confluent-kafka: admin, produce, consume, both group protocols, transactions"
 run "$venv/bin/python" "$here/python/confluent.py" "$broker"

@@ -3,7 +3,7 @@
 #
 #   tests/differential/run.sh BINARY PROGRAM [SECTION…]      the broker, and the built program of this crate
 #
-# The section `cluster` has three nodes on each side, and all others have one.
+# The section `cluster` has three nodes on each side, and all others have one. faults.sh compares the brokers while nodes fail.
 #
 # Installs, when missing: what tests/clients/lib.sh says (a Java runtime, Maven, Apache Kafka from Maven Central).
 # Both brokers end with the script; a whole run takes about five minutes. Kafka shows some changes only a while after it has
