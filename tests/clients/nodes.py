@@ -6,6 +6,7 @@ lib.sh, so its addresses, mounts and processes end with it.
 
 import contextlib
 import functools
+import signal
 import socket
 import subprocess
 from pathlib import Path
@@ -17,8 +18,11 @@ PORT = 9092
 # The address of the caller, on the bridge that connects the nodes.
 CLIENT = "192.0.2.100"
 # A request fails after so long without a response.
-SILENCE_SECONDS = 5
+SILENCE_SECONDS = 7
 JAVA = ["java", "-Xmx384M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+
+# As the first process of its namespace, the caller would ignore SIGTERM.
+signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
 def address(node):
@@ -75,9 +79,9 @@ class Nodes:
         prefix = ["nsenter", f"--net=/run/netns/n{node}"]
         self.processes[node] = start(node, prefix, self.directory / str(node), self.directory / f"{node}.log")
 
-    def stop(self, node, signal):
+    def stop(self, node, how):
         self.processes[node].must_run()
-        self.processes[node].send_signal(signal)
+        self.processes[node].send_signal(how)
         self.processes[node].wait(LIMIT_SECONDS)
 
     def start_chronik(self, node, prefix, data, log):

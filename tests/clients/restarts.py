@@ -27,6 +27,8 @@ from nodes import CLIENT, IDS, JAVA, PORT, Nodes, address, ask, create_network
 
 HERE = Path(__file__).parent
 RECORDS_PER_SECOND = 40
+# An application with so many unfinished sends gets one record a second, or its retries would overload a slow machine.
+PENDING_MAX = 100
 REPLICATION_FACTORS = (3, 2)
 PARTITIONS = 3
 # So many consecutive records reach every partition and every producer of an application.
@@ -121,7 +123,8 @@ class Application:
                 self.times.append(time.monotonic())
                 self.process.stdin.write(f"{topic} {value}\n".encode())
                 self.process.stdin.flush()
-                time.sleep(random.uniform(0, 2 / RECORDS_PER_SECOND))
+                pending = len(self.times) - len(self.sent) - len(self.failed)
+                time.sleep(random.uniform(0, 2 / RECORDS_PER_SECOND) if pending < PENDING_MAX else 1)
 
     def listen(self):
         with self.process.log.open("ab", buffering=0) as log:
