@@ -17,7 +17,6 @@ import json
 import math
 import statistics
 import sys
-import tempfile
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -138,8 +137,11 @@ def differences(kafka, here):
     """Yields the step, the field, and what Kafka and this broker have shown."""
     known = kinds(kafka)
     for (probe, text), places in kinds(here).items():
-        if (probe, text) not in known:
-            yield from ((step, f"{where}, {probe}", "never", text) for step, where in places)
+        # What Kafka shows only for a partition with one replica excuses nothing for the others.
+        is_usual = any(not where.endswith("one") for _, where in known.get((probe, text), []))
+        for step, where in places:
+            if not (is_usual or (where.endswith("one") and (probe, text) in known)):
+                yield step, f"{where}, {probe}", "never", text
     for theirs, ours in zip(kafka, here, strict=True):
         yield from ((*key, "never", GOES_BACK) for key in set(regressions(ours)) - set(regressions(theirs)))
         expected, found = (settled(run) | durations(run) for run in (theirs, ours))
@@ -169,8 +171,8 @@ def changes(run):
 def recording(directory, name, program):
     file = Path(directory) / f"{name}.json"
     if not file.exists():
-        with tempfile.TemporaryDirectory() as data:
-            file.write_text(json.dumps(record(program, Path(data) / name), default=str))
+        # This is the namespace's own tmpfs, on which a busy disk cannot make writes time out.
+        file.write_text(json.dumps(record(program, Path("/run") / name), default=str))
     runs = json.loads(file.read_text())
     file.with_suffix(".txt").write_text("".join(line for run in runs for line in changes(run)))
     for run in runs:

@@ -26,11 +26,11 @@ from launcher import wait_until
 from nodes import IDS, Connection, Nodes, ask, create_network, isolate
 
 # The fault, and whether the victim is the controller.
-FAULTS = [("stop", False), ("stop", True), ("kill", True), ("isolate", False), ("isolate", True)]
+FAULTS = [("stop", False), ("stop", True), ("kill", True), ("isolation", False), ("isolation", True)]
 PROBES = ["Produce", "Fetch", "Fetch with the old epoch", "ListOffsets", "OffsetForLeaderEpoch"]
 # The survivors get this long to serve all partitions again, and are then watched for a while more.
 RECOVERY_SECONDS = 30
-SETTLED_SECONDS = 6
+SETTLED_SECONDS = 8
 
 
 def one_record():
@@ -69,7 +69,7 @@ class Recording:
         wait_until("all partitions are served", lambda: self.is_served(self.topics), KeyError)
         time.sleep(2)
         self.marks["fault"] = time.monotonic()
-        if self.fault == "isolate":
+        if self.fault == "isolation":
             isolate(self.victim, True)
         else:
             self.nodes.stop(self.victim, signal.SIGTERM if self.fault == "stop" else signal.SIGKILL)
@@ -78,7 +78,7 @@ class Recording:
         self.marks["settled"] = time.monotonic()
         time.sleep(SETTLED_SECONDS)
         self.marks["return"] = time.monotonic()
-        if self.fault == "isolate":
+        if self.fault == "isolation":
             isolate(self.victim, False)
         else:
             self.nodes.start(self.victim)
@@ -173,7 +173,7 @@ class Recording:
             return {"error": found.error_code, "offset": found.end_offset, "epoch": found.leader_epoch}
         if probe == "Produce":
             topics = [{"name": topic, "partition_data": [{"index": 0, "records": one_record()}]}]
-            response = connection.ask(ProduceRequest, 11, acks=-1, timeout_ms=500, topic_data=topics)
+            response = connection.ask(ProduceRequest, 11, acks=-1, timeout_ms=3000, topic_data=topics)
             found = response.responses[0].partition_responses[0]
             offset = found.base_offset
         else:
