@@ -73,6 +73,23 @@ pub trait Objects: Debug + Send + Sync {
         Box::pin(async move { Ok((all.await?, false)) })
     }
 
+    /// One page of those names, and the token for the next page if there is one. A page may be empty although more
+    /// follow, as in S3 where it passes delete markers.
+    fn list_page(
+        &self,
+        shard: &Shard,
+        folder: &str,
+        after: &str,
+        token: Option<&str>,
+    ) -> ObjectRequest<(Vec<String>, Option<String>)> {
+        let some = self.list_some(shard, folder, token.unwrap_or(after));
+        Box::pin(async move {
+            let (names, has_more) = some.await?;
+            let token = names.iter().max().filter(|_| has_more).cloned();
+            Ok((names, token))
+        })
+    }
+
     /// The same objects, with requests that report their progress. None if this store cannot tell it.
     fn reporting_to(&self, _: &ObjectProgress) -> Option<Arc<dyn Objects>> {
         None

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Backup, restore and tiering with real brokers, clients and object stores, all on 127.0.0.1.
+"""Backup, restore and tiering with real brokers, clients and object stores, all on loopback.
 
     tests/backup/run.py BINARY [SCENARIO...]
 
 disaster: three nodes under load are lost, and restored from SeaweedFS.
 s3, azure, gcs, local: what a node needs of a store, against SeaweedFS, Azurite, a stub and a folder.
 settings, conditions, prefix, outage: mistakes of an operator, and a store that is down.
+markers, versions, addresses: folder markers, slow listings, and a name with a dead address.
 topic, damage: the restore of one topic, and `backup verify`.
 queues: a share group after a restore.
 role, keyless: credentials for S3 from the agent of a pod, and none at all.
@@ -33,11 +34,13 @@ def scenarios():
     import disaster
     import mistakes
     import queues
+    import quirks
     import topics
 
     functions = [disaster.disaster, contract.s3, contract.azure, contract.gcs, contract.local]
     functions += [mistakes.settings, mistakes.conditions, mistakes.prefix, mistakes.outage]
     functions += [topics.topic, topics.damage, queues.queues, credentials.role, credentials.keyless]
+    functions += [quirks.markers, quirks.versions, quirks.addresses]
     return {function.__name__: function for function in functions}
 
 

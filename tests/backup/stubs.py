@@ -27,9 +27,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.server.is_down or len(request.body) < length:
             self.close_connection = True
             return
+        special = "list-type" in query and self.server.on_list(query)
         with self.server.lock:
             self.server.requests.append(request._replace(body=None))
-            status, headers, body = self.server.answer(request)
+            status, headers, body = special or self.server.answer(request)
         self.send_response(status)
         for name, value in {**headers, "Content-Length": len(body)}.items():
             self.send_header(name, value)
@@ -41,13 +42,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Stub(http.server.ThreadingHTTPServer):
-    """Keeps all `requests`. While it `is_down`, it closes each connection without an answer."""
+    """Keeps all `requests`. While it `is_down`, it closes each connection without an answer.
+
+    `on_list` gets the query of each listing, and may wait or return another response.
+    """
 
     request_queue_size = 128
 
-    def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+    def __init__(self, host="127.0.0.1"):
+        super().__init__((host, 0), Handler)
+        self.url, self.on_list = f"http://{host}:{self.server_port}", lambda _: None
         self.lock, self.requests, self.is_down = threading.Lock(), [], False
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
 
@@ -97,10 +101,10 @@ class Bucket(Stub):
     # Short, so that clients must ask for further pages.
     PAGE = 20
 
-    def __init__(self, name, condition):
+    def __init__(self, name, condition, host="127.0.0.1"):
         """Without a condition, it overwrites whatever a request says."""
         self.name, self.condition, self.objects = name, condition, {}
-        super().__init__()
+        super().__init__(host)
 
     def answer(self, request):
         name, _, key = request.path[1:].partition("/")

@@ -5,6 +5,7 @@
 //! shards are pinned. Credentials come from the usual variables of each provider, and are never stored.
 
 mod errors;
+mod listing;
 mod progress;
 mod providers;
 mod signer;
@@ -24,11 +25,9 @@ use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutO
 use rt::{ObjectError, ObjectProgress, ObjectRequest, Objects, Shard};
 
 use errors::{asks_for_checksum, explained};
+use listing::Lister;
 pub use signer::Signer;
 use threads::Threads;
-
-/// A listing pauses after this many names: one page of Azure, and five of the others.
-const LISTED_AT_ONCE: usize = 5000;
 
 /// The variables of the process.
 pub type Environment = BTreeMap<String, String>;
@@ -70,6 +69,7 @@ impl fmt::Display for SettingsError {
 #[derive(Clone)]
 pub struct Client {
     store: Arc<dyn ObjectStore>,
+    lister: Lister,
     /// For the uploads to S3, from the moment at which it has asked for checksums.
     with_checksums: Option<(Arc<dyn ObjectStore>, Arc<AtomicBool>)>,
     progress: ObjectProgress,
@@ -87,7 +87,7 @@ impl Client {
         environment: &Environment,
         threads: usize,
     ) -> Result<Client, SettingsError> {
-        let (store, prefix, url) = providers::open(location, environment)?;
+        let (store, lister, prefix, url) = providers::open(location, environment)?;
         let threads = Threads::start(threads).map_err(|error| {
             SettingsError(format!("the threads for the object store cannot be started: {error}"))
         })?;
@@ -99,41 +99,11 @@ impl Client {
             _ => None,
         };
         let (progress, threads) = (ObjectProgress::default(), Arc::new(threads));
-        Ok(Client { store, with_checksums, progress, prefix, url, folder, threads })
+        Ok(Client { store, lister, with_checksums, progress, prefix, url, folder, threads })
     }
 
     fn path(&self, key: &str) -> Path {
         self.prefix.parts().chain(key.split('/').map(Into::into)).collect()
-    }
-
-    /// Lists names, but at most `limit`. With a limit, an error after the first page only ends the listing early.
-    fn names(
-        &self,
-        folder: &str,
-        after: &str,
-        limit: Option<usize>,
-    ) -> ObjectRequest<(Vec<String>, bool)> {
-        let (store, after) = (self.store.clone(), self.path(&format!("{folder}/{after}")));
-        let (folder, progress) = (self.path(folder), self.progress.clone());
-        self.threads.run(async move {
-            let mut objects = match after == folder {
-                true => store.list(Some(&folder)),
-                false => store.list_with_offset(Some(&folder), &after),
-            };
-            let mut names = Vec::new();
-            while Some(names.len()) != limit {
-                match objects.next().await {
-                    Some(Ok(object)) => {
-                        names.push(object.location.filename().unwrap_or_default().to_owned())
-                    }
-                    Some(Err(_)) if limit.is_some() && !names.is_empty() => break,
-                    Some(Err(error)) => return Err(explained(&error)),
-                    None => return Ok((names, false)),
-                }
-                progress.advance();
-            }
-            Ok((names, true))
-        })
     }
 }
 
@@ -206,18 +176,30 @@ impl Objects for Client {
     }
 
     fn list(&self, _: &Shard, folder: &str, after: &str) -> ObjectRequest<Vec<String>> {
-        let all = self.names(folder, after, None);
-        Box::pin(async move { Ok(all.await?.0) })
+        let (lister, folder, after) = (self.lister.clone(), self.path(folder), after.to_owned());
+        let progress = self.progress.clone();
+        self.threads.run(async move {
+            let (mut all, mut token) = lister.page(&folder, &after, None).await?;
+            while token.is_some() {
+                progress.advance();
+                let (names, next) = lister.page(&folder, &after, token).await?;
+                all.extend(names);
+                token = next;
+            }
+            Ok(all)
+        })
     }
 
-    fn list_some(
+    fn list_page(
         &self,
         _: &Shard,
         folder: &str,
         after: &str,
-    ) -> ObjectRequest<(Vec<String>, bool)> {
-        // A file system lists in no order.
-        self.names(folder, after, self.folder.is_none().then_some(LISTED_AT_ONCE))
+        token: Option<&str>,
+    ) -> ObjectRequest<(Vec<String>, Option<String>)> {
+        let (lister, folder) = (self.lister.clone(), self.path(folder));
+        let (after, token) = (after.to_owned(), token.map(str::to_owned));
+        self.threads.run(async move { lister.page(&folder, &after, token).await })
     }
 
     fn reporting_to(&self, progress: &ObjectProgress) -> Option<Arc<dyn Objects>> {

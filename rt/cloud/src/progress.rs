@@ -2,8 +2,11 @@
 //!
 //! `object_store` hands a body to its own client in one piece, so a slow upload looks like one that has stalled.
 //! Requests that carry an [`ObjectProgress`] and a long body use a second client, with the same proxy and certificates.
+//! Like the first one, it tries the addresses of a name in random order, each for a limited time.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{stream, StreamExt};
@@ -13,9 +16,14 @@ use object_store::client::{
     HttpResponseBody, HttpService, ReqwestConnector,
 };
 use object_store::{ClientConfigKey, ClientOptions};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use rt::ObjectProgress;
 
+use crate::providers::is_true;
+
 const STEP_BYTES: usize = 64 << 10;
+/// For all addresses of a name together, as in the client of `object_store`.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct Connector;
@@ -63,7 +71,8 @@ impl HttpService for Service {
 impl Service {
     fn client(&self) -> reqwest::Result<reqwest::Client> {
         let option = |key| self.options.get_config_value(&key);
-        let mut builder = reqwest::Client::builder().http1_only();
+        let builder = reqwest::Client::builder().http1_only();
+        let mut builder = builder.connect_timeout(CONNECT_TIMEOUT).dns_resolver(Shuffled);
         if let Some(url) = option(ClientConfigKey::ProxyUrl) {
             let excluded = option(ClientConfigKey::ProxyExcludes);
             let excluded = excluded.as_deref().and_then(reqwest::NoProxy::from_string);
@@ -73,8 +82,22 @@ impl Service {
                     builder.tls_certs_merge([reqwest::Certificate::from_pem(pem.as_bytes())?]);
             }
         }
-        let trusts_all = option(ClientConfigKey::AllowInvalidCertificates)
-            .is_some_and(|it| ["1", "true", "on", "yes", "y"].contains(&&*it.to_ascii_lowercase()));
+        let trusts_all =
+            option(ClientConfigKey::AllowInvalidCertificates).is_some_and(|it| is_true(&it));
         builder.danger_accept_invalid_certs(trusts_all).build()
+    }
+}
+
+/// Without it, every attempt would go to a first address that accepts connections and never responds.
+struct Shuffled;
+
+impl Resolve for Shuffled {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let mut addresses = Vec::from_iter(tokio::net::lookup_host((name.as_str(), 0)).await?);
+            let random = RandomState::new();
+            addresses.sort_unstable_by_key(|address| random.hash_one(address));
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
     }
 }

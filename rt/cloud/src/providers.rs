@@ -8,15 +8,17 @@ use std::sync::Arc;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::list::PaginatedListStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 
+use crate::listing::Lister;
 use crate::progress::Connector;
 use crate::{Backend, Environment, Location, SettingsError};
 
-/// The store, the path of the prefix in it, and both as a URL.
-type Opened = (Arc<dyn ObjectStore>, Path, String);
+/// The store, its lister, the path of the prefix in it, and the URL of that.
+type Opened = (Arc<dyn ObjectStore>, Lister, Path, String);
 
 pub fn open(location: &Location, environment: &Environment) -> Result<Opened, SettingsError> {
     let prefix = Path::parse(&location.prefix).map_err(|_| {
@@ -25,14 +27,31 @@ pub fn open(location: &Location, environment: &Environment) -> Result<Opened, Se
             location.prefix
         ))
     })?;
-    let (scheme, store): (_, Arc<dyn ObjectStore>) = match location.backend {
+    let is_off = |name: &str| !environment.get(name).is_some_and(|it| is_true(it));
+    let (scheme, (store, lister)) = match location.backend {
         Backend::Local => return folder(location, &prefix),
-        Backend::S3 => ("s3", Arc::new(s3(location, environment)?)),
-        Backend::Gcs => ("gs", Arc::new(gcs(location, environment)?.build()?)),
-        Backend::Azure => ("az", Arc::new(azure(location, environment)?.build()?)),
+        Backend::S3 => ("s3", paged(s3(location, environment)?, is_off("AWS_S3_EXPRESS"))),
+        Backend::Gcs => ("gs", paged(gcs(location, environment)?.build()?, true)),
+        Backend::Azure => {
+            let store = azure(location, environment)?.build()?;
+            ("az", paged(store, is_off("AZURE_STORAGE_USE_EMULATOR")))
+        }
     };
     let url = format!("{scheme}://{}/{prefix}", bucket(location)?);
-    Ok((store, prefix, url))
+    Ok((store, lister, prefix, url))
+}
+
+fn paged(
+    store: impl ObjectStore + PaginatedListStore,
+    can_seek: bool,
+) -> (Arc<dyn ObjectStore>, Lister) {
+    let store = Arc::new(store);
+    (store.clone(), Lister::Paged { store, can_seek })
+}
+
+/// As `object_store` reads a flag.
+pub fn is_true(value: &str) -> bool {
+    ["1", "true", "on", "yes", "y"].contains(&&*value.trim().to_ascii_lowercase())
 }
 
 /// The S3 store with a checksum header on each upload. It is not the usual one, because some stores reject that header.
@@ -75,7 +94,8 @@ fn folder(location: &Location, prefix: &Path) -> Result<Opened, SettingsError> {
     });
     let whole = real.unwrap_or(absolute).join(prefix.as_ref());
     let prefix = Path::from_absolute_path(&whole).map_err(|error| unusable(&error))?;
-    Ok((Arc::new(LocalFileSystem::new().with_fsync(true)), prefix, whole.display().to_string()))
+    let store = Arc::new(LocalFileSystem::new().with_fsync(true));
+    Ok((store.clone(), Lister::Whole(store), prefix, whole.display().to_string()))
 }
 
 /// Also the source of credentials for other services of AWS.

@@ -20,9 +20,10 @@ const COLLECTED: [Kind; 4] = [Kind::Manifest, Kind::Segment, Kind::Pack, Kind::M
 
 /// Whether the prefix has anything that a collection could delete, apart from points.
 pub async fn has_objects(store: &Store) -> Result<bool, Error> {
-    let first = |kind: Kind| store.list_page(kind.folder(), "", history::LONG_LIST);
-    let pages = future::try_join_all(COLLECTED.map(first)).await?;
-    Ok(pages.iter().flat_map(|(names, _)| names).any(|it| Reference::parse_name(it).is_some()))
+    let is_object = |name: &str| Reference::parse_name(name).is_some();
+    let first = |kind: Kind| store.list_until(kind.folder(), "", history::LONG_LIST, is_object);
+    let names = future::try_join_all(COLLECTED.map(first)).await?;
+    Ok(names.iter().flatten().any(|name| is_object(name)))
 }
 
 /// The point that is to be the oldest, if that is a later one than so far.

@@ -12,10 +12,12 @@ const FOLDER: &str = "heartbeats";
 const LIST_PATIENCE: Duration = Duration::from_secs(10);
 
 pub async fn write(store: &Store) -> Result<(), Error> {
+    let name = format!("{:032x}", u128::from_be_bytes(store.shard().entropy()));
+    let key = |name: &String| format!("{FOLDER}/{name}");
+    // Before the listing, which the delete markers of earlier heartbeats can make slow.
+    store.create(&key(&name), vec![Bytes::from_static(b"alive")]).await?;
     let earlier = read(store).await?;
-    let key = format!("{FOLDER}/{:032x}", u128::from_be_bytes(store.shard().entropy()));
-    store.create(&key, vec![Bytes::from_static(b"alive")]).await?;
-    store.delete(&earlier.iter().map(|name| format!("{FOLDER}/{name}")).collect::<Vec<_>>()).await
+    store.delete(&Vec::from_iter(earlier.iter().filter(|it| **it != name).map(key))).await
 }
 
 /// The result changes with each heartbeat.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rt::{Mutation, ObjectError, ObjectProgress, ObjectRequest, Objects, Semaphore, Shard};
+use rt::{Either, Mutation, ObjectError, ObjectProgress, ObjectRequest, Objects, Semaphore, Shard};
 
 use crate::format::{Block, FormatError, Reference};
 use crate::{Error, Object};
@@ -20,6 +20,10 @@ const REQUESTS_MAX: u64 = 32;
 const PATIENCE: Duration = Duration::from_secs(10);
 const PATIENCE_MAX: Duration = Duration::from_secs(160);
 const PROGRESS_CHECK: Duration = Duration::from_secs(1);
+/// S3 can take minutes for one page if it passes many delete markers. It gets this long while it answers other requests.
+const PAGE_PATIENCE: Duration = Duration::from_secs(1800);
+/// How long a page may take before such another request is sent.
+const PAGE_CHECK: Duration = Duration::from_secs(2);
 /// A store that reports no progress gets a second more for each so many bytes.
 const SLOWEST_BYTES_PER_S: u64 = 256 << 10;
 /// How often a request may fail at least, and how often it may return wrong bytes.
@@ -230,42 +234,83 @@ impl Store {
         self.retry(attempt).await
     }
 
-    /// A failure repeats only the page that has failed.
+    /// All names after `after`. `patience` is for a store that reports no progress.
     pub(crate) async fn list(
         &self,
         folder: &str,
         after: &str,
         patience: Duration,
     ) -> Result<Vec<String>, Error> {
-        let (mut all, mut after) = (Vec::new(), after.to_owned());
-        loop {
-            let (names, has_more) = self.list_page(folder, &after, patience).await?;
-            let last = names.iter().max().filter(|_| has_more).cloned();
-            all.extend(names);
-            match last {
-                Some(last) => after = last,
-                None => return Ok(all),
-            }
-        }
+        self.list_until(folder, after, patience, |_| false).await
     }
 
-    /// Some names, and whether more follow. `patience` is for a store that reports no progress. Only the last attempts
-    /// have all of it, so that a lost request does not cost that long.
-    pub(crate) async fn list_page(
+    /// The same, but it ends after the first page with a name that `suffices`. A failure repeats only its page.
+    pub(crate) async fn list_until(
         &self,
         folder: &str,
         after: &str,
         patience: Duration,
-    ) -> Result<(Vec<String>, bool), Error> {
+        suffices: impl Fn(&str) -> bool,
+    ) -> Result<Vec<String>, Error> {
+        let (mut all, mut token, mut store) = (Vec::new(), None, self.clone());
+        loop {
+            let (names, next) = store.page(folder, after, token.as_deref(), patience).await?;
+            token = next.filter(|_| !names.iter().any(|name| suffices(name)));
+            all.extend(names);
+            if token.is_none() {
+                return Ok(all);
+            }
+            store = self.persistent();
+        }
+    }
+
+    /// Only the last attempts have all of `patience`, so that a lost request does not cost that long.
+    async fn page(
+        &self,
+        folder: &str,
+        after: &str,
+        token: Option<&str>,
+        patience: Duration,
+    ) -> Result<(Vec<String>, Option<String>), Error> {
         let left = Cell::new(ATTEMPTS);
+        let list = |objects: &dyn Objects| objects.list_page(self.shard(), folder, after, token);
         let attempt = async || {
             left.set(left.get().saturating_sub(1));
-            let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
-            let list = |objects: &dyn Objects| objects.list_some(self.shard(), folder, after);
-            let names = self.request(Operation::List, patience, list).await;
-            names.map_err(|error| Error::of_request(folder, error))
+            let page = if self.0.objects.reporting_to(&ObjectProgress::default()).is_some() {
+                let slow = self.request_within(Operation::List, PAGE_PATIENCE, PAGE_PATIENCE, list);
+                let (Either::Left(page) | Either::Right(page)) =
+                    rt::either(slow, self.hedge(list)).await;
+                page
+            } else {
+                let patience = PATIENCE.max(patience / 3_u32.pow(left.get()));
+                self.request(Operation::List, patience, list).await
+            };
+            page.map_err(|error| Error::of_request(folder, error))
         };
         self.retry(attempt).await
+    }
+
+    /// Runs beside a listing that may be slow or lost, and repeats it. Fails if a read fails too.
+    async fn hedge<T>(
+        &self,
+        list: impl Fn(&dyn Objects) -> ObjectRequest<T>,
+    ) -> Result<T, ObjectError> {
+        let probe = |objects: &dyn Objects| objects.read(self.shard(), "probes/absent", 0..1);
+        loop {
+            let due = self.shard().now() + PATIENCE;
+            self.shard().sleep(PAGE_CHECK).await;
+            let read = self.request(Operation::Read, PATIENCE, probe).await.err();
+            if read == Some(silent(PATIENCE)) {
+                return Err(silent(PATIENCE));
+            }
+            self.shard().sleep_until(due).await;
+            let page = self.request(Operation::List, PATIENCE, &list).await;
+            if page.is_ok()
+                || matches!(read, Some(ObjectError::Failed(_) | ObjectError::Refused(_)))
+            {
+                return page;
+            }
+        }
     }
 
     pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), Error> {
@@ -307,11 +352,22 @@ impl Store {
         blind_patience: Duration,
         start: impl FnOnce(&dyn Objects) -> ObjectRequest<T>,
     ) -> Result<T, ObjectError> {
+        self.request_within(operation, PATIENCE, blind_patience, start).await
+    }
+
+    /// The same for a request that may stand still for `patience`.
+    async fn request_within<T>(
+        &self,
+        operation: Operation,
+        patience: Duration,
+        blind_patience: Duration,
+        start: impl FnOnce(&dyn Objects) -> ObjectRequest<T>,
+    ) -> Result<T, ObjectError> {
         let _slot = self.0.slots.acquire(1).await;
         self.count(|stats| stats.requests[operation as usize] += 1);
         let progress = ObjectProgress::default();
         let outcome = match self.0.objects.reporting_to(&progress) {
-            Some(objects) => self.watch(operation, start(&*objects), &progress).await,
+            Some(objects) => self.watch(operation, patience, start(&*objects), &progress).await,
             None => {
                 let request = self.shard().timeout(blind_patience, start(&*self.0.objects));
                 request.await.unwrap_or_else(|_| Err(silent(blind_patience)))
@@ -323,26 +379,33 @@ impl Store {
         outcome
     }
 
-    /// Waits for as long as a request makes progress.
+    /// Waits for as long as a request makes progress. An upload may stand still for as long as it has been moving,
+    /// because the socket's buffer drains at the same pace.
     async fn watch<T>(
         &self,
         operation: Operation,
+        patience: Duration,
         mut request: ObjectRequest<T>,
         progress: &ObjectProgress,
     ) -> Result<T, ObjectError> {
         let (mut steps, mut still, mut longest) = (0, Duration::ZERO, Duration::ZERO);
+        let mut elapsed = Duration::ZERO;
         loop {
+            let outcome = self.shard().timeout(PROGRESS_CHECK, &mut request).await;
             let is_sending = operation == Operation::Create && progress.steps() > 0;
-            let patience = if is_sending { self.0.upload_patience.get() } else { PATIENCE };
-            if let Ok(outcome) = self.shard().timeout(PROGRESS_CHECK, &mut request).await {
-                if is_sending && outcome.is_ok() && longest < patience / 4 {
-                    self.0.upload_patience.set(PATIENCE.max(patience / 2));
+            // As of now, so that the first upload that exceeds it saves the others.
+            let shared = self.0.upload_patience.get();
+            if let Ok(outcome) = outcome {
+                if is_sending && outcome.is_ok() && longest < shared / 4 {
+                    self.0.upload_patience.set(PATIENCE.max(shared / 2));
                 }
                 return outcome;
             }
             let has_moved = std::mem::replace(&mut steps, progress.steps()) != steps;
             still = if has_moved { Duration::ZERO } else { still + PROGRESS_CHECK };
-            longest = longest.max(still);
+            (elapsed, longest) = (elapsed + PROGRESS_CHECK, longest.max(still));
+            let patience =
+                if is_sending { (elapsed - still).clamp(shared, PATIENCE_MAX) } else { patience };
             if still >= patience {
                 if is_sending {
                     self.0.upload_patience.set(PATIENCE_MAX.min(2 * patience));

@@ -24,6 +24,10 @@ use crate::shard::samples::Samples;
 use crate::shard::{Broker, META_SHARD};
 pub use http::overview;
 
+/// Why a restore cannot be planned yet. That ends by itself, with the points or with an error.
+pub const STILL_LISTING: &str =
+    "this node still lists the restore points, which can take minutes in a versioned bucket";
+
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// How soon a node asks again that does not know whether it may serve clients.
 const URGENT_INTERVAL: Duration = Duration::from_secs(1);

@@ -92,6 +92,17 @@ pub(super) async fn await_metadata(broker: &Broker) -> Result<(), Refusal> {
     })
 }
 
+/// The first listing can take longer than a request may.
+async fn read_points(
+    broker: &Broker,
+    bucket: &Bucket,
+) -> Result<(Arc<Catalog>, Ownership), Refusal> {
+    if bucket.view().is_pending() {
+        return Err(Refusal::Later(super::STILL_LISTING.to_owned()));
+    }
+    Ok(view::refresh(broker, bucket, false).await?)
+}
+
 pub(crate) async fn carry_out(
     broker: &Broker,
     bucket: &Bucket,
@@ -101,7 +112,7 @@ pub(crate) async fn carry_out(
     if let Some(running) = broker.image().restore() {
         return steer(broker, bucket, wish, running).await;
     }
-    let (newest, ownership) = view::refresh(broker, bucket, false).await?;
+    let (newest, ownership) = read_points(broker, bucket).await?;
     check_cluster(broker, bucket, wish, (&newest, ownership))?;
     let mut forecast = Forecast::default();
     let (source, old) = choose(bucket, wish, &newest, &mut forecast).await?;

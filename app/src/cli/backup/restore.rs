@@ -10,6 +10,7 @@ use net::text::counted;
 use rt::Shard;
 use serde_json::json;
 use shards::backup::documents::{RestorePlan, RestoreProgress};
+use shards::backup::STILL_LISTING;
 use shards::http::documents::Verbatim;
 
 use super::{document, moment, point_flag};
@@ -150,7 +151,7 @@ impl Outcome {
 
 /// Repeats a request while the node says that it may succeed later.
 pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<Answer, Failure> {
-    let (until, mut told) = (shard.now() + PATIENCE, String::new());
+    let (mut until, mut told) = (shard.now() + PATIENCE, String::new());
     loop {
         let reason = match http::of_any(shard, bootstrap, "POST", path).await {
             Ok(answer) if answer.status == 503 && shard.now() < until => plain(answer.body.trim()),
@@ -162,6 +163,9 @@ pub(super) async fn order(shard: &Shard, bootstrap: &str, path: &str) -> Result<
             }
             outcome => return outcome,
         };
+        if reason.contains(STILL_LISTING) {
+            until = shard.now() + PATIENCE;
+        }
         if reason != told {
             note(&format!("waiting: {reason}"));
             told = reason;

@@ -50,6 +50,11 @@ impl View {
             started: now,
         }
     }
+
+    /// Whether the first attempt to read the points is still under way.
+    pub fn is_pending(&self) -> bool {
+        self.catalog.is_none() && self.unreadable.is_none()
+    }
 }
 
 impl Bucket {
