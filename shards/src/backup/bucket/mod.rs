@@ -55,7 +55,7 @@ pub(crate) struct Bucket {
     compacting: Cell<Option<GroupId>>,
     /// When the limit of the rate allows the next remote segment.
     upload_at: Cell<Instant>,
-    /// The size at which an object is closed. It shrinks while uploads take long.
+    /// The size at which an object is closed. It follows the speed of the link.
     object_bytes: Cell<u64>,
     /// The remote segments and manifests that are missing or corrupt, of the partitions that this shard leads.
     faults: RefCell<BTreeMap<GroupId, Vec<scrub::Fault>>>,
@@ -72,7 +72,7 @@ impl Bucket {
             options.cache_bytes.map_or(CACHE_BYTES_PER_SHARD, |all| all / u64::from(shard.count()));
         Bucket {
             reader: Reader::new(Store::new(shard, options.objects.clone()), cache_bytes),
-            object_bytes: Cell::new(options.sizes.object_bytes),
+            object_bytes: Cell::new(upload::smallest_object(&options.sizes)),
             faults: RefCell::default(),
             shared_faults: RefCell::default(),
             options,

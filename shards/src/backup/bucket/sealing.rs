@@ -75,7 +75,7 @@ impl Upload<'_> {
 
     /// What can wait: seals what has been in packs for long or is waited for, and sweeps.
     pub async fn tidy(&self, job: &mut Job) -> Result<(), Failure> {
-        if !self.has_time() || job.state.end < job.note.end {
+        if !self.has_time() || !job.is_backed_up || job.state.end < job.note.end {
             return Ok(());
         }
         // Partitions that were created together are not sealed together.
@@ -295,7 +295,7 @@ impl Upload<'_> {
     }
 
     /// About the time since a point.
-    fn age(&self, point: u64) -> Duration {
+    pub fn age(&self, point: u64) -> Duration {
         self.bucket.options.interval
             * u32::try_from(self.born.saturating_sub(point)).unwrap_or(u32::MAX)
     }

@@ -21,12 +21,18 @@ use wal::GroupId;
 use super::cut::Note;
 use super::scrub::LOSS;
 use super::Bucket;
+use crate::config::ObjectSizes;
 use crate::partition::PartitionRef;
 use crate::shard::Broker;
 
 /// The partitions that are read, and the remote segments that are under way, at the same time.
 const AT_ONCE: usize = 4;
 const TIME_MIN: Duration = Duration::from_secs(2);
+/// An object may take this long however short the interval is, or the latency of a distant store would keep it small.
+const OBJECT_TIME_MIN: Duration = Duration::from_secs(10);
+/// The epoch of a state whose packs have fillers in place of records. No log has it, so the state counts as diverged, and
+/// the records are uploaded once `backup.enable` allows it.
+const FILLER_EPOCH: i32 = i32::MAX;
 
 /// What the next point is to say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,6 +93,8 @@ pub(super) struct Job {
     pub group: GroupId,
     key: PartitionKey,
     pub note: Note,
+    /// `backup.enable`, which holds for the whole upload.
+    pub is_backed_up: bool,
     /// It changes only when the objects are under way that make it true.
     pub state: PartitionState,
     fault: Option<String>,
@@ -217,6 +225,10 @@ impl Upload<'_> {
     /// Uploads what is new.
     async fn copy(&self, job: &mut Job) -> Result<(), Failure> {
         let (from, end) = (job.state.end, job.note.end);
+        if !job.is_backed_up {
+            self.pack_fillers(job).await;
+            return Ok(());
+        }
         if from >= end || !self.has_time() {
             return Ok(());
         }
@@ -238,16 +250,11 @@ impl Upload<'_> {
 
     /// Gives up what the partition does not have any more.
     async fn align(&self, job: &mut Job) -> Result<(), Failure> {
-        let (start, local, diverges, is_backed_up) = {
+        let (start, local, diverges) = {
             let it = job.partition.borrow();
-            (
-                it.log_start(),
-                it.local_start(),
-                it.diverges_from(&job.state),
-                it.config().is_backed_up,
-            )
+            (it.log_start(), it.local_start(), it.diverges_from(&job.state))
         };
-        if diverges && is_backed_up {
+        if diverges && job.is_backed_up && job.state.epoch != FILLER_EPOCH {
             tracing::warn!(
                 "{}: the bucket has records that the partition has lost, so it is uploaded again",
                 job.name()
@@ -255,10 +262,11 @@ impl Upload<'_> {
         }
         let is_stale = start == local && self.may_lack_tombstones(job);
         if start < local {
-            if diverges || job.state.sealed < local {
+            let has_wrong = if job.is_backed_up { diverges } else { job.state.sealed > local };
+            if has_wrong || job.state.sealed < local {
                 self.keep_below(job, local).await?;
             }
-        } else if !is_backed_up {
+        } else if !job.is_backed_up {
             job.state = PartitionState::empty(job.note.end);
         } else if diverges || is_stale || start < job.state.start {
             job.state = PartitionState::empty(start);
@@ -274,6 +282,24 @@ impl Upload<'_> {
             state.swept = self.born;
         }
         Ok(())
+    }
+
+    /// Lets a restore keep the offsets of an excluded partition whose older records only the bucket has.
+    async fn pack_fillers(&self, job: &mut Job) {
+        let (state, end) = (job.state, job.note.end);
+        // The catalog keeps all packs from the oldest one that a partition needs.
+        let is_recent = self.age(state.packed_since) < self.bucket.options.sizes.seal_after;
+        if state.end == end && state.epoch == FILLER_EPOCH && is_recent {
+            return;
+        }
+        job.state = state.without_packs();
+        while job.state.end < end {
+            let offsets = job.state.end..end.min(job.state.end + i64::from(i32::MAX));
+            let batch = filler(offsets, job.note.term.0 as i32).bytes;
+            let mut chunk = Chunk::of(&[batch]).expect("there is a batch");
+            chunk.epoch = FILLER_EPOCH;
+            self.pack(job, &chunk).await;
+        }
     }
 
     pub async fn pack_rest(&self, job: &mut Job) -> Result<(), Failure> {
@@ -352,21 +378,30 @@ impl Upload<'_> {
     }
 }
 
-/// Uploads a remote segment or a pack. On a slow link objects become smaller, so that points keep being written.
+/// Uploads a remote segment or a pack. Objects begin small, and grow as far as the link has proved to carry them, so that
+/// points are written on a slow link too.
 pub(super) async fn send(broker: Broker, object: Object) -> Result<(), Error> {
     let (bucket, shard) =
         (broker.bucket().expect("only a node with a bucket uploads"), broker.shard());
     let (began, bytes) = (shard.now(), object.reference.body().end);
-    bucket.store().upload(object).await?;
-    let (took, sizes, limit) =
-        (shard.now().saturating_since(began), bucket.options.sizes, time_limit(bucket));
+    let outcome = bucket.store().upload(object).await;
+    let (took, sizes) = (shard.now().saturating_since(began), bucket.options.sizes);
+    let (limit, smallest) = (OBJECT_TIME_MIN.max(time_limit(bucket)), smallest_object(&sizes));
     let size = match bucket.object_bytes.get() {
         size if took > limit => size.min(bytes / 2),
-        size if took < limit / 4 => size.saturating_add(bytes),
+        // A short object may have passed in a burst, and any may have had the link to itself.
+        size if outcome.is_ok() && bytes >= smallest => {
+            size.max((bytes as f64 * limit.div_duration_f64(took) / AT_ONCE as f64) as u64)
+        }
         size => size,
     };
-    bucket.object_bytes.set(size.max(sizes.block_bytes).min(sizes.object_bytes));
-    Ok(())
+    bucket.object_bytes.set(size.max(smallest).min(sizes.object_bytes));
+    outcome.map(drop)
+}
+
+/// The size at which one block closes an object.
+pub(super) fn smallest_object(sizes: &ObjectSizes) -> u64 {
+    sizes.block_bytes.div_ceil(2)
 }
 
 /// A batch within these offsets. Each replica has its own fillers and placeholders, which may reach beyond them.
@@ -389,8 +424,10 @@ impl Job {
     fn new(partition: PartitionRef, note: Note, catalog: &Catalog) -> Job {
         let (log, key) = (partition.borrow().log().clone(), partition.borrow().key());
         let state = catalog.partition(key).copied().unwrap_or(PartitionState::empty(0));
+        let is_backed_up = partition.borrow().config().is_backed_up;
         Job {
             partition,
+            is_backed_up,
             group: log.identity().owner.group,
             log,
             key,

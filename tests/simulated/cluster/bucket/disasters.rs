@@ -265,6 +265,41 @@ fn keys_that_were_deleted_while_the_backup_was_off_stay_deleted() {
 }
 
 #[test]
+fn a_restored_topic_can_be_excluded_and_included_again() {
+    let write = |site: &Site, value: String| {
+        site.ask(move |client| async move {
+            client.leaders(1, "spread").await;
+            assert_eq!(client.produce(1, "spread", 0, &value).await.0, 0);
+        });
+        site.await_backup().unwrap();
+    };
+    let enable = |site: &Site, value: &'static str| {
+        site.ask(move |client| async move { client.set(1, "spread", "backup.enable", value).await })
+    };
+    let offsets = |site: &Site| {
+        let records = site.ask(|client| async move { client.whole_topic(1, "spread").await });
+        Vec::from_iter(records.into_iter().map(|(offset, _)| offset))
+    };
+    let first = Plan::new(1, 1, None).found();
+    first.write_one();
+    write(&first, ".".repeat(5_000));
+    // Only remote segments stay in the bucket.
+    first.wait(12);
+    let site = first.restored_whole().unwrap();
+    write(&site, ".".repeat(5_000));
+    enable(&site, "false");
+    (0..2).for_each(|_| write(&site, "private".repeat(500)));
+    site.wait(15);
+    let has_private = |bytes: &[u8]| bytes.windows(7).any(|it| it == b"private");
+    assert!(!site.bucket.objects().values().any(|bytes| has_private(bytes)));
+    super::require_whole(&site.bucket).unwrap();
+    let without = site.restored_whole().unwrap();
+    assert_eq!((offsets(&without), without.write_one()), (vec![0, 1], 5));
+    enable(&site, "true");
+    assert_eq!(offsets(&site.restored_whole().unwrap()), [0, 1, 2, 3, 4]);
+}
+
+#[test]
 fn keys_stay_deleted_when_a_compacted_topic_is_tiered() {
     let site = with_table(1, None).unwrap();
     delete_keys(&site);

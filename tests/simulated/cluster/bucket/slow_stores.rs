@@ -55,6 +55,18 @@ fn finished_uploads_count_although_the_store_throttles() {
     }
 }
 
+/// Four objects of the full size would take a minute.
+#[test]
+fn the_first_objects_on_a_slow_link_are_small() {
+    let site = Plan::new(1, 1, None).found();
+    site.cut_off(true);
+    site.write_at(1, 100_000, 1);
+    site.bucket.set_faults(BucketFaults { upload_bytes_per_s: 400, ..Default::default() });
+    site.cut_off(false);
+    site.wait(45);
+    assert!(!site.keys_in("manifests/").is_empty());
+}
+
 #[test]
 fn a_slow_upload_is_not_abandoned_and_a_stalled_one_is() {
     let site = Plan::new(1, 1, None).found();
