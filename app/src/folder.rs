@@ -56,9 +56,10 @@ impl DataFolder {
 
     fn claim_within(path: &Path, limit: Duration) -> Result<DataFolder, Failure> {
         let unusable = |(what, error): (&str, io::Error)| {
+            let error_text = explained(&error, &path.join(LOCK_FILE));
             Failure::new(
                 Exit::DataFolder,
-                format!("data folder {}: {what}: {error}", path.display()),
+                format!("data folder {}: {what}: {error_text}", path.display()),
             )
             .hint(remedy(path, error.kind(), crate::host::is_systemd_service()))
         };
@@ -115,8 +116,16 @@ impl DataFolder {
     }
 }
 
+/// An error of the standard library, with the owner of `path` if it reports a denied access.
+pub fn explained(error: &io::Error, path: &Path) -> String {
+    match rt::explain_denial(path).filter(|_| error.kind() == ErrorKind::PermissionDenied) {
+        Some(denial) => format!("{error}; {denial}"),
+        None => error.to_string(),
+    }
+}
+
 /// What to do about a folder that cannot be claimed after an error of this kind.
-fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
+pub fn remedy(path: &Path, kind: ErrorKind, is_service: bool) -> String {
     let path = path.display();
     match kind {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => shards::disk_failure::hint(kind).into(),

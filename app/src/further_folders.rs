@@ -2,6 +2,7 @@
 //!
 //! Changes nothing. A folder is never created: its disk may just not be mounted.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,7 @@ use wal::folders::MARK_FILE;
 
 use crate::config::Config;
 use crate::failure::{Exit, Failure};
+use crate::folder::{explained, remedy};
 
 /// Fails for a folder that must not be used, and returns warnings about the others.
 pub fn check(config: &Config) -> Result<Vec<String>, Failure> {
@@ -44,7 +46,15 @@ pub fn check_places(first: &Path, more: &[PathBuf]) -> Result<(), Failure> {
         first.canonicalize().or_else(|_| std::path::absolute(first)).unwrap_or_default(),
     )];
     for path in more {
-        let Some(real) = path.canonicalize().ok().filter(|real| real.is_dir()) else {
+        let real = path.canonicalize();
+        if let Some(error) =
+            real.as_ref().err().filter(|it| it.kind() == ErrorKind::PermissionDenied)
+        {
+            let message = format!("data folder {}: {}", path.display(), explained(error, path));
+            let hint = remedy(path, error.kind(), crate::host::is_systemd_service());
+            return Err(Failure::new(Exit::DataFolder, message).hint(hint));
+        }
+        let Some(real) = real.ok().filter(|real| real.is_dir()) else {
             let message =
                 format!("there is no folder {}, which more_data_dirs names", path.display());
             let hint =

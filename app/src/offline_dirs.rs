@@ -50,8 +50,13 @@ pub fn check_restart(config: &Config) -> Result<(), Failure> {
 
 /// Whether the node has last run without one of its directories.
 pub fn is_degraded(config: &Config) -> bool {
+    offline_count(config) > 0
+}
+
+/// The number of those directories.
+pub fn offline_count(config: &Config) -> usize {
     let substitutes = fs::read_dir(config.data_dir.join(OFFLINE_FOLDER)).into_iter().flatten();
-    substitutes.flatten().any(|entry| entry.path().is_dir())
+    substitutes.flatten().filter(|entry| entry.path().is_dir()).count()
 }
 
 /// Moves the directories that cannot be used from `more_data_dirs` to `offline_data_dirs`.
@@ -64,11 +69,21 @@ pub fn leave_out_unusable(config: &mut Config) {
     if !config.data_dir.join(bootstrap::IDENTITY_FILE).exists() {
         return;
     }
-    for path in std::mem::take(&mut config.more_data_dirs) {
-        let reason = match failed.split(',').any(|it| Path::new(it) == path) {
-            true => Some("a write to it has failed".to_owned()),
-            false => obstacle(&path, is_degraded),
+    let has_failed = |path: &Path| failed.split(',').any(|it| Path::new(it) == path);
+    let probed = std::mem::take(&mut config.more_data_dirs).into_iter().map(|path| {
+        let error = match has_failed(&path) {
+            true => Some(io::Error::other("a write to it has failed")),
+            false => probe(&path).err(),
         };
+        (path, error)
+    });
+    let probed = Vec::from_iter(probed);
+    let unusable = probed.iter().filter(|(_, error)| error.is_some()).count();
+    let were_all_offline = unusable + config.offline_data_dirs.len() <= offline_count(config);
+    for (path, error) in probed {
+        let error =
+            error.filter(|it| has_failed(&path) || is_obstacle(it, is_degraded, were_all_offline));
+        let reason = error.map(|error| crate::folder::explained(&error, &path.join(MARK_FILE)));
         match reason {
             Some(reason) => {
                 tracing::error!("the data directory {} is offline: {reason}", path.display());
@@ -80,14 +95,13 @@ pub fn leave_out_unusable(config: &mut Config) {
 }
 
 /// Unless a directory is offline already, only a faulty device counts. A directory that is merely missing or
-/// read-only stops the start, because a mistake is the likelier cause.
-fn obstacle(path: &Path, is_degraded: bool) -> Option<String> {
-    let error = probe(path).err()?;
-    let counts = match error.kind() {
+/// read-only stops the start, because a mistake is the likelier cause. A denied access takes no further one offline.
+fn is_obstacle(error: &io::Error, is_degraded: bool, were_all_offline: bool) -> bool {
+    match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => false,
+        ErrorKind::PermissionDenied => were_all_offline,
         _ => is_degraded || error.raw_os_error().is_some_and(|it| DEVICE_ERRORS.contains(&it)),
-    };
-    counts.then(|| error.to_string())
+    }
 }
 
 fn probe(path: &Path) -> io::Result<()> {

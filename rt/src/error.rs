@@ -2,7 +2,7 @@
 //!
 //! I/O errors are `std::io::Error` with the operation and the path or address in the message. That
 //! wrapping hides `raw_os_error`, so [`os_code`] finds the code again, because callers must
-//! distinguish ENOSPC from EIO. Never logs; pure, on any shard.
+//! distinguish ENOSPC from EIO. A denied access also names the owner of the path. Never logs; on any shard.
 
 use std::fmt;
 use std::io;
@@ -38,7 +38,9 @@ pub(crate) fn located(operation: &'static str, path: &Path, source: io::Error) -
         return source;
     }
     let kind = source.kind();
-    io::Error::new(kind, Located { operation, path: path.to_owned(), source })
+    let denial = (kind == io::ErrorKind::PermissionDenied).then(|| crate::explain_denial(path));
+    let denial = denial.flatten().map(|it| format!("; {it}")).unwrap_or_default();
+    io::Error::new(kind, Located { operation, path: path.to_owned(), source, denial })
 }
 
 #[derive(Debug)]
@@ -46,11 +48,12 @@ struct Located {
     operation: &'static str,
     path: PathBuf,
     source: io::Error,
+    denial: String,
 }
 
 impl fmt::Display for Located {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}: {}", self.operation, self.path.display(), self.source)
+        write!(f, "{} {}: {}{}", self.operation, self.path.display(), self.source, self.denial)
     }
 }
 

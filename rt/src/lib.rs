@@ -10,6 +10,7 @@
 //! Futures and handles are `!Send`: they stay on one shard. The types that may cross shards are
 //! [`Mesh`], [`thread_channel`], [`AcceptedStream`] and `bytes::Bytes`.
 
+mod access;
 mod allocator;
 mod buf;
 mod checksum;
@@ -42,6 +43,7 @@ pub mod thread_channel;
 mod time;
 pub mod uring;
 
+pub use access::{explain_denial, is_writable};
 pub use allocator::Allocator;
 pub use buf::{Buf, BLOCK_BYTES};
 pub use checksum::{crc32c_append, crc32c_join};

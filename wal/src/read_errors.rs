@@ -1,8 +1,9 @@
 //! What a failed read of stored data means, for the log and for the layers above it.
 //!
-//! A shortage of memory or file descriptors says nothing about the data, and ends by itself. Every
-//! other error of the operating system means that the data cannot be had from this disk, which is
-//! handled like a wrong checksum. But the error may end too, so the log never fences a replica for it. On any shard.
+//! A shortage of memory or file descriptors says nothing about the data, and ends by itself. A denied
+//! access says nothing about it either, and needs an operator. Every other error of the operating system means that the
+//! data cannot be had from this disk, which is handled like a wrong checksum. But the error may end too, so the log
+//! never fences a replica for it. On any shard.
 
 use std::future::Future;
 use std::io::{self, ErrorKind};
@@ -27,9 +28,20 @@ pub fn is_corruption(shard: &Shard, error: &io::Error) -> bool {
     let other = [ErrorKind::NotFound, ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
     rt::os_code(error).is_some()
         && !is_transient(error)
+        && error.kind() != ErrorKind::PermissionDenied
         && !other.contains(&error.kind())
         && !shard.broken(Mutation::ReadErrorIsNoDamage)
 }
+
+/// Whether a message reports EACCES or EPERM. The reasons for which a replica cannot be used are passed on as text.
+pub fn is_denial(message: &str) -> bool {
+    message.contains("(os error 13)") || message.contains("(os error 1)")
+}
+
+/// What to do about such an error.
+pub const DENIAL_HINT: &str = "the data is not damaged, but the broker's user may not access it. Give the \
+    data directory back to that user with `chown -R` and `chmod -R u+rwX`, and restart the broker. Run \
+    `repair` and other commands on it as that user too";
 
 /// Repeats a read for as long as its error is transient. For callers that give data up after any error.
 pub async fn retry_transient<T, F: Future<Output = io::Result<T>>>(

@@ -214,6 +214,11 @@ impl Wal {
             match self.read(location).await {
                 // Relocation may have moved it in the meantime.
                 Err(WalError::Gone(_)) if gone_from != Some(location) => gone_from = Some(location),
+                Err(WalError::Disk(error))
+                    if error.kind() == std::io::ErrorKind::PermissionDenied =>
+                {
+                    return Err(WalError::Disk(error));
+                }
                 Err(damaged @ (WalError::Damaged(_) | WalError::Disk(_))) => {
                     self.core.unreadable.borrow_mut().insert(owner, index);
                     return Err(damaged);

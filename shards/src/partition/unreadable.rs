@@ -1,12 +1,13 @@
 //! Records that cannot be read any more, as requests have found them.
 //!
 //! The partition goes on serving all others. Health and metrics name it until the log start has passed
-//! the damage, or the process ends.
+//! the damage, or the process ends. A denied access is reported likewise, but causes no re-replication.
 
 use std::time::Duration;
 
 use log::{Offset, ReadError};
 use rt::Instant;
+use wal::read_errors::{is_denial, DENIAL_HINT};
 
 use super::Partition;
 
@@ -40,6 +41,18 @@ impl Partition {
             return;
         }
         let (topic, partition) = (&*self.identity.topic, self.identity.partition);
+        if is_denial(&reason) {
+            // It must not hide corruption.
+            if self.unreadable().is_none() {
+                tracing::error!(
+                    topic,
+                    partition,
+                    "some records cannot be read: {reason}; {DENIAL_HINT}"
+                );
+                self.unreadable = Some(Unreadable { offset: self.log.log_end(), reason });
+            }
+            return;
+        }
         tracing::error!(
             topic,
             partition,

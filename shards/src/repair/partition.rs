@@ -17,6 +17,7 @@ use net::batch::BatchHeader;
 use raft::eraftpb::ConfState;
 use raft::{Descriptor, EntryKind, Terms};
 use rt::Dir;
+use wal::read_errors::is_denial;
 use wal::repair::SurvivingReplica;
 use wal::{
     Damage, HardState, Index, Owner, RecordRef, RecoveredEntry, RecoveredReplica, ReplicaId, Term,
@@ -229,6 +230,9 @@ impl Site {
                 let config = SegmentConfig::default();
                 match PartitionLog::open(&self.context, identity, config, &app, &[]).await {
                     Ok(opened) => identity = *opened.log.identity(),
+                    Err(log::OpenError::Io(error)) if is_denial(&error.to_string()) => {
+                        return Err(error.into())
+                    }
                     Err(refusal) => return Ok(Some(refusal.to_string())),
                 }
             }
@@ -382,6 +386,7 @@ impl Site {
         let body = self.log_of(identity.owner).body(entry).await?;
         let fault = match self.staged(identity, &body).await {
             Ok(_) => None,
+            Err(what) if is_denial(&what) => return Err(RepairError::Segments(what)),
             Err(what) => Some(format!("the records of entry {index}, in a segment: {what}")),
         };
         known.staged = Some(if fault.is_some() { Staged::Lost } else { Staged::Readable });

@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use wal::read_errors::DENIAL_HINT;
 use wal::{Wal, WalError};
 
 const HINT: &str = "\n  hint: ";
@@ -40,7 +41,7 @@ pub fn explained(panic: &str) -> Option<(&str, &str)> {
 }
 
 /// The one of these data directories whose disk has failed, if this is the text of such a panic of [`stop`]. A lack
-/// of space or of file descriptors is no failure.
+/// of space, of file descriptors or of permissions is no failure.
 pub fn failed_directory<'a>(panic: &str, directories: &'a [PathBuf]) -> Option<&'a PathBuf> {
     let (message, _) = explained(panic).filter(|(_, hint)| [READ_ONLY, BROKEN].contains(hint))?;
     directories.iter().find(|directory| is_about(message, directory))
@@ -66,11 +67,12 @@ pub fn hint(kind: ErrorKind) -> &'static str {
         ErrorKind::StorageFull => FULL,
         ErrorKind::QuotaExceeded => QUOTA,
         ErrorKind::ReadOnlyFilesystem => READ_ONLY,
+        ErrorKind::PermissionDenied => DENIAL_HINT,
         _ => BROKEN,
     }
 }
 
-const HINTS: [&str; 5] = [FILES, FULL, QUOTA, READ_ONLY, BROKEN];
+const HINTS: [&str; 6] = [FILES, FULL, QUOTA, READ_ONLY, DENIAL_HINT, BROKEN];
 const FILES: &str =
     "the broker may open no more files. Raise the limit (LimitNOFILE= in the systemd \
     unit, `ulimit -n` in a shell, `--ulimit nofile=` for Docker), and start the broker again";
@@ -97,7 +99,7 @@ mod tests {
     fn each_failure_of_a_disk_is_told_from_a_bug_and_has_its_own_hint() {
         // ENOSPC, EDQUOT, EROFS and EIO.
         let of_disk = [(28, "is full"), (122, "quota"), (30, "read-only"), (5, "has failed")];
-        for (code, says) in of_disk.into_iter().chain([(EMFILE, "LimitNOFILE")]) {
+        for (code, says) in of_disk.into_iter().chain([(EMFILE, "LimitNOFILE"), (13, "chown")]) {
             let fail = || stop(&"cannot write", &Error::from_raw_os_error(code));
             let panic = std::panic::catch_unwind(fail).unwrap_err();
             let (message, hint) = explained(panic.downcast_ref::<String>().unwrap()).unwrap();

@@ -74,6 +74,22 @@ pub fn limit_locked_memory(command: &mut Command, bytes: u64) {
     };
 }
 
+/// Takes the capabilities that exempt root from the permissions of files.
+pub fn obey_permissions(command: &mut Command) {
+    const CAP_DAC_OVERRIDE: u64 = 1;
+    const CAP_DAC_READ_SEARCH: u64 = 2;
+    // SAFETY: the closure makes only system calls.
+    unsafe {
+        command.pre_exec(|| {
+            for capability in [CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH] {
+                // This fails for other users, who do not have it.
+                libc::prctl(libc::PR_CAPBSET_DROP, capability, 0_u64, 0_u64, 0_u64);
+            }
+            Ok(())
+        })
+    };
+}
+
 /// Lets the process use only these CPUs.
 pub fn allow_cpus(command: &mut Command, cpus: &[usize]) {
     // SAFETY: an all-zero set is valid, the closure makes only a system call, and `set` outlives it.

@@ -21,6 +21,7 @@ use shards::config::{
 };
 use shards::metadata::NodeId;
 use shards::META_SHARD;
+use wal::read_errors::{is_denial, DENIAL_HINT};
 
 use super::attempt::{Attempt, Setback};
 use super::force;
@@ -645,6 +646,7 @@ fn refused(options: &Options, error: &StartError) -> Failure {
             "free some space, or name a folder on a larger disk with --data-dir; for a new folder, \
              a smaller wal_budget_bytes also helps",
         ),
+        false if is_denial(&failure.message) && exit == Exit::DataFolder => failure.hint(DENIAL_HINT),
         // The layers below do not know whether the node has a cluster.
         false if options.cluster.is_some() && failure.message.contains("backup") => {
             let node = options.settings.node();

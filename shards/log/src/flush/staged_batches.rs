@@ -208,6 +208,9 @@ impl PartitionLog {
                 let StagedAt { segment: base_offset, position } = at;
                 let damaged = ReadError::Damaged { base_offset, position, offset, fault };
                 self.inner.failed_read.replace(Some(damaged));
+            } else if error.kind() == io::ErrorKind::PermissionDenied {
+                let denied = io::Error::new(error.kind(), error.to_string());
+                self.inner.failed_read.replace(Some(denied.into()));
             }
             error.to_string()
         })

@@ -115,7 +115,12 @@ impl PartitionInner {
         let file = opened.map_err(|error| self.failed_read(part, start, error))?;
         let map = match facts {
             Some(facts) => Ok(facts),
-            None => self.read_map(part.base_offset).await?.map(|(_, facts)| facts),
+            None => match self.read_map(part.base_offset).await {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    Err(MapFault::Unreadable(error.to_string()))
+                }
+                read => read?.map(|(_, facts)| facts),
+            },
         };
         match map {
             Ok(facts) => {

@@ -33,7 +33,11 @@ pub(crate) async fn follow(broker: Broker) {
         let now = broker.shard().now();
         refilled.retain(|_, at| now.saturating_since(*at) < REPEAT_AFTER);
         let mut damaged = broker.partition_table().refillable();
-        let may_replace = |group| broker.refills() && !refilled.contains_key(&group);
+        let may_replace = |group| {
+            broker.refills()
+                && !refilled.contains_key(&group)
+                && !broker.partition_table().is_denied(group)
+        };
         // A corrupt leader gives way to an intact replica in any case.
         damaged.retain(|group| may_replace(*group) || broker.led_in(*group).is_some());
         let image = broker.image();

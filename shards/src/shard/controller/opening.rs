@@ -30,12 +30,14 @@ pub(crate) async fn open(
 ) -> Result<(Controller, Option<Corruption>), StartError> {
     let may_rebuild = rebuild::is_enabled(groups.shard(), options)
         && replica.iter().flat_map(|it| &it.damaged).all(rebuild::is_corruption);
-    // Missing files suggest a lost or copied data directory, whose partitions must not run either.
-    let is_missing = |error: &ControllerError| matches!(error, ControllerError::Io(error) if error.kind() == ErrorKind::NotFound);
+    // Missing files suggest a lost or copied data directory, whose partitions must not run either. Files that
+    // the broker may not access are intact.
+    let stops = [ErrorKind::NotFound, ErrorKind::PermissionDenied];
+    let stops = |error: &ControllerError| matches!(error, ControllerError::Io(error) if stops.contains(&error.kind()));
     let reason = match open_intact(groups, data, replica.as_ref(), nodes, founded).await {
         Ok(controller) => return Ok((controller, None)),
         Err(StartError::MetadataDamaged { damage, .. }) if may_rebuild => damage,
-        Err(StartError::Metadata(error)) if may_rebuild && !is_missing(&error) => error.to_string(),
+        Err(StartError::Metadata(error)) if may_rebuild && !stops(&error) => error.to_string(),
         Err(error) => return Err(error),
     };
     let (owner, replica) = (nodes.metadata_replicas().0, replica.unwrap_or_default());

@@ -121,6 +121,13 @@ impl PartitionTable {
         damaged.filter(|group| !diverged.contains(group)).copied().collect()
     }
 
+    /// Whether the trouble with a replica here is that the broker may not access its files.
+    pub(crate) fn is_denied(&self, group: GroupId) -> bool {
+        let unreadable = || Some(self.partition(group)?.borrow().unreadable()?.to_owned());
+        let offline = self.inner.offline.borrow().get(&group).cloned();
+        offline.or_else(unreadable).is_some_and(|reason| wal::read_errors::is_denial(&reason))
+    }
+
     pub(super) fn note_damage(&self, group: GroupId, damage: &Damage) {
         if matches!(damage, Damage::Diverged { .. }) {
             self.inner.diverged.borrow_mut().insert(group);

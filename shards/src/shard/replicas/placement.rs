@@ -427,6 +427,7 @@ impl PartitionTable {
             return;
         }
         let remedy = match broker.nodes().network() {
+            _ if wal::read_errors::is_denial(&reason) => wal::read_errors::DENIAL_HINT.to_owned(),
             _ if !broker.options().offline_data_dirs.is_empty() => {
                 "it returns with the offline data directory if its data is there, unless it is re-replicated first"
                     .to_owned()

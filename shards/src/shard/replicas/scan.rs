@@ -71,6 +71,10 @@ pub(super) async fn scan(broker: &Broker, partition: &PartitionRef, pace: Pace) 
                 partition.borrow_mut().note_unreadable(&error);
                 return false;
             }
+            Err(error) if is_current() && wal::read_errors::is_denial(&error.to_string()) => {
+                partition.borrow_mut().note_unreadable(&error);
+                return false;
+            }
             Err(ReadError::Io(error)) => {
                 tracing::warn!("the scan for damage cannot read a segment: {error}");
                 return false;
