@@ -12,6 +12,7 @@ mod folder;
 mod further_folders;
 mod host;
 mod input;
+mod late_mounts;
 mod logging;
 mod offline_dirs;
 mod secrets;

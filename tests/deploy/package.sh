@@ -88,6 +88,18 @@ inside() {
     prints_count 2 ' record$'
     [ ! -e /var/lib/chronik/wal ] || wrong "the old folder is in use again"
 
+    check "the broker waits for a disk that is mounted late, also if it could write below the mount point"
+    run systemctl stop chronik
+    run mv /nvme /disk
+    run install -d -o chronik /nvme
+    echo '/disk /nvme none bind,nofail' >>/etc/fstab
+    run systemctl start chronik
+    sleep 3
+    run mount /nvme
+    serves
+    run chronik-server consume orders --from-beginning --until-end
+    prints_count 2 ' record$'
+
     check "for a folder that the unit hides, the broker names the lines that help"
     run systemctl stop chronik
     run mv /nvme/chronik /home/records

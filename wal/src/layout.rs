@@ -27,7 +27,7 @@ use crate::recycle::{self, Live};
 use crate::replay::{self, LogFolder};
 use crate::types::{FileSequence, Identity, Owner};
 
-pub(crate) const LAYOUT_FILE: &str = "layout";
+pub const LAYOUT_FILE: &str = "layout";
 /// The folder of the logs within the data folder.
 pub const WAL_FOLDER: &str = "wal";
 const FIRST_WORDS: &str = "chronik layout ";
@@ -355,7 +355,8 @@ impl Layout {
         text
     }
 
-    fn parse(content: &[u8]) -> Result<Layout, LayoutError> {
+    /// Decodes the contents of [`LAYOUT_FILE`].
+    pub fn parse(content: &[u8]) -> Result<Layout, LayoutError> {
         let damaged = LayoutError::Damaged;
         let text = std::str::from_utf8(content).map_err(|_| damaged("it is not text"))?;
         // Another version may compute the checksum differently, so the version is checked first.

@@ -34,6 +34,20 @@ impl Mounts {
         self.0.iter()
     }
 
+    /// A mount point above `path` that `fstab` wants at boot, and at which nothing is mounted.
+    fn pending(&self, fstab: &str, path: &Path) -> Option<PathBuf> {
+        let mut wanted = fstab.lines().filter_map(|line| {
+            let [source, point, _, options, ..] = Vec::from_iter(line.split_whitespace())[..]
+            else {
+                return None;
+            };
+            let is_wanted = !source.starts_with('#') && options.split(',').all(|it| it != "noauto");
+            (is_wanted && point.starts_with('/')).then(|| resolved(&unescaped(point)))
+        });
+        let holder = &self.holding(path)?.point;
+        wanted.find(|point| path.starts_with(point) && !holder.starts_with(point))
+    }
+
     /// The last mount with the longest mount point above `path`, which has no links in it.
     fn holding(&self, path: &Path) -> Option<&Mount> {
         let above = self.iter().filter(|mount| path.starts_with(&mount.point));
@@ -61,6 +75,19 @@ impl Mount {
         let options = lists.flat_map(|list| list.split(',')).map(str::to_owned).collect();
         Some(Mount { root, point, kind, options })
     }
+}
+
+/// The mount point in `/etc/fstab` that is to hold `path`, if it is not mounted.
+pub fn pending_mount(path: &Path) -> Option<PathBuf> {
+    let fstab = std::fs::read("/etc/fstab").ok()?;
+    Mounts::read(Path::new("/")).pending(&String::from_utf8_lossy(&fstab), &resolved(path))
+}
+
+/// Without links, as far as the path exists.
+fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_default();
+    let real = |part: &Path| Some(part.canonicalize().ok()?.join(path.strip_prefix(part).ok()?));
+    path.ancestors().find_map(real).unwrap_or_default()
 }
 
 /// The kernel writes blanks and backslashes in a path as a backslash and three octal digits.
@@ -95,6 +122,20 @@ mod tests {
         assert_eq!(kind("/srvother"), Some("ext4"));
         assert_eq!(kind("/srv/my keys/token"), Some("ramfs"));
         assert_eq!(Mounts::parse("").holding(Path::new("/")), None);
+    }
+
+    #[test]
+    fn a_mount_of_fstab_is_pending_until_it_is_there() {
+        let fstab = "/dev/vda1 / ext4 defaults 0 1\n\
+                     /dev/vdb /srv xfs nofail\n\
+                     LABEL=late\t/srv/late\\040disk/ xfs nofail 0 2\n\
+                     /dev/vdd /srv/manual xfs noauto,user\n\
+                     #/dev/vde /srv/old xfs defaults\n";
+        let pending = |path: &str| Mounts::parse(MOUNTS).pending(fstab, Path::new(path));
+        assert_eq!(pending("/srv/late disk/chronik"), Some("/srv/late disk".into()));
+        for path in ["/data", "/srv/chronik", "/srv/cache/a", "/srv/manual/a", "/srv/old"] {
+            assert_eq!(pending(path), None, "{path}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 mod backends;
 mod containers;
 mod data_dir;
+mod late_mounts;
 mod permissions;
 
 use std::io::{Seek, Write};

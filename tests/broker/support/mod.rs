@@ -38,7 +38,7 @@ pub fn command_of(program: &Path) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("CHRONIK_")) {
         command.env_remove(name);
     }
-    command.env_remove("RUST_LOG").stdin(Stdio::null());
+    command.env_remove("RUST_LOG").env_remove("INVOCATION_ID").stdin(Stdio::null());
     command
 }
 
