@@ -101,6 +101,11 @@ pub trait Admin {
     /// Whether clients may be sent to a registered broker; to this node they may until it drains.
     fn is_alive(&self, node: NodeId) -> bool;
 
+    /// Whether a broker has enough free disk space to be preferred for new partitions.
+    fn has_room(&self, _node: NodeId) -> bool {
+        true
+    }
+
     /// Whether Metadata lists a registered broker. It does for a while after the broker has gone.
     fn is_listed(&self, node: NodeId) -> bool {
         self.is_alive(node)

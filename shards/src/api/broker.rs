@@ -123,6 +123,10 @@ impl Admin for Broker {
         self.nodes().may_serve(&Broker::image(self), node) && !self.is_draining(node)
     }
 
+    fn has_room(&self, node: NodeId) -> bool {
+        self.nodes().has_room(node, crate::shard::disks::room::Margin::Preferred)
+    }
+
     fn is_listed(&self, node: NodeId) -> bool {
         self.is_alive(node) || self.nodes().departures().is_shown(node, self.shard().now())
     }

@@ -195,8 +195,7 @@ impl Proposer<'_> {
     /// The next command that creates partitions which are missing.
     fn next_partitions(&self, source: &Source) -> Result<Option<Command>, Setback> {
         let (broker, image) = (self.broker, self.broker.controller().image());
-        let mut placer =
-            Placer::new(&image, broker.shard().count(), |node| broker.nodes().is_alive(node));
+        let mut placer = Placer::new(&image, broker);
         let mut place = |old: &Topic, count: usize| {
             let replicas = old.replication_factor().min(image.staying().count() as i16);
             let placed = placer.place(count.min(PARTITIONS_AT_ONCE), replicas);

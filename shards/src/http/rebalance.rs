@@ -22,6 +22,7 @@ use super::documents::{Cancellation, Reassignment, Rebalance, Transfers};
 use super::{json, leader_requests, parameters};
 use crate::api::Admin;
 use crate::cluster::membership::balance::{self, Wish};
+use crate::cluster::membership::budget::{Budget, Moves};
 use crate::cluster::membership::{draining, pace, standing_by, MOVED_PARTITIONS_MAX};
 use crate::config::spare_replicas::{unmarking, SHOWN_REPLICAS};
 use crate::shard::replicas::survey::Survey;
@@ -34,8 +35,6 @@ struct Asked {
     is_dry: bool,
     cancels: bool,
 }
-
-type Moves = Vec<(GroupId, Assignment)>;
 
 pub async fn rebalance(broker: &Broker, request: &HttpRequest) -> HttpAnswer {
     let answered = match parse(request) {
@@ -62,8 +61,11 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     if asked.rate.is_some() {
         image.require_level(HEALING_LEVEL, "a rate for moves")?;
     }
-    let sizes = sizes(broker, &image).await;
-    let moves = balance::plan(&image, &sizes, &able, asked.wish);
+    let (sizes, budget) = measure(broker, &image).await;
+    let moves = match balance::plan(&image, &sizes, &able, asked.wish, budget) {
+        Ok(moves) => moves,
+        Err(error) => return Ok(HttpAnswer::text(409, format!("{error}\n"))),
+    };
     let replicas =
         moves.iter().filter_map(|it| Some(describe(&image, &sizes, it)?.into())).collect();
     let mut leaders = Transfers::default();
@@ -88,8 +90,8 @@ async fn begin(broker: &Broker, asked: Asked) -> Result<HttpAnswer, SubmitError>
     Ok(json(status, &json!(Rebalance { leaders, replicas })))
 }
 
-/// The bytes of the partitions that have a leader. Older releases do not tell them.
-async fn sizes(broker: &Broker, image: &Image) -> BTreeMap<GroupId, u64> {
+/// The bytes of the partitions that have a leader, and the room for them. Older releases tell neither.
+async fn measure(broker: &Broker, image: &Image) -> (BTreeMap<GroupId, u64>, Budget) {
     let groups: Vec<GroupId> =
         image.topics().flat_map(|it| &it.partitions).map(|it| it.group).collect();
     let survey = Survey::of(broker, image, &groups).await;
@@ -97,7 +99,8 @@ async fn sizes(broker: &Broker, image: &Image) -> BTreeMap<GroupId, u64> {
         Some((_, report)) => Some((group, report.bytes)),
         None => broker.leadership(group).leader.filter(|_| survey.is_refused).map(|_| (group, 0)),
     };
-    groups.into_iter().filter_map(size).collect()
+    let budget = Budget::of(broker, &survey, &groups);
+    (groups.into_iter().filter_map(size).collect(), budget)
 }
 
 fn describe(

@@ -20,7 +20,7 @@ use wal::{Damage, Owner, RecoveredReplica, Wal};
 use crate::api::share::create_dead_letter_topic;
 use crate::cluster::healing::{failed_reads, refill};
 use crate::cluster::membership::{
-    dead_nodes, draining, growth, members, pace, racks, reassignments, standing_by,
+    dead_nodes, draining, growth, members, overflow, pace, racks, reassignments, standing_by,
 };
 use crate::config::{Options, ReplicationOptions};
 use crate::node::node_requests::{tell_leaders, NodeRequests};
@@ -163,6 +163,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(growth::follow(broker.clone())).detach();
     shard.spawn(draining::follow(broker.clone())).detach();
     shard.spawn(dead_nodes::follow(broker.clone())).detach();
+    shard.spawn(overflow::follow(broker.clone())).detach();
     shard.spawn(reach::follow(broker.clone())).detach();
     shard.spawn(hearsay::follow(broker.clone())).detach();
     shard.spawn(distances::watch(broker.clone())).detach();

@@ -4,12 +4,14 @@
 //! ```text
 //! notice 1  leaders   list of { group u64, term u64, list of in-sync node i32 }: groups that the sender leads
 //! notice 2  health    u8: 1 if the sender's disk is full, so that it refuses records, else 0; its clock in ms u64;
-//!                     the longest record batch that it accepts, in bytes u64; u8: 1 if one of its disks is slow
+//!                     the longest record batch that it accepts, in bytes u64; u8: 1 if one of its disks is slow;
+//!                     their delay class u8 (`slow.rs`); once measured, its room u64 u64 u64 (`room.rs`)
 //! notice 3  hangs     a shard of the sender does not run: groups that rest must see for themselves who leads
 //! notice 4  offline   list of group u64: those of which the sender's replica cannot be used, all of them
 //! notice 5  draining  the sender is about to stop; repeated until it has. Releases up to 0.3.0 ignore it
+//! notice 10 unplaced  see `room.rs`
 //! ```
-//! Numbers are little-endian.
+//! Numbers are little-endian. Older releases send fewer fields, and ignore those that they do not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,6 +21,7 @@ use metadata::{NodeId, META_GROUP};
 use replication::{Handlers, LocalFuture, PeerChange, PeerEvent};
 use wal::{FieldError, Fields, GroupId, ReplicaId, Term};
 
+use crate::shard::disks::room::{self, Room};
 use crate::shard::feature::Responder;
 use crate::shard::leaders::drain::DRAINING;
 use crate::shard::leaders::hearsay::{encode_leaders, read_leaders, Led};
@@ -61,7 +64,8 @@ impl NodeRequests {
             Ok((is_full, wall_ms, batch_max_bytes)) => {
                 let (nodes, shard) = (self.broker.nodes(), self.broker.shard());
                 nodes.note_full(node, is_full);
-                nodes.slow_disks().note(node, fields.u8() == Ok(1));
+                nodes.slow_disks().note(node, fields.u8() == Ok(1), fields.u8().ok());
+                nodes.rooms().note(node, Room::read(&mut fields).ok());
                 nodes.note_clock(shard, node, i64::try_from(wall_ms).unwrap_or(i64::MAX));
                 nodes.batch_limits().note(node, batch_max_bytes);
                 self.broker.limit_batches();
@@ -123,6 +127,7 @@ impl Handlers for NodeRequests {
                 let now = self.broker.shard().now();
                 return self.broker.nodes().departures().note_draining(node, now);
             }
+            room::UNPLACED => return room::note_unplaced(&self.broker, body),
             _ => return,
         }
         match decode_leaders(body) {
@@ -173,6 +178,7 @@ pub(super) async fn tell_leaders(broker: Broker) {
     let Some(membership) = broker.nodes().membership().cloned() else { return };
     let others = || membership.network.peers().into_iter();
     let (mut told, mut told_disks, mut told_offline) = (BTreeMap::new(), [false; 2], false);
+    let mut told_measures = (0, None);
     let (mut digest_at, mut digest_after) = (broker.shard().now(), DIGEST_INTERVAL);
     loop {
         let nodes = broker.nodes();
@@ -192,14 +198,10 @@ pub(super) async fn tell_leaders(broker: Broker) {
             digest_at = now + digest_after;
             digest_after = (2 * digest_after).min(DIGEST_INTERVAL_MAX);
         }
-        if due || disks != told_disks {
-            told_disks = disks;
-            let ([is_full, is_slow], mut body) = (disks, BytesMut::with_capacity(18));
-            body.put_u8(is_full.into());
-            body.put_u64_le(broker.shard().wall_ms().max(0) as u64);
-            body.put_u64_le(broker.own_batch_max_bytes());
-            body.put_u8(is_slow.into());
-            let body = body.freeze();
+        let measures = (nodes.slow_disks().delay_of(nodes.own()), nodes.rooms().of(nodes.own()));
+        if due || disks != told_disks || measures != told_measures {
+            (told_disks, told_measures) = (disks, measures);
+            let body = encode_health(&broker, disks, measures);
             others().for_each(|node| membership.network.notify(node, HEALTH, body.clone()));
         }
         let offline = if due { offline(&broker).await } else { Vec::new() };
@@ -224,6 +226,21 @@ pub(super) async fn tell_leaders(broker: Broker) {
         }
         told = led;
     }
+}
+
+fn encode_health(
+    broker: &Broker,
+    [is_full, is_slow]: [bool; 2],
+    (delay, room): (u8, Option<Room>),
+) -> Bytes {
+    let mut body = BytesMut::with_capacity(43);
+    body.put_u8(is_full.into());
+    body.put_u64_le(broker.shard().wall_ms().max(0) as u64);
+    body.put_u64_le(broker.own_batch_max_bytes());
+    body.put_u8(is_slow.into());
+    body.put_u8(delay);
+    room.into_iter().for_each(|room| room.write(&mut body));
+    body.freeze()
 }
 
 /// The groups of which this node's replicas cannot be used.

@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const BROKER: i8 = 4;
 
 /// Nodes without racks, a delay of 20 seconds, and one record in a partition for each node.
-fn cluster(seed: u64, nodes: usize) -> Cluster {
+pub fn cluster(seed: u64, nodes: usize) -> Cluster {
     let without_rack = |node, nodes| {
         let mut options = options(node, nodes);
         options.settings = Settings::new(NodeId(node as i32));

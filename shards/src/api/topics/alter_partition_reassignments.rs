@@ -80,7 +80,7 @@ pub async fn handle_alter<A: Admin>(
 /// A reassignment names the replicas that clients see, so one to two nodes keeps the partition's spare.
 fn add_spares<A: Admin>(admin: &A, image: &Image, moves: &mut [Result<Asked, Refusal>]) {
     let view = BrokerView::new(admin.settings(), image);
-    let mut placer = Placer::new(image, admin.shards(), |node| admin.is_alive(node));
+    let mut placer = Placer::new(image, admin);
     for (group, nodes) in moves.iter_mut().flatten() {
         let found = image.partition_by_group(*group);
         let Some(found) = found.filter(|it| is_marked(&it.topic.configs)) else { continue };

@@ -55,7 +55,7 @@ fn plan<A: Admin>(
         timeout_ms: request.timeout_ms,
         partitions: asked_partitions(image, &request.topics),
     };
-    let mut placer = Placer::new(image, admin.shards(), |node| admin.is_alive(node));
+    let mut placer = Placer::new(image, admin);
     let view = BrokerView::new(admin.settings(), image);
     let gets_spares = |configs: &Configs| is_marked(configs) && is_wanted(configs, &view);
     whole.plan(

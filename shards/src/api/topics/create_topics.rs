@@ -57,8 +57,7 @@ pub(super) fn plan<A: Admin>(
     let (view, partitions) =
         (BrokerView::new(admin.settings(), image), asked_partitions(&request.topics, &config));
     let whole = Whole { timeout_ms: request.timeout_ms, partitions };
-    let (mut names, mut placer) =
-        (BTreeMap::new(), Placer::new(image, admin.shards(), |node| admin.is_alive(node)));
+    let (mut names, mut placer) = (BTreeMap::new(), Placer::new(image, admin));
     whole.plan(
         &request.topics,
         |topic| &topic.name,
@@ -343,8 +342,7 @@ pub(crate) async fn ensure<A: Admin>(
     let config = BrokerConfig::resolve(admin.settings(), &image);
     let each = usize::try_from(config.num_partitions).unwrap_or_default();
     let excessive = names.len().saturating_mul(each) > PARTITIONS_MAX;
-    let (mut plan, mut placer) =
-        (Plan::new(), Placer::new(&image, admin.shards(), |node| admin.is_alive(node)));
+    let (mut plan, mut placer) = (Plan::new(), Placer::new(&image, admin));
     for name in names {
         let topic = match excessive {
             true => Err(excessive_partitions()),

@@ -6,7 +6,7 @@ use metadata::{Command, LinkStep, MorePartitions, NewTopic, Topic, TopicId};
 
 use super::create_topics;
 use super::replica_assignment::Placer;
-use crate::api::admin::{Admin, SUBMIT_TIMEOUT};
+use crate::api::admin::SUBMIT_TIMEOUT;
 use crate::api::errors::Refusal;
 use crate::api::groups::find_coordinator::ensure_topic;
 use crate::api::items;
@@ -37,8 +37,7 @@ pub async fn create(
 /// Adds partitions to a mirror.
 pub async fn grow(broker: &Broker, topic: &Topic, more: usize) -> Result<(), String> {
     let (image, expected) = (broker.image(), topic.partitions.len() as u32);
-    let added = Placer::new(&image, broker.shards(), |node| broker.is_alive(node))
-        .place(more, topic.replication_factor());
+    let added = Placer::new(&image, broker).place(more, topic.replication_factor());
     let mut plan = added.map(|added| MorePartitions { topic: topic.id, expected, added });
     let command = |topics| Command::CreatePartitions { topics };
     items::submit(broker, [&mut plan].into_iter(), SUBMIT_TIMEOUT, command).await;

@@ -2,7 +2,7 @@
 //!
 //! Leaders are spread evenly over the brokers, counting those of all clients' topics, and then over each broker's
 //! shards, assuming that all have as many as this one. `spread.rs` chooses the followers.
-//! Brokers that are down count only if there are too few others.
+//! Brokers that are down count only if there are too few others, and nearly full ones are avoided likewise.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,9 @@ use net::ErrorCode;
 use rt::ShardId;
 use wal::shard_of;
 
+use crate::api::admin::Admin;
 use crate::api::errors::Refusal;
+use crate::cluster::membership::budget::Budget;
 use crate::cluster::membership::spread::Spread;
 use crate::config::spare_replicas::SHOWN_REPLICAS;
 
@@ -32,16 +34,18 @@ pub(crate) struct Placer<'a> {
 }
 
 impl Placer<'_> {
-    pub fn new(image: &Image, shards: u16, is_alive: impl Fn(NodeId) -> bool) -> Placer<'_> {
+    pub fn new<'a>(image: &'a Image, admin: &impl Admin) -> Placer<'a> {
         let brokers: Vec<NodeId> = image.staying().map(|broker| broker.id).collect();
         let leads_of = |node| image.tally().leads.get(node).copied().unwrap_or_default();
         let leads = brokers.iter().map(leads_of).collect();
-        let by_shard = ShardLeads::of(image, shards);
-        let are_alive = brokers.iter().map(|broker| is_alive(*broker)).collect();
+        let by_shard = ShardLeads::of(image, admin.shards());
+        let are_alive = brokers.iter().map(|broker| admin.is_alive(*broker)).collect();
+        let tight = brokers.iter().copied().filter(|broker| !admin.has_room(*broker));
+        let spread = Spread::of(image, Budget::avoiding(tight));
         let stays = |node| !image.is_leaving(node) && !image.stands_by(node);
         let is_cluster = image.brokers().any(|broker| broker.raft_endpoint().is_some());
         let members = is_cluster.then(|| image.members().filter(|it| stays(it.node)).count());
-        Placer { brokers, are_alive, leads, by_shard, spread: Spread::of(image), members }
+        Placer { brokers, are_alive, leads, by_shard, spread, members }
     }
 
     /// The default number of replicas, or fewer until the cluster has enough nodes.
@@ -64,10 +68,13 @@ impl Placer<'_> {
         let alive = are_alive.iter().filter(|is_alive| **is_alive).count();
         let able: Vec<usize> =
             (0..brokers.len()).filter(|at| are_alive[*at] || alive < wanted).collect();
+        let mut leaders = able.clone();
+        leaders.retain(|at| !spread.budget.is_tight(None, brokers[*at]));
+        let leaders = if leaders.len() < wanted.max(1) { &able } else { &leaders };
         // All leaders first, so that the followers go where the leaders have left room.
         let lead = |_| {
             let rank = |at: &&usize| (leads[**at], by_shard.beside_next(brokers[**at]));
-            let first = *able.iter().min_by_key(rank).expect("there are brokers");
+            let first = *leaders.iter().min_by_key(rank).expect("there are brokers");
             leads[first] += 1;
             by_shard.count(brokers[first]);
             spread.count(&[], brokers[first]);
@@ -77,7 +84,8 @@ impl Placer<'_> {
         let able: Vec<NodeId> = able.into_iter().map(|at| brokers[at]).collect();
         for nodes in &mut assignments {
             while nodes.len() < wanted {
-                nodes.push(spread.choose(nodes, &able).expect("there are enough brokers"));
+                nodes
+                    .push(spread.choose_for_empty(nodes, &able).expect("there are enough brokers"));
             }
             spread.order(nodes);
         }
@@ -94,7 +102,7 @@ impl Placer<'_> {
             Vec::from_iter(brokers.filter(|(_, is_alive)| **is_alive).map(|(node, _)| *node));
         let preferred = Vec::from_iter(preferred.iter().copied().filter(|it| alive.contains(it)));
         let mut choices = [&preferred, &alive, &self.brokers].into_iter();
-        let spare = choices.find_map(|able| self.spread.choose(nodes, able));
+        let spare = choices.find_map(|able| self.spread.choose_for_empty(nodes, able));
         nodes.extend(spare);
         spare.is_some()
     }

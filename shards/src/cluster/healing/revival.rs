@@ -13,7 +13,8 @@ use metadata::{
 };
 use wal::{GroupId, Term};
 
-use crate::cluster::membership::{draining, spread::Spread};
+use crate::cluster::membership::{budget::Budget, draining, spread::Spread};
+use crate::shard::disks::room::Margin;
 use crate::shard::replicas::survey::Survey;
 pub use crate::shard::replicas::survey::{Condition, Report};
 use crate::shard::Broker;
@@ -144,7 +145,9 @@ pub async fn revive(broker: &Broker, stalled: &[Stalled]) -> Result<(), SubmitEr
     for some in stalled.chunks(PARTITIONS_MAX) {
         let image = broker.image();
         image.require_level(HEALING_LEVEL, "the recovery of a partition")?;
-        let (able, mut spread) = (draining::able(broker, &image), Spread::of(&image));
+        let able = draining::able(broker, &image);
+        let tight = able.iter().filter(|node| !broker.nodes().has_room(**node, Margin::Preferred));
+        let mut spread = Spread::of(&image, Budget::avoiding(tight.copied()));
         let revival = |it: &Stalled| {
             let (group, began, keep) = (it.group, it.began, it.kept().map(|report| report.replica));
             let nodes = if keep.is_none() {
@@ -180,7 +183,7 @@ fn new_place(
     let mut nodes: Assignment =
         wanted.iter().map(|it| it.node).filter(|it| able.contains(it)).collect();
     while nodes.len() < wanted.len() {
-        let Some(node) = spread.choose(&nodes, able) else { break };
+        let Some(node) = spread.choose_for_empty(&nodes, able) else { break };
         nodes.push(node);
     }
     nodes

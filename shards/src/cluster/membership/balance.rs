@@ -2,13 +2,16 @@
 //!
 //! A replica moves only from a node with at least two more than its new one, so no move is wasted. Among those that
 //! could, the one is taken that evens out the bytes best, and then the topics. The replicas of clients' topics are
-//! balanced before those of internal ones. No move leaves a partition in fewer racks.
+//! balanced before those of internal ones. No move leaves a partition in fewer racks, exceeds the budget, or nearly
+//! fills a node in order to relieve one that has room.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Assignment, GroupId, Image, NodeId};
+use net::text::counted;
 
+use super::budget::Budget;
 use super::spread::{Racks, Spread};
 
 /// The most replicas of a node that are compared for one move.
@@ -27,6 +30,11 @@ pub(crate) struct Wish {
     /// Partitions with fewer replicas get so many.
     pub replicas: Option<usize>,
 }
+
+/// The replicas that an operator has asked for do not fit.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the nodes have too little free disk space for the new replicas of {}; nothing was changed", counted(*.0, "partition"))]
+pub(crate) struct NoRoom(usize);
 
 /// A partition, with the nodes that it is to be on.
 struct Item {
@@ -53,6 +61,7 @@ struct Plan<'a> {
     items: Vec<Item>,
     loads: BTreeMap<NodeId, Load>,
     racks: Racks<'a>,
+    budget: Budget,
     /// Where the search for candidates goes on.
     cursor: usize,
 }
@@ -64,8 +73,15 @@ pub(crate) fn plan(
     sizes: &BTreeMap<GroupId, u64>,
     able: &[NodeId],
     wish: Wish,
-) -> Vec<(GroupId, Assignment)> {
-    let mut plan = Plan::new(image, items(image, sizes, able, wish), able);
+    budget: Budget,
+) -> Result<Vec<(GroupId, Assignment)>, NoRoom> {
+    let mut spread = Spread::of(image, budget);
+    let items = items(image, sizes, able, wish, &mut spread);
+    let is_short = |item: &&Item| item.can_move && item.nodes.len() < wish.replicas.unwrap_or(0);
+    if let count @ 1.. = items.iter().filter(is_short).count() {
+        return Err(NoRoom(count));
+    }
+    let mut plan = Plan::new(image, items, able, spread.budget);
     let is_empty = |node: &NodeId| wish.replicas.is_none() && plan.loads[node].of_clients == 0;
     let takers: Vec<NodeId> =
         able.iter().copied().filter(|node| wish.all_nodes || is_empty(node)).collect();
@@ -78,12 +94,18 @@ pub(crate) fn plan(
         plan.even_leaders(is_internal, wish.all_nodes);
     }
     let changed = plan.items.into_iter().filter(|item| item.nodes != item.before);
-    changed.map(|item| (item.group, item.nodes)).collect()
+    Ok(changed.map(|item| (item.group, item.nodes)).collect())
 }
 
 /// All partitions, with the replicas and racks that they lack. Those with the same number are neighbours.
-fn items(image: &Image, sizes: &BTreeMap<GroupId, u64>, able: &[NodeId], wish: Wish) -> Vec<Item> {
-    let (mut items, mut spread) = (Vec::new(), Spread::of(image));
+fn items(
+    image: &Image,
+    sizes: &BTreeMap<GroupId, u64>,
+    able: &[NodeId],
+    wish: Wish,
+    spread: &mut Spread<'_>,
+) -> Vec<Item> {
+    let mut items = Vec::new();
     for (place, topic) in image.topics().enumerate() {
         for (number, partition) in topic.partitions.iter().enumerate() {
             let before = partition.wanted_nodes();
@@ -91,11 +113,11 @@ fn items(image: &Image, sizes: &BTreeMap<GroupId, u64>, able: &[NodeId], wish: W
                 (partition.group, before.clone(), sizes.get(&partition.group));
             let can_move = size.is_some() && partition.moving.is_none();
             while can_move && nodes.len() < wish.replicas.unwrap_or(0) {
-                let Some(node) = spread.choose(&nodes, able) else { break };
+                let Some(node) = spread.choose(group, &nodes, able) else { break };
                 nodes.push(node);
             }
             if can_move && wish.all_nodes {
-                spread.widen(&mut nodes, able);
+                spread.widen(group, &mut nodes, able);
             }
             let (bytes, is_internal) = (size.copied().unwrap_or(0), topic.is_internal());
             items.push((
@@ -109,9 +131,9 @@ fn items(image: &Image, sizes: &BTreeMap<GroupId, u64>, able: &[NodeId], wish: W
 }
 
 impl<'a> Plan<'a> {
-    fn new(image: &'a Image, items: Vec<Item>, able: &[NodeId]) -> Plan<'a> {
+    fn new(image: &'a Image, items: Vec<Item>, able: &[NodeId], budget: Budget) -> Plan<'a> {
         let loads = able.iter().map(|node| (*node, Load::default())).collect();
-        let mut plan = Plan { items, loads, racks: Racks::of(image), cursor: 0 };
+        let mut plan = Plan { items, loads, racks: Racks::of(image), budget, cursor: 0 };
         for (at, item) in plan.items.iter().enumerate() {
             for node in &item.nodes {
                 plan.loads.get_mut(node).into_iter().for_each(|load| load.add(at, item));
@@ -165,10 +187,12 @@ impl<'a> Plan<'a> {
     }
 
     fn fits(&self, at: usize, from: NodeId, to: NodeId) -> bool {
-        let Item { nodes, can_move, .. } = &self.items[at];
+        let Item { group, nodes, can_move, .. } = &self.items[at];
         let staying = || nodes.iter().copied().filter(|node| *node != from).collect::<Vec<_>>();
         *can_move
             && !nodes.contains(&to)
+            && self.budget.fits(*group, to)
+            && (!self.budget.is_tight(Some(*group), to) || self.budget.is_tight(None, from))
             && (self.racks.is_empty()
                 || self.racks.beside(to, &staying()) <= self.racks.beside(from, &staying()))
     }
@@ -176,6 +200,7 @@ impl<'a> Plan<'a> {
     fn shift(&mut self, at: usize, from: NodeId, to: NodeId) {
         let item = &mut self.items[at];
         item.nodes.iter_mut().filter(|node| **node == from).for_each(|node| *node = to);
+        self.budget.take(item.group, to);
         self.loads.entry(from).or_default().remove(at, item);
         self.loads.entry(to).or_default().add(at, item);
         self.cursor = at + 1;
@@ -252,6 +277,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::shard::disks::room::Room;
 
     const ALL: Wish = Wish { all_nodes: true, replicas: None };
 
@@ -261,6 +287,16 @@ mod tests {
         partitions: &[(Vec<i32>, u64)],
         wish: Wish,
     ) -> (Vec<Vec<i32>>, usize) {
+        planned_within(racks, partitions, wish, &[]).unwrap()
+    }
+
+    /// The same if some nodes are empty, and have only so many MiB.
+    fn planned_within(
+        racks: &[&str],
+        partitions: &[(Vec<i32>, u64)],
+        wish: Wish,
+        spare: &[(i32, u64)],
+    ) -> Result<(Vec<Vec<i32>>, usize), NoRoom> {
         let mut state = State::new();
         let able: Vec<NodeId> = (1..=racks.len() as i32).map(NodeId).collect();
         for (node, rack) in able.iter().copied().zip(racks) {
@@ -281,18 +317,21 @@ mod tests {
             configs: vec![],
         };
         state.apply(Command::CreateTopics { topics: vec![topic] }, 0).unwrap();
-        let sizes = (1..)
+        let sizes: BTreeMap<_, _> = (1..)
             .map(GroupId)
             .zip(partitions.iter().map(|(_, mebibytes)| mebibytes << 20))
             .collect();
         let (mut after, mut copied): (Vec<Vec<i32>>, _) =
             (partitions.iter().map(|it| it.0.clone()).collect(), 0);
-        for (group, nodes) in plan(&state.image(), &sizes, &able, wish) {
+        let room = |bytes| Room { spare_bytes: bytes, least_spare_bytes: bytes, held_bytes: 0 };
+        let rooms = spare.iter().map(|(node, mebibytes)| (NodeId(*node), room(mebibytes << 20)));
+        let budget = Budget { rooms: rooms.collect(), sizes: sizes.clone() };
+        for (group, nodes) in plan(&state.image(), &sizes, &able, wish, budget)? {
             let old = &mut after[group.0 as usize - 1];
             copied += nodes.iter().filter(|node| !old.contains(&node.0)).count();
             *old = nodes.iter().map(|node| node.0).collect();
         }
-        (after, copied)
+        Ok((after, copied))
     }
 
     fn on_three(partitions: i32) -> Vec<(Vec<i32>, u64)> {
@@ -332,6 +371,17 @@ mod tests {
         );
         let (after, _) = planned(&["a", "a", "b", "c"], &on_three(1), ALL);
         assert_eq!(after, [[1, 4, 3]]);
+    }
+
+    #[test]
+    fn a_small_disk_gets_only_what_fits() {
+        let copied = |partitions: &[_], wish, spare| {
+            planned_within(&[""; 4], partitions, wish, &[(4, spare)]).map(|it| it.1)
+        };
+        assert_eq!(copied(&on_three(12), ALL, 56), Ok(4), "a fifth would nearly fill it");
+        let four = Wish { all_nodes: false, replicas: Some(4) };
+        assert_eq!(copied(&on_three(6), four, 67), Ok(6));
+        assert_eq!(copied(&on_three(6), four, 65), Err(NoRoom(1)));
     }
 
     #[test]

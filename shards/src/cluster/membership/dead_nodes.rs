@@ -3,13 +3,15 @@
 //! The controller only starts ordinary reassignments (`reassignments.rs`), which remove a replica
 //! after its successor has caught up. The node stays a member, and `members.rs` replaces its vote
 //! on the metadata. Every node measures the absence itself, so a new controller keeps counting,
-//! and one that has restarted counts from its start. [`follow`] runs on shard 0.
+//! and one that has restarted counts from its start. Only replicas that fit are moved (`budget.rs`).
+//! [`follow`] runs on shard 0.
 
 use std::time::Duration;
 
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use net::text::counted;
 
+use super::budget::{self, Budget};
 use super::draining::{able, partitions_on};
 use super::spread::{Racks, Spread};
 use crate::config::dead_nodes::delay;
@@ -34,6 +36,8 @@ pub(crate) enum Obstacle {
     NoMajority(usize),
     #[error("there is no free node in a suitable rack for {}", counted(*.0, "partition"))]
     NoTarget(usize),
+    #[error("the other nodes have too little free disk space")]
+    NoRoom,
 }
 
 /// The nodes as this one sees them.
@@ -63,8 +67,9 @@ pub(crate) async fn follow(broker: Broker) {
             outage_at = Some(now);
             continue;
         }
-        let absence = broker.nodes().silent_for(node, now).min(now.saturating_since(cut_off_at));
-        let has_settled = outage_at.is_none_or(|at| now >= at + delay.min(AFTER_OUTAGE));
+        let since = |at| now.saturating_since(at);
+        let absence = broker.nodes().silent_for(node, now).min(since(cut_off_at));
+        let has_settled = outage_at.is_none_or(|at| since(at) >= delay.min(AFTER_OUTAGE));
         if absence >= delay && has_settled && has_majority && super::decides(&broker) {
             reassign(&broker, node).await;
         }
@@ -90,21 +95,25 @@ fn obstacle(broker: &Broker, image: &Image, node: NodeId) -> Option<Obstacle> {
         return None;
     }
     let view = View::of(broker, image, broker.nodes().unreachable(image).0)?;
-    view.outage(node).or_else(|| view.stuck(node))
+    let no_room = broker.nodes().rooms().unplaced(node, broker.shard().now());
+    view.outage(node).or(no_room.map(|_| Obstacle::NoRoom)).or_else(|| view.stuck(node))
 }
 
 async fn reassign(broker: &Broker, node: NodeId) {
-    let plan = || {
+    let plan = |budget| {
         let image = broker.image();
-        let view = View::of(broker, &image, broker.nodes().unreachable(&image).0)?;
-        let is_due = view.down.contains(&node) && view.outage(node).is_none();
-        Some(view.plan(node)).filter(|moves| is_due && !moves.is_empty())
+        let view = View::of(broker, &image, broker.nodes().unreachable(&image).0);
+        let due = view.filter(|view| view.down.contains(&node) && view.outage(node).is_none());
+        due.map(|view| view.plan(node, budget)).unwrap_or_default()
     };
-    if plan().is_none() || !is_unreachable_for_all(broker, node).await {
+    if !budget::is_due(broker, node, plan) || !is_unreachable_for_all(broker, node).await {
         return;
     }
     // The node may have returned meanwhile, or an operator may have reassigned partitions.
-    let Some(partitions) = plan().filter(|_| super::decides(broker)) else { return };
+    let partitions = budget::plan_off(broker, node, plan).await;
+    if partitions.is_empty() || !super::decides(broker) {
+        return;
+    }
     let count = counted(partitions.len(), "replica");
     match submission::reassign(broker, partitions).await {
         Ok(_) => tracing::warn!(
@@ -176,13 +185,14 @@ impl<'a> View<'a> {
     }
 
     /// The next reassignments that take replicas off `node`.
-    fn plan(&self, node: NodeId) -> Vec<(GroupId, Assignment)> {
-        let mut spread = Spread::of(self.image);
+    fn plan(&self, node: NodeId, budget: Budget) -> Vec<(GroupId, Assignment)> {
+        let mut spread = Spread::of(self.image, budget);
         let replace = |partition: &Partition| {
             let mut nodes = partition.wanted_nodes();
             nodes.retain(|other| *other != node);
+            let targets: Vec<NodeId> = self.targets(partition, node).collect();
             // It comes last, so that the partition keeps its leader.
-            nodes.push(spread.choose(&nodes, &self.targets(partition, node).collect::<Vec<_>>())?);
+            nodes.push(spread.choose(partition.group, &nodes, &targets)?);
             Some((partition.group, nodes))
         };
         let partitions = partitions_on(self.image, node).filter(|it| self.needs_move(it, node));
@@ -250,8 +260,10 @@ mod tests {
         let (image, down) = (state.image(), nodes(down));
         let able = image.brokers().map(|it| it.id).filter(|it| !down.contains(it)).collect();
         let (node, view) = (down[0], View { image: &image, racks: Racks::of(&image), down, able });
-        view.outage(node)
-            .map_or_else(|| Ok(view.plan(node).into_iter().map(|it| it.1).collect()), Err)
+        view.outage(node).map_or_else(
+            || Ok(view.plan(node, Budget::default()).into_iter().map(|it| it.1).collect()),
+            Err,
+        )
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use metadata::{Assignment, Command, DrainStep, GroupId, Image, NodeId, Partition, META_GROUP};
 use raft::eraftpb::ConfState;
 
+use super::budget::{self, Budget};
 use super::spread::Spread;
 use crate::shard::controller::submission;
 pub use crate::shard::replicas::proof::partitions_on;
@@ -54,8 +55,16 @@ async fn drain(broker: &Broker, node: NodeId) {
     let outcome = if is_empty {
         broker.submit(Command::Drain { node, step: DrainStep::Finish }).await
     } else {
-        let mut partitions = replacements(&image, node, &able(broker, &image));
-        partitions.retain(|(group, _)| !needs_dead_node(broker, &image, *group, node));
+        let plan = |budget| {
+            let image = broker.image();
+            let may_move =
+                |group| image.is_leaving(node) && !needs_dead_node(broker, &image, group, node);
+            replacements(&image, node, &able(broker, &image), budget, &may_move)
+        };
+        if !budget::is_due(broker, node, plan) {
+            return;
+        }
+        let partitions = budget::plan_off(broker, node, plan).await;
         if partitions.is_empty() {
             return;
         }
@@ -86,18 +95,25 @@ pub fn able(broker: &Broker, image: &Image) -> Vec<NodeId> {
 }
 
 /// The partitions that are to leave `node` and do not yet, each with all the nodes that it is to be on.
-fn replacements(image: &Image, node: NodeId, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
-    let mut spread = Spread::of(image);
+fn replacements(
+    image: &Image,
+    node: NodeId,
+    able: &[NodeId],
+    budget: Budget,
+    may_move: &dyn Fn(GroupId) -> bool,
+) -> Vec<(GroupId, Assignment)> {
+    let mut spread = Spread::of(image, budget);
     let replace = |partition: &Partition| {
         let nodes = partition.wanted_nodes();
         let place = nodes.iter().position(|it| *it == node)?;
         let staying: Assignment = nodes.iter().copied().filter(|it| *it != node).collect();
-        let new = spread.choose(&staying, able)?;
+        let new = spread.choose(partition.group, &staying, able)?;
         let mut to = nodes;
         to[place] = new;
         Some((partition.group, to))
     };
-    partitions_on(image, node).filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
+    let movable = partitions_on(image, node).filter(|it| may_move(it.group));
+    movable.filter_map(replace).take(super::MOVED_PARTITIONS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -133,7 +149,7 @@ mod tests {
         let mut state = state(&[&[1, 2, 3], &[3, 1, 2], &[2, 3], &[5, 4]]);
         state.apply(Command::Drain { node: NodeId(1), step: DrainStep::Begin }, 0).unwrap();
         let moves = |image: &Image, able: &[i32]| -> Vec<Vec<NodeId>> {
-            let moves = replacements(image, NodeId(1), &nodes(able));
+            let moves = replacements(image, NodeId(1), &nodes(able), Budget::default(), &|_| true);
             moves.into_iter().map(|(_, to)| to).collect()
         };
         let image = state.image();
@@ -142,7 +158,8 @@ mod tests {
         assert_eq!(moves(&image, &[2, 3, 5]), [nodes(&[5, 2, 3]), nodes(&[3, 5, 2])]);
         assert!(moves(&image, &[2, 3]).is_empty());
         // What is under way is not begun again.
-        let partitions = replacements(&image, NodeId(1), &nodes(&[4]));
+        let partitions =
+            replacements(&image, NodeId(1), &nodes(&[4]), Budget::default(), &|_| true);
         state.apply(Command::MoveReplicas { partitions }, 0).unwrap();
         assert!(moves(&state.image(), &[2, 3, 4, 5]).is_empty());
     }

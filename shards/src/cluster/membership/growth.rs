@@ -10,6 +10,7 @@ use std::time::Duration;
 use coordinators::consumer_groups::OFFSETS_TOPIC;
 use metadata::{Assignment, GroupId, Image, NodeId, Topic};
 
+use super::budget::Budget;
 use super::spread::Spread;
 use crate::config::spare_replicas::{self, is_marked, marking, SHOWN_REPLICAS};
 use crate::config::BrokerView;
@@ -32,7 +33,6 @@ async fn grow(broker: &Broker) {
     if !super::decides(broker) {
         return;
     }
-    let image = broker.image();
     let used = Vec::from_iter(
         broker.state_topics().iter().filter(|it| it.setting.is_some()).map(|it| it.name),
     );
@@ -40,7 +40,7 @@ async fn grow(broker: &Broker) {
         let name = if used.contains(&name) { OFFSETS_TOPIC } else { name };
         broker.config().internal_topic(name).map_or(0, |(_, replicas)| replicas as usize)
     };
-    let is_alive = |node| broker.nodes().is_alive(node);
+    let image = broker.image();
     let view = BrokerView::new(&broker.options().settings, &image);
     let lacks_spares = |topic: &Topic| {
         spare_replicas::is_wanted(&topic.configs, &view)
@@ -60,7 +60,15 @@ async fn grow(broker: &Broker) {
         true => SHOWN_REPLICAS + 1,
         false => replicas(&topic.name),
     };
-    let partitions = due(&image, &wanted, &is_alive);
+    let plan = |budget| {
+        let image = broker.image();
+        due(&image, &wanted, &super::draining::able(broker, &image), budget)
+    };
+    let groups: Vec<GroupId> = plan(Budget::default()).into_iter().map(|it| it.0).collect();
+    if groups.is_empty() {
+        return;
+    }
+    let partitions = plan(Budget::measure(broker, groups).await);
     if partitions.is_empty() {
         return;
     }
@@ -71,12 +79,13 @@ async fn grow(broker: &Broker) {
     }
 }
 
-/// The partitions with fewer than `replicas`, although more live nodes could have one,
+/// The partitions with fewer than `replicas`, although more of `able` could have one,
 /// with all the nodes that they are to be on. Their leaders are spread over these.
 fn due(
     image: &Image,
     replicas: &dyn Fn(&Topic) -> usize,
-    is_alive: &dyn Fn(NodeId) -> bool,
+    able: &[NodeId],
+    mut budget: Budget,
 ) -> Vec<(GroupId, Assignment)> {
     if image.leaving().len() > 0 {
         // Its replicas move first.
@@ -88,7 +97,6 @@ fn due(
     let partitions = topics.flat_map(|(topic, replicas)| {
         topic.partitions.iter().enumerate().map(move |it| (it, replicas, is_marked(&topic.configs)))
     });
-    let able: Vec<NodeId> = nodes.iter().copied().filter(|node| is_alive(*node)).collect();
     let mut spread = None;
     let grown = partitions.filter_map(|((number, partition), replicas, has_spares)| {
         let mut all: Assignment = partition.replicas.iter().map(|replica| replica.node).collect();
@@ -96,12 +104,14 @@ fn due(
         let grown = replicas.min(all.len() + free);
         // With two replicas, the failure of either stops writes: one alone is better until there are three.
         let is_better = grown > all.len() && (grown == replicas || grown > 2);
-        if partition.moving.is_some() || !is_better {
+        // A reassignment that waits for a lost node would stand in the way of the partition's recovery.
+        let can_move = partition.moving.is_none() && all.iter().all(|node| able.contains(node));
+        if !can_move || !is_better {
             return None;
         }
-        let spread = spread.get_or_insert_with(|| Spread::of(image));
+        let spread = spread.get_or_insert_with(|| Spread::of(image, std::mem::take(&mut budget)));
         while all.len() < grown {
-            all.push(spread.choose(&all, &able)?);
+            all.push(spread.choose(partition.group, &all, able)?);
         }
         if !has_spares {
             let first = nodes[number % nodes.len()];
@@ -109,5 +119,5 @@ fn due(
         }
         Some((partition.group, all))
     });
-    grown.collect()
+    grown.take(super::MOVED_PARTITIONS_MAX).collect()
 }

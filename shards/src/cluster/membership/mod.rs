@@ -1,10 +1,12 @@
 //! Changes of membership: nodes join and leave `__meta`, and replicas move between nodes.
 
 pub(crate) mod balance;
+pub(crate) mod budget;
 pub(crate) mod dead_nodes;
 pub mod draining;
 pub(crate) mod growth;
 pub(crate) mod members;
+pub(crate) mod overflow;
 pub(crate) mod pace;
 pub(crate) mod racks;
 pub(crate) mod reassignments;

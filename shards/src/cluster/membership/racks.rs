@@ -9,6 +9,7 @@ use std::time::Duration;
 use metadata::{Assignment, GroupId, Image, NodeId, Partition};
 use rt::Instant;
 
+use super::budget::Budget;
 use super::draining::able;
 use super::spread::{Racks, Spread};
 use crate::shard::controller::submission;
@@ -44,8 +45,14 @@ pub(crate) async fn follow(broker: Broker) {
         if !super::decides(&broker) {
             continue;
         }
-        let up_for = up_since.iter().map(|(node, since)| (*node, now.saturating_since(*since)));
-        let partitions = repairs(&image, &settled(&image, &up_for.collect()));
+        let up_for = up_since.iter().map(|(node, at)| (*node, now.saturating_since(*at)));
+        let settled = settled(&image, &up_for.collect());
+        if repairs(&image, &settled, Budget::default()).is_empty() {
+            continue;
+        }
+        let budget = Budget::measure(&broker, concentrated(&image).map(|it| it.group).collect());
+        let budget = budget.await;
+        let partitions = repairs(&broker.image(), &settled, budget);
         let count = partitions.len();
         if count > 0 && submission::reassign(&broker, partitions).await.is_ok() {
             tracing::info!("{count} partitions get replicas in racks that have too few of them");
@@ -61,12 +68,12 @@ fn settled(image: &Image, up_for: &BTreeMap<NodeId, Duration>) -> Vec<NodeId> {
     nodes.filter(|node| up_for[node] >= wait_of(*node)).collect()
 }
 
-fn repairs(image: &Image, able: &[NodeId]) -> Vec<(GroupId, Assignment)> {
+fn repairs(image: &Image, able: &[NodeId], mut budget: Budget) -> Vec<(GroupId, Assignment)> {
     let mut spread = None;
     let repair = |partition: &Partition| {
         let mut nodes = partition.wanted_nodes();
-        let spread = spread.get_or_insert_with(|| Spread::of(image));
-        spread.widen(&mut nodes, able).then_some((partition.group, nodes))
+        let spread = spread.get_or_insert_with(|| Spread::of(image, std::mem::take(&mut budget)));
+        spread.widen(partition.group, &mut nodes, able).then_some((partition.group, nodes))
     };
     let resting = concentrated(image).filter(|partition| partition.moving.is_none());
     resting.filter_map(repair).take(super::MOVED_PARTITIONS_MAX).collect()

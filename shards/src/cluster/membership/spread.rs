@@ -1,14 +1,16 @@
 //! Chooses the node for another replica of a partition. New partitions, removals of nodes, the repair of racks
 //! and topics that grow all ask here. Pure; any shard.
 //!
-//! In this order, the choice prefers: a rack with few replicas of the partition, a node with few replicas, a node
-//! that follows this leader in few partitions, and the next higher id. So the work of a node that fails is shared by
-//! all others. A node without a rack counts as a rack of its own.
+//! In this order, the choice prefers: a rack with few replicas of the partition, a node that is not nearly full, a node
+//! with few replicas, a node that follows this leader in few partitions, and the next higher id. So the work of a node
+//! that fails is shared by all others. A node without a rack counts as a rack of its own. A copy must fit the budget.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use metadata::{Image, NodeId, Tally};
+use metadata::{GroupId, Image, NodeId, Tally};
+
+use super::budget::Budget;
 
 /// The racks of the nodes that have one.
 #[derive(Default)]
@@ -44,6 +46,7 @@ impl<'a> Racks<'a> {
 #[derive(Default)]
 pub(crate) struct Spread<'a> {
     racks: Racks<'a>,
+    pub budget: Budget,
     replicas: BTreeMap<NodeId, usize>,
     /// In how many partitions of a leader a node has a replica.
     follows: BTreeMap<(NodeId, NodeId), usize>,
@@ -52,14 +55,31 @@ pub(crate) struct Spread<'a> {
 }
 
 impl<'a> Spread<'a> {
-    pub fn of(image: &'a Image) -> Spread<'a> {
+    pub fn of(image: &'a Image, budget: Budget) -> Spread<'a> {
         let Tally { wanted, follows, inherits, .. } = image.tally();
         let (replicas, follows, inherits) = (wanted.clone(), follows.clone(), inherits.clone());
-        Spread { racks: Racks::of(image), replicas, follows, inherits }
+        Spread { racks: Racks::of(image), budget, replicas, follows, inherits }
     }
 
-    /// One of `able` for a partition that is on `nodes`, its leader first. None if all of them have it.
-    pub fn choose(&mut self, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
+    /// One of `able` for an empty partition that is on `nodes`, its leader first. None if all of them have it.
+    pub fn choose_for_empty(&mut self, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
+        self.best(None, nodes, able)
+    }
+
+    /// The same for a copy of an existing partition. None also if it fits on none of them.
+    pub fn choose(&mut self, group: GroupId, nodes: &[NodeId], able: &[NodeId]) -> Option<NodeId> {
+        let fitting = able.iter().copied().filter(|node| self.budget.fits(group, *node));
+        let chosen = self.best(Some(group), nodes, &fitting.collect::<Vec<_>>())?;
+        self.budget.take(group, chosen);
+        Some(chosen)
+    }
+
+    fn best(
+        &mut self,
+        group: Option<GroupId>,
+        nodes: &[NodeId],
+        able: &[NodeId],
+    ) -> Option<NodeId> {
         let leader = nodes.first().copied();
         let rank = |node: &NodeId| {
             let in_rack = self.racks.beside(*node, nodes);
@@ -67,6 +87,7 @@ impl<'a> Spread<'a> {
             let replicas = self.replicas.get(node);
             (
                 in_rack,
+                self.budget.is_tight(group, *node),
                 replicas.copied().unwrap_or(0),
                 follows.copied().unwrap_or(0),
                 Some(*node) < leader,
@@ -80,7 +101,7 @@ impl<'a> Spread<'a> {
 
     /// Moves replicas that share their rack to nodes of `able` in racks that have none, or at least two fewer if their rack
     /// has a majority. Returns whether any has moved.
-    pub fn widen(&mut self, nodes: &mut [NodeId], able: &[NodeId]) -> bool {
+    pub fn widen(&mut self, group: GroupId, nodes: &mut [NodeId], able: &[NodeId]) -> bool {
         let before = nodes.to_vec();
         // The first replica stays, so that leaders remain balanced. Full nodes give theirs away first.
         let mut places: Vec<usize> = (1..nodes.len()).collect();
@@ -96,7 +117,7 @@ impl<'a> Spread<'a> {
                 .copied()
                 .filter(|it| self.racks.beside(*it, nodes) <= others_max)
                 .collect();
-            if let Some(new) = self.choose(nodes, &free) {
+            if let Some(new) = self.choose(group, nodes, &free) {
                 self.replicas.entry(nodes[at]).and_modify(|count| *count -= 1);
                 nodes[at] = new;
             }
@@ -140,7 +161,7 @@ mod tests {
         let place = |leader: NodeId| {
             let mut nodes = vec![leader];
             while nodes.len() < 3 {
-                nodes.push(spread.choose(&nodes, &all).unwrap());
+                nodes.push(spread.choose_for_empty(&nodes, &all).unwrap());
             }
             spread.order(&mut nodes);
             nodes
@@ -169,8 +190,11 @@ mod tests {
         let racks = all.iter().map(|node| (*node, ["a", "b", "c"][node.0 as usize / 3]));
         let mut spread = Spread { racks: Racks(racks.collect()), ..Spread::default() };
         let mut nodes = [0, 1, 2, 3, 6].map(NodeId);
-        assert!(spread.racks.has_majority(&nodes) && spread.widen(&mut nodes, &all));
-        assert!(!spread.racks.has_majority(&nodes) && !spread.widen(&mut nodes, &all), "{nodes:?}");
+        assert!(spread.racks.has_majority(&nodes) && spread.widen(GroupId(1), &mut nodes, &all));
+        assert!(
+            !spread.racks.has_majority(&nodes) && !spread.widen(GroupId(1), &mut nodes, &all),
+            "{nodes:?}"
+        );
     }
 
     #[test]

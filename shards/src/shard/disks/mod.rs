@@ -3,5 +3,6 @@
 pub(crate) mod log_starts;
 pub(crate) mod moves;
 pub(crate) mod returned;
+pub(crate) mod room;
 pub(crate) mod slow;
 pub(crate) mod space;

@@ -2,6 +2,9 @@
 //!
 //! A node with such a disk transfers its leaderships to healthy nodes, and gets none back until the disk has
 //! recovered. It stays a follower. Nothing is written for the detection, so an idle disk is judged at its next use.
+//!
+//! Load can saturate equal disks together, and then no node is a better leader. So nodes also compare their *delay
+//! class*: 0 if operations are on time, else 1 + log2 of the samples for which one was pending lately.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,19 +28,28 @@ const LATE_SAMPLES: u64 = 5;
 const SLOW_SCORE: u32 = 40;
 /// A slow disk has recovered after this many consecutive samples that are not late.
 const RECOVERY_SAMPLES: u32 = 100;
+/// From this score on a disk has a delay class, so that it is known when an equal disk is declared slow.
+const DELAYED_SCORE: u32 = SLOW_SCORE / 4;
+/// The delay class covers the current period of this many samples, and the previous one.
+const PERIOD_SAMPLES: u32 = 15;
+/// A disk is much slower than another if its class is higher by this: its delays are over four times as long.
+const MUCH_SLOWER_CLASSES: u8 = 3;
+/// Operations of this class have been pending for more than three seconds.
+const HANGING_CLASS: u8 = 6;
 
 /// The slow disks of the cluster, as one shard knows them.
 #[derive(Default)]
 pub(crate) struct SlowDisks {
-    /// The data directory that each shard of this node has found slow.
-    own: RefCell<BTreeMap<ShardId, String>>,
+    /// The data directory that each shard of this node has found slow, and the shard's delay class.
+    own: RefCell<BTreeMap<ShardId, (Option<String>, u8)>>,
     nodes: RefCell<BTreeSet<NodeId>>,
+    delays: RefCell<BTreeMap<NodeId, u8>>,
 }
 
 impl SlowDisks {
     /// A data directory of this node whose disk is slow.
     pub fn own(&self) -> Option<String> {
-        self.own.borrow().values().next().cloned()
+        self.own.borrow().values().find_map(|(directory, _)| directory.clone())
     }
 
     /// Whether a node, which may be this one, has a slow disk.
@@ -45,20 +57,44 @@ impl SlowDisks {
         self.nodes.borrow().contains(&node)
     }
 
-    pub fn note(&self, node: NodeId, is_slow: bool) {
+    pub fn delay_of(&self, node: NodeId) -> u8 {
+        self.delays.borrow().get(&node).copied().unwrap_or(0)
+    }
+
+    /// Whether a slow node is much slower than most of the other replicas. Otherwise commits wait for a disk like its
+    /// own, whichever replica leads.
+    pub fn stands_out(&self, node: NodeId, others: impl Iterator<Item = NodeId>) -> bool {
+        let delay = self.delay_of(node);
+        let is_faster =
+            |other: u8| other == 0 || other.saturating_add(MUCH_SLOWER_CLASSES) <= delay;
+        let lead: i32 = others.map(|it| if is_faster(self.delay_of(it)) { 1 } else { -1 }).sum();
+        self.includes(node) && lead > 0
+    }
+
+    /// Whether a node's disk hangs, so that even the slow disk of another is better.
+    pub fn hangs_unlike(&self, node: NodeId, other: NodeId) -> bool {
+        let much_slower = self.delay_of(other).saturating_add(MUCH_SLOWER_CLASSES);
+        self.delay_of(node) >= much_slower.max(HANGING_CLASS)
+    }
+
+    /// Whether a node's disk is delayed, and that of another is not clearly worse.
+    pub fn is_no_better(&self, node: NodeId, other: NodeId) -> bool {
+        self.delay_of(node) >= self.delay_of(other).saturating_sub(1).max(1)
+    }
+
+    /// Older releases report no delay class, so their slow disks may hang.
+    pub fn note(&self, node: NodeId, is_slow: bool, delay: Option<u8>) {
+        self.delays.borrow_mut().insert(node, delay.unwrap_or(if is_slow { u8::MAX } else { 0 }));
         match is_slow {
             true => self.nodes.borrow_mut().insert(node),
             false => self.nodes.borrow_mut().remove(&node),
         };
     }
 
-    fn note_own(&self, node: NodeId, shard: ShardId, directory: Option<String>) {
-        let mut own = self.own.borrow_mut();
-        match directory {
-            Some(directory) => own.insert(shard, directory),
-            None => own.remove(&shard),
-        };
-        self.note(node, !own.is_empty());
+    fn note_own(&self, node: NodeId, shard: ShardId, found: (Option<String>, u8)) {
+        self.own.borrow_mut().insert(shard, found);
+        let delay = self.own.borrow().values().map(|(_, delay)| *delay).max();
+        self.note(node, self.own().is_some(), delay);
     }
 }
 
@@ -80,19 +116,46 @@ impl Verdict {
     }
 }
 
+/// The longest delays of the previous and the current period, in samples.
+#[derive(Default)]
+struct Delays {
+    longest: [u64; 2],
+    samples: u32,
+}
+
+impl Delays {
+    /// Takes for how many samples the oldest late operation has been pending, and returns the delay class.
+    fn count(&mut self, pending_samples: u64) -> u8 {
+        self.samples = (self.samples + 1) % PERIOD_SAMPLES;
+        if self.samples == 0 {
+            self.longest = [self.longest[1], 0];
+        }
+        self.longest[1] = self.longest[1].max(pending_samples);
+        self.longest[0].max(self.longest[1]).checked_ilog2().map_or(0, |log| log as u8 + 1)
+    }
+}
+
 /// Runs for as long as the shard lives.
 pub(crate) async fn watch(broker: Broker) {
     let (shard, mut verdict) = (broker.shard(), Verdict::default());
+    let (mut delays, mut directory, mut delay) = (Delays::default(), None, 0);
     loop {
         if verdict.score == 0 {
+            delays = Delays::default();
             shard.pending_io().activity().await;
         }
         shard.sleep(SAMPLE_INTERVAL).await;
         let late_samples = if producers_wait(&broker) { LATE_SAMPLES_URGENT } else { LATE_SAMPLES };
         let late = shard.pending_io().sample().filter(|(_, samples)| *samples >= late_samples);
         let late = late.filter(|_| !shard.broken(Mutation::IgnoreSlowDisk));
-        if verdict.count(late.is_some()) {
-            announce(&broker, late.map(|(path, _)| directory_of(&broker, &path))).await;
+        let class = delays.count(late.as_ref().map_or(0, |(_, samples)| *samples));
+        let has_changed = verdict.count(late.is_some());
+        if has_changed {
+            directory = late.map(|(path, _)| directory_of(&broker, &path));
+        }
+        let class = if verdict.score >= DELAYED_SCORE { class } else { 0 };
+        if std::mem::replace(&mut delay, class) != class || has_changed {
+            announce(&broker, (directory.clone(), delay)).await;
         }
     }
 }
@@ -110,18 +173,18 @@ fn directory_of(broker: &Broker, file: &Path) -> String {
     absolute(directories.max_by_key(|it| it.as_os_str().len()).unwrap_or(file))
 }
 
-async fn announce(broker: &Broker, directory: Option<String>) {
+async fn announce(broker: &Broker, found: (Option<String>, u8)) {
     let (shard, disks) = (broker.shard().id(), broker.nodes().slow_disks());
     let before = disks.own();
     let note = move |broker: Broker| {
-        broker.nodes().slow_disks().note_own(broker.node_id(), shard, directory.clone());
+        broker.nodes().slow_disks().note_own(broker.node_id(), shard, found.clone());
         std::future::ready(())
     };
     broker.call_all(note).await;
     match (before, disks.own()) {
         (None, Some(directory)) => tracing::error!(
-            "the disk of {directory} is slow or does not respond: other nodes lead this node's partitions where \
-             they can; check the disk with `iostat -x 1` and `dmesg`"
+            "the disk of {directory} is slow or does not respond: other nodes lead this node's partitions if \
+             their disks are faster; check the disk with `iostat -x 1` and `dmesg`"
         ),
         (Some(directory), None) => tracing::info!("the disk of {directory} responds in time again"),
         _ => {}
@@ -136,6 +199,20 @@ mod tests {
     fn changes(is_late: impl Fn(u32) -> bool) -> Vec<u32> {
         let mut verdict = Verdict::default();
         (1..1_000).filter(|sample| verdict.count(is_late(*sample))).collect()
+    }
+
+    #[test]
+    fn only_a_disk_that_is_much_slower_than_most_stands_out() {
+        let stands_out = |own: u8, others: &[u8]| {
+            let disks = SlowDisks::default();
+            for (node, delay) in (0..).map(NodeId).zip([own].iter().chain(others)) {
+                disks.note(node, node.0 == 0, Some(*delay));
+            }
+            disks.stands_out(NodeId(0), (1..=others.len() as i32).map(NodeId))
+        };
+        assert!(stands_out(1, &[0, 0]) && stands_out(3, &[0]) && stands_out(3, &[0, 0, 0, 3]));
+        assert!(!stands_out(3, &[0, 2]) && !stands_out(5, &[3, 3]) && !stands_out(3, &[]));
+        assert!(stands_out(6, &[3, 3]), "it hangs, and the others are busy");
     }
 
     #[test]

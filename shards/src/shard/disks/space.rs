@@ -7,15 +7,20 @@
 use std::time::Duration;
 
 use raft::AcceptsRecords;
-use rt::Mutation;
+use rt::{Instant, Mutation};
 use wal::{GroupId, ReplicaId};
 
+use super::room::Room;
 use crate::shard::{disk_failure, Broker};
 
 /// The next check comes before a disk that writes at this rate could reach the reserve, within these limits.
 const FAST_DISK_BYTES_PER_SECOND: f64 = 2e9;
 const CHECK_MIN: Duration = Duration::from_millis(50);
 const CHECK_MAX: Duration = Duration::from_secs(1);
+/// The other nodes are told when a figure of this node's room has changed by more than this part.
+const ROOM_STEP_DIVISOR: u64 = 32;
+/// The replicas are summed up when the free space has changed that much, and at this interval.
+const SUM_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Space {
@@ -29,9 +34,10 @@ enum Space {
 /// Runs on shard 0 for as long as it lives.
 pub(crate) async fn watch(broker: Broker) {
     let (reserve, mut known) = (broker.options().disk_reserve_bytes, Space::Enough);
+    let mut sum_at = broker.shard().now();
     loop {
-        let available = match broker.space().await {
-            Ok(space) => space.available_bytes,
+        let by_directory = match available_bytes(&broker).await {
+            Ok(all) => all,
             Err(error) => {
                 disk_failure::stop_if_further_directory_is_gone(
                     &broker.options().more_data_dirs,
@@ -42,6 +48,7 @@ pub(crate) async fn watch(broker: Broker) {
                 continue;
             }
         };
+        let available = by_directory.iter().copied().min().unwrap_or(0);
         let space = match available {
             _ if available < reserve / 2 => Space::BelowHalfOfReserve,
             _ if available < reserve || cannot_flush(&broker).await => Space::BelowReserve,
@@ -51,10 +58,55 @@ pub(crate) async fn watch(broker: Broker) {
             log_change(&broker, space, available);
             broker.call_all(move |broker| async move { apply(&broker, space) }).await;
         }
+        if broker.nodes().network().is_some() {
+            let spare = by_directory.iter().map(|bytes| bytes.saturating_sub(reserve)).sum();
+            note_room(&broker, spare, available.saturating_sub(reserve), &mut sum_at).await;
+        }
         let seconds = available.saturating_sub(reserve) as f64 / FAST_DISK_BYTES_PER_SECOND;
         let pause = if reserve == 0 { CHECK_MAX } else { Duration::from_secs_f64(seconds) };
         broker.shard().sleep(pause.clamp(CHECK_MIN, CHECK_MAX)).await;
     }
+}
+
+async fn available_bytes(broker: &Broker) -> std::io::Result<Vec<u64>> {
+    let mut all = Vec::new();
+    for data in broker.data_folders() {
+        all.push(data.space().await?.available_bytes);
+    }
+    Ok(all)
+}
+
+async fn note_room(
+    broker: &Broker,
+    spare_bytes: u64,
+    least_spare_bytes: u64,
+    sum_at: &mut Instant,
+) {
+    let is_near = |old: u64, new: u64| old.abs_diff(new) <= old / ROOM_STEP_DIVISOR;
+    let is_current = |old: &Room| {
+        is_near(old.spare_bytes, spare_bytes) && is_near(old.least_spare_bytes, least_spare_bytes)
+    };
+    let (nodes, now) = (broker.nodes(), broker.shard().now());
+    let told = nodes.rooms().of(broker.node_id()).filter(is_current);
+    // A node that is starting has not opened all its replicas yet.
+    if told.is_some() && now < *sum_at && nodes.has_synced() {
+        return;
+    }
+    *sum_at = now + SUM_INTERVAL;
+    let held = |broker: Broker| {
+        let partitions = broker.partition_table().partitions();
+        std::future::ready(partitions.iter().map(|it| it.borrow().log().size_bytes()).sum::<u64>())
+    };
+    let held_bytes = broker.call_all(held).await.into_iter().sum();
+    if told.is_some_and(|told| is_near(told.held_bytes, held_bytes)) {
+        return;
+    }
+    let room = Room { spare_bytes, least_spare_bytes, held_bytes };
+    let note = move |broker: Broker| {
+        broker.nodes().rooms().note(broker.node_id(), Some(room));
+        std::future::ready(())
+    };
+    broker.call_all(note).await;
 }
 
 /// Whether segments cannot be written, because of a quota or because there is no reserve. A node without peers

@@ -52,8 +52,8 @@ kinds! {
     ReassignmentBlocked = "reassignment_blocked", Warning, Cluster,
         "Start the missing nodes. A partition with one or two replicas cannot move without node \
          {node}; only if that is permanently lost, run `chronik-server partition recover`. For other \
-         partitions, add a node to its rack, or run `chronik-server cluster remove {node}` to move \
-         them whatever the racks.";
+         partitions, add disk space or a node in its rack, or run `chronik-server cluster remove \
+         {node}` to move them whatever the racks.";
     NodeUnresponsive = "node_unresponsive", Warning, Cluster,
         "Check the CPU and memory of its host, and read its own `/health`.";
     ShardUnresponsive = "shard_unresponsive", Critical, Node,

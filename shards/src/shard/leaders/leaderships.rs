@@ -216,7 +216,7 @@ pub(crate) fn leave_minorities(broker: &Broker) {
 }
 
 /// The replica that is to lead a group in place of this node's: the preferred one, else one in a better rack, or any
-/// if a disk here is full or slow. `in_sync` are the nodes that keep up.
+/// if a disk here is full, or much slower than those of the others. `in_sync` are the nodes that keep up.
 fn successor(
     broker: &Broker,
     image: &Image,
@@ -225,29 +225,36 @@ fn successor(
     progress: &mut Progress,
 ) -> Option<ReplicaId> {
     let (own, now, racks) = (broker.node_id(), broker.shard().now(), LeaderRacks::of(image, group));
-    let can_lead = |it: &&Replica| {
-        it.node != own && in_sync.contains(&it.node) && broker.nodes().has_sound_disks(it.node)
-    };
+    let (nodes, slow) = (broker.nodes(), broker.nodes().slow_disks());
+    let has_space =
+        |it: &&Replica| it.node != own && in_sync.contains(&it.node) && !nodes.is_full(it.node);
+    let is_fast = |it: &&Replica| !slow.includes(it.node);
     let replicas = preferred(image, group);
     let first = replicas.first()?;
     let rank = |node| (is_spare_of(image, group, node), racks.rank(node));
     let is_better = |it: &&Replica| it.id == first.id || rank(it.node) < rank(own);
-    let better = replicas.iter().filter(can_lead).filter(is_better);
+    let able = || replicas.iter().filter(has_space);
+    let better = able().filter(|it| is_fast(it) || slow.includes(own)).filter(is_better);
     let probation = |node| match racks.is_empty() {
         true => Duration::ZERO,
         false => broker.nodes().relapses().probation(node, now),
     };
     let settled = progress.settled(better.map(|it| (it.id, probation(it.node))));
-    if !broker.nodes().has_sound_disks(own) {
+    let others = replicas.iter().map(|it| it.node).filter(|it| *it != own && nodes.is_alive(*it));
+    if nodes.is_full(own) || slow.stands_out(own, others) {
         // A partition takes no records while its next leader catches up.
         let is_current = |it: &&Replica| broker.groups().is_current(group, it.id);
-        let sound = replicas.iter().filter(can_lead).find(is_current);
-        let has_space =
-            |it: &&Replica| in_sync.contains(&it.node) && !broker.nodes().is_full(it.node);
-        let slow = || replicas.iter().filter(|_| broker.is_disk_full()).find(has_space);
-        return sound.or_else(slow).map(|it| it.id);
+        let is_lesser_evil = |it: &&Replica| {
+            broker.is_disk_full() || slow.hangs_unlike(own, it.node) && is_current(it)
+        };
+        let sound = able().filter(is_fast).find(is_current);
+        return sound.or_else(|| able().find(is_lesser_evil)).map(|it| it.id);
     }
-    settled.filter(|_| !broker.nodes().is_kept(group, now))
+    // Among equally busy disks, leaders return to their preferred replicas.
+    let is_no_worse =
+        |it: &&Replica| is_fast(it) || progress.is_busy() && slow.is_no_better(own, it.node);
+    let successor = able().find(|it| Some(it.id) == settled).filter(is_no_worse)?;
+    (!nodes.is_kept(group, now)).then_some(successor.id)
 }
 
 /// Has another replica lead a group, if it is able to.

@@ -21,6 +21,8 @@ pub(super) struct Progress {
     /// When each replica had everything up to that end.
     complete: BTreeMap<ReplicaId, Instant>,
     settling: Settling,
+    /// Whether the log had grown at the last look but one, and at the last.
+    has_grown: [bool; 2],
 }
 
 impl Progress {
@@ -40,6 +42,7 @@ impl Progress {
             looked_at: now,
             complete,
             settling: Settling::default(),
+            has_grown: [false; 2],
         }
     }
 
@@ -54,6 +57,11 @@ impl Progress {
             .settled(in_sync, now)
             .into_iter()
             .find(|it| self.complete.get(it) == Some(&now))
+    }
+
+    /// Whether a replica that had everything at the last look has just shown that its disk responds.
+    pub fn is_busy(&self) -> bool {
+        self.has_grown[0]
     }
 
     /// The replicas that are in sync now, out of `followers`. One that was not `usable`, however briefly, must
@@ -80,6 +88,7 @@ impl Progress {
                 found.push(follower.replica);
             }
         }
+        self.has_grown = [self.has_grown[1], end > self.end];
         (self.end, self.looked_at) = (end, now);
         found
     }

@@ -22,6 +22,7 @@ use replication::{Network, NodeUuid, Peer};
 use rt::{Instant, Notify, Shard};
 use wal::{GroupId, Owner, ReplicaId, Term};
 
+use super::disks::room::{Margin, Room, Rooms};
 use super::disks::slow::SlowDisks;
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
@@ -130,6 +131,7 @@ struct Inner {
     departures: Departures,
     relapses: Relapses,
     slow_disks: SlowDisks,
+    rooms: Rooms,
     batch_limits: BatchLimits,
     /// The replica of `__meta` from which something has come last, for each node. This node may have to
     /// answer one of which its metadata does not know yet.
@@ -171,6 +173,7 @@ impl Nodes {
             departures: Departures::default(),
             relapses: Relapses::default(),
             slow_disks: SlowDisks::default(),
+            rooms: Rooms::default(),
             batch_limits: BatchLimits::default(),
             heard: RefCell::default(),
             in_sync: RefCell::default(),
@@ -278,8 +281,7 @@ impl Nodes {
     pub fn silent_for(&self, node: NodeId, now: Instant) -> Duration {
         let heard = self.network().and_then(|network| network.last_heard(node));
         let since = self.inner.departures.known_since(node).filter(|_| !self.is_alive(node));
-        since
-            .map_or(Duration::ZERO, |since| now.saturating_since(since.max(heard.unwrap_or(since))))
+        since.map_or(Duration::ZERO, |since| now.saturating_since(since.max(heard.unwrap_or(since))))
     }
 
     pub(crate) fn format_level(&self) -> &Cell<u16> {
@@ -408,6 +410,20 @@ impl Nodes {
 
     pub(crate) fn slow_disks(&self) -> &SlowDisks {
         &self.inner.slow_disks
+    }
+
+    pub(crate) fn rooms(&self) -> &Rooms {
+        &self.inner.rooms
+    }
+
+    /// The room of a node for more replicas, if it is known. A quota can fill a disk that has free space.
+    pub(crate) fn room_of(&self, node: NodeId) -> Option<Room> {
+        self.is_full(node).then_some(Room::NONE).or_else(|| self.inner.rooms.of(node))
+    }
+
+    /// Whether a node is not known to have less than this margin.
+    pub(crate) fn has_room(&self, node: NodeId, margin: Margin) -> bool {
+        self.room_of(node).is_none_or(|room| room.keeps(margin))
     }
 
     /// Whether a node's disks have space and respond in time, so that it should lead partitions.

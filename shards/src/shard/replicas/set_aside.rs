@@ -21,6 +21,7 @@ use wal::folders::TOPICS_FOLDER;
 use wal::GroupId;
 
 use super::proof::{Copies, VERIFICATIONS_MAX};
+use crate::shard::disks::room::Margin;
 use crate::shard::replicas::source;
 use crate::shard::Broker;
 
@@ -225,11 +226,12 @@ fn parse(name: &str) -> Option<PartitionIdentity> {
     PartitionIdentity::of_folders(topic, partition, replica)
 }
 
-/// Whether the successor has caught up, or cannot for lack of the space that the old files take.
+/// Whether the successor has caught up, or needs the space that the old files take.
 fn is_due(broker: &Broker, partition: &Partition) -> bool {
     let lacks_room =
         || broker.partition(partition.group).is_some_and(|it| it.borrow().log().lacks_room());
-    partition.moving.is_none() || broker.is_disk_full() || lacks_room()
+    let is_filling_up = !broker.nodes().has_room(broker.node_id(), Margin::Planned);
+    partition.moving.is_none() || broker.is_disk_full() || is_filling_up || lacks_room()
 }
 
 /// Whether a majority of the voters has all entries, and has just read its segments without an error.

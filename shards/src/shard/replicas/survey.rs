@@ -94,6 +94,12 @@ impl Survey {
         leaders.max_by_key(|(_, report)| report.term).map(|(node, report)| (*node, report))
     }
 
+    /// The size of a partition: that of its leader's replica, or else of the largest one.
+    pub fn bytes(&self, group: GroupId) -> Option<u64> {
+        let largest = || self.reports.get(&group)?.values().map(|report| report.bytes).max();
+        self.leader(group).map(|(_, report)| report.bytes).or_else(largest)
+    }
+
     /// The replicas that vote and run, according to their leader and themselves.
     pub fn voters(&self, group: GroupId) -> impl Iterator<Item = (NodeId, &Report)> {
         let live = self.leader(group).map_or(&[][..], |(_, leader)| &leader.live_voters);

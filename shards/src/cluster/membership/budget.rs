@@ -1,0 +1,126 @@
+//! The disk space that a plan may use on each node, and the sizes of the partitions that it places. Any shard.
+//!
+//! The copies that are running count with the bytes that they still lack. Replicas that leave a node free nothing,
+//! because they are deleted last. Sizes and free space keep changing, so `overflow.rs` checks the copies as they run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::{Assignment, GroupId, Image, NodeId, Partition};
+
+use super::draining::partitions_on;
+use crate::shard::disks::room::{self, Margin, Room};
+use crate::shard::replicas::survey::Survey;
+use crate::shard::Broker;
+
+/// Between two attempts to place the replicas of a node, while there is no room for them.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+pub(crate) type Moves = Vec<(GroupId, Assignment)>;
+
+/// The default has no limits.
+#[derive(Debug, Default)]
+pub(crate) struct Budget {
+    /// A node that is missing has no known limit.
+    pub(super) rooms: BTreeMap<NodeId, Room>,
+    /// A partition that is missing fits only such a node.
+    pub(super) sizes: BTreeMap<GroupId, u64>,
+}
+
+/// A new replica that is still being filled.
+pub(super) struct Incoming<'a> {
+    pub partition: &'a Partition,
+    pub node: NodeId,
+    pub missing_bytes: u64,
+}
+
+impl Budget {
+    /// For replicas that start empty, which fit anywhere, but should avoid these nodes.
+    pub fn avoiding(nodes: impl Iterator<Item = NodeId>) -> Budget {
+        Budget { rooms: nodes.map(|node| (node, Room::NONE)).collect(), ..Budget::default() }
+    }
+
+    /// For a plan that places replicas of `groups`.
+    pub async fn measure(broker: &Broker, mut groups: Vec<GroupId>) -> Budget {
+        let image = broker.image();
+        groups.retain(|group| !image.tally().moving.contains(group));
+        groups.extend(&image.tally().moving);
+        Budget::of(broker, &Survey::of(broker, &image, &groups).await, &groups)
+    }
+
+    /// `survey` has asked for `groups`, which include all that are being reassigned.
+    pub fn of(broker: &Broker, survey: &Survey, groups: &[GroupId]) -> Budget {
+        let (image, nodes, now) = (broker.image(), broker.nodes(), broker.shard().now());
+        let room = |node| match nodes.rooms().is_backing_off(node, now) {
+            true => Some((node, Room::NONE)),
+            false => Some((node, nodes.room_of(node)?)),
+        };
+        let mut rooms: BTreeMap<_, _> = image.brokers().filter_map(|it| room(it.id)).collect();
+        for copy in copies(&image, survey) {
+            rooms.entry(copy.node).and_modify(|room| *room = room.after(copy.missing_bytes));
+        }
+        let size = |group: &GroupId| {
+            let replicas = &image.partition_by_group(*group)?.partition.replicas;
+            // Waiting does not help if no node can tell the size.
+            let is_untold = survey.is_refused || !replicas.iter().any(|it| nodes.is_alive(it.node));
+            Some((*group, survey.bytes(*group).or(is_untold.then_some(0))?))
+        };
+        Budget { rooms, sizes: groups.iter().filter_map(size).collect() }
+    }
+
+    pub fn fits(&self, group: GroupId, node: NodeId) -> bool {
+        let Some(room) = self.rooms.get(&node) else { return true };
+        self.sizes.get(&group).is_some_and(|&bytes| {
+            bytes == 0 || bytes < room.least_spare_bytes && room.after(bytes).keeps(Margin::Planned)
+        })
+    }
+
+    /// Whether other nodes should be preferred to this one, for a replica of a partition or for an empty one.
+    pub fn is_tight(&self, group: Option<GroupId>, node: NodeId) -> bool {
+        let bytes = group.and_then(|group| self.sizes.get(&group)).copied().unwrap_or(0);
+        self.rooms.get(&node).is_some_and(|room| !room.after(bytes).keeps(Margin::Preferred))
+    }
+
+    pub fn take(&mut self, group: GroupId, node: NodeId) {
+        let bytes = self.sizes.get(&group).copied().unwrap_or(0);
+        self.rooms.entry(node).and_modify(|room| *room = room.after(bytes));
+    }
+}
+
+/// The new replicas that have no vote yet, of the partitions whose size `survey` has.
+pub(super) fn copies<'a>(image: &'a Image, survey: &Survey) -> Vec<Incoming<'a>> {
+    let mut copies = Vec::new();
+    for found in image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group)) {
+        let (partition, group) = (found.partition, found.partition.group);
+        let Some(bytes) = survey.bytes(group) else { continue };
+        let new = partition.wanted().into_iter().filter(|it| partition.is_new(*it));
+        for node in new.map(|it| it.node).filter(|it| survey.voters(group).all(|v| v.0 != *it)) {
+            let copied_bytes = survey.report(group, node).map_or(0, |report| report.bytes);
+            let missing_bytes = bytes.saturating_sub(copied_bytes);
+            copies.push(Incoming { partition, node, missing_bytes });
+        }
+    }
+    copies
+}
+
+/// Whether `plan` would take replicas off a node if there were room, and the last attempt is long enough ago.
+pub(super) fn is_due(broker: &Broker, node: NodeId, plan: impl Fn(Budget) -> Moves) -> bool {
+    let unplaced = broker.nodes().rooms().unplaced(node, broker.shard().now());
+    unplaced.is_none_or(|age| age >= RETRY_AFTER) && !plan(Budget::default()).is_empty()
+}
+
+/// The reassignments of `plan` that fit, planned after the last `await`. If none does, all nodes are told why.
+pub(super) async fn plan_off(
+    broker: &Broker,
+    node: NodeId,
+    plan: impl Fn(Budget) -> Moves,
+) -> Moves {
+    let groups: Vec<GroupId> = partitions_on(&broker.image(), node).map(|it| it.group).collect();
+    let budget = Budget::measure(broker, groups.clone()).await;
+    let knows_sizes = groups.iter().all(|group| budget.sizes.contains_key(group));
+    let moves = plan(budget);
+    if moves.is_empty() && knows_sizes && !plan(Budget::default()).is_empty() {
+        room::announce_unplaced(broker, node).await;
+    }
+    moves
+}

@@ -1,0 +1,111 @@
+//! Cancels the reassignments that would fill the disk of a node, whoever has started them. On shard 0.
+//!
+//! A full node stops following all its partitions, so one copy that does not fit can stop the writes of many. Only new
+//! replicas without a vote are given up: they count for no majority, and the old replicas still have every record.
+//! A replica that is re-replicated onto its own node has no earlier state to return to, and continues.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::{Assignment, GroupId, Image, NodeId};
+use net::text::counted;
+
+use super::budget::{copies, Incoming, Moves};
+use super::pace::changes_nodes;
+use crate::shard::controller::submission;
+use crate::shard::disks::room::{Margin, Room};
+use crate::shard::replicas::survey::Survey;
+use crate::shard::Broker;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn follow(broker: Broker) {
+    loop {
+        broker.shard().sleep(INTERVAL).await;
+        let image = broker.image();
+        let groups: Vec<GroupId> = image.tally().moving.iter().copied().collect();
+        let adds = |group: &GroupId| {
+            image.partition_by_group(*group).is_some_and(|it| changes_nodes(it.partition))
+        };
+        if !super::decides(&broker) || !groups.iter().any(adds) {
+            continue;
+        }
+        let survey = Survey::of(&broker, &image, &groups).await;
+        let Some((node, moves)) = overflow(&broker, &image, &survey) else { continue };
+        let count = counted(moves.len(), "reassignment");
+        match submission::reassign(&broker, moves).await {
+            Ok(_) => {
+                broker.nodes().rooms().back_off(node, broker.shard().now());
+                tracing::warn!(
+                    "node {node} has too little free disk space for its new replicas: cancelling {count}; enlarge \
+                     its disk, or choose another node"
+                );
+            }
+            Err(error) => tracing::debug!("no reassignment is cancelled yet: {error}"),
+        }
+    }
+}
+
+/// A node whose new replicas do not fit, and the assignments that relieve it. `surveyed` is the image of the survey.
+fn overflow(broker: &Broker, surveyed: &Image, survey: &Survey) -> Option<(NodeId, Moves)> {
+    let (image, mut by_node) = (broker.image(), BTreeMap::<NodeId, Vec<Incoming<'_>>>::new());
+    for copy in copies(surveyed, survey) {
+        if copy.missing_bytes > 0 && survey.report(copy.partition.group, copy.node).is_some() {
+            by_node.entry(copy.node).or_default().push(copy);
+        }
+    }
+    by_node.into_iter().find_map(|(node, mut copies)| {
+        let mut room = broker.nodes().room_of(node)?;
+        // While there is space, the replicas that are leaving may be deleted in time.
+        if room.keeps(Margin::Least) {
+            let leaving_bytes = leaving_bytes(surveyed, survey, node);
+            room = Room { spare_bytes: room.spare_bytes.saturating_add(leaving_bytes), ..room };
+        }
+        copies.sort_by_key(|copy| Reverse(copy.missing_bytes));
+        let mut missing_bytes: u64 = copies.iter().map(|copy| copy.missing_bytes).sum();
+        let mut moves = Moves::new();
+        for copy in copies {
+            if room.after(missing_bytes).keeps(Margin::Least) {
+                break;
+            }
+            if let Some(nodes) = without(broker, &image, survey, &copy) {
+                missing_bytes -= copy.missing_bytes;
+                moves.push((copy.partition.group, nodes));
+            }
+        }
+        moves.truncate(super::MOVED_PARTITIONS_MAX);
+        (!moves.is_empty()).then_some((node, moves))
+    })
+}
+
+fn leaving_bytes(image: &Image, survey: &Survey, node: NodeId) -> u64 {
+    let moving = image.tally().moving.iter().filter_map(|group| image.partition_by_group(*group));
+    let leaving = moving.filter(|it| !it.partition.wanted_nodes().contains(&node));
+    leaving.filter_map(|it| survey.report(it.partition.group, node)).map(|it| it.bytes).sum()
+}
+
+/// The nodes of a partition without a new replica. None if that cannot be given up.
+fn without(
+    broker: &Broker,
+    image: &Image,
+    survey: &Survey,
+    &Incoming { partition, node, .. }: &Incoming<'_>,
+) -> Option<Assignment> {
+    let (group, moving) = (partition.group, partition.moving.as_ref()?);
+    let is_unchanged = image.partition_by_group(group)?.partition == partition;
+    // Only a leader knows that the replica has no vote.
+    survey.leader(group).filter(|_| is_unchanged && image.ruler(group).is_none())?;
+    if moving.from.contains(&node) {
+        return None;
+    }
+    // Another new replica that votes may have taken the place of a dead one, so it stays.
+    let has_new_voter = survey.voters(group).any(|(voter, _)| !moving.from.contains(&voter));
+    let can_stay = |old: &&NodeId| !moving.to.contains(old) && broker.nodes().is_alive(**old);
+    let nodes: Assignment = match moving.from.iter().find(can_stay).filter(|_| has_new_voter) {
+        Some(old) => moving.to.iter().map(|it| if *it == node { *old } else { *it }).collect(),
+        None => moving.from.clone(),
+    };
+    nodes.iter().all(|node| image.broker(*node).is_some()).then_some(nodes)
+}

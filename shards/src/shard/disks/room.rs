@@ -1,0 +1,135 @@
+//! How much room each node has for more replicas, as far as one shard knows.
+//!
+//! `space.rs` measures this node, and the health notices bring the others' results. A node of an older release
+//! reports none, and has room until its disk is full. Margins are fractions of a node's replicas, not of its disk:
+//! replicas grow with their size, and a large disk may be shared with other programs.
+//!
+//! ```text
+//! notice 10  unplaced  node i32: the controller has found no room for the replicas that must leave this node
+//! ```
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes};
+use metadata::NodeId;
+use rt::Instant;
+use wal::{FieldError, Fields};
+
+use crate::shard::Broker;
+
+pub(crate) const UNPLACED: u16 = 10;
+/// The controller repeats that notice more often, for as long as it is true.
+const UNPLACED_FOR: Duration = Duration::from_secs(15);
+/// A node gets no replicas for this long after a reassignment to it was cancelled. The time doubles with each
+/// cancellation, because a quota can leave less room than the file system reports.
+const BACKOFF: Duration = Duration::from_secs(10);
+const BACKOFF_DOUBLINGS_MAX: u32 = 8;
+const BACKOFF_FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
+
+/// The spare space that a node must keep, as a divisor of the size of its replicas.
+#[derive(Clone, Copy)]
+pub(crate) enum Margin {
+    /// With less, other nodes are preferred.
+    Preferred = 4,
+    /// With less, the cluster plans no copy to the node.
+    Planned = 10,
+    /// With less, a copy is cancelled, even an operator's.
+    Least = 50,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Room {
+    /// The free space above the reserve, of all data directories together.
+    pub spare_bytes: u64,
+    /// The same of the fullest one. A replica cannot span directories.
+    pub least_spare_bytes: u64,
+    /// The size of the node's replicas.
+    pub held_bytes: u64,
+}
+
+impl Room {
+    pub const NONE: Room = Room { spare_bytes: 0, least_spare_bytes: 0, held_bytes: 0 };
+
+    /// The room that is left after `bytes` more have arrived.
+    pub fn after(self, bytes: u64) -> Room {
+        let spare_bytes = self.spare_bytes.saturating_sub(bytes);
+        Room { spare_bytes, held_bytes: self.held_bytes.saturating_add(bytes), ..self }
+    }
+
+    pub fn keeps(self, margin: Margin) -> bool {
+        self.spare_bytes > self.held_bytes / margin as u64
+    }
+
+    pub fn write(self, out: &mut impl BufMut) {
+        for bytes in [self.spare_bytes, self.least_spare_bytes, self.held_bytes] {
+            out.put_u64_le(bytes);
+        }
+    }
+
+    pub fn read(fields: &mut Fields<'_>) -> Result<Room, FieldError> {
+        let (spare_bytes, least_spare_bytes) = (fields.u64()?, fields.u64()?);
+        Ok(Room { spare_bytes, least_spare_bytes, held_bytes: fields.u64()? })
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Rooms {
+    known: RefCell<BTreeMap<NodeId, Room>>,
+    /// When the controller last found no room for the replicas that must leave a node.
+    unplaced: RefCell<BTreeMap<NodeId, Instant>>,
+    /// Until when a node gets no replicas, and how often that time has doubled. On shard 0 of the controller.
+    backoffs: RefCell<BTreeMap<NodeId, (Instant, u32)>>,
+}
+
+impl Rooms {
+    /// What a node, which may be this one, has reported last.
+    pub fn of(&self, node: NodeId) -> Option<Room> {
+        self.known.borrow().get(&node).copied()
+    }
+
+    pub fn note(&self, node: NodeId, room: Option<Room>) {
+        match room {
+            Some(room) => self.known.borrow_mut().insert(node, room),
+            None => self.known.borrow_mut().remove(&node),
+        };
+    }
+
+    /// How long ago the controller found no room for the replicas that must leave a node, if that is still current.
+    pub fn unplaced(&self, node: NodeId, now: Instant) -> Option<Duration> {
+        Some(now.saturating_since(*self.unplaced.borrow().get(&node)?))
+            .filter(|age| *age < UNPLACED_FOR)
+    }
+
+    pub fn back_off(&self, node: NodeId, now: Instant) {
+        let mut backoffs = self.backoffs.borrow_mut();
+        let recent = backoffs.get(&node).filter(|it| now < it.0 + BACKOFF_FORGOTTEN_AFTER);
+        let doublings = recent.map_or(0, |it| BACKOFF_DOUBLINGS_MAX.min(it.1 + 1));
+        backoffs.insert(node, (now + BACKOFF * (1 << doublings), doublings));
+    }
+
+    pub fn is_backing_off(&self, node: NodeId, now: Instant) -> bool {
+        self.backoffs.borrow().get(&node).is_some_and(|(until, _)| now < *until)
+    }
+}
+
+/// Tells all nodes, so that each can explain why the replicas of `node` stay.
+pub(crate) async fn announce_unplaced(broker: &Broker, node: NodeId) {
+    let body = Bytes::copy_from_slice(&node.0.to_le_bytes());
+    if let Some(network) = broker.nodes().network() {
+        network.peers().into_iter().for_each(|peer| network.notify(peer, UNPLACED, body.clone()));
+    }
+    let note = move |broker: Broker| {
+        note_unplaced(&broker, &body);
+        std::future::ready(())
+    };
+    broker.call_all(note).await;
+}
+
+pub(crate) fn note_unplaced(broker: &Broker, notice: &[u8]) {
+    let node = Fields::new(notice).i32().ok().map(NodeId);
+    if let Some(node) = node.filter(|node| broker.image().member(*node).is_some()) {
+        broker.nodes().rooms().unplaced.borrow_mut().insert(node, broker.shard().now());
+    }
+}
