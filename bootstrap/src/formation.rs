@@ -140,9 +140,16 @@ async fn listen(
 ) -> Result<bool, FormationError> {
     let (mut until, mut kept, mut caller) = (shard.now() + LISTEN_TIME, Vec::new(), None);
     let mut is_greeted = false;
-    while let rt::Either::Left(Some(input)) =
-        rt::either(inputs.recv(), shard.sleep_until(until)).await
-    {
+    loop {
+        let input = match rt::either(inputs.recv(), shard.sleep_until(until)).await {
+            rt::Either::Left(Some(input)) => input,
+            // A process that was paused has not listened.
+            rt::Either::Right(()) if shard.now() > until + LISTEN_TIME / 2 => {
+                until = shard.now() + LISTEN_TIME;
+                continue;
+            }
+            _ => break,
+        };
         match input {
             Input::Member(node) if wish.replaces == Replaces::Nobody => {
                 return Err(FormationError::KnownTo(node))

@@ -36,7 +36,7 @@ pub fn cluster(seed: u64, nodes: usize) -> Cluster {
 }
 
 impl ClusterClient {
-    async fn assignments(&self, asked: usize) -> Vec<Vec<usize>> {
+    pub async fn assignments(&self, asked: usize) -> Vec<Vec<usize>> {
         let partitions = self.partitions(asked, "spread").await;
         partitions
             .iter()

@@ -6,6 +6,7 @@ use rt::sim::DiskFaults;
 
 use crate::cluster::catch_up::TOPIC;
 use crate::cluster::ground::Cluster;
+use crate::cluster::dead_nodes;
 use crate::seeds::for_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -42,4 +43,22 @@ fn equally_busy_disks_keep_their_share_of_the_leaders() {
             cluster.ask(async move |client| client.shows(node, "/health", "disk_slow").await);
         }
     });
+}
+
+/// The delay is 20 seconds for the replicas, and 30 for the vote.
+#[test]
+fn a_node_that_resumes_late_keeps_its_replicas_and_its_vote() {
+    let cluster = dead_nodes::cluster(1, 6);
+    let state =
+        || cluster.ask(async |client| (client.assignments(1).await, client.voting(1).await));
+    let before = state();
+    let late = *before.1.iter().max().expect("a voter");
+    (1..=6).for_each(|node| cluster.world.pause(cluster.node(node)));
+    cluster.world.run_for(60 * SECOND);
+    (1..=6).filter(|node| *node != late).for_each(|node| cluster.world.resume(cluster.node(node)));
+    cluster.world.run_for(10 * SECOND);
+    assert_eq!(state(), before);
+    cluster.world.run_for(30 * SECOND);
+    let (assignments, voters) = state();
+    assert!(!assignments.concat().contains(&late) && !voters.contains(&late), "it stays away");
 }

@@ -80,12 +80,17 @@ pub async fn order(
 fn is_joining(broker: &Broker, node: NodeId) -> bool {
     let heard = broker.nodes().network().and_then(|network| network.last_heard(node));
     let admitted = broker.nodes().departures().replaced_at(node);
-    let is_recent = |at| heard < Some(at) && broker.shard().now().saturating_since(at) < SILENCE;
+    let is_recent =
+        |at| heard < Some(at) && broker.nodes().awake(at, broker.shard().now()) < SILENCE;
     broker.image().member(node).is_some() && admitted.is_some_and(is_recent)
 }
 
 /// For a node that asks to take the place of a member.
 pub async fn allow(broker: &Broker, node: NodeId) -> Result<(), ReplaceError> {
+    if !broker.nodes().unreachable(&broker.image()).1 {
+        let reason = "a majority of the voters must run, and reach each other".to_owned();
+        return Err(SubmitError::Unavailable(reason).into());
+    }
     let silent = broker.nodes().silent_for(node, broker.shard().now());
     if silent < SILENCE {
         return Err(ReplaceError::TooSoon { node, silent });

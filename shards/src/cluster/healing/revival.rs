@@ -124,7 +124,7 @@ pub async fn stalled(
     without: Option<NodeId>,
     patience: Duration,
 ) -> Option<Vec<Stalled>> {
-    let until = broker.shard().now() + patience;
+    let since = broker.shard().now();
     loop {
         let image = broker.image();
         let survey = Survey::of(broker, &image, &groups).await;
@@ -132,7 +132,7 @@ pub async fn stalled(
             return None;
         }
         groups.retain(|group| !survey.has_majority(*group, without));
-        if groups.is_empty() || broker.shard().now() >= until {
+        if groups.is_empty() || broker.nodes().awake(since, broker.shard().now()) >= patience {
             let left = |group| Stalled::of(&image, &survey, group, without);
             return Some(groups.into_iter().filter_map(left).collect());
         }

@@ -67,7 +67,7 @@ pub(crate) async fn follow(broker: Broker) {
             outage_at = Some(now);
             continue;
         }
-        let since = |at| now.saturating_since(at);
+        let since = |at| broker.nodes().observed(at, now);
         let absence = broker.nodes().silent_for(node, now).min(since(cut_off_at));
         let has_settled = outage_at.is_none_or(|at| since(at) >= delay.min(AFTER_OUTAGE));
         if absence >= delay && has_settled && has_majority && super::decides(&broker) {

@@ -45,7 +45,7 @@ pub(crate) async fn follow(broker: Broker) {
         if !super::decides(&broker) {
             continue;
         }
-        let up_for = up_since.iter().map(|(node, at)| (*node, now.saturating_since(*at)));
+        let up_for = up_since.iter().map(|(node, at)| (*node, broker.nodes().observed(*at, now)));
         let settled = settled(&image, &up_for.collect());
         if repairs(&image, &settled, Budget::default()).is_empty() {
             continue;

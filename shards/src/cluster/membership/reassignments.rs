@@ -72,7 +72,8 @@ pub(crate) async fn follow(broker: Broker) {
             }
         }
         let time = now.saturating_since(std::mem::replace(&mut looked_at, now));
-        pace::allow(&broker, &image, &moving, time);
+        // A pause must not be made up for with a burst.
+        pace::allow(&broker, &image, &moving, time.min(10 * INTERVAL));
         let mut under_way = UnderWay { proven, ..UnderWay::default() };
         let done =
             moving.iter().filter_map(|group| advance(&broker, &image, *group, &mut under_way));

@@ -44,6 +44,7 @@ pub(crate) async fn watch(broker: Broker) {
         shard.common(|| Arc::new(Pulses((0..shard.count()).map(|_| AtomicU64::new(0)).collect())));
     loop {
         pulses.beat(shard.id(), shard.now());
+        broker.nodes().note_running(&broker.image(), shard.now());
         shard.sleep(INTERVAL).await;
         if pulses.does_any_hang(shard.now()) {
             // The others wake the groups that this node leads, and elect new leaders if nobody answers.

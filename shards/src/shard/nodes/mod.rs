@@ -7,6 +7,7 @@ pub(crate) mod batch_limits;
 pub(crate) mod clocks;
 pub(crate) mod departures;
 pub(crate) mod distances;
+mod gaps;
 mod last_leaders;
 pub mod orders;
 mod relapses;
@@ -27,6 +28,7 @@ use super::disks::slow::SlowDisks;
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
 use super::nodes::departures::Departures;
+use super::nodes::gaps::Gaps;
 use super::nodes::last_leaders::LastLeaders;
 use super::nodes::orders::Orders;
 use super::nodes::relapses::Relapses;
@@ -132,6 +134,10 @@ struct Inner {
     relapses: Relapses,
     slow_disks: SlowDisks,
     rooms: Rooms,
+    /// When this shard was paused.
+    pauses: Gaps,
+    /// When it was paused or reached no majority of the voters.
+    blind: Gaps,
     batch_limits: BatchLimits,
     /// The replica of `__meta` from which something has come last, for each node. This node may have to
     /// answer one of which its metadata does not know yet.
@@ -174,6 +180,8 @@ impl Nodes {
             relapses: Relapses::default(),
             slow_disks: SlowDisks::default(),
             rooms: Rooms::default(),
+            pauses: Gaps::default(),
+            blind: Gaps::default(),
             batch_limits: BatchLimits::default(),
             heard: RefCell::default(),
             in_sync: RefCell::default(),
@@ -277,11 +285,28 @@ impl Nodes {
         self.is_alive(node) || self.inner.heard_of.borrow().contains(&node)
     }
 
-    /// For how long nothing has come from a member, as far as this process has run.
+    /// For how long nothing has come from a member, not counting the time in which this shard was paused or
+    /// reached no majority.
     pub fn silent_for(&self, node: NodeId, now: Instant) -> Duration {
         let heard = self.network().and_then(|network| network.last_heard(node));
         let since = self.inner.departures.known_since(node).filter(|_| !self.is_alive(node));
-        since.map_or(Duration::ZERO, |since| now.saturating_since(since.max(heard.unwrap_or(since))))
+        since.map_or(Duration::ZERO, |since| self.observed(since.max(heard.unwrap_or(since)), now))
+    }
+
+    /// The shard is running. To be called several times a second.
+    pub(crate) fn note_running(&self, image: &Image, now: Instant) {
+        self.inner.pauses.look(now, false);
+        self.inner.blind.look(now, !self.unreachable(image).1);
+    }
+
+    /// For how long this shard has run since then.
+    pub(crate) fn awake(&self, since: Instant, now: Instant) -> Duration {
+        self.inner.pauses.elapsed(since, now)
+    }
+
+    /// For how long this shard has run and reached a majority of the voters since then.
+    pub(crate) fn observed(&self, since: Instant, now: Instant) -> Duration {
+        self.inner.blind.elapsed(since, now)
     }
 
     pub(crate) fn format_level(&self) -> &Cell<u16> {
