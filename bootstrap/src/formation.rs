@@ -517,6 +517,9 @@ impl Driver {
     fn take(&mut self, input: Input, machine: &mut Founding, asker: &mut Option<Asker>) -> Effects {
         self.look_for_signs(&input);
         machine.set_barred(self.signs.bar_founding(self.shard.now()));
+        if let Input::Answer(message) | Input::Question(message, _) = &input {
+            self.note_address(message);
+        }
         match input {
             Input::Answer(message) => return machine.receive(message),
             Input::Question(
@@ -635,6 +638,15 @@ impl Driver {
             }
         }
         self.greet(places, &hello);
+    }
+
+    /// A member that has moved cannot register its address while the others look for it at the former one.
+    fn note_address(&self, message: &Message) {
+        if let Some(broker) = self.broker.as_ref().filter(|_| message.from.cluster.is_some()) {
+            let (node, uuid) = (message.from.node, Some(NodeUuid(message.from.uuid.into_bytes())));
+            let peer = replication::Peer { node, uuid, address: address_of(message) };
+            broker.nodes().note_address(&broker.controller().image(), peer);
+        }
     }
 
     fn note_found(&self) {

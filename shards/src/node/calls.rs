@@ -22,6 +22,7 @@
 //! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
 //! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
 //! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
+//! call 55       the addresses of the members that the asked node reaches (`addresses.rs`)
 //! call 0x8000  piece  of the snapshot that the checkpoint of `__meta` at an index names: index u64, position u64
 //!                     answer: bytes from there on; none if this node has another snapshot by now
 //! call 0x8001, 0x8002  producers and compacted batches of a partition's replica on the node that is asked (`producer_calls.rs`)
@@ -42,6 +43,7 @@ use crate::shard::disks::log_starts;
 use crate::shard::feature::{Call, Feature};
 use crate::shard::health::{self, Problem};
 use crate::shard::leaders::{hearsay, leader_moves, reach};
+use crate::shard::nodes::addresses;
 use crate::shard::replicas::producer_calls::{self, BATCHES, PRODUCERS};
 use crate::shard::replicas::{compaction, source, survey};
 use crate::shard::Broker;
@@ -68,6 +70,7 @@ impl Feature for Core {
             log_starts::LOG_STARTS, Any => log_starts::respond(&broker, &body);
             rebuild::BARRIER, Meta => rebuild::answer(&broker, &body).await;
             health::PROBLEMS, Any => Some(health::respond(&broker).await);
+            addresses::ADDRESSES, Meta => Some(addresses::respond(&broker));
             controller::PIECE, Meta => broker.controller().snapshot_piece(&body);
             PRODUCERS, Any => producer_calls::answer(&broker, PRODUCERS, &body).await;
             BATCHES, Any => producer_calls::answer(&broker, BATCHES, &body).await;

@@ -32,7 +32,7 @@ use crate::shard::disks::log_starts;
 use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
-use crate::shard::nodes::{distances, Membership, Nodes};
+use crate::shard::nodes::{addresses, distances, Membership, Nodes};
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
 use crate::shard::replicas::{scan, synced, throttles};
@@ -164,6 +164,7 @@ fn start_node_tasks(broker: &Broker) {
     shard.spawn(draining::follow(broker.clone())).detach();
     shard.spawn(dead_nodes::follow(broker.clone())).detach();
     shard.spawn(overflow::follow(broker.clone())).detach();
+    shard.spawn(addresses::follow(broker.clone())).detach();
     shard.spawn(reach::follow(broker.clone())).detach();
     shard.spawn(hearsay::follow(broker.clone())).detach();
     shard.spawn(distances::watch(broker.clone())).detach();

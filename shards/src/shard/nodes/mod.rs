@@ -3,6 +3,7 @@
 //! A node that stands alone has the same type, with nobody in it. Who leads what comes from the nodes
 //! themselves (`node::node_requests`); of two that claim a partition the higher term is right.
 
+pub(crate) mod addresses;
 pub(crate) mod batch_limits;
 pub(crate) mod clocks;
 pub(crate) mod departures;
@@ -25,6 +26,7 @@ use wal::{GroupId, Owner, ReplicaId, Term};
 
 use super::disks::room::{Margin, Room, Rooms};
 use super::disks::slow::SlowDisks;
+use super::nodes::addresses::Addresses;
 use super::nodes::batch_limits::BatchLimits;
 use super::nodes::clocks::Clocks;
 use super::nodes::departures::Departures;
@@ -134,6 +136,7 @@ struct Inner {
     relapses: Relapses,
     slow_disks: SlowDisks,
     rooms: Rooms,
+    addresses: Addresses,
     /// When this shard was paused.
     pauses: Gaps,
     /// When it was paused or reached no majority of the voters.
@@ -180,6 +183,7 @@ impl Nodes {
             relapses: Relapses::default(),
             slow_disks: SlowDisks::default(),
             rooms: Rooms::default(),
+            addresses: Addresses::default(),
             pauses: Gaps::default(),
             blind: Gaps::default(),
             batch_limits: BatchLimits::default(),
@@ -217,9 +221,15 @@ impl Nodes {
         self.inner.found.replace(found);
     }
 
+    /// A member, named with its UUID, advertises this address. It counts until `image` has another registration.
+    pub fn note_address(&self, image: &Image, peer: Peer) {
+        self.inner.addresses.note(image, peer);
+    }
+
     /// All nodes and where they are, as far as `image` and this node know.
     pub fn peers(&self, image: &Image) -> Vec<Peer> {
-        let found = self.inner.found.borrow();
+        let found =
+            [self.inner.found.borrow().clone(), self.inner.addresses.current(image)].concat();
         let mut peers = self.membership().map_or(Vec::new(), |it| it.known_peers(image, &found));
         for peer in &mut peers {
             if let Some(address) = self.inner.moved.borrow().get(&peer.node) {
