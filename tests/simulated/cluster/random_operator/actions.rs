@@ -106,7 +106,7 @@ impl Operator {
     }
 
     /// A node that is in no list gets another name. Its previous one leads nowhere, unless others join through it.
-    fn change_address(&mut self, node: usize) {
+    pub(super) fn change_address(&mut self, node: usize) {
         if self.settings.borrow().is_listed(node) {
             return;
         }

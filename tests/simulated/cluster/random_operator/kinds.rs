@@ -54,6 +54,10 @@ pub(super) enum Kind {
     Link,
     /// Clients register and delete schemas on all nodes.
     Schemas,
+    TightDisks,
+    BusyDisks,
+    PauseAll,
+    ChangeAllAddresses,
 }
 
 use Kind::*;
@@ -98,9 +102,12 @@ pub(super) const FAULTS: [Kind; 12] = [
 pub(super) const BUCKET_EVENTS: [Kind; 6] =
     [StoreTrouble, LostObject, CopiedCluster, Takeover, MovedPrefix, UnmountedBucket];
 
+/// One of them may follow the other events (`drills.rs`).
+pub(super) const DRILLS: [Kind; 4] = [TightDisks, BusyDisks, PauseAll, ChangeAllAddresses];
+
 /// About half of all kinds.
 pub(super) fn of_seed(seed: u64) -> Vec<Kind> {
-    let all = ACTIONS.into_iter().chain(FAULTS).chain(BUCKET_EVENTS).chain([
+    let all = ACTIONS.into_iter().chain(FAULTS).chain(BUCKET_EVENTS).chain(DRILLS).chain([
         ForceBootstrap,
         SecondDisk,
         LongFaults,

@@ -3,8 +3,8 @@
 //!
 //! A seed chooses 1 to 7 nodes and a subset of the kinds in `kinds.rs`. Snapshots of the metadata,
 //! compaction and retention happen all the time. `deletions.rs` checks every deletion, and
-//! `service.rs` checks writes and health while the faults last. There must never be a second
-//! cluster. When the faults have ended, every replica must be in sync and have every acknowledged
+//! `service.rs` checks writes and health while the faults last. `drills.rs` checks automatic actions.
+//! There must never be a second cluster. When the faults have ended, every replica must be in sync and have every acknowledged
 //! record, and the workers of a share group must have finished each one. Each task of a
 //! streams group must have one owner.
 
@@ -16,6 +16,7 @@ mod bucket_events;
 mod commands;
 mod corruption;
 mod deletions;
+mod drills;
 mod failed_disk;
 mod faults;
 mod intruders;
@@ -77,6 +78,8 @@ struct Settings {
     /// A node that was removed is started again with its data folder.
     are_pods: bool,
     has_second_disk: bool,
+    /// Otherwise each node has a rack of its own.
+    has_one_rack: bool,
     /// The nodes that start without their second disk, and those whose directory is at the root of a new one.
     offline: BTreeSet<usize>,
     replaced: BTreeSet<usize>,
@@ -98,6 +101,7 @@ impl Settings {
             hosts: BTreeMap::new(),
             are_pods: draw(seed, 2, 2) == 1,
             has_second_disk: kinds.contains(&Kind::SecondDisk),
+            has_one_rack: false,
             offline: BTreeSet::new(),
             replaced: BTreeSet::new(),
             alone: None,
@@ -138,6 +142,10 @@ impl Settings {
         }
         for key in ["log.cleaner.backoff.ms", "log.retention.check.interval.ms"] {
             options.settings = options.settings.with(key, "700").expect("a known setting");
+        }
+        if self.has_one_rack {
+            options.settings =
+                options.settings.with("broker.rack", "all").expect("a known setting");
         }
         let below = if self.replaced.contains(&node) { "" } else { "data" };
         let second = self.has_second_disk.then(|| [SECOND_DISK, below].iter().collect());
@@ -258,6 +266,7 @@ impl Operator {
             self.stage.cluster.id();
         }
         self.calm()?;
+        events += self.drill()?;
         self.stage.settle()?;
         workers.drain(&self.stage)?;
         application.finish(&self.stage)?;

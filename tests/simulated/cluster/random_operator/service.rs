@@ -22,7 +22,7 @@ const TOLERATED_OPERATION: Duration = Duration::from_millis(20);
 /// A simulated WAL file holds as little as two batches, so a write may wait for the creation of three files.
 const WRITE_OPERATIONS_MAX: u32 = 3 * 10 + 4;
 /// A write that takes longer counts as refused.
-const OUTAGE: Duration = Duration::from_secs(3);
+pub(super) const OUTAGE: Duration = Duration::from_secs(3);
 /// A node checks its free space at least once a second.
 const NOTICE_FULL: Duration = Duration::from_millis(1_500);
 
@@ -133,11 +133,11 @@ impl Operator {
     }
 
     /// Whether any replica acknowledges a write in time.
-    fn accepts(&self, partition: &Placed, limit: Duration) -> bool {
+    pub(super) fn accepts(&self, partition: &Placed, limit: Duration) -> bool {
         self.accepts_value(partition, limit, "probe".to_owned())
     }
 
-    fn accepts_value(&self, partition: &Placed, limit: Duration, value: String) -> bool {
+    pub(super) fn accepts_value(&self, partition: &Placed, limit: Duration, value: String) -> bool {
         let (number, replicas) = (partition.number, partition.replicas.clone());
         let accepted = self.ask(move |client, _| {
             let (replicas, value) = (replicas.clone(), value.clone());
