@@ -61,6 +61,7 @@ class Recording:
         return max(0, ask(1, DescribeQuorumRequest, 0, topics=topics).topics[0].partitions[0].leader_id)
 
     def run(self):
+        wait_until("the cluster is formed", lambda: len(ask(1, MetadataRequest, 12, topics=[]).brokers) == len(IDS), OSError)
         wait_until("the topics are created", self.create_topics, OSError)
         threads = [self.watch(node, "Metadata", None) for node in IDS]
         wait_until("the preferred replicas lead", self.elect, OSError, KeyError)
