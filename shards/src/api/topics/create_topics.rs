@@ -159,8 +159,10 @@ fn add_spares(
     if !has_two || spare_replicas::is_refused(configs, view) {
         return;
     }
+    // If the third member has not registered yet, the controller adds the spares when it has.
+    let has_third = placer.possible(3) == 3;
     for nodes in assignments {
-        if placer.add_spare(nodes, &[]) {
+        if placer.add_spare(nodes, &[]) || has_third {
             let mark = configs.entry(spare_replicas::TOPIC_KEY.to_owned());
             mark.or_insert_with(|| spare_replicas::AUTO.to_owned());
         }
@@ -371,7 +373,8 @@ fn default_topic<A: Admin>(
     check_new_name(image, name)?;
     let of_feature =
         || admin.setting_that_uses(name).map(|_| (1, config.offsets_topic_replication_factor));
-    let (partitions, replicas, configs) = match config.internal_topic(name).or_else(of_feature) {
+    let internal = config.internal_topic(name).or_else(of_feature);
+    let (partitions, replicas, configs) = match internal {
         // It gets the other replicas when more nodes have joined (`cluster/membership/growth.rs`).
         Some((partitions, replicas)) => {
             let possible = match image.staying().count().max(1) as i16 {
@@ -385,7 +388,14 @@ fn default_topic<A: Admin>(
     };
     let mut partitions = place(placer, config, partitions, replicas)?;
     let mut configs: Configs = configs.into_iter().collect();
-    add_spares(placer, &BrokerView::new(admin.settings(), image), &mut partitions, &mut configs);
+    if internal.is_none_or(|(_, replicas)| replicas as usize == SHOWN_REPLICAS) {
+        add_spares(
+            placer,
+            &BrokerView::new(admin.settings(), image),
+            &mut partitions,
+            &mut configs,
+        );
+    }
     let configs = configs.into_iter().collect();
     Ok(NewTopic { id: new_topic_id(admin, image), name: name.to_owned(), partitions, configs })
 }

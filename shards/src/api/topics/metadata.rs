@@ -83,10 +83,12 @@ fn refused_whole(request: &MetadataRequest) -> MetadataResponse {
         .with_cluster_authorized_operations(NO_OPERATIONS)
 }
 
-/// A live broker that takes admin requests: the leader of `__meta`, or this one while there is none.
+/// A live broker that takes admin requests: the leader of `__meta`. While there is none it is this one, unless it drains.
 pub(in crate::api) fn controller<A: Admin>(admin: &A) -> BrokerId {
-    let leader = admin.leadership(META_GROUP).leader.filter(|node| admin.is_alive(*node));
-    broker_id(leader.unwrap_or(admin.settings().node()))
+    let (own, image) = (admin.settings().node(), admin.image());
+    let preferred = admin.leadership(META_GROUP).leader.into_iter().chain([own]);
+    let mut all = preferred.chain(image.brokers().map(|broker| broker.id));
+    broker_id(all.find(|node| admin.is_alive(*node)).unwrap_or(own))
 }
 
 /// Names that could not be created, and why.
