@@ -20,29 +20,32 @@ use crate::offline_dirs;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns when the directories are there, when the broker `is_stopping`, or when the usual checks are to report them.
-pub fn wait(config: &Config, is_stopping: impl Fn() -> bool) -> Result<(), Failure> {
-    // A shell can inherit the variables of a unit.
-    if !is_systemd_service() || std::io::stderr().is_terminal() || offline_dirs::is_restart() {
-        return Ok(());
+/// Returns when the directories are there, or when the usual checks are to report them. Says whether it has waited.
+pub fn wait(config: &Config) -> Result<bool, Failure> {
+    // Shells and CI jobs inherit the variables of a unit. Only systemd 248 and later names the process.
+    let is_inherited = std::env::var("SYSTEMD_EXEC_PID")
+        .is_ok_and(|it| it != std::process::id().to_string())
+        || std::io::stderr().is_terminal();
+    if !is_systemd_service() || is_inherited || offline_dirs::is_restart() {
+        return Ok(false);
     }
     let (began, mut logged) = (Instant::now(), None);
-    while let Some(path) = absent(config).filter(|_| !is_stopping()) {
+    while let Some(path) = absent(config) {
         if began.elapsed() >= WAIT_MAX {
-            return give_up(config, path);
+            return give_up(config, path).map(|()| true);
         }
         if logged.replace(path) != Some(path) {
             let denial = rt::explain_denial(path).filter(|_| !rt::is_writable(path));
-            tracing::warn!(
-                "waiting up to {} s for the disk of the data directory {} to be mounted{}",
+            crate::complain(&format!(
+                "warning: waiting up to {} s for the disk of the data directory {} to be mounted{}\n",
                 WAIT_MAX.as_secs(),
                 path.display(),
                 denial.map(|it| format!("; {it}")).unwrap_or_default()
-            );
+            ));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    Ok(())
+    Ok(logged.is_some())
 }
 
 /// A mount in `/etc/fstab` may still come, so the exit code is one after which the unit restarts.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 
 use super::{assert_records, write_records};
@@ -9,7 +10,10 @@ use crate::support::confined::obey_permissions;
 use crate::support::Broker;
 
 fn service(arguments: &[&str]) -> Broker {
-    let broker = Broker::start_on(|it| obey_permissions(it.env("INVOCATION_ID", "1")), arguments);
+    let broker = Broker::start_on(
+        |it| obey_permissions(it.env("INVOCATION_ID", "1").env_remove("SYSTEMD_EXEC_PID")),
+        arguments,
+    );
     write_records(|_| {}, &broker);
     broker
 }
@@ -36,9 +40,18 @@ fn a_service_waits_for_its_data_directory_and_can_be_stopped_meanwhile() {
     let mut broker = service(&[]);
     let data = broker.data_dir();
     begin_without(&mut broker, &data, 0o555);
-    assert!(broker.terminate().success());
+    assert_eq!(
+        broker.terminate().signal(),
+        Some(libc::SIGTERM),
+        "systemd takes that for a success"
+    );
+    // A directory of an earlier release lacks this file, and only a new node writes it.
+    let mark = data.with_extension("disk").join("all-kafka-settings");
+    let _ = fs::remove_file(&mark);
     broker.begin_again();
+    broker.wait_for_line("to be mounted");
     mount(&mut broker, &data);
+    assert!(!data.join("all-kafka-settings").exists(), "the empty mount point chose the settings");
 }
 
 #[test]

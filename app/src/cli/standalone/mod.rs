@@ -31,7 +31,11 @@ pub fn command() -> Command {
 
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let sources = options::sources(matches);
-    let resolved = options::resolve(&sources)?;
+    let mut resolved = options::resolve(&sources)?;
+    if crate::late_mounts::wait(&resolved.config)? {
+        // Which settings apply depends on what the data directory contains.
+        resolved = options::resolve(&sources)?;
+    }
     if !holds_data(&resolved.config.data_dir).unwrap_or(true) {
         options::refuse_doubts(&resolved)?;
     }

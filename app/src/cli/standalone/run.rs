@@ -34,7 +34,7 @@ use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
 use crate::host::backend::{self, Backend};
 use crate::logging::Logging;
-use crate::{late_mounts, offline_dirs, secrets};
+use crate::{offline_dirs, secrets};
 
 /// A stop takes at most 10 s. This is the part of it for writing data to segments.
 const FLUSH_LIMIT: Duration = Duration::from_secs(8);
@@ -83,12 +83,6 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let ((mut security, reloader), bucket) = (secrets::load(&mut config)?, config.open_bucket()?);
     let backend = Backend::choose(config.io_backend).map_err(|it| backend::refusal(&it))?;
     preflight()?;
-    let stop = StopSwitch::default();
-    deliver_signals(stop.clone(), logging, sources, reloader)?;
-    late_mounts::wait(&config, || stop.is_thrown())?;
-    if stop.is_thrown() {
-        return Ok(());
-    }
     let _folders = prepare_data_dirs(&mut config, applies_all_of_kafka)?;
     let port = PortClaim::new(config.bind_addr, config.kafka_port, Use::Kafka)?;
     let others = claim_listeners(&mut security.listeners, &port)?;
@@ -107,6 +101,8 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 
+    let stop = StopSwitch::default();
+    deliver_signals(stop.clone(), logging, sources, reloader)?;
     let switch = stop.clone();
     offline_dirs::prepare_restart(&config, move || switch.is_thrown())
         .map_err(|error| machine("the thread for restarts cannot be started", &error))?;
