@@ -1,6 +1,7 @@
 //! Shows that the owner of a prefix is running while it writes no restore points, for example during a long upload.
 //!
-//! A heartbeat is an object with a new name, which replaces the earlier ones. It holds no data, and needs no clock.
+//! A heartbeat is an object with a new name, which replaces the earlier ones. It holds no data. Its name begins with the
+//! time, only so that a slow heartbeat does not delete its successor.
 
 use std::time::Duration;
 
@@ -12,12 +13,12 @@ const FOLDER: &str = "heartbeats";
 const LIST_PATIENCE: Duration = Duration::from_secs(10);
 
 pub async fn write(store: &Store) -> Result<(), Error> {
-    let name = format!("{:032x}", u128::from_be_bytes(store.shard().entropy()));
+    let name = format!("{:016x}{:016x}", store.shard().wall_ms(), store.shard().random());
     let key = |name: &String| format!("{FOLDER}/{name}");
     // Before the listing, which the delete markers of earlier heartbeats can make slow.
     store.create(&key(&name), vec![Bytes::from_static(b"alive")]).await?;
     let earlier = read(store).await?;
-    store.delete(&Vec::from_iter(earlier.iter().filter(|it| **it != name).map(key))).await
+    store.delete(&Vec::from_iter(earlier.iter().filter(|it| **it < name).map(key))).await
 }
 
 /// The result changes with each heartbeat.

@@ -52,7 +52,7 @@ pub(super) fn require_silence(
     let interval = Duration::from_millis(newest.summary.interval_ms.into());
     let quiet = QUIET_MAX.min(QUIET + 2 * interval);
     match view.has_advanced {
-        _ if broker.shard().now() >= view.since + quiet => Ok(()),
+        _ if broker.nodes().awake(view.since, broker.shard().now()) >= quiet => Ok(()),
         false => Err(Refusal::Later(format!(
             "this node watches for {} s whether cluster {owner} still runs",
             quiet.as_secs()
