@@ -3,6 +3,7 @@
 //! A broker makes the plan and begins it (`POST /admin/rebalance`), and the moves go on if this command ends. Column
 //! names are an interface.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{value_parser, Arg, ArgAction, ArgMatches, Command};
@@ -25,6 +26,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Moves that are named while they begin; a dry run names all.
 const NAMED_MAX: usize = 20;
+const CANCELLED: &str =
+    "another command has cancelled the move, or the controller has for lack of disk space";
 
 pub fn command() -> Command {
     let flag = |name: &'static str, help: &'static str| {
@@ -75,11 +78,10 @@ pub fn rate(text: &str) -> Result<u64, Unreadable> {
 pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let (is_dry, cancels, waits) =
         (matches.get_flag("dry-run"), matches.get_flag("cancel"), !matches.get_flag("no-wait"));
+    let factor = matches.get_one::<u8>("replication-factor").copied();
     let parameters = [
         matches.get_flag("replicas").then(|| "replicas=true".to_owned()),
-        matches
-            .get_one::<u8>("replication-factor")
-            .map(|count| format!("replication_factor={count}")),
+        factor.map(|count| format!("replication_factor={count}")),
         matches.get_one::<u64>("rate").map(|rate| format!("rate={rate}")),
         is_dry.then(|| "dry_run=true".to_owned()),
         cancels.then(|| "action=cancel".to_owned()),
@@ -126,10 +128,39 @@ pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
             true => follow(&shard, &bootstrap, !replicas.is_empty()).await,
             false => Ok(End::NotAwaited),
         };
+        let end = match (end, factor) {
+            (Ok(End::Moved), Some(factor)) => {
+                check_factor(&shard, &bootstrap, factor, replicas).await.map(|()| End::Moved)
+            }
+            (end, _) => end,
+        };
         let text = if end == Ok(End::Moved) { "no replica moves any more\n" } else { "" };
         show(text, matches!(end, Ok(End::Moved | End::NothingMoved)));
         end.and(failure.map_or(Ok(()), Err))
     })
+}
+
+/// Fails if one of the `planned` partitions still has fewer replicas, because its reassignment was cancelled.
+async fn check_factor(
+    shard: &Shard,
+    bootstrap: &str,
+    factor: u8,
+    planned: &[Verbatim<Reassignment>],
+) -> Result<(), Failure> {
+    let path = format!("/admin/rebalance?replication_factor={factor}&dry_run=true");
+    let again: Rebalance =
+        http::of_any(shard, bootstrap, "POST", &path).await?.recent_document()?;
+    let planned = BTreeSet::from_iter(planned.iter().map(|it| (&it.topic, it.partition)));
+    let mut short = again.replicas.iter().filter(|it| it.from.len() < usize::from(factor));
+    let Some(it) = short.find(|it| planned.contains(&(&it.topic, it.partition))) else {
+        return Ok(());
+    };
+    let message = format!(
+        "partition {} of topic `{}` has not got its replicas",
+        it.partition,
+        plain(&it.topic)
+    );
+    Err(Failure::new(Exit::Failed, message).hint(CANCELLED))
 }
 
 /// What the broker has done and begun, and the failure if a leader has not moved.

@@ -56,7 +56,7 @@ pub async fn wait(
                     let message =
                         format!("partition {number} of topic `{topic}` has ended on nodes {nodes}");
                     return Err(Failure::new(Exit::Failed, message)
-                        .hint("another command has cancelled or replaced the move"));
+                        .hint("another command has cancelled or replaced the move, or a node lacks the disk space"));
                 }
             }
             Ok((left, _)) => {

@@ -105,6 +105,9 @@ fn without(
     let can_stay = |old: &&NodeId| !moving.to.contains(old) && broker.nodes().is_alive(**old);
     let nodes: Assignment = match moving.from.iter().find(can_stay).filter(|_| has_new_voter) {
         Some(old) => moving.to.iter().map(|it| if *it == node { *old } else { *it }).collect(),
+        None if has_new_voter && !moving.from.iter().all(|old| broker.nodes().is_alive(*old)) => {
+            moving.to.iter().copied().filter(|it| *it != node).collect()
+        }
         None => moving.from.clone(),
     };
     nodes.iter().all(|node| image.broker(*node).is_some()).then_some(nodes)

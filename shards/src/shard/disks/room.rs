@@ -41,9 +41,9 @@ pub(crate) enum Margin {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Room {
-    /// The free space above the reserve, of all data directories together.
+    /// The free space above the reserve that new replicas can use, of all data directories together.
     pub spare_bytes: u64,
-    /// The same of the fullest one. A replica cannot span directories.
+    /// The same of the fullest one that gets replicas. A replica cannot span directories.
     pub least_spare_bytes: u64,
     /// The size of the node's replicas.
     pub held_bytes: u64,

@@ -62,13 +62,14 @@ impl SlowDisks {
     }
 
     /// Whether a slow node is much slower than most of the other replicas. Otherwise commits wait for a disk like its
-    /// own, whichever replica leads.
+    /// own, whichever replica leads. A disk that hangs gives way to any that is on time.
     pub fn stands_out(&self, node: NodeId, others: impl Iterator<Item = NodeId>) -> bool {
         let delay = self.delay_of(node);
         let is_faster =
             |other: u8| other == 0 || other.saturating_add(MUCH_SLOWER_CLASSES) <= delay;
-        let lead: i32 = others.map(|it| if is_faster(self.delay_of(it)) { 1 } else { -1 }).sum();
-        self.includes(node) && lead > 0
+        let others = Vec::from_iter(others.map(|it| self.delay_of(it)));
+        let is_most = 2 * others.iter().filter(|it| is_faster(**it)).count() > others.len();
+        self.includes(node) && (is_most || (delay >= HANGING_CLASS && others.contains(&0)))
     }
 
     /// Whether a node's disk hangs, so that even the slow disk of another is better.

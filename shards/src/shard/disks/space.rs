@@ -4,6 +4,7 @@
 //! partition that has no majority without it. That partition's leader rejects producers, but the entries that it has
 //! accepted must be committed: retention could free nothing while they wait. Reads and deletions always continue.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft::AcceptsRecords;
@@ -36,7 +37,7 @@ pub(crate) async fn watch(broker: Broker) {
     let (reserve, mut known) = (broker.options().disk_reserve_bytes, Space::Enough);
     let mut sum_at = broker.shard().now();
     loop {
-        let by_directory = match available_bytes(&broker).await {
+        let by_directory = match spaces(&broker).await {
             Ok(all) => all,
             Err(error) => {
                 disk_failure::stop_if_further_directory_is_gone(
@@ -48,7 +49,7 @@ pub(crate) async fn watch(broker: Broker) {
                 continue;
             }
         };
-        let available = by_directory.iter().copied().min().unwrap_or(0);
+        let available = by_directory.iter().map(|it| it.available_bytes).min().unwrap_or(0);
         let space = match available {
             _ if available < reserve / 2 => Space::BelowHalfOfReserve,
             _ if available < reserve || cannot_flush(&broker).await => Space::BelowReserve,
@@ -59,8 +60,9 @@ pub(crate) async fn watch(broker: Broker) {
             broker.call_all(move |broker| async move { apply(&broker, space) }).await;
         }
         if broker.nodes().network().is_some() {
-            let spare = by_directory.iter().map(|bytes| bytes.saturating_sub(reserve)).sum();
-            note_room(&broker, spare, available.saturating_sub(reserve), &mut sum_at).await;
+            let (directories, least) = room_for_copies(&by_directory);
+            let least = least.saturating_sub(reserve);
+            note_room(&broker, directories * least, least, &mut sum_at).await;
         }
         let seconds = available.saturating_sub(reserve) as f64 / FAST_DISK_BYTES_PER_SECOND;
         let pause = if reserve == 0 { CHECK_MAX } else { Duration::from_secs_f64(seconds) };
@@ -68,12 +70,22 @@ pub(crate) async fn watch(broker: Broker) {
     }
 }
 
-async fn available_bytes(broker: &Broker) -> std::io::Result<Vec<u64>> {
+async fn spaces(broker: &Broker) -> std::io::Result<Vec<rt::Space>> {
     let mut all = Vec::new();
     for data in broker.data_folders() {
-        all.push(data.space().await?.available_bytes);
+        all.push(data.space().await?);
     }
     Ok(all)
+}
+
+/// The number of disks that get new replicas, and the least free space among them. The log chooses round-robin among
+/// those with at least half of the most free space. Directories with identical results share a file system.
+fn room_for_copies(spaces: &[rt::Space]) -> (u64, u64) {
+    let mut disks =
+        BTreeSet::from_iter(spaces.iter().map(|it| (it.available_bytes, it.total_bytes)));
+    let most = disks.last().map_or(0, |it| it.0);
+    disks.retain(|it| it.0 >= most / 2);
+    (disks.len() as u64, disks.first().map_or(0, |it| it.0))
 }
 
 async fn note_room(
@@ -163,4 +175,19 @@ fn is_needed(broker: &Broker, group: GroupId) -> bool {
         broker.nodes().lack_space_among(&nodes.collect::<Vec<_>>(), Some(&leader.in_sync))
     };
     [&members.voters, &members.voters_outgoing].iter().any(|it| is_voter(it) && lacks_space(it))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_disks_that_get_new_replicas_count() {
+        let room = |free: &[u64]| {
+            let space = |bytes: &u64| rt::Space { total_bytes: 1000, available_bytes: *bytes };
+            super::room_for_copies(&Vec::from_iter(free.iter().map(space)))
+        };
+        assert_eq!(
+            [room(&[66, 999]), room(&[100, 56]), room(&[70, 70])],
+            [(1, 999), (2, 56), (1, 70)]
+        );
+    }
 }

@@ -230,7 +230,7 @@ fn parse(name: &str) -> Option<PartitionIdentity> {
 fn is_due(broker: &Broker, partition: &Partition) -> bool {
     let lacks_room =
         || broker.partition(partition.group).is_some_and(|it| it.borrow().log().lacks_room());
-    let is_filling_up = !broker.nodes().has_room(broker.node_id(), Margin::Planned);
+    let is_filling_up = !broker.nodes().has_room(broker.node_id(), Margin::Least);
     partition.moving.is_none() || broker.is_disk_full() || is_filling_up || lacks_room()
 }
 
