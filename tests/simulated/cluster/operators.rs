@@ -111,7 +111,10 @@ fn an_unclean_election_is_refused_without_a_majority_of_the_nodes() {
 fn internal_topics_grow_with_the_cluster() {
     for_seeds(2, |seed| {
         let late = Duration::from_secs(20);
-        let cluster = Cluster::started_at(seed, &[Duration::ZERO, Duration::ZERO, late]);
+        let cluster = Cluster::tuned(seed, &[Duration::ZERO, Duration::ZERO, late], |options| {
+            let settings = options.settings.clone();
+            options.settings = settings.with("default.replication.factor", "3").expect("known");
+        });
         cluster.await_start_of(1, 1);
         cluster.await_start_of(2, 1);
         cluster.client(|client| async move {

@@ -86,7 +86,8 @@ fn two_replicas_survive_a_restart_and_the_loss_of_each_node() {
 
 #[test]
 fn tools_see_what_they_have_asked_for() {
-    cluster(1, 4).client(|client| async move {
+    let cluster = cluster(1, 4);
+    cluster.client(|client| async move {
         let request =
             requests::create_topics([requests::placed_topic("spread", 1, &[1, 2])], 30_000);
         assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
@@ -113,14 +114,16 @@ fn tools_see_what_they_have_asked_for() {
         }
         client.set(1, "spread", "leader.racks", "").await;
         assert_eq!(client.alter(1, ALL_BROKERS, "spare.replicas", "none").await, 0);
-        for nodes in [&[4, 3][..], &[3, 1], &[3, 1, 2]] {
+    });
+    for nodes in [&[4, 3][..], &[3, 1], &[3, 1, 2]] {
+        cluster.client(move |client| async move {
             client.assign(1, "spread", 0, nodes).await;
             assert_eq!(
                 (assignments(&client).await, copies(&client).await),
                 (vec![nodes.to_vec()], 3)
             );
-        }
-    });
+        });
+    }
 }
 
 #[test]
@@ -180,13 +183,23 @@ fn a_corrupt_leader_is_refilled_from_the_spare() {
         let request =
             requests::create_topics([requests::placed_topic("spread", 1, &[1, 2])], 30_000);
         assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
-        write(&client, 1, 0..5).await;
+        for offset in 0..5 {
+            assert_eq!(client.produce(1, "spread", 0, &".".repeat(3_000)).await, (0, offset));
+        }
     });
     cluster.stop(1);
     assert_eq!(cluster.damage_segments(1), 1);
     cluster.revive(1);
     cluster.world.run_for(Duration::from_secs(60));
     assert_eq!(cluster.ask(async |client| client.fetch(1, "spread", 0, 0, 11).await.records), 5);
+}
+
+#[test]
+fn two_nodes_do_not_share_the_offsets_if_topics_have_one_replica() {
+    cluster(1, 2).client(|client| async move {
+        client.coordinator(1, "readers").await;
+        assert_eq!(client.partitions(1, "__consumer_offsets").await[0].replica_nodes.len(), 1);
+    });
 }
 
 #[test]
