@@ -52,7 +52,8 @@ pub enum MetaError {
     /// Without this broker there would be none for some replica.
     #[error(
         "topic {topic} has {replicas} replicas, and without broker {node} there are {left} brokers: add a \
-         broker first, or {}reduce its replicas with `chronik-server partition move {topic} --all --to NODES`",
+         broker first, or {}reduce its replicas with `chronik-server partition move {topic} --all --to NODES --yes`. \
+         If one of them is a spare, set spare.replica=false on the topic before that",
         lower_setting(topic)
     )]
     TooFewBrokers { node: NodeId, topic: String, replicas: usize, left: usize },
@@ -135,6 +136,6 @@ fn lower_setting(topic: &str) -> &'static str {
         "__transaction_state" => {
             "restart all nodes with a lower transaction_state_log_replication_factor, and then "
         }
-        _ => "set spare.replica=false on the topic if one of them is a spare, and ",
+        _ => "",
     }
 }

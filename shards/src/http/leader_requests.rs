@@ -20,6 +20,7 @@ use super::json;
 use super::parameters;
 use crate::api::Admin;
 use crate::config::leader_racks::{preferred, LeaderRacks};
+use crate::config::spare_replicas::is_spare;
 use crate::shard::leaders::leader_moves::LeaderMove;
 use crate::shard::Broker;
 
@@ -44,6 +45,8 @@ struct Led {
     /// Nodes that could lead it, the preferred one first.
     able: Vec<NodeId>,
     replicas: Vec<NodeId>,
+    /// It is chosen last.
+    spare: Option<NodeId>,
 }
 
 /// A leader for a partition, or why there is none.
@@ -136,6 +139,7 @@ fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
         leader: leader(META_GROUP),
         able: members.iter().copied().filter(is_able).collect(),
         replicas: members,
+        spare: None,
     };
     let partitions = image.topics().flat_map(|topic| {
         (0..).zip(&topic.partitions).map(move |(number, partition)| (topic, number, partition))
@@ -151,6 +155,7 @@ fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
             group: partition.group,
             leader: leader(partition.group),
             able: able.filter(is_able).collect(),
+            spare: replicas.iter().copied().find(|node| is_spare(topic, partition, *node)),
             replicas,
         }
     });
@@ -161,7 +166,7 @@ fn every_partition(broker: &Broker, image: &Image) -> Vec<Led> {
 fn choose<R: Ord>(led: &Led, to: Option<NodeId>, rank: impl Fn(NodeId) -> R) -> Choice {
     let Some(to) = to else {
         let others = led.able.iter().filter(|node| Some(**node) != led.leader);
-        let heir = others.min_by_key(|node| rank(**node));
+        let heir = others.min_by_key(|node| (Some(**node) == led.spare, rank(**node)));
         return heir.copied().ok_or_else(|| "no other replica is in sync".to_owned());
     };
     match led.replicas.contains(&to) {
@@ -245,6 +250,7 @@ mod tests {
     fn leaderships_go_to_those_who_lead_least() {
         let nodes = [1, 2, 3].map(NodeId).to_vec();
         let led = Led {
+            spare: None,
             topic: "t".into(),
             partition: 0,
             group: GroupId(1),

@@ -151,6 +151,18 @@ fn an_operator_refuses_spares_and_adds_them_later() {
 }
 
 #[test]
+fn an_operators_transfer_avoids_the_spare() {
+    cluster(1, 3).client(|client| async move {
+        let request =
+            requests::create_topics([requests::placed_topic("spread", 4, &[1, 2])], 30_000);
+        assert_eq!(client.call(1, &request, 5).await.topics[0].error_code, 0);
+        assert_eq!(assignments(&client).await, [[1, 2]; 4]);
+        client.post(1, "/admin/transfer-leader?from=1").await;
+        assert_eq!(client.leaders(1, "spread").await, [2; 4]);
+    });
+}
+
+#[test]
 fn a_higher_replication_factor_shows_the_spares() {
     cluster(1, 3).client(|client| async move {
         assert_eq!(client.create(1, "spread", 1, 2).await, 0);

@@ -100,7 +100,9 @@ impl Placer<'_> {
         let brokers = self.brokers.iter().zip(&self.are_alive);
         let alive =
             Vec::from_iter(brokers.filter(|(_, is_alive)| **is_alive).map(|(node, _)| *node));
-        let preferred = Vec::from_iter(preferred.iter().copied().filter(|it| alive.contains(it)));
+        let is_usable =
+            |node: &NodeId| alive.contains(node) && !self.spread.budget.is_tight(None, *node);
+        let preferred = Vec::from_iter(preferred.iter().copied().filter(is_usable));
         let mut choices = [&preferred, &alive, &self.brokers].into_iter();
         let spare = choices.find_map(|able| self.spread.choose_for_empty(nodes, able));
         nodes.extend(spare);

@@ -100,7 +100,7 @@ kinds! {
         "Wait for the restore. `chronik-server backup status` shows its progress.";
     TwoReplicas = "two_replicas", Warning, Cluster,
         "Run `chronik-server broker config set spare.replicas=all`, which adds a third replica and \
-         needs the disk space for it. To accept the risk, set spare.replica=false on a topic.";
+         needs a node with the disk space for it. To accept the risk, set spare.replica=false on a topic.";
     InternalTopicUnreplicated = "internal_topic_unreplicated", Warning, Cluster,
         "Run `chronik-server cluster rebalance --replication-factor 3`, which applies to all \
          topics. To repair only the internal topics, restart the nodes without \

@@ -113,14 +113,13 @@ fn lacking(status: &Status) -> String {
         partitions.iter().partition(|it| it.leader.is_some());
     behind.retain(|it| it.is_under_replicated());
     let all = partitions.len();
-    if offline.is_empty() && behind.is_empty() {
-        return match status.under_replicated() {
-            0 => format!("\nall replicas of {all} partitions are in sync\n"),
-            count => {
-                format!("\n{count} of {all} partitions lack a replica in sync, such as a spare\n")
-            }
-        };
+    if offline.is_empty() && status.under_replicated() == 0 {
+        return format!("\nall replicas of {all} partitions are in sync\n");
     }
+    let spares = match status.under_replicated().saturating_sub(offline.len() + behind.len()) {
+        0 => String::new(),
+        count => format!("\n{count} of {all} partitions lack only a spare replica in sync\n"),
+    };
     let paragraph = |found: &[&Partition], what: &str| match found.len() {
         0 => String::new(),
         count => format!("\n{count} of {all} partitions {what}:\n\n{}", named(found)),
@@ -131,7 +130,7 @@ fn lacking(status: &Status) -> String {
         Some(false) => "work, but lack replicas in sync",
         _ => "lack replicas in sync",
     };
-    paragraph(&offline, without_leader) + &paragraph(&behind, under_replicated)
+    paragraph(&offline, without_leader) + &paragraph(&behind, under_replicated) + &spares
 }
 
 fn named(found: &[&Partition]) -> String {
