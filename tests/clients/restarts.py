@@ -2,7 +2,8 @@
 
     restarts.py DIRECTORY PROGRAM RESTARTS [CLIENT…]        started by restarts.sh, which builds the applications in DIRECTORY
 
-An application sends a record for each line `TOPIC VALUE` of its input, and prints `sent VALUE` or `failed VALUE REASON`. It also has
+An application sends a record for each line `TOPIC VALUE` of its input, and prints `sent VALUE` or `failed VALUE REASON`. KafkaJS prints
+`dropped VALUE` for a send that it has silently skipped, which only a crash may cause. An application also has
 two members of a group, which print `received VALUE`. Failed sends and duplicates are counted, but allowed. After each restart, every
 application must deliver new records. The clients reach the nodes through a proxy that delays the responses.
 """
@@ -107,6 +108,7 @@ class Application:
         # The time at which each value was given to the application, and the range of the values that count.
         self.times, self.first, self.end = [], 0, 0
         self.sent, self.failed, self.received, self.slowest = set(), set(), collections.Counter(), 0
+        self.dropped = 0
         in_background(self.feed)
         in_background(self.listen)
 
@@ -138,8 +140,9 @@ class Application:
                             self.slowest = max(self.slowest, time.monotonic() - self.times[value])
                     case words:
                         log.write(line)
-                        if words[:1] == [b"failed"]:
+                        if words[:1] in ([b"failed"], [b"dropped"]):
                             self.failed.add(int(words[1]))
+                            self.dropped += words[0] == b"dropped"
 
     def await_delivery(self, start):
         """Waits until a run of values from `start` on has been both sent and received."""
@@ -194,10 +197,15 @@ def restart(nodes, applications, count):
     for number in range(count):
         began, node, down = time.monotonic(), random.choice(IDS), random.choice(DOWN_SECONDS)
         how = signal.SIGKILL if number % 2 else signal.SIGTERM
+        dropped = sum(application.dropped for application in applications)
         nodes.stop(node, how)
         time.sleep(down)
         nodes.start(node)
         await_delivery(applications)
+        dropped = sum(application.dropped for application in applications) - dropped
+        if dropped:
+            print(f"{dropped} sends were dropped silently")
+            assert how == signal.SIGKILL, "a controlled shutdown must not cause that"
         print(f"restart {number + 1}: {how.name} to node {node}, down for {down} s, took {time.monotonic() - began:.0f} s", flush=True)
 
 

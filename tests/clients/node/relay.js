@@ -17,12 +17,28 @@ async function consume() {
 }
 
 async function produce() {
-  const producers = brokers.map((_, first) => new Kafka({ brokers: [...brokers.slice(first), ...brokers.slice(0, first)] }).producer())
-  await Promise.all(producers.map((producer) => producer.connect()))
+  const connect = async (first) => {
+    const producer = new Kafka({ brokers: [...brokers.slice(first), ...brokers.slice(0, first)] }).producer()
+    await producer.connect()
+    return producer
+  }
+  const producers = await Promise.all(brokers.map((_, first) => connect(first)))
+  const replaced = new WeakSet()
+  // The manual's remedy for a producer that has confused two brokers after a crash.
+  const replace = async (first, producer) => {
+    if (replaced.has(producer)) return
+    replaced.add(producer)
+    await connect(first).then((next) => (producers[first] = next), () => replaced.delete(producer))
+  }
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const [topic, value] = line.split(' ')
-    producers[value % producers.length].send({ topic, messages: [{ key: value, value }] }).then(
-      () => console.log(`sent ${value}`),
+    const first = value % producers.length
+    const producer = producers[first]
+    producer.send({ topic, messages: [{ key: value, value }] }).then(
+      (results) => {
+        console.log(results.length > 0 ? `sent ${value}` : `dropped ${value}`)
+        if (results.length === 0) replace(first, producer)
+      },
       (error) => console.log(`failed ${value} ${error}`),
     )
   }
