@@ -441,6 +441,9 @@ pub fn judge_log(sent: usize, reports: &[Report], read: &Read) -> Vec<String> {
         let shown = short(value);
         match place {
             Err(error) => anomalies.push(format!("refused: {shown}: {error}")),
+            // librdkafka reports no offset for a batch whose success follows from that of a later one.
+            Ok((partition, ..0))
+                if places.iter().any(|(at, it)| at.0 == *partition && *it == value) => {}
             Ok(place) if places.get(place) != Some(&value) => {
                 let found = places.get(place).map(|value| short(value));
                 anomalies.push(format!("lost: {shown} acknowledged at {place:?}, found {found:?}"));
@@ -504,6 +507,8 @@ fn the_judges_find_each_anomaly() {
     assert!(found(&[(0, 0), (1, 1), (2, 2)]).contains("invented: a:2:"));
     assert!(found(&[(0, 1), (1, 0)]).contains("out of order: a:0:"));
     assert!(found(&[(0, 0), (2, 1)]).contains("2 instead of 1"));
+    let judged = |place| judge_log(1, &[report(0, Ok(place))], &read(&[(0, 0)])).join("; ");
+    assert!(judged((0, -1001)).is_empty() && judged((1, -1001)).contains("lost: a:0:"));
     let refused = [report(0, Ok((0, 0))), report(1, Err("timed out".into()))];
     assert!(judge_log(2, &refused, &read(&[(0, 0)])).join(";").contains("refused: a:1:"));
 
