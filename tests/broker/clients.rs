@@ -82,11 +82,15 @@ pub fn read_all(address: &str, topic: &str) -> BTreeMap<i32, Vec<(i64, String, S
         ends.insert(partition.id(), high - low);
     }
     consumer.assign(&wanted).unwrap();
-    let mut read: BTreeMap<i32, Vec<_>> = ends.keys().map(|id| (*id, Vec::new())).collect();
+    let mut read: BTreeMap<i32, Vec<(i64, String, String)>> =
+        ends.keys().map(|id| (*id, Vec::new())).collect();
     // However many there are: only silence is a failure.
     let mut deadline = Instant::now() + PATIENCE;
     while read.iter().any(|(id, records)| (records.len() as i64) < ends[id]) {
-        assert!(Instant::now() < deadline, "read {:?} of {ends:?}", counts(&read));
+        // The last offsets tell a consumer that is stuck from one that has skipped records.
+        let last = || Vec::from_iter(read.values().map(|it| it.last().map(|record| record.0)));
+        let is_in_time = Instant::now() < deadline;
+        assert!(is_in_time, "read {:?} of {ends:?}, up to {:?}", counts(&read), last());
         if let Some(message) = consumer.poll(Duration::from_millis(200)) {
             let message = message.unwrap();
             let text = |bytes: Option<&[u8]>| {
