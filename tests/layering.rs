@@ -326,6 +326,24 @@ fn the_folders_of_the_broker_import_downwards() {
 }
 
 #[test]
+fn the_store_is_the_bottom_of_the_log_and_alone_reads_segments() {
+    let mut problems = Vec::new();
+    for (name, source) in sources(|it| it.starts_with("shards/log/src/") && !is_test_file(it)) {
+        let code = shipped(&source).replace("crate::store::", "").replace("crate::types::", "");
+        let banned: &[&str] = match name.split('/').nth(3).unwrap() {
+            "store" | "types.rs" => &["crate::", "super::super", "net::"],
+            // It reads a file of its own.
+            "state_file.rs" => &["FileKind::Segment", ".segment("],
+            _ => &[".read_at(", ".read_in_steps(", "ReadWindow"],
+        };
+        for (at, text) in banned.iter().flat_map(|text| code.match_indices(text)) {
+            problems.push(format!("{name}:{}: {text}", line_of(&code, at)));
+        }
+    }
+    report(problems);
+}
+
+#[test]
 fn only_the_admin_crate_builds_administrative_requests() {
     let of_records = ["Produce", "Fetch", "ApiVersions", "InitProducerId"];
     let of_members = [

@@ -20,7 +20,7 @@ const WRITE_MIN_BYTES: u64 = 64 << 10;
 const LOOK_AGAIN: Duration = Duration::from_micros(500);
 const LOOKS_MAX: u32 = 40;
 /// Disks whose device numbers are equal modulo this prime share a budget.
-const DISKS: usize = 251;
+pub(crate) const DISKS: usize = 251;
 
 /// The bytes in flight to each disk. A handle for one shard.
 #[derive(Clone)]

@@ -143,6 +143,10 @@ impl Dir {
             path: Rc::new(path),
             pending: self.pending.clone(),
             direct: options.direct,
+            device: match &inner {
+                FileInner::Uring(file) => file.status().map_or(0, |status| status.st_dev),
+                FileInner::Sim(file) => file.device(),
+            },
             inner,
         })
     }
@@ -328,6 +332,7 @@ pub struct File {
     path: Rc<PathBuf>,
     pending: PendingIo,
     direct: bool,
+    device: u64,
     inner: FileInner,
 }
 
@@ -355,10 +360,7 @@ impl File {
 
     /// The number of the file's disk; 0 if it is unknown.
     pub(crate) fn device(&self) -> u64 {
-        match &self.inner {
-            FileInner::Uring(file) => file.status().map_or(0, |status| status.st_dev),
-            FileInner::Sim(file) => file.device(),
-        }
+        self.device
     }
 
     /// Writes the whole buffer at `position` and returns it. The write is submitted at once and
@@ -409,9 +411,20 @@ impl File {
         len: usize,
         next: impl AsyncFn() -> (usize, T),
     ) -> io::Result<Bytes> {
+        let buf = Buf::allocate((position % BLOCK_BYTES as u64) as usize + len);
+        self.read_steps_into(buf, position, len, next).await
+    }
+
+    pub(crate) async fn read_steps_into<T>(
+        &self,
+        mut buf: Buf,
+        position: u64,
+        len: usize,
+        next: impl AsyncFn() -> (usize, T),
+    ) -> io::Result<Bytes> {
         let skip = (position % BLOCK_BYTES as u64) as usize;
         let start = position - skip as u64;
-        let mut buf = Buf::allocate(skip + len);
+        assert!(buf.is_empty() && buf.capacity() >= skip + len, "the buffer takes the whole read");
         while buf.len() < skip + len {
             let before = buf.len();
             let (step_bytes, held) = next().await;

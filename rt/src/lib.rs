@@ -31,6 +31,7 @@ mod pending_io;
 mod pool;
 pub mod preflight;
 mod process;
+mod read_window;
 mod ring;
 mod select;
 mod services;
@@ -64,6 +65,7 @@ pub use objects::{AwsSigner, ObjectError, ObjectProgress, ObjectRequest, Objects
 pub use pending_io::PendingIo;
 pub use preflight::{keep_freed_memory, preflight, raise_open_files};
 pub use process::ProcessUsage;
+pub use read_window::ReadWindow;
 pub use select::{either, first, join_all, Either};
 pub use services::{Service, Services};
 pub use shard::{Shard, ShardId, ShardStats};

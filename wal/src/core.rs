@@ -103,6 +103,7 @@ pub(crate) struct Core {
     /// The background tasks hold it.
     pub tasks: Gate,
     pub last_written: Cell<Instant>,
+    pub read_window: rt::ReadWindow,
     /// The last entry of each replica that was found damaged by a read; one consumer.
     pub unreadable: RefCell<BTreeMap<Owner, Index>>,
 }
@@ -177,6 +178,7 @@ impl Core {
         state: State,
     ) -> Core {
         Core {
+            read_window: rt::ReadWindow::of(&shard),
             shard,
             dir,
             options,

@@ -135,6 +135,7 @@ async fn write(core: &Rc<Core>, mut frame: Frame) -> Result<Option<Duration>, Wa
         Ok(buf) => {
             let bytes = buf.len() as u64;
             let took = complete(core, &written, buf);
+            core.read_window.note_write(&file.file, took);
             Ok(pause_after(&core.state(), &core.options, bytes, took))
         }
         Err(error) => {

@@ -10,15 +10,14 @@ use std::rc::{Rc, Weak};
 
 use rt::{Buf, Dir, DiskBudget, Instant, Mapped, Notify, Semaphore, Shard};
 
-use super::disks::Disks;
-use super::files::Files;
+use super::activity::Activity;
 use super::partition::PartitionInner;
-use super::read_throttle::ReadThrottle;
 use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
 use crate::flush::crowding::Crowding;
 use crate::flush::round_pace::RoundPace;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
 use crate::read::ahead::ReadAhead;
+use crate::store::files::Files;
 
 /// The memory of a cached batch without its bytes: its places in two queues, their spare room, and
 /// its header in the frame.
@@ -85,8 +84,9 @@ pub struct LogContext {
     pub(super) staging: Semaphore,
     /// When each of those writes began, oldest first.
     pub(super) staged_since: RefCell<VecDeque<Instant>>,
-    /// How segments are read.
-    pub(super) read_throttle: ReadThrottle,
+    pub(super) activity: Activity,
+    /// Held while stored batches are decompressed on a thread, which bounds memory and threads.
+    pub(super) decompression: Semaphore,
     pub(super) read_ahead: ReadAhead,
     /// The passes of compaction and copies from other replicas that run now.
     pub(super) copies: Cell<u64>,
@@ -133,10 +133,9 @@ impl LogContext {
         reader: Reader,
         options: LogOptions,
     ) -> Rc<Self> {
-        let files =
-            Files::new(Disks::new(&shard, topics), options.open_files_max, options.cache_bytes / 4);
+        let files = Files::new(&shard, topics, options.open_files_max, options.cache_bytes / 4);
         let writes = Semaphore::new(options.writes_in_flight.max(1));
-        let read_throttle = ReadThrottle::new(&shard);
+        let activity = Activity::new(&shard);
         Rc::new(LogContext {
             disk_budget: DiskBudget::of(&shard),
             shard,
@@ -153,7 +152,8 @@ impl LogContext {
             round_buffers: RefCell::default(),
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             staged_since: RefCell::default(),
-            read_throttle,
+            activity,
+            decompression: Semaphore::new(1),
             read_ahead: ReadAhead::default(),
             copies: Cell::new(0),
             cache: RefCell::default(),

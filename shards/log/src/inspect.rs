@@ -4,17 +4,18 @@
 use std::io;
 
 use net::batch::HEADER_BYTES;
-use rt::{Dir, FileOptions};
+use rt::Dir;
 use wal::Index;
 
 use super::codec::FormatError;
-use super::files::{file_name, parse_name, FileKind};
-use super::state_file::{parse_state_name, StateChunks};
+use super::state_file::StateChunks;
 use super::types::{Offset, PartitionIdentity, Position};
 use crate::read::segment_identity::{find_last, ForeignSegment};
 use crate::segment::batch::{BatchFault, BatchHead};
 use crate::segment::index::{IndexBlock, INDEX_BLOCK_BYTES};
 use crate::segment::map::SegmentMap;
+use crate::store::files::{file_name, parse_name, parse_state_name, FileKind};
+use crate::store::reader::SegmentReader;
 
 const READ_BYTES: usize = 1 << 20;
 
@@ -128,13 +129,13 @@ pub async fn inspect_segment(
     sealed: Option<Position>,
     mut each: impl FnMut(&BatchReport),
 ) -> io::Result<SegmentReport> {
-    let file = dir.open_file(&file_name(base_offset, FileKind::Segment), FileOptions::READ).await?;
+    let file = SegmentReader::open(dir, base_offset).await?;
     let file_bytes = file.size().await?;
     let map = read_map(dir, identity, base_offset).await?;
     let foreign = match map.as_ref().ok().and_then(|map| map.closed) {
         Some(facts) => {
             let end = Position(facts.length.min(file_bytes));
-            find_last(&file, None, facts.last, end).await?.err()
+            find_last(&file, facts.last, end).await?.err()
         }
         None => None,
     };
@@ -158,7 +159,7 @@ pub async fn inspect_segment(
     let bytes = sealed.map_or(file_bytes, |sealed| sealed.0);
     while report.end.0 < bytes {
         if chunk.len() < HEADER_BYTES {
-            chunk = file.read_at(report.end.0, READ_BYTES).await?;
+            chunk = file.read(report.end.0, READ_BYTES).await?;
         }
         let head = match next_head(&chunk, report.next_offset) {
             Ok(head) if report.end.0 + u64::from(head.length) <= bytes => head,
@@ -173,7 +174,7 @@ pub async fn inspect_segment(
         };
         let length = head.length as usize;
         if chunk.len() < length {
-            chunk = file.read_at(report.end.0, length.max(READ_BYTES)).await?;
+            chunk = file.read(report.end.0, length.max(READ_BYTES)).await?;
         }
         let batch = chunk.split_to(length.min(chunk.len()));
         let map = report.map.as_ref().ok();

@@ -8,26 +8,25 @@
 //! over `rt` (`read`, `index_rebuild`, `lookup`, `segment_flush`; `repair` for a stopped broker). Everything belongs to one shard.
 //! Nothing here uses Kafka's protocol, or Raft beyond index and term.
 
+mod activity;
 mod checkpoint;
 mod codec;
 mod compaction;
 mod compat;
 mod context;
 mod directory_move;
-mod disks;
 mod epochs;
-mod files;
 mod flush;
 mod inspect;
 mod partition;
 mod read;
-mod read_throttle;
 pub mod repair;
 mod retention;
 mod segment;
 mod starts;
 mod state;
 mod state_file;
+mod store;
 mod successor;
 mod syncs;
 mod types;
@@ -45,7 +44,6 @@ pub use compaction::{
 };
 pub use compat::{EmptyEntry, Foreign};
 pub use context::{LogContext, LogStats};
-pub use directory_move::DirectoryMove;
 pub use epochs::{EpochList, EpochStart};
 pub use flush::segment_flush::{
     CheckpointSink, FlushError, FlushedCheckpoint, Flusher, ProducerChanges, RoundReport,
@@ -69,6 +67,7 @@ pub use segment::map::{BareEntry, ClosedFacts, SegmentMap};
 pub use state_file::StateChunks;
 pub use successor::{Beginning, CopyLimits, OldBatches, PIECE_BYTES, PIECE_MAX_BYTES};
 pub use types::{
-    CommittedBatch, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset, PartitionIdentity,
-    Payload, Position, RecordSearch, SegmentConfig, StagedAt, BARE_BODY_MAX_BYTES,
+    CommittedBatch, DirectoryMove, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset,
+    PartitionIdentity, Payload, Position, RecordSearch, SegmentConfig, StagedAt,
+    BARE_BODY_MAX_BYTES,
 };

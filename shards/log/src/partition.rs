@@ -19,9 +19,8 @@ use super::codec::FormatError;
 use super::compaction::{self, READERS_MAX};
 use super::context::LogContext;
 use super::epochs::EpochStart;
-use super::files::{file_name, parse_name, FileKind};
 use super::state::{ClosedSegment, LogState};
-use super::state_file::{self, parse_state_name};
+use super::state_file;
 use super::syncs::Syncs;
 use super::types::{LogEntry, Offset, PartitionIdentity, Payload, SegmentConfig};
 use crate::flush::crowding::Crowd;
@@ -30,6 +29,7 @@ use crate::read::record_times::RecordTimes;
 use crate::read::segment_identity::check_active;
 use crate::read::ReadError;
 use crate::segment::map::SegmentMap;
+use crate::store::files::{file_name, parse_name, parse_state_name, FileKind};
 
 /// Why a partition's log cannot be opened.
 #[derive(Debug, Error)]
@@ -256,7 +256,7 @@ impl PartitionLog {
     pub fn commit(&self, entries: impl IntoIterator<Item = LogEntry>) {
         let context = &self.inner.context;
         let now_ms = context.shard.wall_ms();
-        context.read_throttle.committed(now_ms);
+        context.activity.committed(now_ms);
         for entry in entries {
             let in_memory = match &entry {
                 LogEntry::Batch(batch) => match &batch.payload {

@@ -18,13 +18,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use net::batch::HEADER_BYTES;
-use rt::{Dir, DirEntry, File, Shard};
+use rt::{Dir, DirEntry, Shard};
 use wal::{Index, Location, Owner, Term};
 
 use crate::checkpoint::LogCheckpoint;
 use crate::context::LogContext;
 use crate::epochs::{EpochList, EpochStart};
-use crate::files::{file_name, parse_name, FileKind};
 use crate::flush::segment_flush::ProducerChanges;
 use crate::flush::staged_batches::read_blocks;
 use crate::partition::{OpenError, PartitionLog, Strays};
@@ -32,6 +31,8 @@ use crate::segment::batch::BatchHead;
 use crate::segment::map::SegmentMap;
 use crate::state::LogState;
 use crate::state_file;
+use crate::store::files::{file_name, parse_name, FileKind};
+use crate::store::reader::SegmentReader;
 use crate::types::{
     EntryReader, LastBatch, Local, LogOptions, Offset, PartitionIdentity, Position, SegmentConfig,
     StagedAt,
@@ -228,7 +229,7 @@ impl LogSurvey {
     async fn end_of(&self, base: Offset, bytes: u64) -> io::Result<Option<Offset>> {
         let (offsets, end) = (base..Offset(i64::MAX), Position(bytes));
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
-        let file = context.files.segment(identity, base).await?;
+        let file = context.files.reader(identity, base).await?;
         let found = scan(&file, &Expected { context, identity, offsets, end, epochs }).await?;
         Ok(found.last().map(|found| found.offsets.end))
     }
@@ -330,7 +331,7 @@ impl LogSurvey {
         {
             // The file may have been replaced.
             files.forget_segment(&self.identity, offsets.start);
-            let file = files.segment(&self.identity, offsets.start).await?;
+            let file = files.reader(&self.identity, offsets.start).await?;
             follow(&self.context, &file, (0, offsets.start), 0, |_, _, bytes| found.take(bytes))
                 .await?;
         }
@@ -489,7 +490,7 @@ impl LogSurvey {
         let (context, identity, epochs) = (&*self.context, &self.identity, &self.epochs);
         let offsets = found.offsets.clone();
         let expected = Expected { context, identity, offsets: offsets.clone(), end, epochs };
-        let file = context.files.segment(identity, offsets.start).await?;
+        let file = context.files.reader(identity, offsets.start).await?;
         found.stretches = scan(&file, &expected).await?;
         let names_us = found.stretches.iter().any(|stretch| stretch.has_placeholders);
         let end = found.stretches.last().filter(|stretch| stretch.offsets.end == offsets.end);
@@ -543,7 +544,7 @@ impl Ends {
     }
 
     /// Whether the file may be the segment, as far as its first batch tells.
-    async fn may_begin(&self, context: &LogContext, file: &File) -> io::Result<bool> {
+    async fn may_begin(&self, context: &LogContext, file: &SegmentReader) -> io::Result<bool> {
         match self.first_crc {
             Some(crc) => Ok(begins_with(context, file, crc).await?.unwrap_or(true)),
             None => Ok(true),
@@ -607,7 +608,7 @@ pub async fn unsealed_batches(
         if !is_there(segment) {
             return Ok(found);
         }
-        let file = context.files.segment(identity, segment).await?;
+        let file = context.files.reader(identity, segment).await?;
         let map = read_map(context, identity, segment).await?;
         if !Ends::new(map.as_ref().ok(), None).may_begin(context, &file).await? {
             return Ok(found);
@@ -631,9 +632,9 @@ pub async fn read_unsealed(
     identity: &PartitionIdentity,
     batch: &UnsealedBatch,
 ) -> Result<Bytes, String> {
-    let file = context.files.segment(identity, batch.at.segment).await;
+    let file = context.files.reader(identity, batch.at.segment).await;
     let file = file.map_err(|error| error.to_string())?;
-    let bytes = file.read_at(batch.at.position.0, batch.head.length as usize).await;
+    let bytes = file.read(batch.at.position.0, batch.head.length as usize).await;
     let bytes = bytes.map_err(|error| error.to_string())?;
     batch.head.verify_crc(&bytes).map_err(|fault| fault.to_string())?;
     Ok(bytes)

@@ -26,6 +26,7 @@ use super::context::LogContext;
 use super::epochs::{EpochList, EpochStart};
 use super::partition::{OpenError, PartitionInner};
 use super::state::Flushed;
+use super::store::files::state_name;
 use super::types::PartitionIdentity;
 use crate::flush::segment_flush::ProducerChanges;
 
@@ -46,17 +47,6 @@ pub(super) struct Kept {
     pub file: Option<StateFile>,
     pub epochs: EpochList,
     pub producers: Bytes,
-}
-
-/// The name of a state file.
-pub fn state_name(number: u64) -> String {
-    format!("{number:020}.state")
-}
-
-/// The number in the name of a state file; `None` for other names.
-pub fn parse_state_name(name: &str) -> Option<u64> {
-    let number = name.strip_suffix(".state")?.parse().ok()?;
-    (state_name(number) == name).then_some(number)
 }
 
 /// The changes of a partition's producers, as `CheckpointSink::producers` returns them.

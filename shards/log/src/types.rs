@@ -101,6 +101,17 @@ fn parse_replica_folder(name: &str) -> Option<(ReplicaId, u32)> {
     (format!("{replica}-{generation}") == name).then_some((ReplicaId(replica), generation))
 }
 
+/// A move to another data directory that was requested and is not finished.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DirectoryMove {
+    /// The target's place among the data directories.
+    pub disk: usize,
+    /// The bytes of segments that the target has.
+    pub copied_bytes: u64,
+    /// The target has the records below this offset.
+    pub copied_to: Offset,
+}
+
 /// Where the bytes of a committed batch are.
 #[derive(Debug, Clone)]
 pub enum Payload {

@@ -46,7 +46,7 @@ impl Pace<'_> {
         let bytes = self.bytes * self.context.copies.get();
         let allowed = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s as f64);
         let mut rest = allowed.saturating_sub(taken);
-        if self.context.read_throttle.is_busy() {
+        if self.context.activity.is_busy() {
             rest = rest.max((taken * REST_FACTOR).min(REST_MAX));
         }
         match rest.is_zero() {
@@ -65,7 +65,7 @@ impl Drop for Pace<'_> {
 
 /// The size of the next read or write.
 pub(super) fn step_bytes(context: &LogContext) -> u64 {
-    match context.read_throttle.is_busy() {
+    match context.activity.is_busy() {
         true => SHORT_STEP_BYTES,
         false => LONG_STEP_BYTES,
     }

@@ -49,7 +49,7 @@ async fn shorten(context: &LogContext, file: &File) -> io::Result<()> {
         return Ok(());
     }
     let mut length = file.size().await?;
-    while length > STEP_BYTES && context.read_throttle.is_busy() && !context.closing.get() {
+    while length > STEP_BYTES && context.activity.is_busy() && !context.closing.get() {
         length -= STEP_BYTES;
         file.set_len(length).await?;
         context.shard.sleep(PAUSE).await;

@@ -15,11 +15,11 @@ use wal::Index;
 use crate::checkpoint::LogCheckpoint;
 use crate::codec::{preamble, seal, FormatError};
 use crate::context::LogContext;
-use crate::files::{existing, file_name, parse_name, FileKind};
 use crate::partition::PartitionInner;
 use crate::read::ReadError;
 use crate::segment::map::SegmentMap;
 use crate::state::ClosedSegment;
+use crate::store::files::{existing, file_name, parse_name, FileKind};
 use crate::syncs::is_full;
 use crate::types::{Offset, PartitionIdentity};
 

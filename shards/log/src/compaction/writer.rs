@@ -14,12 +14,12 @@ use wal::{Index, Term};
 use super::pace::step_bytes;
 use super::swap::{discard, temporary_name};
 use crate::checkpoint::BLOCK;
-use crate::files::FileKind;
 use crate::partition::PartitionInner;
 use crate::read::ReadError;
 use crate::segment::index::{encode_index, IndexCursor, IndexEntry};
 use crate::segment::map::{ClosedFacts, SegmentMap};
 use crate::state::ClosedSegment;
+use crate::store::files::FileKind;
 use crate::types::{LastBatch, Offset, Position};
 
 /// Takes batches in order. It must end with [`SegmentWriter::finish`], also after an error.

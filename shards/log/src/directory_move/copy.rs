@@ -14,10 +14,10 @@ use std::time::Duration;
 use rt::{Dir, DirEntry, File, FileOptions};
 
 use crate::checkpoint::BLOCK;
-use crate::files::{existing, file_name, parse_name, FileKind};
 use crate::partition::PartitionLog;
+use crate::store::files::{existing, file_name, parse_name, FileKind};
 use crate::successor::CopyLimits;
-use crate::types::{Offset, Position};
+use crate::types::Offset;
 
 const STEP_BYTES: u64 = 1 << 20;
 /// A throttled copy looks at its limit and for a cancellation this often.
@@ -169,13 +169,13 @@ impl<'a> Copier<'a> {
             let what = "the target directory has no space besides disk_reserve_bytes";
             return Err(io::Error::new(io::ErrorKind::StorageFull, what));
         }
-        let bytes = context.read_throttle.read(from, Position(position), length).await?;
+        let bytes = context.files.reader_of(from.clone()).read(position, length).await?;
         let padded_bytes = length.next_multiple_of(BLOCK as usize);
         let mut buffer = context.shard.buffer(padded_bytes);
         buffer.extend_from_slice(&bytes);
         buffer.resize_zeroed(padded_bytes);
         context.disk_budget.write(to, buffer, position, false).await?;
-        match context.read_throttle.read(to, Position(position), length).await? == bytes {
+        match context.files.reader_of(to.clone()).read(position, length).await? == bytes {
             true => Ok(()),
             false => {
                 Err(io::Error::other(format!("{} differs from its source", to.path().display())))

@@ -2,11 +2,10 @@
 //!
 //! The files are copied into a *future* folder (`copy`), first the parts that no longer change. For
 //! the rest, all writers and readers of the files wait. Then renames make the future folder the
-//! partition's (`switch`). Compaction pauses for the whole move. Belongs to one shard, whose caller
+//! partition's (`store/switch`). Compaction pauses for the whole move. Belongs to one shard, whose caller
 //! runs one move at a time.
 
 mod copy;
-pub(crate) mod switch;
 
 use std::io;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use std::time::Duration;
 use crate::compaction::READERS_MAX;
 use crate::partition::PartitionLog;
 use crate::successor::CopyLimits;
-use crate::types::Offset;
+use crate::types::DirectoryMove;
 use copy::Copier;
 
 /// The switch is attempted after a pass that had no more than this to copy.
@@ -22,17 +21,6 @@ const LAST_PASS_BYTES: u64 = 4 << 20;
 /// How long an attempt waits for staged writes and readers, and the pause before the next one.
 const QUIESCE_TIMEOUT: Duration = Duration::from_secs(2);
 const ATTEMPTS_MAX: u32 = 30;
-
-/// A move that was requested and is not finished.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DirectoryMove {
-    /// The target's place among the data directories.
-    pub disk: usize,
-    /// The bytes of segments that the target has.
-    pub copied_bytes: u64,
-    /// The target has the records below this offset.
-    pub copied_to: Offset,
-}
 
 impl PartitionLog {
     /// Requests a move to this data directory, in place of any earlier one. The present directory

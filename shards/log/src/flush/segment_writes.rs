@@ -15,12 +15,12 @@ use super::flush_plan::{Piece, Progress, Run, SegmentWrite};
 use super::segment_flush::{CheckpointSink, FlushError};
 use super::staged_batches::Layout;
 use crate::checkpoint::BLOCK;
-use crate::files::{file_name, parse_name, FileKind};
 use crate::partition::{PartitionInner, Strays};
 use crate::segment::index::INDEX_BLOCK_BYTES;
 use crate::segment::map::SegmentMap;
 use crate::state::Applied;
-use crate::state_file::{self, parse_state_name, Kept};
+use crate::state_file::{self, Kept};
+use crate::store::files::{file_name, parse_name, parse_state_name, FileKind};
 use crate::syncs::Since;
 use crate::types::{CommittedBatch, Offset, Payload, PlanInput};
 

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use wal::Index;
 
 use super::{BatchStart, Damage, ReadError, SegmentWalk};
-use crate::files::{file_name, FileKind};
 use crate::partition::PartitionInner;
 use crate::segment::index::{
     encode_index, IndexBlock, IndexCursor, IndexEntry, BLOCK_ENTRIES, INDEX_BLOCK_BYTES,
 };
 use crate::segment::map::ClosedFacts;
 use crate::state::SegmentPart;
+use crate::store::files::{file_name, FileKind};
 use crate::types::Offset;
 
 /// How far a rebuilding scan reads ahead.

@@ -531,8 +531,8 @@ impl<'a> SegmentWalk<'a> {
     async fn read(&self, length: u64) -> io::Result<Bytes> {
         let (context, length) =
             (&self.inner.context, usize::try_from(length).map_err(io::Error::other)?);
-        let file = context.files.segment(&self.inner.identity, self.part.base_offset).await?;
-        context.read_throttle.read(&file, self.at.position, length).await
+        let file = context.files.reader(&self.inner.identity, self.part.base_offset).await?;
+        file.read(self.at.position.0, length).await
     }
 
     fn fault(&self, fault: BatchFault) -> ReadError {

@@ -129,7 +129,7 @@ impl PartitionLog {
         if let Some(known) = self.known_span(from) {
             return Ok(known);
         }
-        let _turn = context.read_throttle.decompression.acquire(1).await;
+        let _turn = context.decompression.acquire(1).await;
         let ReadAnswer { batches, bytes, next_offset: end, .. } =
             self.batches(offsets, SPAN_BYTES).await?;
         if batches.is_empty() {

@@ -14,19 +14,18 @@ use std::io;
 
 use bytes::Bytes;
 use net::batch::{checksum, HEADER_BYTES};
-use rt::File;
 use thiserror::Error;
 use wal::read_errors::is_corruption;
 
 use super::{BatchStart, Damage, ReadError};
 use crate::codec::FormatError;
 use crate::context::LogContext;
-use crate::files::{file_name, FileKind};
 use crate::partition::{OpenError, PartitionInner};
-use crate::read_throttle::ReadThrottle;
 use crate::segment::batch::BatchHead;
 use crate::segment::map::{ClosedFacts, SegmentMap};
 use crate::state::{ActiveSegment, SegmentPart};
+use crate::store::files::{file_name, FileKind};
+use crate::store::reader::SegmentReader;
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position};
 
 /// A segment belongs elsewhere, or its end is missing.
@@ -69,22 +68,18 @@ impl MapFault {
 /// as another batch: then either the checksum in the header or the data that it covers is still
 /// right.
 pub(crate) async fn find_last(
-    file: &File,
-    read_throttle: Option<&ReadThrottle>,
+    file: &SegmentReader,
     expected: LastBatch,
     end: Position,
 ) -> io::Result<Result<(), ForeignSegment>> {
     let LastBatch { position, crc } = expected;
-    let header = file.read_at(position.0, HEADER_BYTES).await?;
+    let header = file.read(position.0, HEADER_BYTES).await?;
     let found = BatchHead::parse(&header).ok().map(|head| head.crc);
     if found == Some(crc) {
         return Ok(Ok(()));
     }
     let length = usize::try_from(end.0.saturating_sub(position.0)).unwrap_or_default();
-    let batch = match read_throttle {
-        Some(read_throttle) => read_throttle.read(file, position, length).await?,
-        None => file.read_at(position.0, length).await?,
-    };
+    let batch = file.read(position.0, length).await?;
     let intact = batch.len() > HEADER_BYTES && checksum(&batch) == crc;
     Ok(if intact { Ok(()) } else { Err(ForeignSegment { expected, found }) })
 }
@@ -96,8 +91,8 @@ pub(crate) async fn check_active(
     active: &ActiveSegment,
 ) -> Result<(), OpenError> {
     let Some(last) = active.last else { return Ok(()) };
-    let file = context.files.segment(identity, active.base_offset).await?;
-    let found = find_last(&file, Some(&context.read_throttle), last, active.sealed).await?;
+    let file = context.files.reader(identity, active.base_offset).await?;
+    let found = find_last(&file, last, active.sealed).await?;
     let base_offset = active.base_offset;
     found.map_err(|foreign| OpenError::Segment { base_offset, what: foreign.to_string() })
 }
@@ -111,7 +106,7 @@ impl PartitionInner {
             segment => segment.and_then(|segment| segment.facts),
         };
         let start = BatchStart::first(part.base_offset);
-        let opened = self.context.files.segment(&self.identity, part.base_offset).await;
+        let opened = self.context.files.reader(&self.identity, part.base_offset).await;
         let file = opened.map_err(|error| self.failed_read(part, start, error))?;
         let map = match facts {
             Some(facts) => Ok(facts),
@@ -125,7 +120,7 @@ impl PartitionInner {
         match map {
             Ok(facts) => {
                 let end = Position(facts.length.min(part.end.0));
-                match find_last(&file, Some(&self.context.read_throttle), facts.last, end).await {
+                match find_last(&file, facts.last, end).await {
                     // The reader of that batch reports it.
                     Err(error) if is_corruption(&self.context.shard, &error) => {}
                     found => found?.map_err(|foreign| self.damaged(part, start, foreign))?,

@@ -16,8 +16,9 @@ use super::scan::Stretch;
 use super::term_of;
 use crate::context::LogContext;
 use crate::epochs::EpochList;
-use crate::files::{file_name, FileKind};
 use crate::segment::map::{ClosedFacts, SegmentMap};
+use crate::store::files::{file_name, FileKind};
+use crate::store::reader::SegmentReader;
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position};
 
 /// How much is written at once.
@@ -159,10 +160,7 @@ impl FoundSegment {
         }
         let old = match self.stretches.is_empty() {
             true => None,
-            false => {
-                let name = file_name(self.offsets.start, FileKind::Segment);
-                Some(dir.open_file(&name, FileOptions::READ).await?)
-            }
+            false => Some(SegmentReader::open(dir, self.offsets.start).await?),
         };
         let file = dir.create_file(name, WRITABLE).await?;
         let mut writer = Writer { context: workshop.context, file, position: 0, held: Vec::new() };
@@ -286,11 +284,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    async fn copy(&mut self, from: &File, bytes: Range<u64>) -> io::Result<()> {
+    async fn copy(&mut self, from: &SegmentReader, bytes: Range<u64>) -> io::Result<()> {
         let mut at = bytes.start;
         while at < bytes.end {
             let length = (bytes.end - at).min(WRITE_BYTES as u64) as usize;
-            let piece = from.read_at(at, length).await?;
+            let piece = from.read(at, length).await?;
             if piece.len() != length {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a segment was cut"));
             }

@@ -9,13 +9,13 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use net::batch::{checksum, HEADER_BYTES};
-use rt::File;
 
 use super::placeholder::{is_placeholder, PLACEHOLDER_BYTES};
 use crate::checkpoint::BLOCK;
 use crate::context::LogContext;
 use crate::epochs::{EpochList, EpochStart};
 use crate::segment::batch::BatchHead;
+use crate::store::reader::SegmentReader;
 use crate::types::{LastBatch, Offset, PartitionIdentity, Position};
 
 /// How much is read at once.
@@ -49,7 +49,10 @@ pub(super) struct Expected<'a> {
 }
 
 /// Finds the stretches of a segment, in order.
-pub(super) async fn scan(file: &File, expected: &Expected<'_>) -> io::Result<Vec<Stretch>> {
+pub(super) async fn scan(
+    file: &SegmentReader,
+    expected: &Expected<'_>,
+) -> io::Result<Vec<Stretch>> {
     let length = file.size().await?.min(expected.end.0);
     let context = expected.context;
     let mut reader = Reader::new(context, file, length);
@@ -79,7 +82,7 @@ pub(super) async fn scan(file: &File, expected: &Expected<'_>) -> io::Result<Vec
 /// and does not tell.
 pub(super) async fn begins_with(
     context: &LogContext,
-    file: &File,
+    file: &SegmentReader,
     crc: u32,
 ) -> io::Result<Option<bool>> {
     let length = file.size().await?;
@@ -97,7 +100,7 @@ pub(super) async fn begins_with(
 /// the first bytes of every batch.
 pub(super) async fn follow(
     context: &LogContext,
-    file: &File,
+    file: &SegmentReader,
     (mut at, mut next): (u64, Offset),
     mut epoch: i32,
     mut each: impl FnMut(u64, &BatchHead, &[u8]),
@@ -166,7 +169,7 @@ struct Found {
 /// Reads a file through a window.
 struct Reader<'a> {
     context: &'a LogContext,
-    file: &'a File,
+    file: &'a SegmentReader,
     /// Nothing behind it is looked at.
     length: u64,
     /// Position of the window's first byte.
@@ -177,7 +180,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(context: &'a LogContext, file: &'a File, length: u64) -> Reader<'a> {
+    fn new(context: &'a LogContext, file: &'a SegmentReader, length: u64) -> Reader<'a> {
         Reader { context, file, length, start: 0, bytes: Bytes::new(), readable: false }
     }
 
@@ -245,7 +248,7 @@ impl<'a> Reader<'a> {
             return Ok(self.bytes.slice(skip..skip + length));
         }
         let ahead = self.length.saturating_sub(at).min(length.max(READ_BYTES) as u64) as usize;
-        self.bytes = match self.file.read_at(at, ahead).await {
+        self.bytes = match self.file.read(at, ahead).await {
             Ok(bytes) => bytes,
             Err(error) => self.read_around_faults(at, ahead, error).await?,
         };
@@ -266,7 +269,7 @@ impl<'a> Reader<'a> {
         while bytes.len() < length {
             let at = from + bytes.len() as u64;
             let room = (BLOCK - at % BLOCK).min((length - bytes.len()) as u64) as usize;
-            match self.file.read_at(at, room).await {
+            match self.file.read(at, room).await {
                 Ok(block) if block.is_empty() => break,
                 Ok(block) => {
                     readable = true;

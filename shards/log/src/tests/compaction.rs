@@ -70,7 +70,10 @@ fn a_replaced_segment_is_emptied_unless_it_has_another_name() {
             let (partition, files) = (table(&bench).await, &bench.context.files);
             let old = files.segment(&identity(0), Offset(0)).await.unwrap();
             if is_linked {
-                let name = crate::files::file_name(Offset(0), crate::files::FileKind::Segment);
+                let name = crate::store::files::file_name(
+                    Offset(0),
+                    crate::store::files::FileKind::Segment,
+                );
                 let backup = shard.create_dir("/backup").await.unwrap();
                 let folder = files.dir(&identity(0)).await.unwrap();
                 folder.link_into(&name, &backup, &name).await.unwrap();

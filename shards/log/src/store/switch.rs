@@ -15,8 +15,8 @@ use std::io;
 
 use rt::Dir;
 
-use crate::disks::{Disks, Home};
-use crate::files::existing;
+use crate::store::disks::{Disks, Home};
+use crate::store::files::existing;
 use crate::types::PartitionIdentity;
 
 const FUTURE: &str = ".future";

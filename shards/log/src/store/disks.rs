@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use rt::{Dir, Shard};
 
-use crate::files::{existing, subdir, Folder};
+use crate::store::files::{existing, subdir, Folder};
 use crate::types::PartitionIdentity;
 
 /// The number of partitions of the node that have been given a disk.
 #[derive(Clone, Default)]
 struct Turn(Arc<AtomicUsize>);
 
-pub(super) struct Disks {
+pub(crate) struct Disks {
     /// The folder `topics` of each data folder.
     roots: Vec<Dir>,
     /// The folders of topics that are known to exist, by topic and disk.
@@ -32,7 +32,7 @@ pub(super) struct Disks {
 }
 
 /// The folder of all replicas of a partition.
-pub(super) struct Home {
+pub(crate) struct Home {
     pub disk: usize,
     pub topic: Dir,
     pub partition: Dir,

@@ -10,13 +10,12 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-use rt::{Dir, DirEntry, File, FileOptions, Mapped, Semaphore};
+use rt::{Dir, DirEntry, File, FileOptions, Mapped, ReadWindow, Semaphore, Shard};
 use wal::{Owner, ReplicaId};
 
-use super::directory_move::DirectoryMove;
 use super::disks::{Disks, Home};
-use super::state_file::state_name;
-use super::types::{Offset, PartitionIdentity};
+use super::reader::SegmentReader;
+use crate::types::{DirectoryMove, Offset, PartitionIdentity};
 
 /// The number of new folders that are synced concurrently.
 const SYNCS_AT_ONCE: usize = 4;
@@ -36,7 +35,7 @@ impl FileKind {
     /// All kinds, in the order in which the files of a segment are removed: the batches last.
     pub const ALL: [FileKind; 3] = [FileKind::Index, FileKind::Map, FileKind::Segment];
 
-    pub(super) fn suffix(self) -> &'static str {
+    pub(crate) fn suffix(self) -> &'static str {
         match self {
             FileKind::Segment => ".log",
             FileKind::Map => ".map",
@@ -57,6 +56,17 @@ pub fn parse_name(name: &str) -> Option<(Offset, FileKind)> {
     let plain = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
     let base = digits.parse::<i64>().ok().filter(|_| plain)?;
     Some((Offset(base), kind))
+}
+
+/// The name of a state file.
+pub fn state_name(number: u64) -> String {
+    format!("{number:020}.state")
+}
+
+/// The number in the name of a state file; `None` for other names.
+pub fn parse_state_name(name: &str) -> Option<u64> {
+    let number = name.strip_suffix(".state")?.parse().ok()?;
+    (state_name(number) == name).then_some(number)
 }
 
 /// Names the folder of one replica of the shard.
@@ -162,15 +172,17 @@ impl<T: Clone> Recent<T> {
 
 /// An existing folder.
 #[derive(Clone)]
-pub(super) struct Folder {
+pub(crate) struct Folder {
     pub dir: Dir,
     /// Its name is durable, because this process has synced the parent folder.
     pub named: bool,
 }
 
 /// The open handles of one shard.
-pub(super) struct Files {
+pub(crate) struct Files {
+    shard: Shard,
     pub disks: Disks,
+    window: Rc<ReadWindow>,
     files: RefCell<Recent<File>>,
     indexes: RefCell<Recent<Rc<Mapped>>>,
     folders: RefCell<BTreeMap<FolderKey, Folder>>,
@@ -182,9 +194,16 @@ pub(super) struct Files {
 }
 
 impl Files {
-    pub fn new(disks: Disks, open_files_max: usize, index_bytes_max: u64) -> Self {
+    pub fn new(
+        shard: &Shard,
+        roots: Vec<Dir>,
+        open_files_max: usize,
+        index_bytes_max: u64,
+    ) -> Self {
         Files {
-            disks,
+            shard: shard.clone(),
+            disks: Disks::new(shard, roots),
+            window: Rc::new(ReadWindow::of(shard)),
             files: RefCell::new(Recent::new(open_files_max as u64)),
             indexes: RefCell::new(Recent::new(index_bytes_max)),
             folders: RefCell::default(),
@@ -324,7 +343,20 @@ impl Files {
         partition.sync().await
     }
 
-    /// A segment file, opened for direct reads and writes.
+    pub async fn reader(
+        &self,
+        identity: &PartitionIdentity,
+        base: Offset,
+    ) -> io::Result<SegmentReader> {
+        Ok(self.reader_of(self.segment(identity, base).await?))
+    }
+
+    /// For the source and the target of a move between data directories.
+    pub fn reader_of(&self, file: File) -> SegmentReader {
+        SegmentReader::new(&self.shard, &self.window, file)
+    }
+
+    /// A segment file, opened for direct writes.
     pub async fn segment(&self, identity: &PartitionIdentity, base: Offset) -> io::Result<File> {
         let key = FileKey::new(identity, base);
         if let Some(file) = self.files.borrow_mut().find(key) {
@@ -478,7 +510,7 @@ impl Files {
 }
 
 /// `None` for what is not there.
-pub(super) fn existing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn existing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         outcome => outcome.map(Some),
@@ -486,7 +518,7 @@ pub(super) fn existing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// The folder, which is created if necessary, but not synced.
-pub(super) async fn subdir(parent: &Dir, name: &str) -> io::Result<Dir> {
+pub(crate) async fn subdir(parent: &Dir, name: &str) -> io::Result<Dir> {
     match parent.create_subdir(name).await {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             parent.open_subdir(name).await

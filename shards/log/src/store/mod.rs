@@ -1,0 +1,10 @@
+//! The bottom layer of the log: disks, directories, open files and the cache.
+//!
+//! It is the only way to a segment's bytes. It knows files by their names and bytes by their
+//! positions, and nothing of batches, partition state, flushing or compaction. Of this crate it
+//! imports only `types`. `tests/layering.rs` checks both rules. Belongs to one shard.
+
+pub(crate) mod disks;
+pub(crate) mod files;
+pub(crate) mod reader;
+mod switch;
