@@ -33,7 +33,7 @@ impl Buf {
         Buf::with(capacity, |bytes| Memory::Heap(Aligned::new(bytes)))
     }
 
-    /// The same, but in a huge page if it fills most of one or of its half.
+    /// The same, but in huge pages if it fills most of a [`Block`].
     pub(crate) fn allocate_bulk(capacity: usize) -> Buf {
         Buf::with(capacity, |bytes| match Block::new(bytes) {
             Some(block) => Memory::Huge(block),
@@ -104,6 +104,20 @@ impl Buf {
         let used = self.len.next_multiple_of(BLOCK_BYTES);
         let (start, capacity) = (self.start + used, self.capacity - used);
         (self.capacity, self.initialised) = (used, self.initialised.min(used));
+        Buf { memory: Arc::clone(&self.memory), start, capacity, len: 0, initialised: 0 }
+    }
+
+    /// Takes the first blocks of an empty buffer, as many as `capacity` needs. Even a buffer
+    /// without any keeps the allocation in memory.
+    ///
+    /// # Panics
+    /// If it has content, or too little capacity.
+    pub fn split_to(&mut self, capacity: usize) -> Buf {
+        let capacity = capacity.next_multiple_of(BLOCK_BYTES);
+        assert!(self.initialised == 0 && capacity <= self.capacity, "only unused blocks are split");
+        let start = self.start;
+        self.start += capacity;
+        self.capacity -= capacity;
         Buf { memory: Arc::clone(&self.memory), start, capacity, len: 0, initialised: 0 }
     }
 

@@ -4,16 +4,17 @@
 //! pages there is one instead of hundreds. The heap stays in small pages, because the first byte
 //! written to a huge page makes all of it resident: that would cost 30 to 50 MB.
 //!
-//! A block is a whole page or half of one. A few freed blocks are kept for reuse, behind a lock that
+//! A block is half a page, one, or four. A few freed blocks are kept for reuse, behind a lock that
 //! any thread takes once for each megabyte. Without transparent huge pages, blocks have small ones.
 
 use std::ptr::NonNull;
 use std::sync::{Mutex, MutexGuard};
 
 const PAGE_BYTES: usize = 2 << 20;
-const SIZES: [usize; 2] = [PAGE_BYTES / 2, PAGE_BYTES];
+const SIZES: [usize; 3] = [PAGE_BYTES / 2, PAGE_BYTES, 4 * PAGE_BYTES];
 /// Further free blocks of a size are returned to the kernel.
 const KEPT_BLOCKS: usize = 8;
+const KEPT_MAX_BYTES: usize = 16 << 20;
 /// `PR_THP_DISABLE_EXCEPT_ADVISED` (Linux 6.18), which the crate libc does not have.
 const EXCEPT_ADVISED: libc::c_ulong = 1 << 1;
 
@@ -50,7 +51,7 @@ impl Block {
         if let Some(address) = kept {
             return Some(Block { data: NonNull::new(address as *mut u8)?, size });
         }
-        let page = map_page()?;
+        let page = map_pages(SIZES[size].max(PAGE_BYTES))?;
         if SIZES[size] < PAGE_BYTES {
             // SAFETY: the second half lies within the page.
             drop(Block { data: unsafe { page.add(SIZES[size]) }, size });
@@ -62,7 +63,7 @@ impl Block {
 impl Drop for Block {
     fn drop(&mut self) {
         let mut free = free(self.size);
-        if free.len() < KEPT_BLOCKS {
+        if free.len() < KEPT_BLOCKS.min(KEPT_MAX_BYTES / SIZES[self.size]) {
             return free.push(self.data.as_ptr() as usize);
         }
         drop(free);
@@ -75,14 +76,14 @@ fn free(size: usize) -> MutexGuard<'static, Vec<usize>> {
     FREE[size].lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
-/// Maps twice the size of a page, and keeps the part that is aligned to it.
-fn map_page() -> Option<NonNull<u8>> {
+/// Maps a page more than `bytes`, and keeps the part that is aligned to pages.
+fn map_pages(bytes: usize) -> Option<NonNull<u8>> {
     let access = libc::PROT_READ | libc::PROT_WRITE;
     let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
     // SAFETY: the kernel chooses unused addresses. All later calls concern parts of that mapping,
     // and the page is as good if one of them fails.
     unsafe {
-        let start = libc::mmap(std::ptr::null_mut(), 2 * PAGE_BYTES, access, kind, -1, 0);
+        let start = libc::mmap(std::ptr::null_mut(), bytes + PAGE_BYTES, access, kind, -1, 0);
         if start == libc::MAP_FAILED {
             return None;
         }
@@ -90,9 +91,9 @@ fn map_page() -> Option<NonNull<u8>> {
         let page = start.byte_add(before);
         libc::munmap(start, before);
         if before < PAGE_BYTES {
-            libc::munmap(page.byte_add(PAGE_BYTES), PAGE_BYTES - before);
+            libc::munmap(page.byte_add(bytes), PAGE_BYTES - before);
         }
-        libc::madvise(page, PAGE_BYTES, libc::MADV_HUGEPAGE);
+        libc::madvise(page, bytes, libc::MADV_HUGEPAGE);
         NonNull::new(page.cast())
     }
 }

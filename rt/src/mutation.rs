@@ -135,3 +135,27 @@ impl Mutation {
         1 << self as u32
     }
 }
+
+/// The same for the cache and the files of a log. [`Mutation`] is exhaustive, so it cannot grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StorageMutation {
+    /// The cache keeps bytes beyond a segment's sealed position, which a truncation can replace.
+    CacheUnsealed,
+    /// The cache keeps the chunks of a segment that compaction has replaced.
+    CacheOutlivesSegment,
+    /// A log that replaces another one gets the chunks of its predecessor.
+    CacheIgnoresGeneration,
+    /// A recreated topic gets the chunks of its predecessor.
+    CacheIgnoresTopic,
+    /// Records below the log start offset are served while they are still there.
+    ServeExpired,
+    /// The same for records that have moved to tiered storage.
+    ServeTiered,
+}
+
+impl StorageMutation {
+    pub(crate) fn bit(self) -> u64 {
+        1 << (Mutation::ALL.len() + self as usize)
+    }
+}

@@ -220,8 +220,13 @@ impl Shard {
     pub fn broken(&self, mutation: Mutation) -> bool {
         match &self.0.backend {
             Backend::Uring(_) => false,
-            Backend::Sim(host) => host.broken(mutation),
+            Backend::Sim(host) => host.broken(mutation.bit()),
         }
+    }
+
+    /// As [`Self::broken`].
+    pub fn has_mutation(&self, mutation: crate::StorageMutation) -> bool {
+        matches!(&self.0.backend, Backend::Sim(host) if host.broken(mutation.bit()))
     }
 
     /// Allocates an empty buffer for direct I/O, aligned to 4096 bytes. The capacity is rounded up
@@ -230,8 +235,8 @@ impl Shard {
         Buf::allocate(capacity)
     }
 
-    /// The same, for the buffers through which a stream of records is written. Those of about one or
-    /// two MiB are in huge pages, so they should be filled.
+    /// The same, for the buffers through which a stream of records is written. Those of about one,
+    /// two or eight MiB are in huge pages, so they should be filled.
     pub fn bulk_buffer(&self, capacity: usize) -> Buf {
         match &self.0.backend {
             Backend::Uring(_) => Buf::allocate_bulk(capacity),

@@ -105,8 +105,7 @@ pub fn resolve(sources: &Sources) -> Result<Resolved, Failure> {
         true => resolved.warnings.append(&mut resolved.unmet),
         false => resolved.doubts.append(&mut resolved.unmet),
     }
-    let root = sources.environment.get(cgroup::ROOT_VARIABLE).filter(|root| !root.is_empty());
-    let limits = cgroup::Limits::read(root.map_or(Path::new("/"), Path::new));
+    let limits = cgroup::Limits::read(cgroup::root(sources.environment.get(cgroup::ROOT_VARIABLE)));
     // A data folder may not exist yet.
     let space = |folder: &Path| {
         let folder = std::path::absolute(folder).ok()?;

@@ -711,9 +711,9 @@ const BROKER: &[Key] = &[
         Kind::Bytes { min: 16 * MIB, max: LONG },
         Default::Is("134217728"),
         "The total memory, across all shards, for records that are not yet flushed to segments or \
-         are cached for consumers. With more than two shards, the default is 64 MiB per shard, \
-         capped at an eighth of the host's memory. Under a cgroup memory limit, the default is \
-         capped at an eighth of the limit.",
+         are cached for consumers. By default, the cache grows to a third of the host's memory or \
+         of the cgroup memory limit, and shrinks under memory pressure. The value shown applies if \
+         neither is known. A value that you set does not shrink.",
         |config, value| config.cache_memory_bytes = value.number(),
     ),
     key(

@@ -45,6 +45,9 @@ pub struct Sizing {
     pub memory: Fit,
     /// The CPU quota has lowered the number of shards.
     pub follows_quota: bool,
+    /// Set unless the operator has sized the cache: its part for the newest batches. The rest of
+    /// `cache_memory_bytes` is used only while memory is free.
+    pub cache_tail_bytes: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -72,9 +75,28 @@ pub fn fit(resolved: &mut Resolved, limits: Limits, cpus: u16, disk: Option<Spac
     grow(resolved, "wal_budget_bytes", (LOG_PER_SHARD_MIB, count), log_max_gib << 10);
     spread(resolved, count);
     let follows_quota = matches!(resolved.origin("shards"), Origin::Host(_));
-    let memory = memory(resolved, limits.memory_bytes);
+    let mut memory = memory(resolved, limits.memory_bytes);
+    let cache_tail_bytes = memory_bytes.and_then(|bytes| use_free(resolved, bytes));
+    if cache_tail_bytes.is_some() {
+        let mib = resolved.config.cache_memory_bytes >> 20;
+        let growth = format!("the cache (up to {mib} MiB while memory is free)");
+        memory.text = memory.text.replace("the cache", &growth);
+    }
     limits.memory_bytes.into_iter().for_each(|bytes| kept(resolved, bytes));
-    resolved.sizing = Sizing { shards, memory, follows_quota };
+    resolved.sizing = Sizing { shards, memory, follows_quota, cache_tail_bytes };
+}
+
+/// Raises the default of the cache to a third of the memory, and returns what it was before.
+fn use_free(resolved: &mut Resolved, memory_bytes: u64) -> Option<u64> {
+    let name = "cache_memory_bytes";
+    let before = resolved.config.cache_memory_bytes;
+    let third = (memory_bytes / 3) >> 20 << 20;
+    let is_default = matches!(resolved.origin(name), Origin::Default | Origin::Host(_));
+    (is_default && third > before).then(|| {
+        let reason = format!("from the memory limit of {} MiB", memory_bytes >> 20);
+        resolved.derive(name, Value::Integer(third as i64), &reason);
+        before
+    })
 }
 
 fn shards(resolved: &mut Resolved, quota: Option<Quota>, cpus: u16) -> Fit {
@@ -195,7 +217,11 @@ mod tests {
             let limits = Limits { host_memory_bytes: Some(memory_gib << 30), ..Limits::default() };
             let disk = Space { total_bytes: total_gib << 30, available_bytes: free_gib << 30 };
             fit(&mut resolved, limits, cpus, Some(disk));
-            (resolved.config.cache_memory_bytes >> 20, resolved.config.wal_budget_bytes >> 20)
+            assert_eq!(resolved.config.cache_memory_bytes >> 20, (memory_gib << 10) / 3);
+            (
+                resolved.sizing.cache_tail_bytes.unwrap() >> 20,
+                resolved.config.wal_budget_bytes >> 20,
+            )
         };
         assert_eq!(grown(1, 128, (2000, 2000)), (128, 1024));
         assert_eq!(grown(32, 128, (2000, 2000)), (2048, 16 << 10));
@@ -215,7 +241,8 @@ mod tests {
         let config = &resolved.config;
         let cleaner = config.kafka.get("log.cleaner.dedupe.buffer.size");
         let cleaner = cleaner.map(|bytes| bytes.parse::<u64>().unwrap() >> 20);
-        (config.request_memory_bytes >> 20, config.cache_memory_bytes >> 20, cleaner)
+        let cache = resolved.sizing.cache_tail_bytes.unwrap_or(config.cache_memory_bytes);
+        (config.request_memory_bytes >> 20, cache >> 20, cleaner)
     }
 
     #[test]

@@ -30,6 +30,11 @@ pub struct Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quota(pub u64);
 
+/// The folder in which `proc` and `sys` are, given the value of [`ROOT_VARIABLE`].
+pub fn root(variable: Option<&String>) -> &Path {
+    variable.filter(|root| !root.is_empty()).map_or(Path::new("/"), Path::new)
+}
+
 impl Limits {
     pub fn read(root: &Path) -> Limits {
         let (mounts, groups) = (Mounts::read(root), text(&root.join("proc/self/cgroup")));
@@ -37,14 +42,26 @@ impl Limits {
         Limits {
             cpu: folders("cpu").filter_map(|folder| quota(&folder)).min(),
             memory_bytes: folders("memory").filter_map(|folder| memory_bytes(&folder)).min(),
-            host_memory_bytes: host_memory_bytes(&text(&root.join("proc/meminfo"))),
+            host_memory_bytes: meminfo_bytes(&text(&root.join("proc/meminfo")), "MemTotal:"),
         }
     }
 }
 
-fn host_memory_bytes(meminfo: &str) -> Option<u64> {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    total.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
+/// The groups that limit this process's memory, each with its limit.
+pub(super) fn memory_groups(root: &Path) -> Vec<(PathBuf, u64)> {
+    let groups = text(&root.join("proc/self/cgroup"));
+    let all = folders(root, &Mounts::read(root), &groups, "memory").into_iter();
+    all.filter_map(|folder| memory_bytes(&folder).map(|bytes| (folder, bytes))).collect()
+}
+
+pub(super) fn meminfo_bytes(meminfo: &str, name: &str) -> Option<u64> {
+    field(meminfo, name)?.checked_mul(1024)
+}
+
+/// The number on the line that begins with this name.
+pub(super) fn field(lines: &str, name: &str) -> Option<u64> {
+    let rest = lines.lines().find_map(|line| line.strip_prefix(name))?;
+    rest.split_whitespace().next()?.parse().ok()
 }
 
 impl Quota {
@@ -113,11 +130,11 @@ fn memory_bytes(folder: &Path) -> Option<u64> {
     own.into_iter().chain([above]).flatten().filter(|bytes| *bytes < UNLIMITED_BYTES).min()
 }
 
-fn positive(text: &str) -> Option<u64> {
+pub(super) fn positive(text: &str) -> Option<u64> {
     text.trim().parse().ok().filter(|number| *number > 0)
 }
 
-fn text(file: &Path) -> String {
+pub(super) fn text(file: &Path) -> String {
     std::fs::read_to_string(file).unwrap_or_default()
 }
 

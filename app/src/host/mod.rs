@@ -1,11 +1,12 @@
 //! What the machine or container gives this process: its mounts, the limits of its control group,
 //! and a way to do I/O.
 //!
-//! Only reads, on the main thread. What cannot be read counts as absent, because sandboxes hide
+//! Only reads, never on a shard. What cannot be read counts as absent, because sandboxes hide
 //! much of /proc and /sys.
 
 pub mod backend;
 pub mod cgroup;
+pub mod memory;
 pub mod mounts;
 
 /// Whether systemd has started this process, or one of its ancestors, for a unit.

@@ -17,7 +17,7 @@ use super::{DiskState, SERVICE_TTL};
 use crate::error::BlockingError;
 use crate::local::oneshot::oneshot;
 use crate::pool::panic_text;
-use crate::{Instant, Mutation, Services};
+use crate::{Instant, Services};
 
 /// The kind of an operation, which determines its latency.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -64,8 +64,8 @@ impl Host {
         self.world.state.borrow().wall_ms(self.node, self.world.now.get())
     }
 
-    pub(crate) fn broken(&self, mutation: Mutation) -> bool {
-        self.world.mutations.get() & mutation.bit() != 0
+    pub(crate) fn broken(&self, bit: u64) -> bool {
+        self.world.mutations.get() & bit != 0
     }
 
     pub(crate) fn stop_node(&self) {

@@ -399,6 +399,11 @@ impl World {
         self.inner.mutations.set(if on { bits | bit } else { bits & !bit });
     }
 
+    /// Switches a deliberate fault of the storage on, on every node.
+    pub fn add_mutation(&self, mutation: crate::StorageMutation) {
+        self.inner.mutations.update(|bits| bits | mutation.bit());
+    }
+
     /// A number from the world's generator, for a test's own choices.
     pub fn random(&self) -> u64 {
         self.inner.state.borrow_mut().rng.u64(..)

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
 
-use rt::{Buf, Dir, DiskBudget, Instant, Mapped, Notify, Semaphore, Shard};
+use rt::{Dir, DiskBudget, Instant, Mapped, Notify, Semaphore, Shard};
 
 use super::activity::Activity;
 use super::partition::PartitionInner;
@@ -16,12 +16,15 @@ use super::types::{LogOptions, Offset, PartitionIdentity, Reader};
 use crate::flush::crowding::Crowding;
 use crate::flush::round_pace::RoundPace;
 use crate::flush::staged_batches::STAGED_IN_FLIGHT_BYTES;
-use crate::read::ahead::ReadAhead;
 use crate::store::files::Files;
+use crate::store::slabs::CacheBudget;
 
 /// The memory of a cached batch without its bytes: its places in two queues, their spare room, and
 /// its header in the frame.
 const CACHED_BATCH_OVERHEAD_BYTES: u64 = 320;
+/// The most that a shard keeps as single batches: enough for a flush round and for what arrives
+/// during it. Chunks hold the same records with less bookkeeping.
+const TAIL_MAX_BYTES: u64 = 128 << 20;
 
 /// The counters and gauges of one shard, for its metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,7 +55,7 @@ pub struct LogStats {
     pub files_opened: u64,
     /// Gauge: segment files open.
     pub files_open: u64,
-    /// Gauge: bytes of recent batches and of indexes in memory.
+    /// Gauge: bytes of recent batches, of segment chunks and of indexes in memory.
     pub cache_bytes: u64,
     /// Gauge: bytes that rounds have to write.
     pub dirty_bytes: u64,
@@ -78,8 +81,6 @@ pub struct LogContext {
     /// Segment writes in flight.
     pub(super) writes: Semaphore,
     pub(super) disk_budget: DiskBudget,
-    /// Buffers that can be reused for the writes of rounds.
-    round_buffers: RefCell<Vec<Buf>>,
     /// The bytes of staged batches that are being written.
     pub(super) staging: Semaphore,
     /// When each of those writes began, oldest first.
@@ -87,7 +88,6 @@ pub struct LogContext {
     pub(super) activity: Activity,
     /// Held while stored batches are decompressed on a thread, which bounds memory and threads.
     pub(super) decompression: Semaphore,
-    pub(super) read_ahead: ReadAhead,
     /// The passes of compaction and copies from other replicas that run now.
     pub(super) copies: Cell<u64>,
     cache: RefCell<CacheQueue>,
@@ -133,7 +133,13 @@ impl LogContext {
         reader: Reader,
         options: LogOptions,
     ) -> Rc<Self> {
-        let files = Files::new(&shard, topics, options.open_files_max, options.cache_bytes / 4);
+        let tail_bytes = options.cache_bytes.min(TAIL_MAX_BYTES);
+        // Reads of segments need some chunks even if the tail takes the whole budget.
+        let chunk_bytes = (options.cache_bytes - tail_bytes).max(tail_bytes / 4);
+        let budget =
+            shard.common(|| CacheBudget::new(chunk_bytes.saturating_mul(shard.count().into())));
+        let files =
+            Files::new(&shard, topics, options.open_files_max, options.cache_bytes / 4, budget);
         let writes = Semaphore::new(options.writes_in_flight.max(1));
         let activity = Activity::new(&shard);
         Rc::new(LogContext {
@@ -149,12 +155,10 @@ impl LogContext {
             round: Semaphore::new(1),
             round_pace: RoundPace::default(),
             writes,
-            round_buffers: RefCell::default(),
             staging: Semaphore::new(STAGED_IN_FLIGHT_BYTES),
             staged_since: RefCell::default(),
             activity,
             decompression: Semaphore::new(1),
-            read_ahead: ReadAhead::default(),
             copies: Cell::new(0),
             cache: RefCell::default(),
             fault: RefCell::default(),
@@ -191,10 +195,28 @@ impl LogContext {
         LogStats {
             files_opened: self.files.opened(),
             files_open: self.files.open() as u64,
-            cache_bytes: self.cached_bytes(),
+            cache_bytes: self.cache.borrow().bytes
+                + self.files.index_bytes()
+                + self.files.cache.bytes(),
             dirty_bytes: self.dirty.borrow().bytes,
             ..self.stats.get()
         }
+    }
+
+    /// This shard's even share of the node's present limit for [`LogStats::cache_bytes`].
+    pub fn cache_limit_bytes(&self) -> u64 {
+        self.tail_max_bytes()
+            + self.files.cache.budget.limit_bytes() / u64::from(self.shard.count())
+    }
+
+    /// The bytes that the cache has read from the disks, including read-ahead.
+    pub fn cache_loaded_bytes(&self) -> u64 {
+        self.files.cache.loaded_bytes()
+    }
+
+    /// Frees cached bytes that other shards or the host need. To be called a few times a second.
+    pub async fn trim_cache(&self) {
+        self.files.cache.trim().await;
     }
 
     pub(super) fn count(&self, change: impl FnOnce(&mut LogStats)) {
@@ -213,28 +235,6 @@ impl LogContext {
         self.fault.borrow_mut().take()
     }
 
-    /// An empty buffer of at least `length` bytes for a write of a round. Allocating new memory
-    /// takes longer than copying into it, so consecutive rounds reuse a few buffers; a buffer that
-    /// is too small is replaced.
-    pub(super) fn round_buffer(&self, length: usize) -> Buf {
-        let kept = self.round_buffers.borrow_mut().pop();
-        match kept.filter(|buf| buf.capacity() >= length) {
-            Some(mut buf) => {
-                buf.set_len(0);
-                buf
-            }
-            None => self.shard.bulk_buffer(length),
-        }
-    }
-
-    pub(super) fn keep_round_buffer(&self, buf: Buf) {
-        self.round_buffers.borrow_mut().push(buf);
-    }
-
-    pub(super) fn free_round_buffers(&self) {
-        self.round_buffers.take();
-    }
-
     /// Adds a batch of `partition` to the cache. The partition must not be borrowed.
     pub(super) fn cached(&self, partition: &Rc<PartitionInner>, base_offset: Offset, length: u32) {
         self.round_pace.arrived(length);
@@ -244,8 +244,8 @@ impl LogContext {
         cache.entries.push_back(Cached { partition, base_offset, length });
     }
 
-    fn cached_bytes(&self) -> u64 {
-        self.cache.borrow().bytes + self.files.index_bytes()
+    fn tail_max_bytes(&self) -> u64 {
+        self.options.cache_bytes.min(TAIL_MAX_BYTES)
     }
 
     /// The index of a closed segment; `None` if its file is missing or unreadable. An index can be
@@ -270,7 +270,8 @@ impl LogContext {
     /// borrowed.
     pub(super) fn shrink(&self) {
         let mut left = self.cache.borrow().entries.len();
-        while left > 0 && self.cached_bytes() > self.options.cache_bytes {
+        let index_bytes = self.files.index_bytes().min(TAIL_MAX_BYTES / 4);
+        while left > 0 && self.cache.borrow().bytes + index_bytes > self.tail_max_bytes() {
             left -= 1;
             let Some(entry) = self.cache.borrow_mut().entries.pop_front() else { break };
             let freed = match entry.partition.upgrade() {

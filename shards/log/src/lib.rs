@@ -65,6 +65,7 @@ pub use segment::index::{
 };
 pub use segment::map::{BareEntry, ClosedFacts, SegmentMap};
 pub use state_file::StateChunks;
+pub use store::slabs::CacheBudget;
 pub use successor::{Beginning, CopyLimits, OldBatches, PIECE_BYTES, PIECE_MAX_BYTES};
 pub use types::{
     CommittedBatch, DirectoryMove, EntryReader, LastBatch, Local, LogEntry, LogOptions, Offset,

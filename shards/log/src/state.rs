@@ -126,6 +126,14 @@ pub(super) struct ReadBound {
     pub max_bytes: u64,
     /// The first batch is returned even if it is too large.
     pub at_least_one: bool,
+    pub slices: Slices,
+}
+
+/// Whether neighbours in a segment are returned as one slice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Slices {
+    Batches,
+    Joined,
 }
 
 /// ```text

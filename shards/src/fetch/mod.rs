@@ -212,7 +212,7 @@ async fn read_records(log: &PartitionLog, request: ReadRequest) -> Result<ReadAn
     let is_empty = |batch: &Bytes| {
         batch.len() == HEADER_BYTES && BatchHeader::parse(batch).is_ok_and(|it| !it.is_control())
     };
-    let mut answer = log.read_in_sequence(request).await?;
+    let mut answer = log.read_joined(request).await?;
     for _ in 0..EMPTY_READS_MAX {
         let goes_on = request.at_least_one && answer.next_offset < request.up_to;
         if !goes_on || answer.batches.is_empty() || !answer.batches.iter().all(is_empty) {

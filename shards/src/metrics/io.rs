@@ -57,7 +57,8 @@ fn wal(broker: &Broker, samples: &mut Samples, labels: &Labels) {
 }
 
 fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
-    let stats = broker.partition_table().storage().context().stats();
+    let context = broker.partition_table().storage().context();
+    let stats = context.stats();
     let mut counter = |name, help, value| samples.counter(name, help, labels, value);
     counter("chronik_flush_rounds_total", "Segment flush rounds.", stats.rounds);
     let help = "Bytes flushed to segment files.";
@@ -70,6 +71,8 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
     counter("chronik_read_cache_bytes_total", help, stats.read_cache_bytes);
     let help = "Record batch bytes read from segment files.";
     counter("chronik_read_disk_bytes_total", help, stats.read_disk_bytes);
+    let help = "Bytes that the cache has read from disk, including read-ahead.";
+    counter("chronik_cache_loaded_bytes_total", help, context.cache_loaded_bytes());
     let help = "Partition reads that failed because of corrupt data on disk.";
     counter("chronik_damaged_reads_total", help, stats.damaged_reads);
     let help = "Segment indexes rebuilt from segment data.";
@@ -96,6 +99,8 @@ fn segments(broker: &Broker, samples: &mut Samples, labels: &Labels) {
         "Memory used to cache recent record batches and segment indexes.",
         stats.cache_bytes,
     );
+    let help = "Current limit of the cache, divided evenly among the shards, which share it.";
+    gauge("chronik_cache_limit_bytes", help, context.cache_limit_bytes());
     let help = "Record batch bytes in the WAL that are not yet flushed to segments.";
     gauge("chronik_dirty_bytes", help, stats.dirty_bytes);
     let (failed, waiting) = broker.stats().blocked_compactions();

@@ -57,8 +57,8 @@ fn shards_and_budgets_follow_the_limits_and_the_operator_is_told() {
 
     let data = broker.data_dir().display().to_string();
     let doctor = ["doctor", "--disk-reserve-bytes", "0", "--data-dir", &data];
-    let budgets = "128 MiB for requests, 64 MiB for the cache, 32 MiB for compaction (from the \
-                   memory limit of 512 MiB)";
+    let budgets = "128 MiB for requests, 64 MiB for the cache (up to 170 MiB while memory is \
+                   free), 32 MiB for compaction (from the memory limit of 512 MiB)";
     for text in [screen(&broker), succeeds(container.host(), &doctor)] {
         assert!(line(&text, "memory").ends_with(budgets), "{text}");
         let has_more_cpus = cpus().len() > 1;
@@ -69,7 +69,7 @@ fn shards_and_budgets_follow_the_limits_and_the_operator_is_told() {
         );
     }
     let listed = succeeds(container.host(), &["config", "check"]);
-    let cache = listed.lines().find(|it| it.starts_with("cache_memory_bytes = 67108864 "));
+    let cache = listed.lines().find(|it| it.starts_with("cache_memory_bytes = 178257920 "));
     assert!(cache.is_some_and(|it| it.ends_with("# from the memory limit of 512 MiB")), "{listed}");
 }
 

@@ -19,6 +19,7 @@ use shards::config::{
     Acknowledge, HealingOptions, ListenerOptions, Options, SchemaRegistryOptions, SecurityOptions,
     Settings,
 };
+use shards::log::CacheBudget;
 use shards::metadata::NodeId;
 use shards::META_SHARD;
 use wal::read_errors::{is_denial, DENIAL_HINT};
@@ -33,6 +34,7 @@ use crate::config::{self, Config, Resolved, Sources};
 use crate::failure::{Exit, Failure};
 use crate::folder::{self, DataFolder};
 use crate::host::backend::{self, Backend};
+use crate::host::{cgroup, memory};
 use crate::logging::Logging;
 use crate::{offline_dirs, secrets};
 
@@ -101,6 +103,7 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     let bound = port.address();
     warn_of_unknown_name(config.advertised_addr.clone(), bound.port());
 
+    let cache = elastic_cache(&config, sizing.cache_tail_bytes, &sources)?;
     let stop = StopSwitch::default();
     deliver_signals(stop.clone(), logging, sources, reloader)?;
     let switch = stop.clone();
@@ -116,12 +119,30 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         let options = broker_options(&attempt, security.clone(), bound, descriptors)?;
         let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
-        let start = Start { options, stop: stop.clone(), screen, ports: ports.clone() };
+        let start = Start {
+            options,
+            stop: stop.clone(),
+            screen,
+            ports: ports.clone(),
+            cache: cache.clone(),
+        };
         match serve(attempt.backend.kind(), launch, start) {
             Ok(()) => return Ok(()),
             Err(setback) => attempt.retreat(setback)?,
         }
     }
+}
+
+/// The budget of the cache beyond its tail, if that follows the free memory.
+fn elastic_cache(
+    config: &Config,
+    tail_bytes: Option<u64>,
+    sources: &Sources,
+) -> Result<Option<CacheBudget>, Failure> {
+    let root = cgroup::root(sources.environment.get(cgroup::ROOT_VARIABLE));
+    let follow = |tail| memory::follow(root, tail / 4..=config.cache_memory_bytes - tail);
+    let budget = tail_bytes.map(follow).transpose();
+    budget.map_err(|error| machine("the thread that watches the memory cannot be started", &error))
 }
 
 /// Locks the usable data directories, and takes the node id from the first one.
@@ -246,6 +267,7 @@ struct Start {
     screen: Screen,
     /// Held until every shard listens.
     ports: Arc<Mutex<Vec<PortClaim>>>,
+    cache: Option<CacheBudget>,
 }
 
 fn serve(backend: IoBackend, launch: uring::Options, start: Start) -> Result<(), Setback> {
@@ -279,7 +301,10 @@ fn serve(backend: IoBackend, launch: uring::Options, start: Start) -> Result<(),
 /// Runs one shard from its start to its stop.
 async fn shard_main(shard: Shard, start: Start) -> Result<(), Setback> {
     let stop = start.stop.subscribe();
-    let Start { options, screen, ports, stop: all } = start;
+    let Start { options, screen, ports, stop: all, cache } = start;
+    if let Some(budget) = cache {
+        shard.common(|| budget);
+    }
     let on_ready = move |ready: Ready| {
         ports.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).clear();
         screen.show(&ready);
@@ -543,7 +568,7 @@ fn broker_options(
         validate_compressed_batches: config.validate_compressed_batches,
         wal_budget_bytes: config.wal_budget_bytes,
         staged_min_bytes: config.staged_min_bytes,
-        cache_bytes: config.cache_memory_bytes,
+        cache_bytes: attempt.sizing.cache_tail_bytes.unwrap_or(config.cache_memory_bytes),
         request_memory_bytes: config.request_memory_bytes,
         kept: config.kept,
         connections_ceiling: descriptors.connections,

@@ -94,21 +94,19 @@ impl LogContext {
         file: &File,
         buf: Buf,
         position: u64,
-    ) -> io::Result<()> {
+    ) -> io::Result<Buf> {
         let (length, written) = (buf.len() as u64, &self.round_pace.written_bytes);
         // Short writes of many partitions would not keep up one after the other.
         let is_alone =
             self.pause().is_some_and(|pause| !pause.is_zero() || length >= PIECE_MIN_BYTES);
         let permits = if is_alone { self.options.writes_in_flight.max(1) } else { 1 };
         let _turn = self.writes.acquire(permits).await;
-        self.keep_round_buffer(
-            self.disk_budget.write(file, buf, position, self.pause().is_none()).await?,
-        );
+        let buf = self.disk_budget.write(file, buf, position, self.pause().is_none()).await?;
         written.set(written.get() + length);
         if let Some(pause) = self.pause().filter(|pause| !pause.is_zero()) {
             self.shard.sleep(pause).await;
         }
-        Ok(())
+        Ok(buf)
     }
 
     /// The time until the round may write again. None if it must go at full speed.

@@ -177,10 +177,7 @@ impl Flusher {
             let since = self.context.dirty.borrow().since;
             let bell = self.context.bell.notified();
             match since {
-                None => {
-                    self.context.free_round_buffers();
-                    bell.await;
-                }
+                None => bell.await,
                 Some(since) => {
                     let due = since + self.context.options.dirty_age;
                     match rt::either(bell, self.context.shard.sleep_until(due)).await {

@@ -142,6 +142,12 @@ async fn write_segment(
     } else {
         files.segment(identity, base).await?
     };
+    // Until its commit, a truncation could have put another batch in the place of a staged one.
+    for batch in &segment.batches {
+        if let (Some(at), Payload::Memory { bytes, .. }) = (batch.staged, &batch.payload) {
+            files.keep_written(identity, at.segment, at.position.0, bytes.clone());
+        }
+    }
     let mut bytes = 0;
     for run in segment.runs() {
         write_run(partition, segment, &run, &file).await?;
@@ -177,7 +183,7 @@ async fn write_run(
     while position < end {
         let most = context.round_write_bytes().next_multiple_of(BLOCK).max(BLOCK);
         let length = (end - position).min(most) as usize;
-        let mut buf = context.round_buffer(length);
+        let mut buf = context.files.cache.buffer(length);
         while buf.len() < length {
             if current.is_empty() {
                 if loaded.is_empty() {
@@ -191,8 +197,12 @@ async fn write_run(
         }
         // Only the last block of a segment that is being closed is not full.
         assert!(buf.len() == length || segment.closed, "a whole block of batches");
+        let unpadded = buf.len();
         buf.resize_zeroed(length);
-        context.write_for_round(file, buf, position).await?;
+        let written = context.write_for_round(file, buf, position).await?.freeze();
+        // These batches are committed, so a repeated round writes the same bytes.
+        let bytes = written.slice(..unpadded);
+        context.files.keep_written(&partition.identity, segment.base_offset, position, bytes);
         position += length as u64;
     }
     Ok(())

@@ -295,7 +295,7 @@ impl PartitionInner {
         let whole = skip + length as usize;
         let (partition, payload) = (Rc::clone(self), payload.to_vec());
         let fill = move || {
-            let mut buf = partition.context.shard.bulk_buffer(whole);
+            let mut buf = partition.context.files.cache.buffer(whole);
             buf.resize_zeroed(skip);
             payload.iter().for_each(|slice| buf.extend_from_slice(slice));
             assert_eq!(buf.len(), whole, "the payload has the stated length");

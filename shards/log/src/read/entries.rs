@@ -214,7 +214,8 @@ impl PartitionInner {
         reading: &mut Reading,
     ) -> Result<(), ReadError> {
         let part = segment.part;
-        let mut walk = SegmentWalk::new(self, part, start);
+        let mut walk = SegmentWalk::cached(self, part, start);
+        walk.read_ahead(reading.room).await;
         while walk.at().ordinal < ordinal {
             let head = walk.head(WALK_BYTES).await?;
             walk.pass(&head.ok_or_else(|| self.contradiction(part, "has too many batches"))?);
@@ -239,8 +240,7 @@ impl PartitionInner {
                 let fault = BatchFault::Epoch { found: head.epoch, expected: 0 };
                 self.damaged(part, walk.at(), fault)
             })?;
-            let batch = walk.batch(&head).await?;
-            self.context.count(|stats| stats.read_disk_bytes += batch.len() as u64);
+            let batch = walk.batch_and_more(&head, reading.room).await?;
             reading.take(Term(term), EntryContent::Batch(batch));
         }
         match reading.next > segment.last_index && walk.at().position != part.end {

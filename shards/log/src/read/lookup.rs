@@ -12,7 +12,7 @@ use crate::partition::{PartitionInner, PartitionLog};
 use crate::retention::{new_log_start, RetentionConfig, SegmentView};
 use crate::segment::batch::BatchHead;
 use crate::segment::index::Seek;
-use crate::state::SegmentPart;
+use crate::state::{SegmentPart, Slices};
 use crate::types::{Offset, Position, RecordSearch};
 
 /// How far a scan of batch headers reads ahead.
@@ -291,7 +291,7 @@ impl PartitionInner {
     async fn one_batch(&self, base: Offset) -> Result<Bytes, ReadError> {
         let up_to = self.state.borrow().next_offset;
         let request = ReadRequest { from: base, up_to, max_bytes: 0, at_least_one: true };
-        let answer = self.read_from(request).await?;
+        let answer = self.read_from(request, Slices::Batches).await?;
         answer.batches.into_iter().next().ok_or(ReadError::Damaged {
             base_offset: base,
             position: Position(0),

@@ -5,33 +5,32 @@
 //! batch) and the epoch (it must match the history). Damaged data is never returned. Belongs to one
 //! shard.
 
-pub(crate) mod ahead;
 pub(crate) mod entries;
 pub(crate) mod index_rebuild;
 pub(crate) mod lookup;
 pub(crate) mod record_times;
 pub(crate) mod segment_identity;
 mod verify;
+mod walk;
 
 use std::io;
 
 use bytes::Bytes;
-use net::batch::HEADER_BYTES;
+use rt::StorageMutation;
 use thiserror::Error;
 use wal::read_errors::is_corruption;
 
 use super::partition::{PartitionInner, PartitionLog};
-use super::state::{ReadBound, SegmentPart, Source};
+use super::state::{ReadBound, SegmentPart, Slices, Source};
 use super::types::{Local, Offset, Position};
 use crate::read::index_rebuild::rebuild_index;
 use crate::read::segment_identity::ForeignSegment;
-use crate::segment::batch::{BatchFault, BatchHead};
+use crate::segment::batch::BatchFault;
 use crate::segment::index::{find, find_stored, Seek};
 
-/// Largest single read of a segment.
-const CHUNK_BYTES_MAX: u64 = 2 << 20;
-/// Smallest, unless the segment ends.
-const CHUNK_BYTES_MIN: u64 = 16 << 10;
+pub(crate) use walk::SegmentWalk;
+use walk::READ_MIN_BYTES;
+
 /// Shorter closed segments are searched without an index.
 const INDEX_NEEDED_BYTES: u64 = 1 << 20;
 
@@ -57,7 +56,7 @@ pub struct ReadAnswer {
     pub bytes: u64,
     /// The offset after the last record; the requested one when nothing was read.
     pub next_offset: Offset,
-    /// Some of it came from a segment file.
+    /// Some of it came from a segment, whether or not that was cached.
     pub from_disk: bool,
 }
 
@@ -137,16 +136,30 @@ impl PartitionLog {
     /// Reads whole batches, from the one that contains `from` on. Empty when there is nothing
     /// below `up_to`, or no room for the first batch.
     pub async fn read(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+        self.read_as(request, Slices::Batches).await
+    }
+
+    /// As [`Self::read`], but a slice may hold several batches, so that many short ones are sent
+    /// as fast as a long one. Control batches and batches without records have their own slices.
+    pub async fn read_joined(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+        self.read_as(request, Slices::Joined).await
+    }
+
+    async fn read_as(&self, request: ReadRequest, slices: Slices) -> Result<ReadAnswer, ReadError> {
         let _reading = self.inner.readers.acquire(1).await;
         let inner = &*self.inner;
         {
             let state = inner.state.borrow();
             let (log_start, log_end) = (state.log_start, state.next_offset);
-            if request.from < log_start || request.from > log_end {
+            let ignores_start = inner.context.shard.has_mutation(match state.remote_start {
+                Some(_) => StorageMutation::ServeTiered,
+                None => StorageMutation::ServeExpired,
+            });
+            if (request.from < log_start && !ignores_start) || request.from > log_end {
                 return Err(ReadError::OutOfRange { asked: request.from, log_start, log_end });
             }
         }
-        let answer = inner.read_from(request).await;
+        let answer = inner.read_from(request, slices).await;
         if inner.removed.get() {
             return Err(ReadError::Removed);
         }
@@ -165,13 +178,18 @@ impl PartitionLog {
 
 impl PartitionInner {
     /// Like `PartitionLog::read`, also below the log start.
-    pub async fn read_from(&self, request: ReadRequest) -> Result<ReadAnswer, ReadError> {
+    pub async fn read_from(
+        &self,
+        request: ReadRequest,
+        slices: Slices,
+    ) -> Result<ReadAnswer, ReadError> {
         let mut answer = ReadAnswer { next_offset: request.from, ..ReadAnswer::default() };
         loop {
             let bound = ReadBound {
                 limit: request.up_to,
                 max_bytes: request.max_bytes.saturating_sub(answer.bytes),
                 at_least_one: request.at_least_one && answer.batches.is_empty(),
+                slices,
             };
             let at = answer.next_offset;
             let source = self.state.borrow().source(at, bound);
@@ -258,12 +276,12 @@ impl PartitionInner {
     ) -> Result<(), ReadError> {
         let from = answer.next_offset;
         let (start, indexed) = self.locate(part, Seek::Offset(from)).await?;
-        let mut walk = SegmentWalk::new(self, part, start);
+        let mut walk = SegmentWalk::cached(self, part, start);
         match walk.collect(from, bound, answer).await {
             Err(error @ ReadError::Damaged { .. }) if indexed && answer.next_offset == from => {
                 match self.relocate(part, Seek::Offset(from), start).await? {
                     Some(start) => {
-                        SegmentWalk::new(self, part, start).collect(from, bound, answer).await
+                        SegmentWalk::cached(self, part, start).collect(from, bound, answer).await
                     }
                     None => Err(error),
                 }
@@ -301,7 +319,7 @@ impl PartitionInner {
         if let Some(index) = self.context.index(&self.identity, part.base_offset).await {
             // Rebuilt and still without entries: the segment has a single batch.
             let is_rebuilt = self.rebuilt.borrow().contains(&part.base_offset);
-            if index.is_empty() && (is_rebuilt || part.end.0 <= CHUNK_BYTES_MIN) {
+            if index.is_empty() && (is_rebuilt || part.end.0 <= READ_MIN_BYTES) {
                 return Ok((start_of(part, None), false));
             }
             if let Ok(entry) = find_stored(&index, part.base_offset, seek) {
@@ -397,145 +415,5 @@ fn start_of(part: SegmentPart, entry: Option<crate::segment::index::IndexEntry>)
             ordinal: u64::from(entry.ordinal),
         },
         None => BatchStart::first(part.base_offset),
-    }
-}
-
-/// Iterates over the batches of a segment, and verifies each of them.
-pub(super) struct SegmentWalk<'a> {
-    inner: &'a PartitionInner,
-    part: SegmentPart,
-    /// The next batch.
-    at: BatchStart,
-    /// The bytes read ahead, which begin with the next batch.
-    chunk: Bytes,
-    /// False after a read ahead has failed.
-    reads_ahead: bool,
-}
-
-impl<'a> SegmentWalk<'a> {
-    pub fn new(inner: &'a PartitionInner, part: SegmentPart, start: BatchStart) -> Self {
-        SegmentWalk { inner, part, at: start, chunk: Bytes::new(), reads_ahead: true }
-    }
-
-    /// Where the next batch begins.
-    pub fn at(&self) -> BatchStart {
-        self.at
-    }
-
-    async fn collect(
-        &mut self,
-        from: Offset,
-        bound: ReadBound,
-        answer: &mut ReadAnswer,
-    ) -> Result<(), ReadError> {
-        let mut room = bound.max_bytes;
-        while let Some(head) = self.head(room).await? {
-            if head.next_offset() <= from {
-                self.pass(&head);
-                continue;
-            }
-            let first = bound.at_least_one && answer.batches.is_empty();
-            let fits = u64::from(head.length) <= room;
-            if head.next_offset() > bound.limit || !(fits || first) {
-                break;
-            }
-            let batch = self.batch(&head).await?;
-            room = room.saturating_sub(batch.len() as u64);
-            self.inner.context.count(|stats| stats.read_disk_bytes += batch.len() as u64);
-            answer.from_disk = true;
-            let (bytes, next) = (batch.len() as u64, head.next_offset());
-            answer.take(vec![batch], bytes, next);
-        }
-        Ok(())
-    }
-
-    /// Returns the header of the next batch, after checking its base offset and epoch; `None` at
-    /// the end of the sealed part. Reads about `want` bytes ahead.
-    pub async fn head(&mut self, want: u64) -> Result<Option<BatchHead>, ReadError> {
-        if self.at.position >= self.part.end {
-            // A closed segment must end where the next one begins, and the active one where the
-            // checkpoint says. Otherwise bytes or a whole segment are missing.
-            return match self.at.offset < self.part.next_offset {
-                true => Err(self.inner.damaged(self.part, self.at, Damage::Truncated)),
-                false => Ok(None),
-            };
-        }
-        self.fill(HEADER_BYTES as u64, want).await?;
-        let head = BatchHead::parse(&self.chunk).map_err(|fault| self.fault(fault))?;
-        let (found, expected) = (head.base_offset.0, self.at.offset.0);
-        if found != expected {
-            return Err(self.fault(BatchFault::BaseOffset { found, expected }));
-        }
-        let (found, end) = (head.next_offset().0, self.part.next_offset.0);
-        if found > end {
-            return Err(self.fault(BatchFault::Beyond { found, end }));
-        }
-        let expected = self.inner.state.borrow().epochs.epoch_at(head.base_offset);
-        match expected {
-            Some(expected) if expected != head.epoch => {
-                Err(self.fault(BatchFault::Epoch { found: head.epoch, expected }))
-            }
-            _ => Ok(Some(head)),
-        }
-    }
-
-    /// Returns the whole batch of the last header, after verifying its checksum, and continues
-    /// after it.
-    pub async fn batch(&mut self, head: &BatchHead) -> Result<Bytes, ReadError> {
-        self.batch_and_more(head, 0).await
-    }
-
-    /// The same; if the disk is needed, it reads about `want` bytes.
-    pub async fn batch_and_more(
-        &mut self,
-        head: &BatchHead,
-        want: u64,
-    ) -> Result<Bytes, ReadError> {
-        self.fill(head.length.into(), want).await?;
-        let batch = self.chunk.slice(..head.length as usize);
-        head.verify_crc(&batch).map_err(|fault| self.fault(fault))?;
-        self.pass(head);
-        Ok(batch)
-    }
-
-    /// Skips the batch of the last header.
-    pub fn pass(&mut self, head: &BatchHead) {
-        let length = head.length as usize;
-        self.chunk = self.chunk.slice(length.min(self.chunk.len())..);
-        let position = Position(self.at.position.0 + u64::from(head.length));
-        self.at = BatchStart { position, offset: head.next_offset(), ordinal: self.at.ordinal + 1 };
-    }
-
-    /// Makes sure that `chunk` has `need` bytes.
-    async fn fill(&mut self, need: u64, want: u64) -> Result<(), ReadError> {
-        if self.chunk.len() as u64 >= need {
-            return Ok(());
-        }
-        let left = self.part.end.0.saturating_sub(self.at.position.0);
-        if need > left {
-            return Err(self.fault(BatchFault::Length));
-        }
-        let ahead = want.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX).max(need).min(left);
-        let mut read = self.read(if self.reads_ahead { ahead } else { need }).await;
-        if read.is_err() && std::mem::take(&mut self.reads_ahead) {
-            // The bad sector may belong to a later batch.
-            read = self.read(need).await;
-        }
-        self.chunk = read.map_err(|error| self.inner.failed_read(self.part, self.at, error))?;
-        if (self.chunk.len() as u64) < need {
-            return Err(self.inner.damaged(self.part, self.at, Damage::Truncated));
-        }
-        Ok(())
-    }
-
-    async fn read(&self, length: u64) -> io::Result<Bytes> {
-        let (context, length) =
-            (&self.inner.context, usize::try_from(length).map_err(io::Error::other)?);
-        let file = context.files.reader(&self.inner.identity, self.part.base_offset).await?;
-        file.read(self.at.position.0, length).await
-    }
-
-    fn fault(&self, fault: BatchFault) -> ReadError {
-        self.inner.damaged(self.part, self.at, fault)
     }
 }

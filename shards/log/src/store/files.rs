@@ -10,11 +10,13 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-use rt::{Dir, DirEntry, File, FileOptions, Mapped, ReadWindow, Semaphore, Shard};
+use rt::{Dir, DirEntry, File, FileOptions, Mapped, ReadWindow, Semaphore, Shard, StorageMutation};
 use wal::{Owner, ReplicaId};
 
+use super::cache::Cache;
 use super::disks::{Disks, Home};
 use super::reader::SegmentReader;
+use super::slabs::CacheBudget;
 use crate::types::{DirectoryMove, Offset, PartitionIdentity};
 
 /// The number of new folders that are synced concurrently.
@@ -100,7 +102,7 @@ impl FolderKey {
 
 /// Names one file in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct FileKey {
+pub(super) struct FileKey {
     folder: FolderKey,
     base: i64,
 }
@@ -108,6 +110,14 @@ struct FileKey {
 impl FileKey {
     fn new(identity: &PartitionIdentity, base: Offset) -> Self {
         FileKey { folder: FolderKey::new(identity), base: base.0 }
+    }
+
+    /// All files in these folders.
+    fn range(folders: &RangeInclusive<FolderKey>) -> RangeInclusive<FileKey> {
+        FileKey { folder: *folders.start(), base: i64::MIN }..=FileKey {
+            folder: *folders.end(),
+            base: i64::MAX,
+        }
     }
 }
 
@@ -161,9 +171,8 @@ impl<T: Clone> Recent<T> {
     }
 
     fn remove_folders(&mut self, folders: &RangeInclusive<FolderKey>) {
-        let low = FileKey { folder: *folders.start(), base: i64::MIN };
-        let high = FileKey { folder: *folders.end(), base: i64::MAX };
-        let keys: Vec<_> = self.entries.range(low..=high).map(|(key, _)| *key).collect();
+        let keys: Vec<_> =
+            self.entries.range(FileKey::range(folders)).map(|(key, _)| *key).collect();
         for key in keys {
             self.remove(key);
         }
@@ -182,6 +191,7 @@ pub(crate) struct Folder {
 pub(crate) struct Files {
     shard: Shard,
     pub disks: Disks,
+    pub cache: Cache,
     window: Rc<ReadWindow>,
     files: RefCell<Recent<File>>,
     indexes: RefCell<Recent<Rc<Mapped>>>,
@@ -199,10 +209,12 @@ impl Files {
         roots: Vec<Dir>,
         open_files_max: usize,
         index_bytes_max: u64,
+        budget: CacheBudget,
     ) -> Self {
         Files {
             shard: shard.clone(),
             disks: Disks::new(shard, roots),
+            cache: Cache::new(shard, budget),
             window: Rc::new(ReadWindow::of(shard)),
             files: RefCell::new(Recent::new(open_files_max as u64)),
             indexes: RefCell::new(Recent::new(index_bytes_max)),
@@ -429,11 +441,30 @@ impl Files {
         index
     }
 
-    /// Drops the handle and the index of a segment whose files are replaced or removed.
+    /// Drops the handle, the index and the chunks of a segment whose files are replaced or removed.
     pub fn forget_segment(&self, identity: &PartitionIdentity, base: Offset) {
         let key = FileKey::new(identity, base);
         self.files.borrow_mut().remove(key);
         self.indexes.borrow_mut().remove(key);
+        if !self.shard.has_mutation(StorageMutation::CacheOutlivesSegment) {
+            self.forget_chunks(identity, base);
+        }
+    }
+
+    pub fn forget_chunks(&self, identity: &PartitionIdentity, base: Offset) {
+        let key = self.cache_key(identity, base);
+        self.cache.forget(key..=key);
+    }
+
+    pub(super) fn cache_key(&self, identity: &PartitionIdentity, base: Offset) -> FileKey {
+        let mut key = FileKey::new(identity, base);
+        if self.shard.has_mutation(StorageMutation::CacheIgnoresGeneration) {
+            key.folder.generation = 0;
+        }
+        if self.shard.has_mutation(StorageMutation::CacheIgnoresTopic) {
+            key.folder.topic = [0; 16];
+        }
+        key
     }
 
     /// Removes the folder of a generation that no checkpoint names.
@@ -491,6 +522,7 @@ impl Files {
     fn forget(&self, removed: &RangeInclusive<FolderKey>) {
         self.files.borrow_mut().remove_folders(removed);
         self.indexes.borrow_mut().remove_folders(removed);
+        self.cache.forget(FileKey::range(removed));
         let mut folders = self.folders.borrow_mut();
         let known: Vec<_> = folders.range(removed.clone()).map(|(key, _)| *key).collect();
         for key in known {

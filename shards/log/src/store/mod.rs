@@ -4,7 +4,9 @@
 //! positions, and nothing of batches, partition state, flushing or compaction. Of this crate it
 //! imports only `types`. `tests/layering.rs` checks both rules. Belongs to one shard.
 
+pub(crate) mod cache;
 pub(crate) mod disks;
 pub(crate) mod files;
 pub(crate) mod reader;
+pub(crate) mod slabs;
 mod switch;

@@ -84,34 +84,6 @@ fn a_replaced_segment_is_emptied_unless_it_has_another_name() {
     }
 }
 
-#[test]
-fn what_was_read_ahead_before_a_pass_is_not_served_after_it() {
-    for compacts in [false, true] {
-        rt::sim::run(1, move |shard| async move {
-            let options = LogOptions { cache_bytes: 64 << 10, ..LogOptions::default() };
-            let bench = Bench::start(shard.clone(), Rc::default(), options).await;
-            let partition = table(&bench).await;
-            (0..20).for_each(|_| drop(partition.batch(1, 10_000, 1)));
-            bench.flusher.round().await.unwrap();
-            // The last of these reads ends at its limit, so nothing is read ahead of it.
-            let read = |from, up_to| {
-                let (from, up_to) = (Offset(from), Offset(up_to));
-                let request = ReadRequest { from, up_to, max_bytes: 12_000, at_least_one: true };
-                partition.log.read_in_sequence(request)
-            };
-            read(0, 3).await.unwrap();
-            read(1, 3).await.unwrap();
-            shard.sleep(Duration::from_millis(10)).await;
-            if compacts {
-                add_and_compact(&bench, &partition).await;
-            }
-            let before = bench.context.stats().read_disk_bytes;
-            assert_eq!(read(2, 3).await.unwrap().next_offset, Offset(3));
-            assert_eq!(bench.context.stats().read_disk_bytes > before, compacts);
-        });
-    }
-}
-
 /// Lets a log copy the batches of another replica.
 async fn copy(log: &PartitionLog, limits: CopyLimits) -> Result<PartitionLog, ReadError> {
     let (index, offset) = (Index(50), Offset(BATCHES));

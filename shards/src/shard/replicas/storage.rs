@@ -91,7 +91,7 @@ impl Storage {
         let sink = Sink { groups: groups.clone(), partitions: partitions.clone() };
         let flusher = Flusher::new(&context, Rc::new(sink));
         shard.spawn(run(flusher.clone(), wal.clone())).detach();
-        shard.spawn(watch(shard.clone(), wal.clone(), flusher.clone())).detach();
+        shard.spawn(watch(shard.clone(), wal.clone(), flusher.clone(), context.clone())).detach();
         shard.spawn(hold_back(context.clone(), wal.clone())).detach();
         let ages = (shard.id().0 == 0 && !more.is_empty())
             .then(|| Rc::new(Ages::of([data].into_iter().chain(&more).cloned().collect())));
@@ -169,8 +169,8 @@ async fn run(flusher: Flusher, wal: Wal) {
 
 /// Starts a flush round when the write-ahead log is short of space: at once when it begins a file
 /// or refuses data, and repeatedly while that lasts. If rounds cannot free space any more, the log
-/// is informed.
-async fn watch(shard: Shard, wal: Wal, flusher: Flusher) {
+/// is informed. It also trims the cache, which then needs no timer of its own.
+async fn watch(shard: Shard, wal: Wal, flusher: Flusher, context: Rc<LogContext>) {
     let mut idle_since = None;
     loop {
         rt::either(wal.pressure_may_rise(), shard.sleep(PRESSURE_CHECK)).await;
@@ -191,6 +191,7 @@ async fn watch(shard: Shard, wal: Wal, flusher: Flusher) {
         if idle_since.is_some_and(done) {
             wal.nothing_to_flush();
         }
+        context.trim_cache().await;
     }
 }
 

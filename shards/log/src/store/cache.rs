@@ -1,0 +1,279 @@
+//! The cache of segment bytes, which takes the place of the page cache that direct I/O bypasses.
+//!
+//! A *chunk* is a range of one segment: the buffer of a write, or of a read. It is listed when its
+//! read begins, so that all readers share that read. Callers cache only bytes that never change
+//! in their file, and `Files` drops a file's chunks whenever it drops its handle for good.
+//! Belongs to one shard; `slabs` has the memory and decides what is evicted.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+use rt::{Buf, Notify, Shard, BLOCK_BYTES};
+
+use super::files::{FileKey, Files};
+use super::reader::{span_bytes, SegmentReader};
+use super::slabs::{CacheBudget, Queue, Slab, Slabs};
+use crate::types::{Offset, PartitionIdentity};
+
+const LOAD_MIN_BYTES: u64 = 16 << 10;
+const LOAD_MAX_BYTES: u64 = 1 << 20;
+/// Chunks that were read ahead and are still unused take at most this part of the cache.
+const AHEAD_DIVISOR: u64 = 4;
+
+pub(crate) struct Cache {
+    shard: Shard,
+    pub budget: CacheBudget,
+    /// By segment and first position. Neighbours may overlap.
+    chunks: RefCell<BTreeMap<(FileKey, u64), Rc<Chunk>>>,
+    slabs: RefCell<Slabs>,
+    ahead_bytes: Cell<u64>,
+    loaded_bytes: Cell<u64>,
+}
+
+struct Chunk {
+    positions: Range<u64>,
+    /// Unset while it is being read, and `None` if that has failed.
+    bytes: OnceCell<Option<Bytes>>,
+    loaded: Notify,
+    slab: Rc<Slab>,
+    /// The positions that a reader has found intact. They may reach into other chunks.
+    verified: RefCell<Range<u64>>,
+    /// It counts in `ahead_bytes`.
+    is_ahead: Cell<bool>,
+}
+
+/// The chunks from which some bytes have come; none if they have bypassed the cache.
+#[derive(Default)]
+pub(crate) struct Origin(Vec<Rc<Chunk>>);
+
+/// The part of a segment that never changes.
+#[derive(Clone, Copy)]
+pub(crate) struct Sealed<'a> {
+    pub identity: &'a PartitionIdentity,
+    pub base: Offset,
+    pub end: u64,
+}
+
+impl Files {
+    /// At least `need` bytes from a position on. What the cache lacks is read in chunks of about
+    /// `want` bytes. `None` if a read fails, or ends early; the caller then asks the disk itself.
+    pub async fn read_cached(
+        &self,
+        segment: Sealed<'_>,
+        position: u64,
+        need: usize,
+        want: u64,
+    ) -> Option<(Bytes, Origin)> {
+        let key = self.cache_key(segment.identity, segment.base);
+        let mut joined = BytesMut::new();
+        let mut origin = Origin::default();
+        while joined.len() < need {
+            let at = position + joined.len() as u64;
+            let missing = need - joined.len();
+            let chunk = match self.cache.find(key, at) {
+                Some(chunk) => chunk,
+                None => self.load(segment, at, want.max(missing as u64), false).await?,
+            };
+            self.cache.end_ahead(&chunk);
+            if chunk.bytes.get().is_none() {
+                chunk.loaded.notified().await;
+            }
+            let Some(Some(bytes)) = chunk.bytes.get() else {
+                self.cache.remove((key, chunk.positions.start), &chunk.slab);
+                return None;
+            };
+            let bytes = bytes.slice((at - chunk.positions.start) as usize..);
+            origin.0.push(chunk);
+            if joined.is_empty() && bytes.len() >= need {
+                return Some((bytes, origin));
+            }
+            joined.reserve(missing);
+            joined.extend_from_slice(&bytes[..missing.min(bytes.len())]);
+        }
+        Some((joined.freeze(), origin))
+    }
+
+    /// Starts the reads for this request of `bytes` and for the next one. It does so only if the
+    /// cache has their beginning, which shows that the caller continues an earlier read.
+    pub async fn read_ahead(&self, segment: Sealed<'_>, position: u64, bytes: u64) {
+        let key = self.cache_key(segment.identity, segment.base);
+        let most = self.cache.budget.limit_bytes() / u64::from(self.cache.shard.count());
+        let mut at = position;
+        while at < segment.end.min(position + 2 * bytes) {
+            let has_room = self.cache.ahead_bytes.get() + bytes <= most / AHEAD_DIVISOR;
+            let chunk = match self.cache.find(key, at) {
+                None if at > position && has_room => self.load(segment, at, bytes, true).await,
+                found => found,
+            };
+            let Some(chunk) = chunk else { return };
+            at = chunk.positions.end;
+        }
+    }
+
+    /// Keeps what was written from a [`Cache::buffer`], once these bytes can no longer change.
+    pub fn keep_written(&self, identity: &PartitionIdentity, base: Offset, at: u64, bytes: Bytes) {
+        let Some(slab) = self.cache.slabs.borrow().holding(&bytes) else { return };
+        let key = self.cache_key(identity, base);
+        let chunk = self.cache.insert(key, at..at + bytes.len() as u64, slab);
+        chunk.verified.replace(0..u64::MAX);
+        chunk.bytes.get_or_init(|| Some(bytes));
+    }
+
+    async fn load(
+        &self,
+        segment: Sealed<'_>,
+        at: u64,
+        want: u64,
+        is_ahead: bool,
+    ) -> Option<Rc<Chunk>> {
+        // The caller keeps the file from being replaced, but only until it returns.
+        let reader = self.reader(segment.identity, segment.base).await.ok()?;
+        let key = self.cache_key(segment.identity, segment.base);
+        let end = at + want.clamp(LOAD_MIN_BYTES, LOAD_MAX_BYTES);
+        let end = segment.end.min(end - end % BLOCK_BYTES as u64);
+        let found = self.cache.find(key, at);
+        Some(found.unwrap_or_else(|| self.cache.begin_load(reader, key, at..end, is_ahead)))
+    }
+}
+
+impl Cache {
+    pub(super) fn new(shard: &Shard, budget: CacheBudget) -> Cache {
+        Cache {
+            shard: shard.clone(),
+            slabs: Slabs::new(budget.clone()).into(),
+            budget,
+            chunks: RefCell::default(),
+            ahead_bytes: Cell::default(),
+            loaded_bytes: Cell::default(),
+        }
+    }
+
+    /// The memory that this shard has.
+    pub fn bytes(&self) -> u64 {
+        self.slabs.borrow().bytes()
+    }
+
+    /// All that it has read from the disks.
+    pub fn loaded_bytes(&self) -> u64 {
+        self.loaded_bytes.get()
+    }
+
+    /// An empty buffer for a write to a segment; see [`Files::keep_written`].
+    pub fn buffer(&self, capacity: usize) -> Buf {
+        self.allocate(Queue::Main, capacity).0
+    }
+
+    /// Frees what other shards or the host need, and the memory of deleted segments.
+    pub async fn trim(&self) {
+        self.slabs.borrow_mut().free_empty();
+        loop {
+            let Some(slab) = self.slabs.borrow_mut().take_excess() else { return };
+            self.evict(slab);
+            self.shard.yield_now().await;
+        }
+    }
+
+    /// Drops the chunks of these segments, including those that are being read.
+    pub(super) fn forget(&self, segments: RangeInclusive<FileKey>) {
+        let mut chunks = self.chunks.borrow_mut();
+        let keys = (*segments.start(), 0)..=(*segments.end(), u64::MAX);
+        while let Some((&key, chunk)) = chunks.range(keys.clone()).next() {
+            self.end_ahead(chunk);
+            chunks.remove(&key);
+        }
+    }
+
+    fn find(&self, key: FileKey, position: u64) -> Option<Rc<Chunk>> {
+        let chunks = self.chunks.borrow();
+        let (_, chunk) = chunks.range((key, 0)..=(key, position)).next_back()?;
+        (position < chunk.positions.end).then(|| chunk.clone())
+    }
+
+    fn begin_load(
+        &self,
+        reader: SegmentReader,
+        key: FileKey,
+        Range { start, end }: Range<u64>,
+        is_ahead: bool,
+    ) -> Rc<Chunk> {
+        let next = self.chunks.borrow().range((key, start)..(key, end)).next().map(|it| it.0 .1);
+        let end = next.unwrap_or(end);
+        let length = (end - start) as usize;
+        let (buf, slab) = self.allocate(Queue::Probation, span_bytes(start, length));
+        self.loaded_bytes.update(|bytes| bytes + buf.capacity() as u64);
+        let chunk = self.insert(key, start..end, slab);
+        if is_ahead {
+            chunk.is_ahead.set(true);
+            self.ahead_bytes.update(|bytes| bytes + end - start);
+        }
+        let loading = chunk.clone();
+        // It has a task of its own, because the reader that has caused it may leave.
+        let load = async move {
+            let read = reader.read_into(Some(buf), start, length).await;
+            loading.bytes.get_or_init(|| read.ok().filter(|bytes| bytes.len() == length));
+            loading.loaded.notify_all();
+        };
+        self.shard.spawn(load).detach();
+        chunk
+    }
+
+    fn allocate(&self, queue: Queue, capacity: usize) -> (Buf, Rc<Slab>) {
+        self.slabs.borrow_mut().allocate(&self.shard, queue, capacity, |slab| self.evict(slab))
+    }
+
+    fn insert(&self, key: FileKey, positions: Range<u64>, slab: Rc<Slab>) -> Rc<Chunk> {
+        let key = (key, positions.start);
+        slab.keys.borrow_mut().push(key);
+        let (bytes, loaded, verified, is_ahead) = Default::default();
+        let chunk = Rc::new(Chunk { positions, bytes, loaded, slab, verified, is_ahead });
+        if let Some(replaced) = self.chunks.borrow_mut().insert(key, chunk.clone()) {
+            self.end_ahead(&replaced);
+        }
+        chunk
+    }
+
+    fn evict(&self, slab: Rc<Slab>) {
+        slab.keys.take().into_iter().for_each(|key| self.remove(key, &slab));
+    }
+
+    /// Removes a chunk of this slab. Another one may have taken its place.
+    fn remove(&self, key: (FileKey, u64), slab: &Rc<Slab>) {
+        let mut chunks = self.chunks.borrow_mut();
+        if let Some(chunk) = chunks.get(&key).filter(|it| Rc::ptr_eq(&it.slab, slab)) {
+            self.end_ahead(chunk);
+            chunks.remove(&key);
+        }
+    }
+
+    fn end_ahead(&self, chunk: &Chunk) {
+        if chunk.is_ahead.take() {
+            self.ahead_bytes.update(|bytes| bytes - (chunk.positions.end - chunk.positions.start));
+        }
+    }
+}
+
+impl Origin {
+    /// Whether this process has written these bytes, or a reader has found them intact.
+    pub fn is_verified(&self, positions: &Range<u64>) -> bool {
+        let covers = |chunk: &Rc<Chunk>| {
+            let verified = chunk.verified.borrow();
+            verified.start <= positions.start && positions.end <= verified.end
+        };
+        !self.0.is_empty() && self.0.iter().all(covers)
+    }
+
+    /// These bytes are intact, and go to a reader.
+    pub fn serve(&self, &Range { start, end }: &Range<u64>) {
+        for chunk in &self.0 {
+            let own = end.min(chunk.positions.end).saturating_sub(start.max(chunk.positions.start));
+            chunk.slab.served_bytes.update(|bytes| bytes + own);
+            chunk.verified.replace_with(|known| match known.start <= end && start <= known.end {
+                true => known.start.min(start)..known.end.max(end),
+                false => start..end,
+            });
+        }
+    }
+}
