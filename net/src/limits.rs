@@ -85,6 +85,8 @@ pub struct Network {
     pub password_checks: Rc<rt::Semaphore>,
     /// Changes of delegation tokens take turns.
     pub token_changes: Rc<rt::Semaphore>,
+    /// The bytes that fetches may wait for from disks.
+    disk_reads: Rc<rt::Semaphore>,
     slow_logins: Rc<SlowLogins>,
     next_connection: Rc<Cell<u64>>,
     tls_warned_at_ms: Rc<Cell<Option<i64>>>,
@@ -109,10 +111,22 @@ impl Network {
             denial_lines: Rc::default(),
             password_checks: Rc::new(rt::Semaphore::new(1)),
             token_changes: Rc::new(rt::Semaphore::new(1)),
+            disk_reads: Rc::new(rt::Semaphore::new(memory_max_bytes as u64 / 2)),
             slow_logins: Rc::default(),
             next_connection: Rc::default(),
             tls_warned_at_ms: Rc::default(),
         }
+    }
+
+    /// The most that one fetch reads from segments, so that several can do so at a time.
+    pub fn disk_read_max_bytes(&self) -> usize {
+        (self.memory.max_bytes() / 8).max(GRANT_MIN_BYTES)
+    }
+
+    /// Waits for the turn of a read that may need the disk. Such reads get half of the memory,
+    /// which leaves room for producers and for consumers of the newest records.
+    pub async fn admit_disk_read(&self, bytes: usize) -> rt::Permit {
+        self.disk_reads.acquire(bytes.min(self.memory.max_bytes() / 2) as u64).await
     }
 
     /// So many connections at a time may take up to [`Limits::idle`] for their handshake or login. Java's consumer makes
@@ -202,6 +216,11 @@ impl MemoryBudget {
     /// closed.
     pub fn is_short(&self) -> bool {
         self.used_bytes() >= self.shared.max_bytes
+    }
+
+    /// Whether a quarter of the budget is used. Fetches then keep no records that they cannot send.
+    pub fn is_tight(&self) -> bool {
+        self.used_bytes() >= self.shared.max_bytes / 4
     }
 
     /// Whether half of the budget would still be free with these bytes. For memory that may not be

@@ -306,6 +306,12 @@ impl PartitionLog {
         self.inner.state.borrow().is_in_tail(offset)
     }
 
+    /// Whether it begins with a recent batch that needs no read of the WAL either.
+    pub fn is_in_memory(&self, offset: Offset) -> bool {
+        let state = self.inner.state.borrow();
+        state.batch_at(offset).is_some_and(|it| matches!(it.payload, Payload::Memory { .. }))
+    }
+
     /// Raft index and term of the last committed entry.
     pub fn last_entry(&self) -> (Index, Term) {
         let state = self.inner.state.borrow();

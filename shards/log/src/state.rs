@@ -628,10 +628,10 @@ impl LogState {
         }
     }
 
-    /// Base offset of the batch in the tail that contains `offset`.
-    pub fn batch_base(&self, offset: Offset) -> Option<Offset> {
+    /// The batch in the tail that contains `offset`.
+    pub fn batch_at(&self, offset: Offset) -> Option<&CommittedBatch> {
         let at = self.tail.partition_point(|batch| batch.next_offset() <= offset);
-        self.tail.get(at).map(|batch| batch.base_offset).filter(|base| *base <= offset)
+        self.tail.get(at).filter(|batch| batch.base_offset <= offset)
     }
 
     /// Where the batch that contains `offset` is; `offset` is within the log.

@@ -10,7 +10,7 @@ pub(crate) mod waves;
 use bytes::Bytes;
 use log::{AbortedTransaction, Offset, PartitionLog, ReadAnswer, ReadError, ReadRequest};
 use metadata::NodeId;
-use net::batch::{BatchHeader, HEADER_BYTES};
+use net::batch::{BatchHeader, Batches, HEADER_BYTES};
 use net::rewrite::is_filler;
 use net::ErrorCode;
 use wal::GroupId;
@@ -22,6 +22,8 @@ pub use crate::compat::Found;
 
 /// How many reads a fetch makes in order to get past batches without records.
 const EMPTY_READS_MAX: usize = 256;
+/// The partitions of one fetch that a shard reads at the same time.
+const CONCURRENT_READS_MAX: usize = 16;
 
 /// Finds a partition of this shard by its group, or returns the error for one that is not
 /// available.
@@ -100,6 +102,12 @@ impl FetchedPartition {
         }
     }
 
+    /// The offset after the last record.
+    pub(crate) fn next_offset(&self) -> Option<i64> {
+        let last = Batches::new(self.records.last()?.clone()).last()?;
+        Some(last.ok()?.header.next_offset())
+    }
+
     /// A client that waits for data must get this answer now, because it has to react to it.
     pub fn ends_wait(&self) -> bool {
         self.diverging.is_some()
@@ -115,24 +123,50 @@ pub async fn read(
     items: Vec<Item>,
     max_bytes: usize,
 ) -> Vec<FetchedPartition> {
-    read_sparingly(find, items, max_bytes, usize::MAX).await
+    read_in_turn(find, &items, max_bytes, false).await
 }
 
-/// As [`read`], but from the slot `recent_from` on, records that are only in segments are left out.
-pub(crate) async fn read_sparingly(
+/// As [`read`]. With `only_recent`, it leaves out the records that may need the disk.
+pub(crate) async fn read_in_turn(
     find: FindPartition<'_>,
-    items: Vec<Item>,
+    items: &[Item],
     max_bytes: usize,
-    recent_from: usize,
+    only_recent: bool,
 ) -> Vec<FetchedPartition> {
     let mut left = max_bytes;
     let mut empty = true;
     let mut found = Vec::with_capacity(items.len());
     for item in items {
-        let one = read_partition(find, &item, left, empty, item.slot >= recent_from).await;
+        let one = read_partition(find, item, left, empty, only_recent).await;
         left = left.saturating_sub(one.bytes());
         empty &= one.records.is_empty();
         found.push(one);
+    }
+    found
+}
+
+/// As [`read`], for partitions that have records on disk. As many as have room are read at once.
+pub(crate) async fn read_together(
+    find: FindPartition<'_>,
+    mut items: &[Item],
+    max_bytes: usize,
+) -> Vec<FetchedPartition> {
+    let mut bytes = 0;
+    let mut found = Vec::with_capacity(items.len());
+    while !items.is_empty() {
+        let left = max_bytes.saturating_sub(bytes);
+        let mut asked = 0;
+        let fitting = items.iter().take(CONCURRENT_READS_MAX).take_while(|item| {
+            asked += item.asked_bytes();
+            asked <= left
+        });
+        let now;
+        (now, items) = items.split_at(fitting.count().max(1));
+        let read = |(at, item)| read_partition(find, item, left, bytes == 0 && at == 0, false);
+        for one in rt::join_all(now.iter().enumerate().map(read)).await {
+            bytes += one.bytes();
+            found.push(one);
+        }
     }
     found
 }
@@ -166,7 +200,7 @@ async fn read_partition(
         return found;
     }
     let log = partition.borrow().log().clone();
-    let is_spared = only_recent && !log.is_recent(Offset(item.ask.fetch_offset));
+    let is_spared = only_recent && !log.is_in_memory(Offset(item.ask.fetch_offset));
     if is_spared || (max_bytes == 0 && !at_least_one) {
         return found;
     }

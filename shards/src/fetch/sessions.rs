@@ -5,9 +5,12 @@
 //! client a full request, nothing else. They belong to the shard on which they were created. For a
 //! client that reconnects to another shard, the session is unknown.
 //!
+//! An incremental request reads only the partitions that are marked in the session's [`Watch`].
+//!
 //! Pure: events in, decisions out; time and session ids are arguments.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::{IndexMap, IndexSet};
@@ -16,6 +19,7 @@ use rt::Instant;
 use uuid::Uuid;
 
 pub use crate::compat::Told;
+use crate::partition::watch::Watch;
 
 /// A session that was used more recently than this is not evicted for a new one
 /// (`min.incremental.fetch.session.eviction.ms`).
@@ -26,6 +30,9 @@ const PARTITIONS_MAX: usize = 100_000;
 /// The memory of all sessions of a shard, and that of a partition without its topic's name.
 const ALL_MAX_BYTES: usize = 64 << 20;
 const PARTITION_BYTES: usize = 100;
+/// After this time a request reads all partitions, for the changes that set no mark: a follower may
+/// have fallen behind, or have come into the consumer's rack.
+const FULL_READ_AFTER: Duration = Duration::from_millis(500);
 /// The epoch that follows the largest one: 0 and -1 have special meanings.
 const FIRST_INCREMENTAL_EPOCH: i32 = 1;
 
@@ -60,6 +67,7 @@ impl LastAnswer {
 }
 
 type PartitionKey = (TopicKey, i32);
+pub(crate) type Asked = (TopicKey, i32, Ask);
 
 /// Why a session request is refused at the top level, with no topics in the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,21 +99,50 @@ struct Session {
     by_id: bool,
     last_used: Instant,
     bytes: usize,
-    partitions: IndexMap<PartitionKey, (Ask, LastAnswer)>,
-    /// The places of the partitions that had news in the last answer.
-    served: BTreeSet<usize>,
+    partitions: IndexMap<PartitionKey, Entry>,
+    /// The highest turn so far.
+    turns: u64,
+    /// None before the first incremental request, and when the indexes have changed.
+    watch: Option<Arc<Watch>>,
+    /// None while a request has taken marks, which are lost if it gets no response.
+    full_read: Option<FullRead>,
+}
+
+struct Entry {
+    ask: Ask,
+    last: LastAnswer,
+    /// Lower ones get room first. A partition that returns data goes to the end.
+    turn: u64,
+}
+
+/// The circumstances in which all partitions of a session were read.
+#[derive(Clone, Copy)]
+pub(crate) struct FullRead {
+    pub at: Instant,
+    pub image_version: u64,
+    pub read_committed: bool,
 }
 
 impl Session {
-    /// Partitions that returned data go to the end, so that the others get room next time.
-    fn reorder(&mut self) {
-        let (served, end) = (std::mem::take(&mut self.served), self.partitions.len());
-        if served.first().is_some_and(|first| first + served.len() < end) {
-            let mut places = 0..;
-            let is_served = |_: &_, _: &mut _| places.next().is_some_and(|at| served.contains(&at));
-            let last = Vec::from_iter(self.partitions.extract_if(.., is_served));
-            self.partitions.extend(last);
+    fn update(&mut self, topic: TopicKey, partition: i32, ask: Ask) {
+        let key = (topic, partition);
+        if let Some((index, _, entry)) = self.partitions.get_full_mut(&key) {
+            entry.ask = ask;
+            return self.watch.iter().for_each(|watch| watch.mark(index));
         }
+        self.watch = None;
+        self.turns += 1;
+        self.bytes += bytes_of(&key.0);
+        self.partitions.insert(key, Entry { ask, last: LastAnswer::NOTHING, turn: self.turns });
+    }
+
+    fn in_turn(&self, mut indexes: Vec<usize>) -> Vec<(usize, Asked)> {
+        indexes.sort_unstable_by_key(|index| self.partitions[*index].turn);
+        let partition = |index| {
+            let ((topic, partition), entry) = self.partitions.get_index(index)?;
+            Some((index, (topic.clone(), *partition, entry.ask)))
+        };
+        indexes.into_iter().filter_map(partition).collect()
     }
 }
 
@@ -135,6 +172,22 @@ impl Sessions {
         now: Instant,
         random: u64,
     ) -> Result<Plan, SessionError> {
+        let mut plan = self.begin(request, now, random)?;
+        if let Some(session) = self.sessions.get(&plan.session_id).filter(|_| plan.incremental) {
+            let all = session.in_turn((0..session.partitions.len()).collect());
+            plan.partitions.extend(all.into_iter().map(|(_, partition)| partition));
+        }
+        Ok(plan)
+    }
+
+    /// The same, but an incremental plan lists no partitions. Its request calls [`Self::watch`],
+    /// then [`Self::take_changed`] for each read, and [`Self::finish`] with its response.
+    pub(crate) fn begin(
+        &mut self,
+        request: SessionRequest,
+        now: Instant,
+        random: u64,
+    ) -> Result<Plan, SessionError> {
         match (request.session_id, request.session_epoch) {
             (0, -1) => Ok(full(0, request.asks)),
             (id, -1) => {
@@ -149,6 +202,34 @@ impl Sessions {
         }
     }
 
+    /// Returns the watch and the last full read, which is `now` if all partitions had to be marked.
+    pub(crate) fn watch(&mut self, id: i32, now: FullRead) -> Option<(Arc<Watch>, FullRead)> {
+        let session = self.sessions.get_mut(&id)?;
+        let last = session.full_read.take().filter(|last| {
+            (last.image_version, last.read_committed) == (now.image_version, now.read_committed)
+                && now.at < last.at + FULL_READ_AFTER
+                && session.watch.is_some()
+        });
+        let count = session.partitions.len();
+        let watch = session.watch.get_or_insert_with(|| Watch::new(count));
+        if last.is_none() {
+            (0..count).for_each(|index| watch.mark(index));
+        }
+        Some((watch.clone(), last.unwrap_or(now)))
+    }
+
+    /// The marked partitions with their indexes. `None` if the session has been lost meanwhile.
+    pub(crate) fn take_changed(&self, id: i32, watch: &Arc<Watch>) -> Option<Vec<(usize, Asked)>> {
+        let session = self.sessions.get(&id)?;
+        let own = session.watch.as_ref().filter(|own| Arc::ptr_eq(own, watch))?;
+        Some(session.in_turn(own.take()))
+    }
+
+    /// The request has marked all partitions again that have more to give.
+    pub(crate) fn finish(&mut self, id: i32, full_read: FullRead) {
+        self.sessions.entry(id).and_modify(|session| session.full_read = Some(full_read));
+    }
+
     /// Records the answer for one partition. False if an incremental answer must omit the
     /// partition, because nothing has changed. `has_news`: records, an error or a divergence.
     pub fn note(
@@ -161,11 +242,11 @@ impl Sessions {
     ) -> bool {
         let Some(session) = self.sessions.get_mut(&session_id) else { return true };
         let key = (topic.clone(), partition);
-        let Some((at, _, (_, last))) = session.partitions.get_full_mut(&key) else { return true };
-        let changed = *last != told;
-        *last = told;
+        let Some(entry) = session.partitions.get_mut(&key) else { return true };
+        let changed = std::mem::replace(&mut entry.last, told) != told;
         if has_news {
-            session.served.insert(at);
+            session.turns += 1;
+            entry.turn = session.turns;
         }
         has_news || changed
     }
@@ -177,7 +258,7 @@ impl Sessions {
         now: Instant,
         random: u64,
     ) -> Plan {
-        let bytes = bytes_of(&asks);
+        let bytes = asks.iter().map(|(topic, ..)| bytes_of(topic)).sum();
         if asks.is_empty()
             || asks.len() > PARTITIONS_MAX
             || !self.has_memory(bytes, now)
@@ -189,20 +270,19 @@ impl Sessions {
         while id == 0 || self.sessions.contains_key(&id) {
             id = id.wrapping_add(1) & i32::MAX;
         }
-        let partitions = asks
-            .iter()
-            .map(|(topic, partition, ask)| {
-                ((topic.clone(), *partition), (*ask, LastAnswer::NOTHING))
-            })
-            .collect();
-        let session = Session {
+        let mut session = Session {
             epoch: FIRST_INCREMENTAL_EPOCH,
             by_id,
             last_used: now,
-            bytes,
-            partitions,
-            served: BTreeSet::new(),
+            bytes: 0,
+            partitions: IndexMap::with_capacity(asks.len()),
+            turns: 0,
+            watch: None,
+            full_read: None,
         };
+        for (topic, partition, ask) in &asks {
+            session.update(topic.clone(), *partition, *ask);
+        }
         self.sessions.insert(id, session);
         full(id, asks)
     }
@@ -225,30 +305,22 @@ impl Sessions {
         }
         session.epoch = next_epoch(epoch);
         session.last_used = now;
-        session.reorder();
+        let bytes_before = session.bytes;
         if !request.forgotten.is_empty() {
             let forgotten: IndexSet<PartitionKey> = request.forgotten.into_iter().collect();
             session.partitions.retain(|key, _| !forgotten.contains(key));
+            session.bytes = session.partitions.keys().map(|(topic, _)| bytes_of(topic)).sum();
+            session.watch = None;
         }
         for (topic, partition, ask) in request.asks {
-            session
-                .partitions
-                .entry((topic, partition))
-                .and_modify(|(known, _)| *known = ask)
-                .or_insert((ask, LastAnswer::NOTHING));
+            session.update(topic, partition, ask);
         }
-        let partitions: Vec<_> = session
-            .partitions
-            .iter()
-            .map(|((topic, partition), (ask, _))| (topic.clone(), *partition, *ask))
-            .collect();
-        let has_grown =
-            std::mem::replace(&mut session.bytes, bytes_of(&partitions)) < session.bytes;
-        if partitions.len() > PARTITIONS_MAX || has_grown && !self.has_memory(0, now) {
+        let has_grown = bytes_before < session.bytes;
+        if session.partitions.len() > PARTITIONS_MAX || has_grown && !self.has_memory(0, now) {
             self.sessions.remove(&id);
             return Err(SessionError(ErrorCode::FetchSessionIdNotFound));
         }
-        Ok(Plan { session_id: id, incremental: true, partitions })
+        Ok(Plan { session_id: id, incremental: true, partitions: Vec::new() })
     }
 
     /// Whether this many more bytes fit, if need be without the sessions that are old enough to go.
@@ -278,10 +350,8 @@ impl Sessions {
     }
 }
 
-fn bytes_of(partitions: &[(TopicKey, i32, Ask)]) -> usize {
-    let name_bytes =
-        |topic: &TopicKey| if let TopicKey::Name(name) = topic { name.len() } else { 0 };
-    partitions.iter().map(|(topic, ..)| PARTITION_BYTES + name_bytes(topic)).sum()
+fn bytes_of(topic: &TopicKey) -> usize {
+    PARTITION_BYTES + if let TopicKey::Name(name) = topic { name.len() } else { 0 }
 }
 
 fn full(session_id: i32, partitions: Vec<(TopicKey, i32, Ask)>) -> Plan {

@@ -27,6 +27,7 @@ impl Machine for Partition {
         if self.failure.is_some() {
             return;
         }
+        self.waiters.watchers.notify();
         let led = self.leads();
         let (term, had_term) = (change.term, self.term());
         self.in_sync = None;
@@ -129,6 +130,7 @@ impl Machine for Partition {
         self.next_offset = self.log.log_end().0;
         self.committed_index = index;
         self.use_log(successors);
+        self.waiters.watchers.notify();
     }
 }
 

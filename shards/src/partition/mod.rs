@@ -30,6 +30,7 @@ mod transactions;
 mod unreadable;
 pub(crate) mod validation;
 mod waiters;
+pub(crate) mod watch;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -371,6 +372,11 @@ impl Partition {
     /// Waits until records after `offset` can be read.
     pub fn wait_for_data(&mut self, offset: i64) -> Wait {
         self.waiters.wait_for_data(offset, self.high_watermark(), self.deleted)
+    }
+
+    /// Marks `index` in the watch at the next commit, change of leadership or deletion.
+    pub(crate) fn subscribe(&mut self, watch: &Arc<watch::Watch>, index: usize) {
+        self.waiters.watchers.subscribe(watch, index);
     }
 
     /// Whether this replica has been the leader since this append.

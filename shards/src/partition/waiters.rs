@@ -12,6 +12,8 @@ use std::task::{Context, Poll};
 use rt::local::oneshot;
 use wal::Index;
 
+use super::watch::Watchers;
+
 /// Abandoned waits for data are removed whenever the list has doubled since the last time.
 const SWEEP_AT_LEAST: usize = 64;
 /// An empty queue keeps memory for so many waits.
@@ -60,9 +62,10 @@ pub struct Waiters {
     persists: Queue,
     /// Everything up to here is durable on this replica.
     persisted: Index,
-    /// Fetches that wait for the high watermark, and for the last stable offset.
+    /// Share fetches and features that wait for the high watermark, and for the last stable offset.
     data: Readers,
     stable: Readers,
+    pub(super) watchers: Watchers,
     leadership: Vec<oneshot::Sender<Outcome>>,
     /// A request may begin to wait for its append only after the deletion. Nothing would end that wait.
     is_deleted: bool,
@@ -135,6 +138,7 @@ impl Waiters {
     /// The high watermark is now `high_watermark`.
     pub fn data_up_to(&mut self, high_watermark: i64) {
         self.data.wake(high_watermark);
+        self.watchers.notify();
     }
 
     pub fn stable_up_to(&mut self, last_stable_offset: i64) {
@@ -165,6 +169,7 @@ impl Waiters {
     }
 
     fn end(&mut self, outcome: Outcome) {
+        self.watchers.notify();
         let commits = std::mem::take(&mut self.commits).into_iter().map(|(_, sender)| sender);
         let persists = std::mem::take(&mut self.persists).into_iter().map(|(_, sender)| sender);
         let data = self
