@@ -31,6 +31,7 @@ use crate::stats::add;
 use crate::tls::Transport;
 use crate::{api_versions, http, schema};
 
+mod sending;
 mod unregistered;
 
 /// Serves a connection without TLS and SASL, for a service that allows no move; see
@@ -162,9 +163,6 @@ const LOGIN_FAILED: &str = "the login has failed";
 /// If a request waits longer than this, the connection notices when its client goes away.
 const HANGUP_WATCH_AFTER: Duration = Duration::from_millis(100);
 
-/// After this time, an answer that is still being written gets its own memory.
-const UNSHARE_AFTER: Duration = Duration::from_secs(1);
-
 impl Connection {
     fn new(
         shard: rt::Shard,
@@ -174,6 +172,7 @@ impl Connection {
         context: ConnectionContext,
     ) -> Connection {
         let (pipeline, progress, round_time, produces, spare) = Default::default();
+        context.sections.replace(Some(Vec::new()));
         let context = Rc::new(context);
         Connection {
             shard,
@@ -661,48 +660,6 @@ impl Connection {
         Poll::Ready(())
     }
 
-    async fn send(&self, parts: &mut Vec<Bytes>, bytes: usize) {
-        if bytes > 0 && !self.pipeline.borrow().hung_up {
-            let held = self.network.memory.charge(bytes);
-            match self.write(parts).await {
-                Ok(()) => add(&self.network.stats.bytes_out, bytes as u64),
-                Err(_) => {
-                    self.pipeline.borrow_mut().hung_up = true;
-                    // This ends the reading half too.
-                    self.stream.socket().shutdown();
-                }
-            }
-            drop(held);
-        }
-        parts.clear();
-    }
-
-    /// Writes all parts, but gives up if the client accepts no bytes for too long.
-    async fn write(&self, parts: &mut Vec<Bytes>) -> std::io::Result<()> {
-        let limits = &self.network.limits;
-        let look = limits.stall_when_short.min(limits.write_stall);
-        let writing = self.stream.write_all(parts);
-        if let Ok(written) = self.shard.timeout(UNSHARE_AFTER.min(look), writing).await {
-            return written;
-        }
-        unshare(&self.shard, parts).await;
-        let (mut left, mut stalled) = (parts.iter().map(Bytes::len).sum::<usize>(), Duration::ZERO);
-        loop {
-            if let Ok(written) = self.shard.timeout(look, self.stream.write_all(parts)).await {
-                return written;
-            }
-            let left_now = parts.iter().map(Bytes::len).sum();
-            stalled = if left_now < left { Duration::ZERO } else { stalled + look };
-            left = left_now;
-            let given_up = stalled >= limits.write_stall;
-            let is_short = self.network.memory.is_short() || self.network.answers.is_short();
-            if given_up || (!stalled.is_zero() && is_short) {
-                add(&self.network.stats.connections_stalled_closed, 1);
-                return Err(std::io::ErrorKind::TimedOut.into());
-            }
-        }
-    }
-
     fn finish(&self, entry: Entry, now: rt::Instant) {
         let latency = now.saturating_since(entry.started);
         self.network.stats.answered(entry.api.key, latency);
@@ -747,18 +704,4 @@ fn poll_once<T>(
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> impl Future<Output = Poll<T>> {
     poll_fn(move |context| Poll::Ready(poll(context)))
-}
-
-/// Replaces short parts by copies. A batch from the cache is a slice of a far larger buffer, which a
-/// client that does not read would keep in memory, beyond every budget.
-async fn unshare(shard: &rt::Shard, parts: &mut [Bytes]) {
-    let mut bytes_in_turn = 0;
-    for part in parts.iter_mut().filter(|part| part.len() <= TURN_MAX_BYTES) {
-        *part = Bytes::copy_from_slice(part);
-        bytes_in_turn += part.len();
-        if bytes_in_turn >= TURN_MAX_BYTES {
-            bytes_in_turn = 0;
-            shard.yield_now().await;
-        }
-    }
 }

@@ -32,6 +32,7 @@ pub mod service;
 pub mod stats;
 pub mod streams;
 pub mod text;
+mod unsent;
 mod unserved;
 pub mod wire;
 

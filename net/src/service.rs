@@ -19,6 +19,8 @@ use rt::ShardId;
 
 use crate::moving::Affinity;
 use crate::produce::ProduceQueue;
+use crate::unsent::{length, Section};
+use crate::wire::COPY_MAX_BYTES;
 
 /// A future on one shard.
 pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -80,6 +82,16 @@ pub trait Service {
         None
     }
 
+    /// The batches from an offset on that have so many bytes; see [`ConnectionContext::note_records`].
+    fn read_again(
+        &self,
+        _source: u64,
+        _offset: i64,
+        _bytes: usize,
+    ) -> LocalFuture<Option<Vec<Bytes>>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Answers one HTTP request that arrived on the Kafka port or on the admin listener.
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer>;
 
@@ -121,6 +133,8 @@ pub struct ConnectionContext {
     /// None until the client has authenticated.
     principal: OnceCell<String>,
     pub(crate) affinity: RefCell<Affinity>,
+    /// The records in the next response. None if no socket is going to send it.
+    pub(crate) sections: RefCell<Option<Vec<Section>>>,
     sessions: AssertUnwindSafe<OnceCell<Box<dyn Any>>>,
 }
 
@@ -150,6 +164,7 @@ impl ConnectionContext {
             audited_commit: RefCell::default(),
             principal,
             affinity: RefCell::default(),
+            sections: RefCell::default(),
             sessions: AssertUnwindSafe::default(),
         }
     }
@@ -161,6 +176,16 @@ impl ConnectionContext {
     pub fn sessions<T: Any + Default>(&self) -> &T {
         let sessions = self.sessions.get_or_init(|| Box::new(T::default()));
         sessions.downcast_ref().expect("a connection has sessions of one type")
+    }
+
+    /// The next response has these slices, after those of earlier calls. If its client does not
+    /// read, the connection may drop them, and later pass `source` to [`Service::read_again`].
+    pub fn note_records(&self, source: u64, records: &[Bytes]) {
+        let mut sections = self.sections.borrow_mut();
+        if let Some(sections) = sections.as_mut().filter(|_| length(records) > COPY_MAX_BYTES) {
+            let address = records[0].as_ptr().addr();
+            sections.push(Section { source, address, slices: records.len() });
+        }
     }
 
     /// Notes a Produce request. `other` is set if all its partitions are on this one other shard.
@@ -176,6 +201,7 @@ impl ConnectionContext {
             local: _,
             listener: _,
             affinity: _,
+            sections: _,
             sessions: _,
             request_bytes: _,
             delays_next_request: _,

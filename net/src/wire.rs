@@ -15,7 +15,7 @@ use crate::error::ErrorCode;
 use crate::put::Put;
 
 /// Records up to this size are copied, which is cheaper than another slice.
-const COPY_MAX_BYTES: usize = 512;
+pub(crate) const COPY_MAX_BYTES: usize = 512;
 
 /// The body of a Fetch answer.
 #[derive(Debug, Clone, PartialEq)]

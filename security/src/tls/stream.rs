@@ -16,7 +16,9 @@ use super::{principal, Acceptor, Trust};
 
 /// The smallest buffer for a read from the socket, and the only one for strangers.
 const READ_MIN_BYTES: usize = 2 << 10;
-/// So much is encrypted or decrypted at a time.
+/// So much is encrypted at a time. It stays in memory for as long as the peer does not read.
+const SEALED_MAX_BYTES: usize = 64 << 10;
+/// So much is decrypted at a time.
 const PIECE_MAX_BYTES: usize = 256 << 10;
 /// What a peer may send for the handshake. With a certificate, rustls keeps four times as much.
 const HANDSHAKE_MAX_BYTES: usize = 10 << 10;
@@ -249,7 +251,7 @@ impl Tls {
 
     /// Moves a piece from the front of `parts` into the session. Short parts share a record.
     fn encrypt(&self, parts: &mut Vec<Bytes>) -> io::Result<usize> {
-        let mut room = PIECE_MAX_BYTES;
+        let mut room = SEALED_MAX_BYTES;
         let slices = parts.iter().map_while(|part| {
             let slice = (room > 0).then(|| IoSlice::new(&part[..part.len().min(room)]))?;
             room -= slice.len();

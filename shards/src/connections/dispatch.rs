@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ProduceRequest;
 use metadata::access::Rate;
 use net::produce::{ProduceQueue, Reply, Start};
@@ -45,6 +45,18 @@ impl net::Service for Service {
     fn produce_queue(&self, context: &Rc<ConnectionContext>) -> Option<Box<dyn ProduceQueue>> {
         let queue = Queue::new(&self.broker, context);
         Some(Box::new(Produces { broker: self.broker.clone(), queue }))
+    }
+
+    fn read_again(
+        &self,
+        source: u64,
+        offset: i64,
+        bytes: usize,
+    ) -> LocalFuture<Option<Vec<Bytes>>> {
+        let group = wal::GroupId(source);
+        Box::pin(self.broker.call(self.broker.shard_of(group), move |broker| async move {
+            crate::fetch::read_again(&broker.partition(group)?, offset, bytes).await
+        }))
     }
 
     fn http(&self, request: HttpRequest) -> LocalFuture<HttpAnswer> {

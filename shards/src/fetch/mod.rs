@@ -261,6 +261,43 @@ async fn read_records(log: &PartitionLog, request: ReadRequest) -> Result<ReadAn
     Ok(answer)
 }
 
+/// The batches of a response that has dropped them. They are committed, so it does not matter who
+/// leads by now. The connection checks that they have not changed.
+pub(crate) async fn read_again(
+    partition: &PartitionRef,
+    mut offset: i64,
+    mut bytes: usize,
+) -> Option<Vec<Bytes>> {
+    let mut found = FetchedPartition::failed(0, ErrorCode::None);
+    while bytes > 0 {
+        let remote = partition.borrow().remote().filter(|it| it.offsets.contains(&offset));
+        let log = partition.borrow().log().clone();
+        let slices = match remote {
+            Some(it) => {
+                it.reader()
+                    .ok()?
+                    .read(it.key, offset..it.offsets.end, bytes, true)
+                    .await
+                    .ok()?
+                    .batches
+            }
+            None => {
+                let request = ReadRequest {
+                    from: Offset(offset),
+                    up_to: log.log_end(),
+                    max_bytes: bytes as u64,
+                    at_least_one: true,
+                };
+                log.read_joined(request).await.ok()?.batches
+            }
+        };
+        bytes = bytes.checked_sub(slices.iter().map(Bytes::len).sum())?;
+        found.records.extend(slices);
+        offset = found.next_offset().filter(|next| *next > offset)?;
+    }
+    Some(found.records)
+}
+
 /// What a read begins with and where it must end, or the answer if nothing is read.
 type Checked = Result<(FetchedPartition, i64), FetchedPartition>;
 

@@ -113,6 +113,13 @@ async fn deliver(
 
 /// Returns at least one batch, if there is any.
 pub(super) async fn read(queue: &Queue, item: Item, max_bytes: usize) -> FetchedPartition {
+    let network = queue.broker.network();
+    let log = queue.partition.borrow().log().clone();
+    let from = log::Offset(item.ask.fetch_offset);
+    let _reserved = match from >= log.log_end() || log.is_in_memory(from) {
+        true => None,
+        false => Some((network.admit_disk_read(max_bytes).await, network.memory.charge(max_bytes))),
+    };
     let find = |group| queue.broker.find_partition(group);
     fetch::read(&find, vec![item], max_bytes).await.pop().expect("each item has a result")
 }

@@ -133,6 +133,7 @@ fn answer(
             continue;
         }
         bytes += found.bytes();
+        group.inspect(|group| request.context.note_records(group.0, &found.records));
         broker.stats().told(ApiKey::Fetch, found.error.code());
         if let Some(group) = group.filter(|_| found.error == ErrorCode::KafkaStorageError) {
             Failures::failed_on_node(broker.shard(), Operation::Fetch(group), found.error.name());

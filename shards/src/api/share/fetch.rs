@@ -47,7 +47,7 @@ pub async fn handle(broker: Broker, request: Request, body: RequestKind) -> Answ
         request: &request,
         caller: Caller::of(&broker, &request),
         response: ShareResponse::default(),
-        memory: None,
+        memory: broker.network().memory.charge(0),
     };
     if let Err(Refusal { code, message }) = handler.run(&body).await {
         handler.response = ShareResponse {
@@ -64,7 +64,7 @@ struct Handler<'a> {
     caller: Option<Caller>,
     response: ShareResponse,
     /// For the records, until the connection accounts for the response.
-    memory: Option<Charge>,
+    memory: Charge,
 }
 
 /// Partitions with their indexes in a list, by shard.
@@ -253,14 +253,14 @@ impl Handler<'_> {
                 return;
             };
             let room = Room { bytes: room.bytes.min(memory.bytes()), ..room };
-            self.memory = Some(memory);
+            // The grant only limits the response. Each partition reserves what it expects to read.
+            drop(memory);
             if self.is_revoked(holder, partitions, &shards) {
                 return;
             }
             if self.acquire(holder, partitions, &shards, room).await || shard.now() >= deadline {
                 return;
             }
-            self.memory = None;
             if round > 0 {
                 shard.sleep(LOST_RACE).await;
             }
@@ -318,6 +318,7 @@ impl Handler<'_> {
                 .broker
                 .call(*shard, move |broker| delivery::acquire(broker, holder, own, room));
             let (deliveries, left) = acquiring.await;
+            self.memory.set(self.memory.bytes() + room.bytes - left.bytes);
             room = left;
             for (slot, delivery) in deliveries {
                 let partition = self.partition(partitions[slot]);
@@ -352,12 +353,12 @@ impl Handler<'_> {
         for (topic, partitions) in &mut response.topics {
             for (number, it) in partitions {
                 bytes += it.records.iter().map(bytes::Bytes::len).sum::<usize>();
+                let found = image.topic_by_id(TopicId(*topic)).and_then(|it| it.partition(*number));
+                let group = found.map(|it| it.group);
+                group.inspect(|group| request.context.note_records(group.0, &it.records));
                 for error in [it.fetch_error, it.acknowledge_error].into_iter().flatten() {
                     broker.stats().told(request.api_key, error.code());
-                    let group =
-                        image.topic_by_id(TopicId(*topic)).and_then(|it| it.partition(*number));
-                    it.current_leader =
-                        it.current_leader.or(leaders.after(error, group.map(|it| it.group)));
+                    it.current_leader = it.current_leader.or(leaders.after(error, group));
                 }
             }
         }
