@@ -385,7 +385,7 @@ impl Connection {
 
     async fn answer_bare_token(&self, login: &mut Login, token: &[u8]) -> Result<(), Ended> {
         // After this the writing half has nothing to send.
-        self.turn(false, token.len()).await?;
+        self.turn(ApiKey::SaslAuthenticate, token.len()).await?;
         let answer = login.exchange(token).await.map_err(|_| Ended::Stopped(LOGIN_FAILED))?;
         let mut frame = (answer.len() as u32).to_be_bytes().to_vec();
         frame.extend(answer);
@@ -423,7 +423,7 @@ impl Connection {
         };
         let body = body.map_err(|_| Ended::BadBody)?;
         self.note_software(&body, version);
-        self.turn(is_produce, size_bytes).await?;
+        self.turn(api.key, size_bytes).await?;
         if let Some(until) = self.context.muted_until.take() {
             Box::pin(self.stay_muted(until)).await?;
         }
@@ -454,7 +454,7 @@ impl Connection {
             None => self.begin(request, started).await,
         };
         let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
-        self.pipeline.borrow_mut().started(entry, is_produce);
+        self.pipeline.borrow_mut().started(entry);
         Ok(())
     }
 
@@ -524,14 +524,12 @@ impl Connection {
 
     /// Waits until the request may start. If the client goes away meanwhile, a Fetch before this
     /// request ends.
-    async fn turn(&self, is_produce: bool, size_bytes: usize) -> Result<(), Ended> {
+    async fn turn(&self, api: ApiKey, size_bytes: usize) -> Result<(), Ended> {
         let admitted = || {
             let pipeline = self.pipeline.borrow();
             match pipeline.stopped {
                 Some(reason) => Some(Err(Ended::Stopped(reason))),
-                None => {
-                    pipeline.admits(is_produce, size_bytes, &self.network.limits).then_some(Ok(()))
-                }
+                None => pipeline.admits(api, size_bytes, &self.network.limits).then_some(Ok(())),
             }
         };
         if let Some(result) = admitted() {
@@ -663,8 +661,7 @@ impl Connection {
     fn finish(&self, entry: Entry, now: rt::Instant) {
         let latency = now.saturating_since(entry.started);
         self.network.stats.answered(entry.api.key, latency);
-        let is_produce = entry.api.key == ApiKey::Produce;
-        self.pipeline.borrow_mut().finished(is_produce, entry.size_bytes);
+        self.pipeline.borrow_mut().finished(entry.size_bytes);
         drop(entry.charge);
     }
 

@@ -3,17 +3,22 @@
 //!
 //! A pure state machine between the reading and the writing half of a connection. Requests enter in
 //! order of arrival and leave in that order. A request starts when no other one is in flight. Only
-//! consecutive Produce requests overlap, up to a limit of their number and bytes. A request is in
-//! flight until its answer is written, so a client that does not read its answers is not served
-//! further. Invariant: `others + produces` is the number of requests in flight, and `others <= 1`,
-//! with `produces == 0` whenever `others == 1`.
+//! consecutive Produce requests overlap, and so do consecutive OffsetCommit requests, up to a limit
+//! of their number and bytes. A request is in flight until its answer is written, so a client that
+//! does not read its answers is not served further. Invariant: all requests in flight have one API.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
 
+use kafka_protocol::messages::ApiKey;
+
 use crate::limits::{Charge, Limits};
 use crate::registry::Api;
 use crate::service::{Answer, LocalFuture};
+
+/// Overlapping commits have at most so many bytes: a few thousand offsets. The coordinator rejects
+/// all commits while too many offsets wait for its log.
+const COMMITS_MAX_BYTES: usize = 64 << 10;
 
 /// A request from its start until its answer is written.
 pub(crate) struct Entry {
@@ -59,8 +64,9 @@ impl State {
 #[derive(Default)]
 pub(crate) struct Pipeline {
     queue: VecDeque<Entry>,
-    produces: usize,
-    others: usize,
+    /// The number of requests in flight, and the API of the last one.
+    in_flight: usize,
+    api: Option<ApiKey>,
     in_flight_bytes: usize,
     /// Whether no more requests will arrive.
     pub closed: bool,
@@ -73,25 +79,25 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     /// Getter: whether a request may start now.
-    pub(crate) fn admits(&self, is_produce: bool, size_bytes: usize, limits: &Limits) -> bool {
-        if self.is_empty() {
-            return true;
-        }
-        is_produce
-            && self.others == 0
-            && self.produces < limits.in_flight_max
-            && self.in_flight_bytes + size_bytes <= limits.in_flight_max_bytes
+    pub(crate) fn admits(&self, api: ApiKey, size_bytes: usize, limits: &Limits) -> bool {
+        let max_bytes = match api {
+            _ if self.is_empty() => return true,
+            ApiKey::Produce => limits.in_flight_max_bytes,
+            ApiKey::OffsetCommit => COMMITS_MAX_BYTES,
+            _ => return false,
+        };
+        self.api == Some(api)
+            && self.in_flight < limits.in_flight_max
+            && self.in_flight_bytes + size_bytes <= max_bytes
     }
 
     /// Event: a request that was admitted has started.
-    pub(crate) fn started(&mut self, entry: Entry, is_produce: bool) {
-        match is_produce {
-            true => self.produces += 1,
-            false => self.others += 1,
-        }
+    pub(crate) fn started(&mut self, entry: Entry) {
+        let before = self.api.replace(entry.api.key);
+        assert!(self.is_empty() || before == self.api);
+        self.in_flight += 1;
         self.in_flight_bytes += entry.size_bytes;
         self.queue.push_back(entry);
-        assert!(self.others <= 1 && (self.others == 0 || self.produces == 0));
     }
 
     /// Action: takes the oldest request, to write its answer.
@@ -105,17 +111,14 @@ impl Pipeline {
     }
 
     /// Event: the answer of a taken request is written, or was dropped.
-    pub(crate) fn finished(&mut self, is_produce: bool, size_bytes: usize) {
-        match is_produce {
-            true => self.produces -= 1,
-            false => self.others -= 1,
-        }
+    pub(crate) fn finished(&mut self, size_bytes: usize) {
+        self.in_flight -= 1;
         self.in_flight_bytes -= size_bytes;
     }
 
     /// Getter: whether no request is in flight.
     pub(crate) fn is_empty(&self) -> bool {
-        self.produces + self.others == 0
+        self.in_flight == 0
     }
 }
 
@@ -124,7 +127,6 @@ mod tests {
     use super::*;
     use crate::limits::MemoryBudget;
     use crate::registry;
-    use kafka_protocol::messages::ApiKey;
 
     fn entry(key: ApiKey, size_bytes: usize) -> Entry {
         Entry {
@@ -139,23 +141,32 @@ mod tests {
     }
 
     #[test]
-    fn only_consecutive_produce_requests_overlap() {
+    fn produce_requests_overlap_only_with_each_other() {
         let limits = Limits { in_flight_max: 2, in_flight_max_bytes: 100, ..Limits::default() };
         let mut pipeline = Pipeline::default();
-        assert!(pipeline.admits(false, 1000, &limits), "one request is always allowed");
-        pipeline.started(entry(ApiKey::Produce, 60), true);
-        assert!(pipeline.admits(true, 40, &limits));
-        assert!(!pipeline.admits(true, 41, &limits), "bytes");
-        assert!(!pipeline.admits(false, 1, &limits), "another request waits for a Produce");
-        pipeline.started(entry(ApiKey::Produce, 1), true);
-        assert!(!pipeline.admits(true, 1, &limits), "number");
+        assert!(
+            pipeline.admits(ApiKey::OffsetCommit, 1000, &limits),
+            "one request is always allowed"
+        );
+        pipeline.started(entry(ApiKey::Produce, 60));
+        assert!(pipeline.admits(ApiKey::Produce, 40, &limits));
+        assert!(!pipeline.admits(ApiKey::Produce, 41, &limits), "bytes");
+        assert!(
+            !pipeline.admits(ApiKey::OffsetCommit, 1, &limits),
+            "another request waits for a Produce"
+        );
+        pipeline.started(entry(ApiKey::Produce, 1));
+        assert!(!pipeline.admits(ApiKey::Produce, 1, &limits), "number");
         pipeline.take().expect("the first");
-        assert!(!pipeline.admits(true, 1, &limits), "the answer is taken, but not written");
-        pipeline.finished(true, 60);
+        assert!(
+            !pipeline.admits(ApiKey::Produce, 1, &limits),
+            "the answer is taken, but not written"
+        );
+        pipeline.finished(60);
         pipeline.take().expect("the second");
-        pipeline.finished(true, 1);
-        assert!(pipeline.admits(false, 1, &limits));
-        pipeline.started(entry(ApiKey::Fetch, 1), false);
-        assert!(!pipeline.admits(true, 1, &limits), "Produce waits for a Fetch");
+        pipeline.finished(1);
+        assert!(pipeline.admits(ApiKey::OffsetCommit, 1, &limits));
+        pipeline.started(entry(ApiKey::Fetch, 1));
+        assert!(!pipeline.admits(ApiKey::Produce, 1, &limits), "Produce waits for a Fetch");
     }
 }

@@ -63,7 +63,8 @@ pub enum Answer {
 /// The broker as a connection sees it. One per shard.
 pub trait Service {
     /// Answers one request. Requests of one connection are started in order of arrival, each after
-    /// the previous one was answered; only consecutive Produce requests overlap. The future is
+    /// the previous one was answered; only consecutive Produce or OffsetCommit requests overlap.
+    /// The future is
     /// polled once when the request starts, so everything that must keep the order (such as sending
     /// batches to shards) must happen before its first await, or else while it has set
     /// [`ConnectionContext::delays_next_request`]. After that it is polled when its

@@ -45,14 +45,14 @@ impl Connection {
         size_bytes: usize,
         charge: Charge,
     ) -> Result<(), Ended> {
-        self.turn(false, size_bytes).await?;
+        self.turn(ApiKey::ApiVersions, size_bytes).await?;
         let Some(api) = registry::api(ApiKey::ApiVersions) else {
             return Err(Ended::BadBody);
         };
         let state = State::Done(Box::new(Answer::Encoded(vec![answer])));
         let started = self.shard.now();
         let entry = Entry { api, version: 0, correlation_id, size_bytes, started, state, charge };
-        self.pipeline.borrow_mut().started(entry, false);
+        self.pipeline.borrow_mut().started(entry);
         Ok(())
     }
 
@@ -71,11 +71,12 @@ impl Connection {
         let size_bytes = frame.len() + self.afford(&mut charge, elements as u32, false).await;
         let (version, client_id, body) =
             streams::decode_frame(&frame).map_err(|_| Ended::BadBody)?;
-        self.turn(false, size_bytes).await?;
+        let (api_key, empty) = body.counterpart();
+        self.turn(api_key, size_bytes).await?;
         if let Some(until) = self.context.muted_until.take() {
             self.stay_muted(until).await?;
         }
-        let ((api_key, empty), started) = (body.counterpart(), self.round_time());
+        let started = self.round_time();
         let request = Request {
             api_key,
             version,
@@ -90,7 +91,7 @@ impl Connection {
             State::Running(self.service.call_streams(request, body)),
         );
         let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
-        self.pipeline.borrow_mut().started(entry, false);
+        self.pipeline.borrow_mut().started(entry);
         Ok(())
     }
 }

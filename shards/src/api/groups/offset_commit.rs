@@ -2,6 +2,7 @@
 //! epoch, 6), KIP-345 (static members, 7), KIP-848 (GROUP_ID_NOT_FOUND, 9; topic ids, 10).
 //!
 //! Partitions that do not exist are refused individually; the coordinator gets only the others.
+//! Commits of one connection overlap, so nothing may wait before the coordinator has the offsets.
 
 use coordinators::consumer_groups::runtime::Coordinators;
 use coordinators::consumer_groups::types::{Commit, CommittedOffset, GroupError};
