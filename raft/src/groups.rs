@@ -353,6 +353,11 @@ impl Groups {
         self.inner.driver.borrow_mut().tell_commits(group);
     }
 
+    /// Switches [`Self::tell_commits`] on or off.
+    pub fn set_tells_commits(&self, group: GroupId, tells: bool) {
+        self.inner.driver.borrow_mut().set_tells_commits(group, tells);
+    }
+
     /// Sets the priority of this replica: among replicas with equal logs, the one with the highest
     /// priority is elected.
     pub fn set_priority(&self, group: GroupId, priority: i64) {

@@ -426,8 +426,12 @@ impl Driver {
     /// From now on the leader of a group tells the others of each commit at once. Otherwise they learn of
     /// it with the next entry or heartbeat, which costs no message of its own.
     pub fn tell_commits(&mut self, group: GroupId) {
+        self.set_tells_commits(group, true);
+    }
+
+    pub(crate) fn set_tells_commits(&mut self, group: GroupId, tells: bool) {
         if let Ok((_, group)) = self.running(group) {
-            group.tell_commits();
+            group.set_tells_commits(tells);
         }
     }
 

@@ -20,6 +20,7 @@
 //! call 0x8008 to 0x800b  for links (their `calls.rs`)
 //! call 0x800c, 0x800d  for the schema registry (its `log/mod.rs`)
 //! call 40       the log start offset of a partition, for a follower with a full disk (`log_starts.rs`)
+//! call 41       a follower has consumers, and needs each commit at once (`follower_reads.rs`)
 //! call 45       a snapshot for a corrupt replica of `__meta` (`rebuild.rs`)
 //! call 50       the health problems that only the asked node can detect (`health/mod.rs`)
 //! call 55       the addresses of the members that the asked node reaches (`addresses.rs`)
@@ -45,7 +46,7 @@ use crate::shard::health::{self, Problem};
 use crate::shard::leaders::{hearsay, leader_moves, reach};
 use crate::shard::nodes::addresses;
 use crate::shard::replicas::producer_calls::{self, BATCHES, PRODUCERS};
-use crate::shard::replicas::{compaction, source, survey};
+use crate::shard::replicas::{compaction, follower_reads, source, survey};
 use crate::shard::Broker;
 
 /// What every node has.
@@ -68,6 +69,7 @@ impl Feature for Core {
             quorum::QUORUM, Meta => quorum::answer(&broker);
             hearsay::HEARSAY, Any => hearsay::answer(&broker, &body);
             log_starts::LOG_STARTS, Any => log_starts::respond(&broker, &body);
+            follower_reads::FOLLOWER_READS, Any => follower_reads::respond(&broker, &body);
             rebuild::BARRIER, Meta => rebuild::answer(&broker, &body).await;
             health::PROBLEMS, Any => Some(health::respond(&broker).await);
             addresses::ADDRESSES, Meta => Some(addresses::respond(&broker));

@@ -33,6 +33,7 @@ use crate::shard::feature::Feature;
 use crate::shard::leaders::drain::drain;
 use crate::shard::leaders::{hearsay, leaderships, pulse, reach};
 use crate::shard::nodes::{addresses, distances, Membership, Nodes};
+use crate::shard::replicas::follower_reads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::replicas::storage::Storage;
 use crate::shard::replicas::{scan, synced, throttles};
@@ -148,6 +149,7 @@ fn start_shard_tasks(broker: &Broker) {
     shard.spawn(leaderships::watch_replicas(broker.clone())).detach();
     shard.spawn(reassignments::follow(broker.clone())).detach();
     shard.spawn(pulse::watch(broker.clone())).detach();
+    shard.spawn(follower_reads::run(broker.clone())).detach();
     shard.spawn(log_starts::follow(broker.clone())).detach();
     shard.spawn(throttles::follow(broker.clone())).detach();
     shard.spawn(failed_reads::follow(broker.clone())).detach();

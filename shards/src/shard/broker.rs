@@ -39,6 +39,7 @@ use crate::shard::coordination::coordinator_log::ImageCatalog;
 use crate::shard::feature::Features;
 use crate::shard::key_refreshes::Refreshes;
 use crate::shard::nodes::Nodes;
+use crate::shard::replicas::follower_reads::FollowerReads;
 use crate::shard::replicas::partition_table::PartitionTable;
 use crate::shard::router::{CallFuture, Router};
 use crate::shard::stats::Stats;
@@ -82,6 +83,7 @@ pub(super) struct Inner {
     pub(super) admissions: Queues,
     backlog: Backlog,
     features: Features,
+    follower_reads: FollowerReads,
     key_refreshes: Refreshes,
     early_failures: RefCell<FailedBatches<u64>>,
     validation_workers: Workers,
@@ -128,6 +130,7 @@ impl Broker {
             // The rest of the memory is for requests that do not wait for the log.
             backlog: Backlog::new(request_memory_bytes / 4),
             features: Features::default(),
+            follower_reads: FollowerReads::default(),
             early_failures: RefCell::default(),
             validation_workers: Workers::default(),
             key_refreshes: Refreshes::default(),
@@ -441,6 +444,10 @@ impl Broker {
         let (image, mut measured) = (self.image(), self.inner.measured.borrow_mut());
         measured.take_if(|sizes| sizes.version != image.version());
         measured.get_or_insert_with(|| Rc::new(Sizes::of(&image))).clone()
+    }
+
+    pub(crate) fn follower_reads(&self) -> &FollowerReads {
+        &self.inner.follower_reads
     }
 
     pub(crate) fn key_refreshes(&self) -> &Refreshes {

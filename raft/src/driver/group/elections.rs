@@ -82,9 +82,9 @@ impl Group {
         (is_leader || is_durable || !self.is_sole_voter()) && !self.is_switching()
     }
 
-    /// Followers learn at once what is committed, not with the next entry or heartbeat.
-    pub fn tell_commits(&mut self) {
-        self.raw.raft.skip_bcast_commit(false);
+    /// Whether followers learn at once what is committed, not with the next entry or heartbeat.
+    pub fn set_tells_commits(&mut self, tells: bool) {
+        self.raw.raft.skip_bcast_commit(!tells);
     }
 
     pub fn set_priority(&mut self, priority: i64) {

@@ -1,6 +1,7 @@
 //! The replicas on this shard: how they are opened, stored, kept up and compacted.
 
 pub(crate) mod compaction;
+pub(crate) mod follower_reads;
 pub mod import;
 pub mod partition_table;
 pub mod placement;

@@ -14,6 +14,7 @@ use rt::ShardId;
 use super::slots::{Slot, Slots};
 use crate::fetch::waves::Waves;
 use crate::fetch::{self, FetchedPartition, Item};
+use crate::shard::replicas::follower_reads;
 use crate::shard::Broker;
 
 /// Requests that hold this much memory wait at most so long for records, and again for more memory.
@@ -135,6 +136,7 @@ impl Reading<'_> {
                 for (item, index) in items.iter().zip(indexes) {
                     let Some(partition) = broker.partition(item.group) else { continue };
                     partition.borrow_mut().subscribe(&watch, index);
+                    follower_reads::note(&broker, &partition.borrow());
                 }
                 fetch::read_in_turn(&|group| broker.find_partition(group), &items, room, true).await
             })

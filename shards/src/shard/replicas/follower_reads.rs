@@ -1,0 +1,93 @@
+//! Gets commits to a follower at once while consumers read from it. One task per shard.
+//!
+//! A follower usually learns of a commit with the next append or heartbeat, which saves a message
+//! for each batch. One with consumers asks its leader to send that message, and renews the request
+//! for as long as they stay. An older release refuses the call, which only leaves the delay.
+//!
+//! ```text
+//! call 41  request:  group u64; it goes to the shard of the group
+//!          response: empty; none unless the node has a replica of that partition
+//! ```
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use replication::Place;
+use rt::{Instant, Notify};
+use wal::{Fields, GroupId, Term};
+
+use crate::partition::Partition;
+use crate::shard::Broker;
+
+pub(crate) const FOLLOWER_READS: u16 = 41;
+const RENEW_AFTER: Duration = Duration::from_secs(30);
+const VALID_FOR: Duration = Duration::from_secs(90);
+/// The time limit of a call, and the pause after one that has failed.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const CALLS_AT_ONCE: usize = 32;
+
+#[derive(Default)]
+pub(crate) struct FollowerReads {
+    /// As a follower: the groups whose leaders are to be asked, and until when that is not needed.
+    due: RefCell<BTreeMap<GroupId, Term>>,
+    asked: RefCell<BTreeMap<GroupId, (Term, Instant)>>,
+    /// As a leader: until when the followers of a group are told of each commit.
+    told: RefCell<BTreeMap<GroupId, Instant>>,
+    added: Notify,
+}
+
+/// A consumer reads this replica.
+pub(crate) fn note(broker: &Broker, partition: &Partition) {
+    if partition.leads() {
+        return;
+    }
+    let reads = broker.follower_reads();
+    let group = partition.identity().owner.group;
+    let now = broker.shard().now();
+    let mut asked = reads.asked.borrow_mut();
+    if asked.get(&group).is_none_or(|(term, until)| *term != partition.term() || *until <= now) {
+        asked.insert(group, (partition.term(), now + TIMEOUT));
+        reads.due.borrow_mut().insert(group, partition.term());
+        reads.added.notify_one();
+    }
+}
+
+/// Runs for as long as the shard lives.
+pub(crate) async fn run(broker: Broker) {
+    let reads = broker.follower_reads();
+    loop {
+        let _ = broker.shard().timeout(RENEW_AFTER, reads.added.notified()).await;
+        for groups in Vec::from_iter(reads.due.take()).chunks(CALLS_AT_ONCE) {
+            rt::join_all(groups.iter().map(|(group, term)| ask(&broker, *group, *term))).await;
+        }
+        let now = broker.shard().now();
+        reads.asked.borrow_mut().retain(|_, (_, until)| now < *until);
+        reads.told.borrow_mut().retain(|group, until| {
+            if *until <= now {
+                broker.groups().set_tells_commits(*group, false);
+            }
+            now < *until
+        });
+    }
+}
+
+async fn ask(broker: &Broker, group: GroupId, term: Term) -> Option<()> {
+    let leader = broker.nodes().leader_of(group).filter(|leader| leader.term == term)?;
+    let request = Bytes::copy_from_slice(&group.0.to_le_bytes());
+    let network = broker.nodes().network().filter(|_| leader.node != broker.node_id())?;
+    network.call(leader.node, Place::Group(group), FOLLOWER_READS, request, TIMEOUT).await.ok()?;
+    let until = broker.shard().now() + RENEW_AFTER;
+    broker.follower_reads().asked.borrow_mut().insert(group, (term, until));
+    Some(())
+}
+
+/// Responds to a follower.
+pub(crate) fn respond(broker: &Broker, request: &[u8]) -> Option<Bytes> {
+    let group = GroupId(Fields::new(request).u64().ok()?);
+    broker.partition(group)?;
+    broker.groups().set_tells_commits(group, true);
+    broker.follower_reads().told.borrow_mut().insert(group, broker.shard().now() + VALID_FOR);
+    Some(Bytes::new())
+}
