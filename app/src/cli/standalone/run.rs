@@ -119,13 +119,8 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
         let options = broker_options(&attempt, security.clone(), bound, descriptors)?;
         let options = Arc::new(options.with_bucket(bucket.clone()));
         let screen = screen(&attempt, &launch, &options, bound);
-        let start = Start {
-            options,
-            stop: stop.clone(),
-            screen,
-            ports: ports.clone(),
-            cache: cache.clone(),
-        };
+        let cache = cache.clone();
+        let start = Start { options, stop: stop.clone(), screen, ports: ports.clone(), cache };
         match serve(attempt.backend.kind(), launch, start) {
             Ok(()) => return Ok(()),
             Err(setback) => attempt.retreat(setback)?,

@@ -92,14 +92,16 @@ pub(super) struct Slabs {
     open: [Option<Rc<Slab>>; 2],
     /// All their chunks are gone.
     empty: Vec<Rc<Slab>>,
+    /// The next slab of a growing cache. The task that prepares it holds a clone.
+    prepared: Rc<Cell<Option<Buf>>>,
     /// Of `queues` and `empty`.
     bytes: u64,
 }
 
 impl Slabs {
     pub fn new(budget: CacheBudget) -> Slabs {
-        let (queues, open, empty) = Default::default();
-        Slabs { budget, queues, open, empty, bytes: 0 }
+        let (queues, open, empty, prepared) = Default::default();
+        Slabs { budget, queues, open, empty, prepared, bytes: 0 }
     }
 
     pub fn bytes(&self) -> u64 {
@@ -118,11 +120,30 @@ impl Slabs {
         let slab = open.filter(|it| it.rest.borrow().capacity() >= capacity).unwrap_or_else(|| {
             let size = SLAB_SIZES.iter().find(|(from, _)| self.bytes >= *from);
             let bytes = capacity.max(size.map_or(1, |it| it.1)).next_multiple_of(BLOCK_BYTES);
+            let before = self.bytes;
             self.make_room(bytes as u64, evict);
-            self.add(queue, shard.bulk_buffer(bytes))
+            let is_growing = self.bytes == before && size.is_some_and(|it| it.1 == bytes);
+            let prepared = is_growing.then(|| self.take_prepared(shard, bytes)).flatten();
+            self.add(queue, prepared.unwrap_or_else(|| shard.bulk_buffer(bytes)))
         });
         let buf = slab.rest.borrow_mut().split_to(capacity);
         (buf, slab)
+    }
+
+    /// Takes the memory that a thread has faulted in, and has it prepare the next. In a virtual
+    /// machine, the first access to a huge page can take 4 ms, in which the shard would stand still.
+    fn take_prepared(&self, shard: &Shard, bytes: usize) -> Option<Buf> {
+        let buf = self.prepared.take().filter(|buf| buf.capacity() == bytes);
+        if Rc::strong_count(&self.prepared) == 1 {
+            let prepared = self.prepared.clone();
+            let own = shard.clone();
+            let prepare = async move {
+                let buf = own.bulk_buffer(bytes);
+                prepared.set(own.blocking(|| faulted_in(buf)).await.ok());
+            };
+            shard.spawn(prepare).detach();
+        }
+        buf
     }
 
     /// Evicts about `bytes` at most, so that the caller does not wait for the cache to shrink.
@@ -227,4 +248,10 @@ impl Drop for Slabs {
     fn drop(&mut self) {
         self.budget.0.used_bytes.fetch_sub(self.bytes, Relaxed);
     }
+}
+
+fn faulted_in(mut buf: Buf) -> Buf {
+    buf.resize_zeroed(buf.capacity());
+    buf.set_len(0);
+    buf.split_off_unused()
 }
