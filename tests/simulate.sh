@@ -28,7 +28,7 @@ cluster    chronik-simulated  --test simulated  -- ^cluster::.*${cluster_test#cl
 parts      chronik-wal        --test power_cut  -- .
 parts      chronik-wal        --test room       -- .
 parts      chronik-shards     --test replicas   -- .
-parts      chronik-log        --lib             -- ^tests::power::
+parts      chronik-log        --lib             -- ^tests::power:: ^tests::cache_model::the_cache
 parts      chronik-simulated  --test simulated  -- ^disk:: --include-ignored
 long       chronik-simulated  --test simulated  -- . --include-ignored --skip=mutation_ --skip=a_day_ --skip=cluster::large::
 long       chronik-simulated  --test simulated  -- ^cluster::large::

@@ -13,6 +13,8 @@ use super::*;
 use crate::segment::batch::testing::batch;
 
 mod behaviour;
+mod cache;
+mod cache_model;
 mod compaction;
 mod damage;
 mod entries;

@@ -169,6 +169,26 @@ impl PartitionLog {
         answer
     }
 
+    /// Whether the cache has about so many bytes from this offset on, or the rest of its segment.
+    pub fn is_cached(&self, offset: Offset, bytes: u64) -> bool {
+        let PartitionInner { state, context, identity, .. } = &*self.inner;
+        let state = state.borrow();
+        let Some(part) = state.segment_at(offset) else { return false };
+        let seek = Seek::Offset(offset);
+        let entry = match part.closed {
+            true => context
+                .files
+                .index(identity, part.base_offset)
+                .and_then(|index| find_stored(&index, part.base_offset, seek).ok()),
+            false => state.active_index.as_deref().map(|index| find(index, seek)),
+        };
+        entry.is_some_and(|entry| {
+            let start = start_of(part, entry).position.0;
+            let end = part.end.0.min(start.saturating_add(bytes.max(READ_MIN_BYTES)));
+            context.files.has_cached(identity, part.base_offset, start..end)
+        })
+    }
+
     /// The damage that a read for another replica has found since the last call, if it was not
     /// returned as a [`ReadError`].
     pub fn take_failed_read(&self) -> Option<ReadError> {

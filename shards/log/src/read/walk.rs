@@ -51,6 +51,12 @@ impl<'a> SegmentWalk<'a> {
         self.at
     }
 
+    /// Whether an earlier read has reached this position. A single read gets no read-ahead.
+    fn continues(&self) -> bool {
+        let (at, files) = (self.at.position.0, &self.inner.context.files);
+        files.has_cached(&self.inner.identity, self.part.base_offset, at..at + 1)
+    }
+
     /// The caller is going to read so many bytes, and may come back for as many.
     pub async fn read_ahead(&self, bytes: u64) {
         if let Some(segment) = self.cached_part() {
@@ -81,11 +87,14 @@ impl<'a> SegmentWalk<'a> {
         last_bytes: &mut Option<usize>,
     ) -> Result<(), ReadError> {
         let mut room = bound.max_bytes;
-        self.read_ahead(room).await;
+        let mut continues = self.continues();
         while let Some(head) = self.head(room).await? {
             if head.next_offset() <= from {
                 self.pass(&head);
                 continue;
+            }
+            if std::mem::take(&mut continues) {
+                self.read_ahead(room).await;
             }
             let first = bound.at_least_one && answer.batches.is_empty();
             let fits = u64::from(head.length) <= room;

@@ -113,6 +113,22 @@ impl Files {
         }
     }
 
+    /// Whether a read of these positions would not wait for the disk.
+    pub fn has_cached(
+        &self,
+        identity: &PartitionIdentity,
+        base: Offset,
+        mut positions: Range<u64>,
+    ) -> bool {
+        let key = self.cache_key(identity, base);
+        while !positions.is_empty() {
+            let found = self.cache.find(key, positions.start);
+            let Some(chunk) = found.filter(|it| it.bytes.get().is_some()) else { return false };
+            positions.start = chunk.positions.end;
+        }
+        true
+    }
+
     /// Keeps what was written from a [`Cache::buffer`], once these bytes can no longer change.
     pub fn keep_written(&self, identity: &PartitionIdentity, base: Offset, at: u64, bytes: Bytes) {
         let Some(slab) = self.cache.slabs.borrow().holding(&bytes) else { return };

@@ -145,6 +145,7 @@ fn reads_come_from_segments_when_memory_is_short_and_files_stay_bounded() {
         for from in (0..200).step_by(7) {
             partition.check_from(Offset(from), 9_000).await.unwrap();
         }
+        bench.context.trim_cache().await;
         let stats = bench.context.stats();
         assert!(stats.cache_bytes <= 10_000, "{stats:?}");
         assert!(stats.files_open <= 2 && stats.read_disk_bytes > 1_000_000, "{stats:?}");

@@ -11,10 +11,10 @@ use super::*;
 const PARTITIONS: i32 = 3;
 
 /// A small generator of the test's own, so that its choices do not shift the world's.
-struct Dice(u64);
+pub(super) struct Dice(pub u64);
 
 impl Dice {
-    fn below(&mut self, most: u64) -> u64 {
+    pub fn below(&mut self, most: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         (self.0 >> 33) % most
     }

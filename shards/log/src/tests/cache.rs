@@ -1,0 +1,106 @@
+//! What the cache reads from disk, keeps and gives back.
+
+use std::time::Duration;
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+/// A shard whose newest batches are only in chunks too.
+async fn bench(shard: &Shard, limit_bytes: u64) -> (Bench, CacheBudget) {
+    let budget = shard.common(|| CacheBudget::new(limit_bytes));
+    let options = LogOptions { cache_bytes: 0, write_bytes: 64 << 10, ..LogOptions::default() };
+    (Bench::start(shard.clone(), Rc::default(), options).await, budget)
+}
+
+async fn filled(bench: &Bench, number: i32, bytes: u64) -> Partition {
+    let partition = bench.open(number, SegmentConfig::default()).await;
+    (0..bytes / 10_000).for_each(|_| drop(partition.batch(1, 9_939, 1)));
+    bench.flusher.round().await.unwrap();
+    partition
+}
+
+/// The bytes that so many concurrent readers of the whole partition need from disk.
+async fn loaded(bench: &Bench, partition: &Partition, readers: u64) -> u64 {
+    let before = bench.context.cache_loaded_bytes();
+    let reads = (0..readers).map(|it| partition.check_from(Offset(0), 40_000 + 9_000 * it));
+    rt::join_all(reads).await.into_iter().for_each(Result::unwrap);
+    bench.context.cache_loaded_bytes() - before
+}
+
+#[test]
+fn readers_share_one_read_and_a_scan_leaves_the_recent_records() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, budget) = bench(&shard, 2 * MIB).await;
+        let old = filled(&bench, 0, 6 * MIB).await;
+        let recent = filled(&bench, 1, MIB).await;
+        assert!((5 * MIB..=6 * MIB).contains(&loaded(&bench, &old, 1).await));
+        assert_eq!(loaded(&bench, &recent, 1).await, 0);
+        assert!(loaded(&bench, &old, 4).await < 7 * MIB);
+        assert!(budget.used_bytes() <= 2 * MIB);
+    });
+}
+
+#[test]
+fn a_busy_shard_takes_the_memory_of_an_idle_one_and_all_can_be_given_back() {
+    rt::sim::run(1, |shard| async move {
+        let (idle, budget) = bench(&shard, 4 * MIB).await;
+        let (busy, _) = bench(&shard, 4 * MIB).await;
+        let _old = filled(&idle, 0, 4 * MIB).await;
+        for number in 1..40 {
+            filled(&busy, number, MIB / 8).await;
+            idle.context.trim_cache().await;
+            assert!(budget.used_bytes() <= 4 * MIB);
+        }
+        assert!(busy.context.stats().cache_bytes > 3 * MIB);
+        budget.set_limit_bytes(0);
+        idle.context.trim_cache().await;
+        busy.context.trim_cache().await;
+        assert_eq!(budget.used_bytes(), 0);
+    });
+}
+
+#[test]
+fn a_removed_partition_leaves_only_the_open_slab() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, budget) = bench(&shard, 4 * MIB).await;
+        filled(&bench, 0, MIB).await.log.remove().await.unwrap();
+        bench.context.trim_cache().await;
+        assert!(budget.used_bytes() <= 64 << 10);
+    });
+}
+
+#[test]
+fn the_scrub_finds_damage_that_the_cache_hides() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, _) = bench(&shard, 4 * MIB).await;
+        let partition = filled(&bench, 0, MIB / 8).await;
+        let mut zeros = shard.buffer(4096);
+        zeros.resize_zeroed(4096);
+        let file = bench.context.files.segment(&identity(0), Offset(0)).await.unwrap();
+        file.write_at(zeros, 4096).await.unwrap();
+        assert_eq!(loaded(&bench, &partition, 1).await, 0);
+        assert!(matches!(
+            partition.log.verify(Offset(0), MIB).await,
+            Err(ReadError::Damaged { .. })
+        ));
+    });
+}
+
+#[test]
+#[expect(deprecated, reason = "the released function must keep its effect")]
+fn a_reader_that_continues_finds_its_next_records_in_memory() {
+    rt::sim::run(1, |shard| async move {
+        let (bench, _) = bench(&shard, MIB).await;
+        let log = filled(&bench, 0, 2 * MIB).await.log;
+        let mut from = Offset(0);
+        for turn in 0..10 {
+            shard.sleep(Duration::from_secs(5)).await;
+            let began = shard.now();
+            let request =
+                ReadRequest { from, up_to: log.log_end(), max_bytes: 35_000, at_least_one: true };
+            from = log.read_in_sequence(request).await.unwrap().next_offset;
+            assert_eq!(shard.now() == began, turn >= 2, "read {turn}");
+        }
+    });
+}
