@@ -23,7 +23,7 @@ use crate::limits::{Charge, Network};
 use crate::listener::Listener;
 use crate::login::Login;
 use crate::moving::{Departure, Moving};
-use crate::pipeline::{Entry, Pipeline, State};
+use crate::pipeline::{Entry, Pipeline, State, ALL_COMMITS_MAX_BYTES};
 use crate::produce::{self, ProduceQueue, Start};
 use crate::responses::Responses;
 use crate::service::{Answer, ConnectionContext, Request, Service};
@@ -134,6 +134,9 @@ struct Connection {
     produces: OnceCell<Option<Box<dyn ProduceQueue>>>,
     /// The lists of the last Produce request.
     spare: Cell<ProduceRequest>,
+    commits: RefCell<Charge>,
+    /// After a long fetch response: its token of the bulk consumers, and the bytes of all those.
+    bulk: Cell<Option<(Rc<()>, usize)>>,
 }
 
 impl Idleness for Connection {
@@ -175,6 +178,7 @@ impl Connection {
         context.sections.replace(Some(Vec::new()));
         let context = Rc::new(context);
         Connection {
+            commits: network.commits.charge(0).into(),
             shard,
             stream,
             network,
@@ -185,6 +189,7 @@ impl Connection {
             round_time,
             produces,
             spare,
+            bulk: Cell::default(),
         }
     }
 
@@ -455,7 +460,18 @@ impl Connection {
         };
         let entry = Entry { api, version, correlation_id, size_bytes, started, state, charge };
         self.pipeline.borrow_mut().started(entry);
+        self.count_commits(api.key);
         Ok(())
+    }
+
+    fn count_commits(&self, api: ApiKey) {
+        if api == ApiKey::OffsetCommit {
+            self.commits.borrow_mut().set(self.pipeline.borrow().commit_bytes());
+        }
+    }
+
+    fn has_many_commits(&self) -> bool {
+        self.network.commits.used_bytes() * usize::from(self.shard.count()) >= ALL_COMMITS_MAX_BYTES
     }
 
     /// Passes a Produce request to the queue, and all others to the service.
@@ -529,6 +545,7 @@ impl Connection {
             let pipeline = self.pipeline.borrow();
             match pipeline.stopped {
                 Some(reason) => Some(Err(Ended::Stopped(reason))),
+                None if pipeline.commit_bytes() > 0 && self.has_many_commits() => None,
                 None => pipeline.admits(api, size_bytes, &self.network.limits).then_some(Ok(())),
             }
         };
@@ -662,6 +679,7 @@ impl Connection {
         let latency = now.saturating_since(entry.started);
         self.network.stats.answered(entry.api.key, latency);
         self.pipeline.borrow_mut().finished(entry.size_bytes);
+        self.count_commits(entry.api.key);
         drop(entry.charge);
     }
 

@@ -87,10 +87,18 @@ pub struct Network {
     pub token_changes: Rc<rt::Semaphore>,
     /// The bytes that fetches may wait for from disks.
     disk_reads: Rc<rt::Semaphore>,
+    /// Each connection that has had a long fetch response holds one.
+    pub(crate) bulk_consumers: Rc<Tokens>,
+    /// Only counts the bytes of the OffsetCommit requests in flight.
+    pub(crate) commits: MemoryBudget,
     slow_logins: Rc<SlowLogins>,
     next_connection: Rc<Cell<u64>>,
     tls_warned_at_ms: Rc<Cell<Option<i64>>>,
 }
+
+/// Counts the clones of its field.
+#[derive(Default)]
+pub(crate) struct Tokens(pub Rc<()>);
 
 /// The connections that have exceeded [`Limits::login`].
 #[derive(Default)]
@@ -112,6 +120,8 @@ impl Network {
             password_checks: Rc::new(rt::Semaphore::new(1)),
             token_changes: Rc::new(rt::Semaphore::new(1)),
             disk_reads: Rc::new(rt::Semaphore::new(memory_max_bytes as u64 / 2)),
+            bulk_consumers: Rc::default(),
+            commits: MemoryBudget::new(usize::MAX),
             slow_logins: Rc::default(),
             next_connection: Rc::default(),
             tls_warned_at_ms: Rc::default(),

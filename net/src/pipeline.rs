@@ -16,8 +16,10 @@ use crate::limits::{Charge, Limits};
 use crate::registry::Api;
 use crate::service::{Answer, LocalFuture};
 
-/// Overlapping commits have at most so many bytes: a few thousand offsets. The coordinator rejects
-/// all commits while too many offsets wait for its log.
+/// Commits overlap while those of the whole node have fewer bytes than this: 37,000 offsets at most.
+/// A coordinator rejects all commits while 65,536 offsets wait for its log.
+pub(crate) const ALL_COMMITS_MAX_BYTES: usize = 512 << 10;
+/// The same for one connection.
 const COMMITS_MAX_BYTES: usize = 64 << 10;
 
 /// A request from its start until its answer is written.
@@ -114,6 +116,15 @@ impl Pipeline {
     pub(crate) fn finished(&mut self, size_bytes: usize) {
         self.in_flight -= 1;
         self.in_flight_bytes -= size_bytes;
+    }
+
+    /// Getter: the bytes of the commits in flight.
+    pub(crate) fn commit_bytes(&self) -> usize {
+        if self.api == Some(ApiKey::OffsetCommit) {
+            self.in_flight_bytes
+        } else {
+            0
+        }
     }
 
     /// Getter: whether no request is in flight.

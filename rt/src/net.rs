@@ -168,6 +168,14 @@ impl Stream {
         }
     }
 
+    /// Limits what the kernel buffers beyond the bytes in flight (`TCP_NOTSENT_LOWAT`).
+    pub fn limit_unsent(&self, bytes: u32) {
+        match &self.inner {
+            StreamInner::Uring(stream) => stream.limit_unsent(bytes),
+            StreamInner::Sim(_) => {}
+        }
+    }
+
     /// Waits until the kernel has the bytes of all deferred writes. Fails as a write does.
     pub async fn flush(&self) -> io::Result<()> {
         match &self.inner {

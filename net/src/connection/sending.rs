@@ -4,6 +4,7 @@
 //! client continues (`unsent`). Other stalled responses end their connection if memory is used up.
 
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -26,6 +27,8 @@ const RELEASE_MIN_BYTES: usize = 32 << 10;
 /// What a response keeps, so that it learns when the socket has room. It is more than the runtime
 /// would buffer.
 const PROBE_BYTES: usize = 8 << 10;
+/// The lowest limit of the unsent bytes in the kernel.
+const UNSENT_MIN_BYTES: usize = 128 << 10;
 
 impl Connection {
     pub(super) async fn send(&self, parts: &mut Vec<Bytes>, bytes: usize) {
@@ -57,6 +60,7 @@ impl Connection {
         mut outline: Outline,
         mut held: Charge,
     ) -> io::Result<()> {
+        self.limit_unsent(held.bytes());
         // The bytes that follow `parts`.
         let mut left = 0;
         loop {
@@ -86,11 +90,24 @@ impl Connection {
         }
     }
 
+    /// The kernel would keep up to 4 MiB for each consumer that does not read, which count towards
+    /// a container's limit. A low limit costs a fifth of the throughput, so it grows with what the
+    /// consumer has read, up to its share of the request memory.
+    fn limit_unsent(&self, response_bytes: usize) {
+        if response_bytes > UNSENT_MIN_BYTES {
+            let all = &self.network.bulk_consumers.0;
+            let (token, read_bytes) = self.bulk.take().unwrap_or_else(|| (all.clone(), 0));
+            let share = self.network.memory.max_bytes() / Rc::strong_count(all);
+            let limit = share.min(read_bytes / 16).clamp(UNSENT_MIN_BYTES, i32::MAX as usize);
+            self.stream.socket().limit_unsent(limit as u32);
+            self.bulk.set(Some((token, read_bytes + response_bytes)));
+        }
+    }
+
     /// `None` if the log has lost or changed the records. The client then fetches again.
     async fn read_again(&self, run: &Run) -> Option<Vec<Bytes>> {
         let _turn = self.network.admit_disk_read(run.bytes).await;
-        let granted = self.network.memory.grant(run.bytes);
-        let _held = self.shard.timeout(self.network.limits.stall_when_short, granted).await.ok()?;
+        let _held = self.network.memory.charge(run.bytes);
         let slices = self.service.read_again(run.source, run.offset, run.bytes).await?;
         run.matches(&slices).then_some(slices)
     }

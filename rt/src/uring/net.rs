@@ -241,6 +241,11 @@ impl Stream {
         self.defers.set(self.ring.can_receive_and_send());
     }
 
+    pub(crate) fn limit_unsent(&self, bytes: u32) {
+        // If the kernel refuses, the socket only takes more memory.
+        let _ = SockRef::from(&*self.socket).set_tcp_notsent_lowat(bytes);
+    }
+
     pub(crate) async fn flush(&self) -> io::Result<()> {
         poll_fn(|context| self.deferred.poll_flush(context)).await
     }
