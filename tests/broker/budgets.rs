@@ -41,7 +41,7 @@ fn limit_files(broker: &Broker, files: u64) {
     prlimit(Pid::from_raw(broker.process() as i32), Resource::Nofile, limit).unwrap();
 }
 
-fn metric(broker: &Broker, name: &str) -> f64 {
+pub fn metric(broker: &Broker, name: &str) -> f64 {
     value(&scrape(broker), name, &[]).unwrap_or_else(|| panic!("there is no {name}"))
 }
 
@@ -86,6 +86,24 @@ fn short_batches_take_no_more_memory_than_the_cache_allows() {
 }
 
 #[test]
+#[ignore = "long: .ci/run broker-long runs it"]
+fn a_fetch_that_waits_for_min_bytes_keeps_no_records_of_others_in_memory() {
+    let (broker, mut wire) = start(&["--shards", "1", "--cache-memory-bytes", "16MiB"], 4);
+    let batches =
+        [1, 100_000, 100_000, 100_000].map(|it| bytes::Bytes::from(batch(&[&vec![7; it]])));
+    let fetch = requests::fetch("orders", 0, 0, 1 << 20).with_max_wait_ms(TIMEOUT_MS);
+    let fetch = fetch.with_min_bytes(600 * batches[0].len() as i32);
+    let mut consumer = Wire::connect(broker.port());
+    let waiting = std::thread::spawn(move || consumer.request(11, &fetch));
+    let before = Memory::of(broker.process()).resident_bytes;
+    let request = requests::produce_each("orders", (0..).zip(batches), TIMEOUT_MS);
+    (0..600).for_each(|_| drop(wire.request(9, &request)));
+    waiting.join().unwrap();
+    let grown = Memory::of(broker.process()).peak_resident_bytes - before;
+    assert!(grown < 130 << 20, "{} MiB", grown >> 20);
+}
+
+#[test]
 fn a_fetch_of_old_records_reads_about_as_much_as_it_sends() {
     let (mut broker, mut wire) = start(&["--shards", "8"], 64);
     (0..8).for_each(|_| produce_to(&mut wire, 64, 16_000));
@@ -118,7 +136,7 @@ fn a_consumer_of_old_records_is_one_read_ahead_and_gets_each_record_once() {
     };
     let sent: usize = (0..6).map(|_| fetch(50_000)).sum();
     eventually("the next read is made", || {
-        metric(&broker, "chronik_read_disk_bytes_total") >= (sent + sent / 6) as f64
+        metric(&broker, "chronik_cache_loaded_bytes_total") >= (sent + sent / 6) as f64
     });
     assert_eq!([fetch(20_000), fetch(1), fetch(1), fetch(1)], [sent / 18; 4]);
 }

@@ -102,6 +102,11 @@ impl FetchedPartition {
         }
     }
 
+    /// Whether no records may follow; see [`end_at_lost_marker`].
+    pub(crate) fn has_lost_marker(&self) -> bool {
+        self.records.last().is_some_and(|last| hides_marker(last, &self.aborted))
+    }
+
     /// The offset after the last record.
     pub(crate) fn next_offset(&self) -> Option<i64> {
         let last = Batches::new(self.records.last()?.clone()).last()?;
@@ -123,21 +128,29 @@ pub async fn read(
     items: Vec<Item>,
     max_bytes: usize,
 ) -> Vec<FetchedPartition> {
-    read_in_turn(find, &items, max_bytes, false).await
+    read_in_turn(find, &items, max_bytes, &|_| Reach::Disk).await
 }
 
-/// As [`read`]. With `only_recent`, it leaves out the records that may need the disk.
+/// From where a read may take its records. Each includes those before it.
+#[derive(Clone, Copy)]
+pub(crate) enum Reach {
+    Tail,
+    Cache,
+    Disk,
+}
+
+/// As [`read`], but a partition gives nothing if its records are beyond its reach.
 pub(crate) async fn read_in_turn(
     find: FindPartition<'_>,
     items: &[Item],
     max_bytes: usize,
-    only_recent: bool,
+    reach: &dyn Fn(&Item) -> Reach,
 ) -> Vec<FetchedPartition> {
     let mut left = max_bytes;
     let mut empty = true;
     let mut found = Vec::with_capacity(items.len());
     for item in items {
-        let one = read_partition(find, item, left, empty, only_recent).await;
+        let one = read_partition(find, item, left, empty, reach(item)).await;
         left = left.saturating_sub(one.bytes());
         empty &= one.records.is_empty();
         found.push(one);
@@ -162,7 +175,8 @@ pub(crate) async fn read_together(
         });
         let now;
         (now, items) = items.split_at(fitting.count().max(1));
-        let read = |(at, item)| read_partition(find, item, left, bytes == 0 && at == 0, false);
+        let read =
+            |(at, item)| read_partition(find, item, left, bytes == 0 && at == 0, Reach::Disk);
         for one in rt::join_all(now.iter().enumerate().map(read)).await {
             bytes += one.bytes();
             found.push(one);
@@ -176,7 +190,7 @@ async fn read_partition(
     item: &Item,
     left: usize,
     at_least_one: bool,
-    only_recent: bool,
+    reach: Reach,
 ) -> FetchedPartition {
     let partition = match find(item.group) {
         Ok(partition) => partition,
@@ -200,16 +214,17 @@ async fn read_partition(
         return found;
     }
     let log = partition.borrow().log().clone();
-    let is_spared = only_recent && !log.is_in_memory(Offset(item.ask.fetch_offset));
-    if is_spared || (max_bytes == 0 && !at_least_one) {
+    let from = Offset(item.ask.fetch_offset);
+    let is_in_reach = match reach {
+        Reach::Tail => log.is_in_memory(from),
+        Reach::Cache => log.is_in_memory(from) || log.is_cached(from, max_bytes as u64),
+        Reach::Disk => true,
+    };
+    if !is_in_reach || (max_bytes == 0 && !at_least_one) {
         return found;
     }
-    let request = ReadRequest {
-        from: Offset(item.ask.fetch_offset),
-        up_to: Offset(up_to),
-        max_bytes: max_bytes as u64,
-        at_least_one,
-    };
+    let request =
+        ReadRequest { from, up_to: Offset(up_to), max_bytes: max_bytes as u64, at_least_one };
     let read = read_records(&log, request).await;
     // Only the bucket has the records, or retention has removed them meanwhile, and the list of the aborted ones too.
     if request.from < log.log_start() && (read.is_err() || item.read_committed) {
@@ -441,16 +456,18 @@ fn batch_length(bytes: &[u8]) -> Option<usize> {
 /// A consumer drops an aborted producer's batches up to its marker, or to the end of the answer. So the
 /// answer ends where a repair has put a placeholder instead of that marker.
 fn end_at_lost_marker(batches: &mut Vec<Bytes>, aborted: &[log::AbortedTransaction]) {
-    let hides_marker = |batch: &Bytes| {
-        let Ok(header) = net::batch::BatchHeader::parse(batch) else { return false };
-        let offsets = header.base_offset..header.next_offset();
-        header.is_control()
-            && !header.has_producer()
-            && aborted.iter().any(|it| offsets.contains(&it.marker_offset))
-    };
     if !aborted.is_empty() {
-        batches.truncate(batches.iter().position(hides_marker).map_or(usize::MAX, |last| last + 1));
+        let last = batches.iter().position(|batch| hides_marker(batch, aborted));
+        batches.truncate(last.map_or(usize::MAX, |last| last + 1));
     }
+}
+
+fn hides_marker(batch: &[u8], aborted: &[AbortedTransaction]) -> bool {
+    let Ok(header) = BatchHeader::parse(batch) else { return false };
+    let offsets = header.base_offset..header.next_offset();
+    header.is_control()
+        && !header.has_producer()
+        && aborted.iter().any(|it| offsets.contains(&it.marker_offset))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Shares the size limit of one Fetch among the shards, so that they read little more than is sent.
 //!
-//! All partitions first give what they have among their newest batches. The answer is filled in the
-//! order of the request. So only the first of the others, whose own limits add up to that of the
-//! answer, read from segments. If room is left, the next ones follow in a further *wave*. Pure; on
-//! the connection's shard.
+//! The answer is filled in the order of the request. So only the first partitions, whose own limits
+//! add up to that of the answer, read from the cache. The others give what is in their tail. Those
+//! that still have to give records follow in *waves*, which may use the disk, for as long as room is
+//! left. Pure; on the connection's shard.
 
 use super::{FetchedPartition, Item};
 
@@ -21,15 +21,21 @@ impl Waves {
         Waves { rest: rest.copied().collect(), max_bytes, count: 0 }
     }
 
-    /// The partitions to read next, and the room for them. `found` has the results so far.
-    pub fn next(&mut self, found: &[FetchedPartition]) -> Option<(Vec<Item>, usize)> {
+    /// What all waves can give, apart from one longer batch. `None` if no wave is needed.
+    pub fn most_bytes(&self, found: &[FetchedPartition]) -> Option<usize> {
+        Some(self.room(found)?.min(self.rest.iter().map(Item::asked_bytes).sum()))
+    }
+
+    fn room(&self, found: &[FetchedPartition]) -> Option<usize> {
         let before = &found[..self.rest.first()?.slot];
         let bytes: usize = before.iter().map(FetchedPartition::bytes).sum();
-        // The remaining room is not worth another wave.
-        if bytes > 0 && bytes >= self.max_bytes - self.max_bytes / 16 {
-            return None;
-        }
-        let left = self.max_bytes - bytes;
+        // Less than a sixteenth is not worth another wave.
+        (bytes == 0 || bytes < self.max_bytes - self.max_bytes / 16).then(|| self.max_bytes - bytes)
+    }
+
+    /// The partitions to read next, and the room for them. `found` has the results so far.
+    pub fn next(&mut self, found: &[FetchedPartition]) -> Option<(Vec<Item>, usize)> {
+        let left = self.room(found)?;
         // Partitions that give little would otherwise need many waves.
         let hope = 2_usize.saturating_pow(self.count / 2);
         self.count += 1;
@@ -39,7 +45,7 @@ impl Waves {
 }
 
 /// The number of leading items whose limits add up to `bytes`. It is at least one, unless there are no items.
-fn covering(items: &[Item], bytes: usize) -> usize {
+pub(crate) fn covering(items: &[Item], bytes: usize) -> usize {
     let mut sum = 0;
     let covers = |item: &Item| {
         sum += item.asked_bytes();

@@ -116,7 +116,8 @@ pub(super) async fn read(queue: &Queue, item: Item, max_bytes: usize) -> Fetched
     let network = queue.broker.network();
     let log = queue.partition.borrow().log().clone();
     let from = log::Offset(item.ask.fetch_offset);
-    let _reserved = match from >= log.log_end() || log.is_in_memory(from) {
+    let is_cached = log.is_in_memory(from) || log.is_cached(from, max_bytes as u64);
+    let _reserved = match is_cached || from >= log.log_end() {
         true => None,
         false => Some((network.admit_disk_read(max_bytes).await, network.memory.charge(max_bytes))),
     };

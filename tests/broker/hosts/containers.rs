@@ -6,9 +6,12 @@ use std::path::Path;
 use std::process::Command;
 
 use super::{assert_records, cpus, line, run_on, screen, succeeds, write_records};
+use crate::budgets::{fetch_from, metric, produce_to};
 use crate::support::confined::allow_cpus;
 use crate::support::http::get;
-use crate::support::Broker;
+use crate::support::memory::Memory;
+use crate::support::wire::Wire;
+use crate::support::{eventually, Broker};
 
 /// A container of version 2 on a machine with two CPUs.
 struct Container(tempfile::TempDir);
@@ -71,6 +74,30 @@ fn shards_and_budgets_follow_the_limits_and_the_operator_is_told() {
     let listed = succeeds(container.host(), &["config", "check"]);
     let cache = listed.lines().find(|it| it.starts_with("cache_memory_bytes = 178257920 "));
     assert!(cache.is_some_and(|it| it.ends_with("# from the memory limit of 512 MiB")), "{listed}");
+}
+
+#[test]
+fn the_cache_uses_free_memory_and_gives_it_back_under_pressure() {
+    let container = Container::new();
+    container.limit();
+    let broker = Broker::start_on(container.host(), &[]);
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(crate::kept::create_topic(&mut wire, "orders", 10), 0);
+    (0..80).for_each(|_| produce_to(&mut wire, 10, 100_000));
+    let mib = |name| metric(&broker, name) / f64::from(1 << 20);
+    eventually("all is flushed", || mib("chronik_flush_bytes_total") > 76.0);
+    let cached = fetch_from(&mut wire, 10, 1 << 20, 50 << 20);
+    assert_eq!(mib("chronik_cache_loaded_bytes_total"), 0.0);
+
+    let resident = || Memory::of(broker.process()).resident_bytes;
+    let before = resident();
+    container.write("sys/fs/cgroup/pod/memory.current", "536000000\n");
+    eventually("the cache shrinks", || mib("chronik_cache_bytes") <= 80.0);
+    eventually("the host has the memory", || resident() < before - (30 << 20));
+    assert_eq!(fetch_from(&mut wire, 10, 1 << 20, 50 << 20), cached);
+    assert!(mib("chronik_cache_loaded_bytes_total") > 9.0);
+    container.write("sys/fs/cgroup/pod/memory.current", "1\n");
+    eventually("it may grow again", || mib("chronik_cache_limit_bytes") == 170.0);
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod elections;
 mod exactly_once;
 mod faults;
 mod folders;
+mod follower_reads;
 mod gossip;
 mod ground;
 mod growing;

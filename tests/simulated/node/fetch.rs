@@ -64,11 +64,9 @@ fn reads(request: FetchRequest) -> u64 {
     read(&world)
 }
 
-/// Once when it comes, once when its time is over: that there is no room for a batch is no reason
-/// to look again.
 #[test]
-fn a_fetch_waits_for_more_than_it_had_no_room_for() {
-    assert_eq!(reads(request(1 << 19, 1 << 20)), 2);
+fn a_fetch_does_not_look_again_for_what_it_had_no_room_for() {
+    assert_eq!(reads(request(1 << 19, 1 << 20)), 1);
 }
 
 /// As Kafka has it: what cannot become more is enough.

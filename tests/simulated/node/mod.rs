@@ -2,6 +2,7 @@
 
 mod back_pressure;
 mod compat;
+mod consumers;
 mod deleted_topics;
 mod fetch;
 mod idempotence;

@@ -6,14 +6,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::FetchRequest;
 use net::limits::Charge;
 use net::ErrorCode;
 use rt::ShardId;
 
 use super::slots::{Slot, Slots};
-use crate::fetch::waves::Waves;
-use crate::fetch::{self, FetchedPartition, Item};
+use crate::fetch::waves::{covering, Waves};
+use crate::fetch::{self, FetchedPartition, Item, Reach};
 use crate::shard::replicas::follower_reads;
 use crate::shard::Broker;
 
@@ -21,7 +22,7 @@ use crate::shard::Broker;
 const LONG_REQUEST_BYTES: usize = 16 << 10;
 const LONG_REQUEST_WAIT: Duration = Duration::from_secs(20);
 const LONGEST_REQUEST_BYTES: usize = 1 << 20;
-/// What a read of the newest batches reserves. They are in memory already, so it needs only lists.
+/// What a read from memory reserves. It needs only lists of slices.
 const LISTS_BYTES: usize = 32 << 10;
 
 /// How much a request may return, and how long it waits.
@@ -78,9 +79,11 @@ pub(super) async fn read_until_enough(
     loop {
         reading.read(slots, &due).await?;
         let read = due.iter().map(|place| &slots.all[*place]);
-        if reading.has_enough(read.clone()) || broker.shard().now() >= deadline {
+        if reading.has_enough(read) || broker.shard().now() >= deadline {
             return Some(reading.held);
         }
+        due.iter().for_each(|place| unshare(&mut slots.all[*place]));
+        let read = due.iter().map(|place| &slots.all[*place]);
         // These set no mark: they wait for the bucket, or their replica does not exist yet.
         let unwatched = Vec::from_iter(read.filter(|slot| {
             slot.item.is_some() && (slot.found.is_loading || !slot.found.error.is_none())
@@ -110,7 +113,8 @@ impl Reading<'_> {
         // Waiting would only slow down a consumer that is behind.
         let has_more = |slot: &Slot| {
             let is_behind = |rest: Item| rest.ask.fetch_offset < slot.found.end_for(&rest);
-            !slot.found.is_loading && rest_of(slot).is_some_and(is_behind)
+            (!slot.found.is_loading && rest_of(slot).is_some_and(is_behind))
+                || slot.found.has_lost_marker()
         };
         self.held.bytes() >= self.limits.min_bytes
             || (has_records && self.broker.network().memory.is_tight())
@@ -129,6 +133,8 @@ impl Reading<'_> {
         let mut room = memory.bytes().min(self.limits.max_bytes.saturating_sub(self.held.bytes()));
         memory.set(room.min(LISTS_BYTES));
         let mut found = vec![FetchedPartition::failed(0, ErrorCode::None); items.len()];
+        let first = covering(&items, room);
+        let reach = move |item: &Item| if item.slot < first { Reach::Cache } else { Reach::Tail };
         let calls = by_shard(self.broker, &items).map(|(shard, items)| {
             let indexes = Vec::from_iter(items.iter().map(|it| slots.all[places[it.slot]].index));
             let watch = slots.watch.clone();
@@ -138,13 +144,14 @@ impl Reading<'_> {
                     partition.borrow_mut().subscribe(&watch, index);
                     follower_reads::note(&broker, &partition.borrow());
                 }
-                fetch::read_in_turn(&|group| broker.find_partition(group), &items, room, true).await
+                fetch::read_in_turn(&|group| broker.find_partition(group), &items, room, &reach)
+                    .await
             })
         });
         for call in Vec::from_iter(calls) {
             store(&mut found, call.await);
         }
-        self.read_segments(&items, &mut found, room, memory).await?;
+        self.read_segments(&items, &mut found, room, memory).await;
         for ((place, item), mut found) in places.into_iter().zip(items).zip(found) {
             // Each shard may have read a first batch beyond the limits. Only one of them may stay.
             fetch::fit(&mut found.records, room.min(item.asked_bytes()), self.held.bytes() == 0);
@@ -157,25 +164,22 @@ impl Reading<'_> {
         Some(())
     }
 
-    /// Reads the partitions whose records are not among their newest batches.
+    /// Reads the partitions whose records were not in memory.
     async fn read_segments(
         &self,
         items: &[Item],
         found: &mut [FetchedPartition],
         room: usize,
         mut memory: Charge,
-    ) -> Option<()> {
+    ) {
         let network = self.broker.network();
         let mut waves = Waves::new(items, found, room.min(network.disk_read_max_bytes()));
+        let Some(bytes) = waves.most_bytes(found) else { return };
+        memory.set(found.iter().map(FetchedPartition::bytes).sum());
+        // It must not wait for memory in its turn, because the fetches behind it hold some.
+        let _turn = network.admit_disk_read(bytes).await;
+        memory.set(memory.bytes() + bytes);
         while let Some((items, left)) = waves.next(found) {
-            memory.set(found.iter().map(FetchedPartition::bytes).sum());
-            let bytes = left.min(items.iter().map(Item::asked_bytes).sum());
-            let _turn = network.admit_disk_read(bytes).await;
-            if network.memory.is_short() && self.held.bytes() + memory.bytes() > 0 {
-                break;
-            }
-            let mut reserved = self.limits.reserve(self.broker).await?;
-            reserved.set(bytes);
             let calls = by_shard(self.broker, &items).map(|(shard, items)| {
                 self.broker.call(shard, move |broker| async move {
                     fetch::read_together(&|group| broker.find_partition(group), &items, left).await
@@ -183,7 +187,6 @@ impl Reading<'_> {
             });
             rt::join_all(calls).await.into_iter().for_each(|read| store(found, read));
         }
-        Some(())
     }
 }
 
@@ -211,6 +214,14 @@ fn append(slot: &mut Slot, mut new: FetchedPartition) {
         new.records = std::mem::take(&mut old.records);
     }
     slot.found = new;
+}
+
+/// Copies the new records of a fetch that waits. A slice would keep its whole WAL frame in memory.
+fn unshare(slot: &mut Slot) {
+    for slice in slot.found.records.iter_mut().skip(slot.copied) {
+        *slice = Bytes::copy_from_slice(slice);
+    }
+    slot.copied = slot.found.records.len();
 }
 
 fn store(found: &mut [FetchedPartition], read: Vec<FetchedPartition>) {

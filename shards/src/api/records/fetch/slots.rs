@@ -41,6 +41,8 @@ pub(super) struct Slot {
     pub found: FetchedPartition,
     /// Of the records in `found`.
     pub bytes: usize,
+    /// So many of their slices have their own memory.
+    pub copied: usize,
 }
 
 pub(super) struct Slots<'a> {
@@ -114,7 +116,8 @@ impl<'a> Slots<'a> {
         let located = broker.with_image(|image| locate(image, &topic, partition));
         let found = FetchedPartition::failed(index, ErrorCode::None);
         let group = located.ok();
-        let mut slot = Slot { topic, partition, group, index, item: None, found, bytes: 0 };
+        let mut slot =
+            Slot { topic, partition, group, index, item: None, found, bytes: 0, copied: 0 };
         match located {
             _ if consumer.is_denied(&slot.topic) => {
                 slot.refuse(ErrorCode::TopicAuthorizationFailed)
