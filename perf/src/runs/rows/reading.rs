@@ -128,7 +128,13 @@ pub fn consumer(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
 }
 
 pub fn cold(turn: &mut Turn<'_>) -> Result<Figures, PerfError> {
-    let broker = turn.node()?;
+    // Chronik's own cache cannot be dropped.
+    let broker = match turn.subject.is_kafka() {
+        true => turn.node()?,
+        false => {
+            Running::settled(turn.subject, turn.tools, &["--cache-memory-bytes", "128MiB"])?.into()
+        }
+    };
     let records = turn.scaled(8 << 20).to_string();
     let fill = "--topic cold --producers 2 --batch-size 1000000 --warm-up 0 --duration 600";
     let fill: Vec<&str> = fill.split(' ').chain(["--records", &records]).collect();
