@@ -34,7 +34,14 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from queues import KAFKA_PROPERTIES, KAFKA_WARM_UP_SECONDS, PORT, Lab, cpu_seconds, summary
+from queues import (
+    KAFKA_PROPERTIES,
+    KAFKA_WARM_UP_SECONDS,
+    PORT,
+    Lab,
+    cpu_seconds,
+    summary,
+)
 from wire import MIB, Connection, batch
 
 TURNS = int(os.environ.get("TURNS", "3"))
