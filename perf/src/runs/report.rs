@@ -63,7 +63,6 @@ static TABLES: [Table; 4] = [
         line("small-records", "mb_s", "records of 100 B, acks=1, MB/s", Limit::DurableNull),
         line("defaults", "mb_s", "default batches, MB/s", Limit::DurableNull),
         line("large-batches", "mb_s", "batches of 1 MB, MB/s", Limit::DurableNull),
-        line("consumer", "mb_s", "a consumer, MB/s", Limit::Unknown),
     ] },
     Table { title: "Three nodes on the same two cores", subjects: &[Subject::Chronik, Subject::ChronikOther], lines: &[
         line("replicated", "default_mb_s", "three replicas, default batches, MB/s", Limit::Unknown),
