@@ -113,11 +113,14 @@ fn a_full_response_is_written_in_several_batches() {
     }
     let get =
         |topic| api.raw(&format!("GET /topics/{topic}/records?from=oldest"), Value::Null).body;
-    check_copies(subject, "copy", get("t").as_bytes());
+    // A page ends early if reading it takes a second.
+    let is_whole = |page: &String| page.contains(r#""remaining":0"#);
+    let page = (0..30).map(|_| get("t")).find(is_whole).expect("a page with all records");
+    check_copies(subject, "copy", page.as_bytes());
     assert_eq!(post(subject, "long/records", get("long").as_bytes()).0, 200);
 
     // A plain request stays atomic, and printed records stop at the first batch that fails.
-    let records = column(&api.get("/topics/t/records")["records"], "");
+    let records = column(&page.parse::<Value>().unwrap()["records"], "");
     let error = api.expect(413, "POST /topics/t/records", json!({ "records": records }));
     assert_eq!(column(&error["results"], "/outcome"), ["refused"; 4]);
     let lines = ["a".into(), "x".repeat(1_100_000), "b".into()].map(|it| json!({ "value": it }));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::run_on;
-use crate::budgets::{fetch_from, produce_to, start};
+use crate::budgets::{fetch_from, metric, produce_to, start};
 use crate::cluster::Cluster;
 use crate::support::confined::obey_permissions;
 use crate::support::eventually;
@@ -117,6 +117,11 @@ fn an_offline_repair_gives_up_no_record() {
     let (mut broker, mut wire) = start(&["--shards", "1"], 1);
     let data = broker.data_dir();
     (0..4).for_each(|_| produce_to(&mut wire, 1, 300_000));
+    eventually("a batch bypasses the WAL", || {
+        produce_to(&mut wire, 1, 300_000);
+        metric(&broker, "chronik_staged_bytes_total") > 0.0
+    });
+    produce_to(&mut wire, 1, 300_000);
     broker.kill();
     let segment = files(&data.join("topics"), ".log").pop().unwrap();
     let words = deny(&segment);
