@@ -83,7 +83,7 @@ pub trait Service {
         None
     }
 
-    /// The batches from an offset on that have so many bytes; see [`ConnectionContext::note_records`].
+    /// Reads `bytes` bytes of batches from an offset; see [`ConnectionContext::note_records`].
     fn read_again(
         &self,
         _source: u64,

@@ -169,7 +169,7 @@ impl PartitionLog {
         answer
     }
 
-    /// Whether the cache has about so many bytes from this offset on, or the rest of its segment.
+    /// Whether the cache holds about `bytes` bytes from `offset`, or the rest of that segment.
     pub fn is_cached(&self, offset: Offset, bytes: u64) -> bool {
         let PartitionInner { state, context, identity, .. } = &*self.inner;
         let state = state.borrow();

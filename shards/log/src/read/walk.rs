@@ -57,7 +57,7 @@ impl<'a> SegmentWalk<'a> {
         files.has_cached(&self.inner.identity, self.part.base_offset, at..at + 1)
     }
 
-    /// The caller is going to read so many bytes, and may come back for as many.
+    /// Starts the disk reads for this request of `bytes` bytes, and for one more of that size.
     pub async fn read_ahead(&self, bytes: u64) {
         if let Some(segment) = self.cached_part() {
             let files = &self.inner.context.files;

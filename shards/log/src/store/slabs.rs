@@ -21,9 +21,9 @@ use super::files::FileKey;
 /// The size of new slabs, by the bytes that the shard must have first. Below these, each buffer
 /// is a slab, so that an idle node stays small.
 const SLAB_SIZES: [(u64, usize); 2] = [(128 << 20, 8 << 20), (8 << 20, 2 << 20)];
-/// The slab of a written buffer is looked for among so many of the newest.
+/// The number of recent slabs that `holding` searches for a written buffer.
 const SEARCHED_SLABS: usize = 256;
-/// So many slabs of deleted segments are freed at a time. Until then, new slabs replace them.
+/// The maximum number of slabs that one call of `free_empty` frees.
 const FREED_AT_ONCE: usize = 16;
 
 /// The memory for cached segment bytes, which all shards of a node share.

@@ -20,7 +20,7 @@ async fn filled(bench: &Bench, number: i32, bytes: u64) -> Partition {
     partition
 }
 
-/// The bytes that so many concurrent readers of the whole partition need from disk.
+/// Reads the whole partition with concurrent readers, and returns the bytes read from disk.
 async fn loaded(bench: &Bench, partition: &Partition, readers: u64) -> u64 {
     let before = bench.context.cache_loaded_bytes();
     let reads = (0..readers).map(|it| partition.check_from(Offset(0), 40_000 + 9_000 * it));

@@ -33,7 +33,7 @@ pub(crate) struct FollowerReads {
     /// As a follower: the groups whose leaders are to be asked, and until when that is not needed.
     due: RefCell<BTreeMap<GroupId, Term>>,
     asked: RefCell<BTreeMap<GroupId, (Term, Instant)>>,
-    /// As a leader: until when the followers of a group are told of each commit.
+    /// On the leader: the time at which the commit notifications of each group expire.
     told: RefCell<BTreeMap<GroupId, Instant>>,
     added: Notify,
 }

@@ -41,7 +41,7 @@ pub(super) struct Slot {
     pub found: FetchedPartition,
     /// Of the records in `found`.
     pub bytes: usize,
-    /// So many of their slices have their own memory.
+    /// The number of leading slices in `found.records` that have been copied.
     pub copied: usize,
 }
 
@@ -174,7 +174,7 @@ fn follower_in(rack: &str, broker: &Broker, image: &Image, group: GroupId) -> Op
     }
     broker.led_in(group)?;
     let found = image.partition_by_group(group)?;
-    // Java's consumer ignores a replica that Metadata does not show, and would ask again for ever.
+    // The Java consumer retries indefinitely if Metadata does not list its preferred replica.
     let shown = shown(found.topic, found.partition, Some(broker.node_id()));
     broker.nodes().in_sync(image, group).into_iter().find(|node| {
         image.broker(*node).is_some_and(|it| it.rack.as_deref() == Some(rack))
