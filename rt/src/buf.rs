@@ -121,6 +121,15 @@ impl Buf {
         Buf { memory: Arc::clone(&self.memory), start, capacity, len: 0, initialised: 0 }
     }
 
+    /// Makes the kernel allocate the pages that were never written.
+    pub fn faulted_in(self) -> Buf {
+        for at in (self.initialised..self.capacity).step_by(BLOCK_BYTES) {
+            // SAFETY: the byte lies within our own memory, and beyond the content.
+            unsafe { self.data().add(at).write_volatile(0) };
+        }
+        self
+    }
+
     /// The content as `Bytes`, without a copy. They may be dropped on any shard or thread.
     pub fn freeze(self) -> Bytes {
         if self.is_empty() {

@@ -139,7 +139,7 @@ impl Slabs {
             let own = shard.clone();
             let prepare = async move {
                 let buf = own.bulk_buffer(bytes);
-                prepared.set(own.blocking(|| faulted_in(buf)).await.ok());
+                prepared.set(own.blocking(|| buf.faulted_in()).await.ok());
             };
             shard.spawn(prepare).detach();
         }
@@ -248,10 +248,4 @@ impl Drop for Slabs {
     fn drop(&mut self) {
         self.budget.0.used_bytes.fetch_sub(self.bytes, Relaxed);
     }
-}
-
-fn faulted_in(mut buf: Buf) -> Buf {
-    buf.resize_zeroed(buf.capacity());
-    buf.set_len(0);
-    buf.split_off_unused()
 }
