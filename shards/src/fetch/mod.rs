@@ -217,7 +217,7 @@ async fn read_partition(
     let from = Offset(item.ask.fetch_offset);
     let is_in_reach = match reach {
         Reach::Tail => log.is_in_memory(from),
-        Reach::Cache => log.is_in_memory(from) || log.is_cached(from, max_bytes as u64),
+        Reach::Cache => log.is_cached(from, max_bytes as u64),
         Reach::Disk => true,
     };
     if !is_in_reach || (max_bytes == 0 && !at_least_one) {

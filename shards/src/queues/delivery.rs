@@ -116,8 +116,7 @@ pub(super) async fn read(queue: &Queue, item: Item, max_bytes: usize) -> Fetched
     let network = queue.broker.network();
     let log = queue.partition.borrow().log().clone();
     let from = log::Offset(item.ask.fetch_offset);
-    let is_cached = log.is_in_memory(from) || log.is_cached(from, max_bytes as u64);
-    let _reserved = match is_cached || from >= log.log_end() {
+    let _reserved = match log.is_cached(from, max_bytes as u64) || from >= log.log_end() {
         true => None,
         false => Some((network.admit_disk_read(max_bytes).await, network.memory.charge(max_bytes))),
     };

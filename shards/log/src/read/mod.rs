@@ -169,8 +169,12 @@ impl PartitionLog {
         answer
     }
 
-    /// Whether the cache holds about `bytes` bytes from `offset`, or the rest of that segment.
+    /// Whether the tail holds `offset`, or the chunks hold about `bytes` bytes from there, or the
+    /// rest of that segment.
     pub fn is_cached(&self, offset: Offset, bytes: u64) -> bool {
+        if self.is_in_memory(offset) {
+            return true;
+        }
         let PartitionInner { state, context, identity, .. } = &*self.inner;
         let state = state.borrow();
         let Some(part) = state.segment_at(offset) else { return false };

@@ -57,12 +57,17 @@ pub(crate) fn note(broker: &Broker, partition: &Partition) {
 /// Runs for as long as the shard lives.
 pub(crate) async fn run(broker: Broker) {
     let reads = broker.follower_reads();
+    let mut swept_at = broker.shard().now();
     loop {
         let _ = broker.shard().timeout(RENEW_AFTER, reads.added.notified()).await;
         for groups in Vec::from_iter(reads.due.take()).chunks(CALLS_AT_ONCE) {
             rt::join_all(groups.iter().map(|(group, term)| ask(&broker, *group, *term))).await;
         }
         let now = broker.shard().now();
+        if now < swept_at + RENEW_AFTER {
+            continue;
+        }
+        swept_at = now;
         reads.asked.borrow_mut().retain(|_, (_, until)| now < *until);
         reads.told.borrow_mut().retain(|group, until| {
             if *until <= now {
