@@ -7,6 +7,7 @@ groups        four groups read the last GB, from a broker with one core
 tls           the same over TLS
 tool          kafka-consumer-perf-test reads the last GB, on the broker's two cores; needs KAFKA_LIB
 cold          one group reads a GB from disk, from one core, beside 500 produces a second
+cold-full     the same with a cache of 128 MiB, which does not grow meanwhile
 shared        four groups read a GB from disk
 
 These run without Kafka:
@@ -62,6 +63,7 @@ class Turn:
         self.kafka = kafka
         self.pid = kafka
         self.port = PORT + 8 if kafka else PORT
+        self.flags = ""
 
     def start(self, cores: int, prefix: tuple[str, ...] = ()) -> None:
         """With one core, the client gets the other."""
@@ -72,7 +74,7 @@ class Turn:
         else:
             listeners = f"--listeners PLAINTEXT://127.0.0.1:{PORT},SSL://127.0.0.1:{PORT + 2} --advertised-addr localhost"
             security = f"--ssl-keystore-location {self.common.certs}/server.pem"
-            self.process = self.lab.broker(f"--data-dir {self.lab.directory}/0 {listeners} {security}", prefix)
+            self.process = self.lab.broker(f"--data-dir {self.lab.directory}/0 {listeners} {security} {self.flags}", prefix)
             self.pid = self.process.pid
         os.sched_setaffinity(0, CPUS[:cores])
         self.lab.command(self.port, "topic list")
@@ -175,7 +177,8 @@ def tool(turn: Turn) -> Results:
     return {"MB/s": statistics.median(rates), "CPU-s/GB": (cpu_seconds(turn.pid) - cpu) / (len(rates) * records / MIB)}
 
 
-def cold(turn: Turn) -> Results:
+def cold(turn: Turn, flags: str = "") -> Results:
+    turn.flags = flags
     turn.start(1)
     topic = turn.filled()
     turn.drop_cache()
@@ -293,6 +296,7 @@ WITH_KAFKA: dict[str, Callable[[Turn], Results]] = {
     "tls": lambda turn: groups(turn, True),
     "tool": tool,
     "cold": cold,
+    "cold-full": lambda turn: cold(turn, "--cache-memory-bytes 128MiB"),
     "shared": shared,
 }
 ROWS: dict[str, Callable[[Turn], Results]] = {
