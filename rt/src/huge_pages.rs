@@ -6,12 +6,19 @@
 //!
 //! A block is half a page, one, or four. A few freed blocks are kept for reuse, behind a lock that
 //! any thread takes once for each megabyte. Without transparent huge pages, blocks have small ones.
+//!
+//! The largest blocks can be [lent](lend) to sockets. The kernel does not report when it has
+//! finished with their pages, so a lent block is unmapped when it is freed, and never reused.
 
 use std::ptr::NonNull;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Mutex, MutexGuard};
 
+use bytes::Bytes;
+
 const PAGE_BYTES: usize = 2 << 20;
-const SIZES: [usize; 3] = [PAGE_BYTES / 2, PAGE_BYTES, 4 * PAGE_BYTES];
+const LARGEST_BYTES: usize = 4 * PAGE_BYTES;
+const SIZES: [usize; 3] = [PAGE_BYTES / 2, PAGE_BYTES, LARGEST_BYTES];
 /// Further free blocks of a size are returned to the kernel.
 const KEPT_BLOCKS: usize = 8;
 const KEPT_MAX_BYTES: usize = 16 << 20;
@@ -20,6 +27,11 @@ const EXCEPT_ADVISED: libc::c_ulong = 1 << 1;
 
 /// The addresses of free blocks, for each of [`SIZES`].
 static FREE: [Mutex<Vec<usize>>; SIZES.len()] = [const { Mutex::new(Vec::new()) }; SIZES.len()];
+
+/// The addresses of the largest blocks in use, with the bit [`LENT`]. Blocks that are a multiple
+/// of 1 TiB apart share an entry, and only the first of them can be lent.
+static LENDABLE: [AtomicUsize; 1 << 17] = [const { AtomicUsize::new(0) }; 1 << 17];
+const LENT: usize = 1;
 
 /// Allows transparent huge pages only for the blocks of this file. If an older kernel would use them
 /// for all memory, they are disabled. Call this before threads start.
@@ -47,23 +59,25 @@ impl Block {
     /// `None` if `bytes` would not fill three quarters of a block, or the kernel has no memory.
     pub(crate) fn new(bytes: usize) -> Option<Block> {
         let size = SIZES.iter().position(|size| (size / 4 * 3..=*size).contains(&bytes))?;
-        let kept = free(size).pop();
-        if let Some(address) = kept {
-            return Some(Block { data: NonNull::new(address as *mut u8)?, size });
-        }
-        let page = map_pages(SIZES[size].max(PAGE_BYTES))?;
-        if SIZES[size] < PAGE_BYTES {
+        let kept = free(size).pop().and_then(|address| NonNull::new(address as *mut u8));
+        let data = kept.or_else(|| map_aligned(SIZES[size].max(PAGE_BYTES)))?;
+        if kept.is_none() && SIZES[size] < PAGE_BYTES {
             // SAFETY: the second half lies within the page.
-            drop(Block { data: unsafe { page.add(SIZES[size]) }, size });
+            drop(Block { data: unsafe { data.add(SIZES[size]) }, size });
         }
-        Some(Block { data: page, size })
+        if SIZES[size] == LARGEST_BYTES {
+            let address = data.addr().get();
+            let _ = entry(address).compare_exchange(0, address, SeqCst, SeqCst);
+        }
+        Some(Block { data, size })
     }
 }
 
 impl Drop for Block {
     fn drop(&mut self) {
+        let was_lent = replace_entry(self.data.addr().get(), 0).is_some_and(|it| it & LENT != 0);
         let mut free = free(self.size);
-        if free.len() < KEPT_BLOCKS.min(KEPT_MAX_BYTES / SIZES[self.size]) {
+        if !was_lent && free.len() < KEPT_BLOCKS.min(KEPT_MAX_BYTES / SIZES[self.size]) {
             return free.push(self.data.as_ptr() as usize);
         }
         drop(free);
@@ -72,26 +86,42 @@ impl Drop for Block {
     }
 }
 
+/// If this returns true, the process never overwrites these bytes, even after they are dropped.
+pub(crate) fn lend(bytes: &Bytes) -> bool {
+    let block = bytes.as_ptr().addr() / LARGEST_BYTES * LARGEST_BYTES;
+    // Empty bytes do not keep their block allocated, and 0 marks an unused entry.
+    !bytes.is_empty() && block != 0 && replace_entry(block, block | LENT).is_some()
+}
+
+fn entry(block: usize) -> &'static AtomicUsize {
+    &LENDABLE[block / LARGEST_BYTES % LENDABLE.len()]
+}
+
+/// Returns the old value, or `None` if the block at this address has no entry.
+fn replace_entry(block: usize, new: usize) -> Option<usize> {
+    (entry(block).load(SeqCst) & !LENT == block).then(|| entry(block).swap(new, SeqCst))
+}
+
 fn free(size: usize) -> MutexGuard<'static, Vec<usize>> {
     FREE[size].lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
-/// Maps a page more than `bytes`, and keeps the part that is aligned to pages.
-fn map_pages(bytes: usize) -> Option<NonNull<u8>> {
+/// Maps twice the size, and keeps the part that is aligned to it.
+fn map_aligned(bytes: usize) -> Option<NonNull<u8>> {
     let access = libc::PROT_READ | libc::PROT_WRITE;
     let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
     // SAFETY: the kernel chooses unused addresses. All later calls concern parts of that mapping,
     // and the page is as good if one of them fails.
     unsafe {
-        let start = libc::mmap(std::ptr::null_mut(), bytes + PAGE_BYTES, access, kind, -1, 0);
+        let start = libc::mmap(std::ptr::null_mut(), 2 * bytes, access, kind, -1, 0);
         if start == libc::MAP_FAILED {
             return None;
         }
-        let before = PAGE_BYTES - start as usize % PAGE_BYTES;
+        let before = bytes - start as usize % bytes;
         let page = start.byte_add(before);
         libc::munmap(start, before);
-        if before < PAGE_BYTES {
-            libc::munmap(page.byte_add(bytes), PAGE_BYTES - before);
+        if before < bytes {
+            libc::munmap(page.byte_add(bytes), bytes - before);
         }
         libc::madvise(page, bytes, libc::MADV_HUGEPAGE);
         NonNull::new(page.cast())

@@ -17,16 +17,23 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const RESERVE_DIVISOR: u64 = 5;
 
 /// A budget whose limit follows the free memory within `bounds`, for as long as the process runs.
+///
+/// Sockets can keep evicted pages of the cache allocated. So zero-copy sends are allowed only while
+/// there is room for the smallest cache in addition to the present one.
 pub fn follow(root: &Path, bounds: RangeInclusive<u64>) -> io::Result<CacheBudget> {
     let meminfo = root.join("proc/meminfo");
     let groups = memory_groups(root);
-    let limit = move |used_bytes| limit_bytes(used_bytes, spare_bytes(&meminfo, &groups), &bounds);
-    let budget = CacheBudget::new(limit(0));
+    let is_fixed = bounds.start() == bounds.end();
+    let budget = CacheBudget::new(limit_bytes(0, spare_bytes(&meminfo, &groups), &bounds));
     let watched = budget.clone();
     std::thread::Builder::new().name("memory".to_owned()).spawn(move || loop {
         std::thread::sleep(INTERVAL);
-        if let used_bytes @ 1.. = watched.used_bytes() {
-            watched.set_limit_bytes(limit(used_bytes));
+        let used_bytes = watched.used_bytes();
+        if used_bytes > 0 || is_fixed {
+            let spare = spare_bytes(&meminfo, &groups);
+            watched.set_limit_bytes(limit_bytes(used_bytes, spare, &bounds));
+            let room = spare.and_then(|bytes| u64::try_from(bytes).ok());
+            rt::uring::allow_zero_copy(room >= Some(*bounds.start()));
         }
     })?;
     Ok(budget)

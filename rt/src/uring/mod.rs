@@ -17,6 +17,7 @@ pub(crate) mod net;
 mod operations;
 mod queues;
 mod ring;
+mod splice;
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,6 +28,7 @@ pub use crate::linux::last_writes::wait_for_writes_below;
 pub use fs::{create_dir, space};
 pub(crate) use host::Host;
 pub(crate) use queues::probe;
+pub use splice::allow_zero_copy;
 
 use crate::linux::{clock, cpus, limits};
 use crate::pool::Pool;

@@ -21,6 +21,7 @@ use super::deferred::Deferred;
 use super::interest::Interest;
 use super::operations::{Received, RECEIVE_MAX_BYTES};
 use super::ring::Ring;
+use super::splice;
 use crate::local::oneshot::Receiver;
 use crate::shard::Backend;
 use crate::{ListenOptions, Shard};
@@ -30,6 +31,8 @@ const IOV_MAX: usize = 64;
 /// The maximum bytes of one vectored write. The shard waits while the kernel copies them, so a long
 /// response is sent in pieces, and other tasks run in between.
 const SEND_BYTES_MAX: usize = 256 << 10;
+/// After a shorter send, such as a header, the next one follows at once.
+const YIELD_AFTER_BYTES: usize = 64 << 10;
 
 pub(super) fn ring(shard: &Shard) -> &Rc<Ring> {
     match &shard.0.backend {
@@ -66,7 +69,8 @@ impl Listener {
     }
 
     pub(crate) async fn accept(&self) -> io::Result<Accepted> {
-        let call = || SockRef::from(&*self.socket).accept();
+        let call =
+            || SockRef::from(&*self.socket).accept4(libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK);
         let (socket, peer) = poll_fn(|context| self.incoming.attempt(context, call)).await?;
         socket.set_tcp_nodelay(true)?;
         let (peer, local) = peer_and_local(peer.as_socket(), &SockRef::from(&socket))?;
@@ -268,20 +272,23 @@ impl Stream {
         first: &mut usize,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        while parts.get(*first).is_some_and(Bytes::is_empty) {
-            *first += 1;
+        let mut sent_bytes = 0;
+        loop {
+            while parts.get(*first).is_some_and(Bytes::is_empty) {
+                *first += 1;
+            }
+            if *first == parts.len() {
+                return Poll::Ready(Ok(()));
+            }
+            if sent_bytes >= YIELD_AFTER_BYTES {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let call = || send_or_lend(self.fd(), &parts[*first..]);
+            let sent = ready!(self.writable.attempt(context, call))?;
+            advance(parts, first, sent);
+            sent_bytes += sent;
         }
-        if *first == parts.len() {
-            return Poll::Ready(Ok(()));
-        }
-        let call = || send(self.fd(), &parts[*first..]);
-        let sent = ready!(self.writable.attempt(context, call))?;
-        advance(parts, first, sent);
-        if *first < parts.len() {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        Poll::Ready(Ok(()))
     }
 
     pub(crate) fn shutdown(&self) {
@@ -351,8 +358,27 @@ fn receive(fd: RawFd, target: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
     usize::try_from(count).map_err(|_| io::Error::last_os_error())
 }
 
+/// One send that does not block, without a copy if possible. The first part must not be empty.
+pub(super) fn send_or_lend(fd: RawFd, parts: &[Bytes]) -> io::Result<usize> {
+    match splice::find_run(&parts[..parts.len().min(IOV_MAX)]) {
+        None => send(fd, parts),
+        Some(run) if run.start > 0 => send_with(fd, &parts[..run.start], libc::MSG_MORE),
+        Some(run) => {
+            let has_more = parts[run.end..].iter().any(|part| !part.is_empty());
+            match splice::send(fd, &parts[run], has_more) {
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => send(fd, parts),
+                sent => sent,
+            }
+        }
+    }
+}
+
 /// One vectored send that does not block.
 pub(super) fn send(fd: RawFd, parts: &[impl AsRef<[u8]>]) -> io::Result<usize> {
+    send_with(fd, parts, 0)
+}
+
+fn send_with(fd: RawFd, parts: &[impl AsRef<[u8]>], flags: libc::c_int) -> io::Result<usize> {
     let mut iov = [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; IOV_MAX];
     let (mut count, mut room) = (0, SEND_BYTES_MAX);
     for part in parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()).take(IOV_MAX) {
@@ -370,7 +396,8 @@ pub(super) fn send(fd: RawFd, parts: &[impl AsRef<[u8]>]) -> io::Result<usize> {
     message.msg_iov = iov.as_mut_ptr();
     message.msg_iovlen = count as _;
     // SAFETY: `message` points to `count` entries, each to a part that outlives the call.
-    let sent = unsafe { libc::sendmsg(fd, &message, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
+    let sent =
+        unsafe { libc::sendmsg(fd, &message, flags | libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
     usize::try_from(sent).map_err(|_| io::Error::last_os_error())
 }
 

@@ -100,6 +100,40 @@ fn the_cache_uses_free_memory_and_gives_it_back_under_pressure() {
     eventually("it may grow again", || mib("chronik_cache_limit_bytes") == 170.0);
 }
 
+/// A shard opens a pipe for its first zero-copy send.
+#[test]
+fn zero_copy_sends_need_free_memory_and_deliver_the_same_bytes() {
+    let container = Container::new();
+    let set_free = |kib: u64| {
+        container.write("proc/meminfo", &format!("MemTotal: 4000000 kB\nMemAvailable: {kib} kB\n"));
+    };
+    set_free(1_000_000);
+    let flags = ["--shards", "1", "--cache-memory-bytes", "400MiB"];
+    let mut broker = Broker::start_on(container.host(), &flags);
+    let mut wire = Wire::connect(broker.port());
+    assert_eq!(crate::kept::create_topic(&mut wire, "orders", 1), 0);
+    // The first 128 MiB of the cache are in short slabs, which are always copied.
+    (0..160).for_each(|_| produce_to(&mut wire, 1, 1_000_000));
+    let pipes = || {
+        let all = fs::read_dir(format!("/proc/{}/fd", broker.process())).unwrap();
+        let targets = all.filter_map(|it| fs::read_link(it.ok()?.path()).ok());
+        targets.filter(|it| it.to_string_lossy().starts_with("pipe:")).count()
+    };
+    let mut fetch = || {
+        let response = wire.request(11, &requests::fetch("orders", 0, 155, 8 << 20));
+        response.responses[0].partitions[0].records.clone().unwrap()
+    };
+    let before = pipes();
+    let copied = fetch();
+    assert_eq!((copied.len() / 1_000_000, pipes()), (5, before));
+    set_free(2_000_000);
+    eventually("the shard has a pipe", || {
+        assert!(fetch() == copied);
+        pipes() > before
+    });
+    broker.assert_alive();
+}
+
 #[test]
 fn settings_win_over_the_limits_with_a_warning() {
     let container = Container::new();

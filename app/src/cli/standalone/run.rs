@@ -128,15 +128,17 @@ pub fn run(resolved: Resolved, sources: Sources) -> Result<(), Failure> {
     }
 }
 
-/// The budget of the cache beyond its tail, if that follows the free memory.
+/// Starts to watch the free memory. Returns the budget of the cache beyond its tail, unless its
+/// size is explicit.
 fn elastic_cache(
     config: &Config,
     tail_bytes: Option<u64>,
     sources: &Sources,
 ) -> Result<Option<CacheBudget>, Failure> {
     let root = cgroup::root(sources.environment.get(cgroup::ROOT_VARIABLE));
-    let follow = |tail| memory::follow(root, tail / 4..=config.cache_memory_bytes - tail);
-    let budget = tail_bytes.map(follow).transpose();
+    let size = config.cache_memory_bytes;
+    let bounds = tail_bytes.map_or(size..=size, |tail| tail / 4..=size - tail);
+    let budget = memory::follow(root, bounds).map(|budget| tail_bytes.and(Some(budget)));
     budget.map_err(|error| machine("the thread that watches the memory cannot be started", &error))
 }
 
