@@ -270,7 +270,13 @@ impl Group {
         }
         let descriptor = Descriptor { length, ..proposal.descriptor };
         let data = rt::short_lived_copy(&entry::encode(proposal.kind, &descriptor));
-        let placed = self.step_proposal(EntryType::EntryNormal, data)?;
+        // A proposal would be sent at once, and take one of each follower's messages in flight.
+        let raft = &mut self.raw.raft;
+        let is_member = raft.prs().get(raft.id).is_some();
+        if !(is_member && raft.append_entry(&mut [Entry { data, ..Entry::default() }])) {
+            return Err(ProposeError::NotLeader { leader: None });
+        }
+        let placed = (Index(raft.raft_log.last_index()), Term(raft.term));
         self.pending_bytes += u64::from(length);
         self.load.uncommitted_bytes += u64::from(length);
         load.uncommitted_bytes += u64::from(length);
@@ -366,6 +372,9 @@ impl Group {
     pub fn handle_ready(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
         self.place_entries(turn)?;
         self.go_on_installing(turn.effects);
+        if self.is_leader() && self.pending.back().is_some_and(|last| last.proposed) {
+            self.raw.raft.bcast_append();
+        }
         self.drain(turn)?;
         self.cut_conflict(turn)?;
         if let Some(term) = self.rules_from.take() {

@@ -23,6 +23,18 @@ fn sent(net: &Net, to: u64) -> usize {
 }
 
 #[test]
+fn the_proposals_of_a_turn_count_as_one_message_in_flight() {
+    let mut net = led_by_one(DriverOptions::default());
+    for _ in 0..3 {
+        for _ in 0..50 {
+            net.propose(1, "a").expect("it leads");
+        }
+        net.turn(1);
+    }
+    assert_eq!((sent(&net, 2), sent(&net, 3)), (150, 150));
+}
+
+#[test]
 fn the_bytes_in_flight_to_a_follower_are_limited() {
     let options = DriverOptions {
         message_max_bytes: 10,
