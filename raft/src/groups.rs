@@ -358,6 +358,16 @@ impl Groups {
         self.inner.driver.borrow_mut().set_tells_commits(group, tells);
     }
 
+    /// See [`Driver::set_asks_for_receipts`].
+    pub fn set_asks_for_receipts(&self, group: GroupId, is_asking: bool) {
+        self.inner.driver.borrow_mut().set_asks_for_receipts(group, is_asking);
+    }
+
+    /// See [`Driver::received`].
+    pub fn received(&self, group: GroupId, term: Term) -> Option<Index> {
+        self.inner.driver.borrow().received(group, term)
+    }
+
     /// Sets the priority of this replica: among replicas with equal logs, the one with the highest
     /// priority is elected.
     pub fn set_priority(&self, group: GroupId, priority: i64) {
@@ -591,7 +601,8 @@ fn run(inner: &Rc<Inner>) {
         inner.feed_followers();
         let effects = inner.driver.borrow_mut().take_effects();
         if effects.is_empty() {
-            return;
+            let machines = inner.driver.borrow_mut().take_receipts();
+            return machines.iter().for_each(|machine| machine.borrow_mut().got_receipt());
         }
         inner.carry_out(effects);
     }

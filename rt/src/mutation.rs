@@ -152,6 +152,8 @@ pub enum StorageMutation {
     ServeExpired,
     /// The same for records that have moved to tiered storage.
     ServeTiered,
+    /// With write caching, acks=all is acknowledged when only the leader has the batch.
+    SkipReceipts,
 }
 
 impl StorageMutation {

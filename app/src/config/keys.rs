@@ -606,8 +606,9 @@ const BROKER: &[Key] = &[
         Kind::Choice(&["always", "relaxed"]),
         Default::Is("always"),
         "When the broker acknowledges a produce request: after or before fsync. `always`: after \
-         the records are durable on disk. `relaxed`: as soon as they are queued for writing, so a \
-         crash can lose acknowledged records.",
+         the records are durable on disk. `relaxed`: when they are in memory, with acks=all on a \
+         majority of the replicas, so a crash can lose acknowledged records. A topic's \
+         write.caching overrides it.",
         |config, value| config.acknowledge = value.word(&ACKNOWLEDGE),
     ),
     key(

@@ -30,6 +30,7 @@ mod oversized;
 mod pace;
 mod proofs;
 mod reads;
+mod receipts;
 mod recent;
 mod records;
 mod rest;
@@ -52,6 +53,7 @@ use self::install::Install;
 use self::messages::Held;
 pub(crate) use self::pace::Load;
 use self::reads::Reads;
+use self::receipts::Receipts;
 use self::recent::Recent;
 use self::records::{RecordNumber, Records};
 use self::rest::{Received, Rest};
@@ -130,6 +132,7 @@ pub(crate) struct Group {
     load: Load,
     is_paced: bool,
     reads: Reads,
+    receipts: Receipts,
     recent: Recent,
     transfer: Option<Transfer>,
     install: Option<Install>,
@@ -201,6 +204,7 @@ impl Group {
             load: Load::default(),
             is_paced: false,
             reads: Reads::default(),
+            receipts: Receipts::default(),
             recent: Recent::default(),
             transfer: None,
             install: None,
@@ -293,14 +297,11 @@ impl Group {
         leads.then_some(()).ok_or(ProposeError::NotLeader { leader: self.announced.leader })
     }
 
-    /// Lets raft-rs append an entry. Returns its index and term.
-    fn step_proposal(
-        &mut self,
-        entry_type: EntryType,
-        data: Bytes,
-    ) -> Result<(Index, Term), ProposeError> {
+    /// Proposes a membership change. Returns its index and term.
+    fn step_change(&mut self, data: Bytes) -> Result<(Index, Term), ProposeError> {
         let index = self.raw.raft.raft_log.last_index() + 1;
-        let entry = Entry { entry_type: entry_type as i32, data, ..Entry::default() };
+        let entry =
+            Entry { entry_type: EntryType::EntryConfChangeV2 as i32, data, ..Entry::default() };
         let message = Message {
             msg_type: MessageType::MsgPropose as i32,
             from: self.owner.replica.0,
@@ -431,6 +432,9 @@ impl Group {
         let mut messages = self.outgoing(ready.take_messages());
         if turn.is_stalled {
             self.silence(&mut messages);
+        } else if turn.waits {
+            // A driver that is stalled or closed may never write the entries.
+            messages.extend(self.receipt_for(&promises));
         }
         self.reads_confirmed(ready.take_read_states());
         let committed = ready.take_committed_entries();

@@ -18,8 +18,10 @@ mod healing;
 mod journal;
 mod log;
 mod logger;
+mod receipts;
 mod recover;
 mod rest;
+mod status;
 mod types;
 mod wheel;
 
@@ -76,6 +78,7 @@ pub struct Driver {
     touched: VecDeque<(FrameNumber, Vec<usize>)>,
     wheel: Wheel,
     effects: Effects,
+    receipts: Vec<MachineRef>,
     /// Entries wait until staged payloads before them are written. False once the driver is closed.
     waits: bool,
     /// Approximate log bytes needed by waiting entries.
@@ -119,6 +122,7 @@ impl Driver {
             touched: VecDeque::new(),
             wheel: Wheel::default(),
             effects: Effects::default(),
+            receipts: Vec::new(),
             waits: true,
             waiting_bytes: 0,
             load: Load::default(),
@@ -336,6 +340,10 @@ impl Driver {
         let owner = group.owner();
         if message.to != owner.replica.0 {
             tracing::debug!(%owner, to = message.to, "message for another replica");
+            return None;
+        }
+        if let Some(machine) = group.take_receipt(&message) {
+            self.receipts.push(machine);
             return None;
         }
         if let Some(damage) = group.proof_of_loss(&message) {
@@ -603,73 +611,6 @@ impl Driver {
     /// Takes the effects that the caller must carry out now.
     pub fn take_effects(&mut self) -> Effects {
         std::mem::take(&mut self.effects)
-    }
-
-    // Getters.
-
-    /// Whether a turn has anything to do.
-    pub fn is_ready(&self) -> bool {
-        !self.ready.is_empty()
-    }
-
-    /// How many slots of the wheel are to be turned together, since all but the last are empty.
-    pub fn slots_to_tick(&self) -> usize {
-        self.wheel.slots_to_next()
-    }
-
-    /// Whether any group needs ticks, or the caller must watch for the end of a stall.
-    pub fn is_ticking(&self) -> bool {
-        !self.wheel.is_empty() || self.is_stalled
-    }
-
-    pub fn status(&self, group: GroupId) -> Option<Status> {
-        match self.member(*self.keys.get(&group)?)? {
-            Member::Running(group) => Some(group.status()),
-            Member::Fenced(owner, fence) => Some(Status {
-                replica: owner.replica,
-                term: Term(0),
-                leader: None,
-                is_leader: false,
-                commit: Index(0),
-                applied: Index(0),
-                persisted: Index(0),
-                first_index: Index(0),
-                last_index: Index(0),
-                entries_in_memory: 0,
-                uncommitted_bytes: 0,
-                needs_no_removed: false,
-                role: "fenced",
-                fence: Some(fence.clone()),
-            }),
-        }
-    }
-
-    /// Whether a snapshot is replacing the data of a replica: its entries may be gone from the journal,
-    /// and its machine does not know it yet.
-    pub fn is_switching(&self, group: GroupId) -> bool {
-        self.group(group).is_some_and(Group::is_switching)
-    }
-
-    /// The term of an entry that can be sent to other replicas.
-    pub fn term_of(&self, group: GroupId, index: Index) -> Option<Term> {
-        self.group(group)?.term_of(index)
-    }
-
-    /// The archive of a replica, if it has one.
-    pub fn archive(&self, owner: Owner) -> Option<ArchiveRef> {
-        let group = self.group(owner.group).filter(|group| group.owner() == owner)?;
-        group.archive().cloned()
-    }
-
-    /// The progress of the other replicas of a group. Empty if this replica does not lead the
-    /// group.
-    pub fn followers(&self, group: GroupId) -> Vec<Follower> {
-        self.group(group).map(Group::followers).unwrap_or_default()
-    }
-
-    /// The replicas of a group, as of the last entry that this replica has applied.
-    pub fn membership(&self, group: GroupId) -> Option<&ConfState> {
-        Some(self.group(group)?.membership())
     }
 
     // Helpers.

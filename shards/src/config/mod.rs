@@ -34,6 +34,7 @@ pub mod topic;
 mod topic_table;
 
 pub use self::security::{ListenerOptions, LoginOptions, SecurityOptions};
+pub(crate) use self::topic_table::WRITE_CACHING;
 pub use broker::{BrokerConfig, Settings};
 pub use bucket::{BucketOptions, ObjectSizes, Tiering};
 pub use console_url::ConsoleUrl;

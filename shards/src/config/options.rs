@@ -32,9 +32,8 @@ pub enum FlushMode {
 pub enum Acknowledge {
     /// When its records are durable on a majority of the replicas. The default.
     Durable,
-    /// When its records are queued for the disk (`flush = relaxed`). A crash may lose acknowledged
-    /// records, but the log stays consistent: votes and followers' acknowledgements are always
-    /// durable.
+    /// Before the fsync (`flush = relaxed`); with acks=all, when a majority has received its
+    /// records. A crash may lose acknowledged records, but votes and commits are always durable.
     Relaxed,
 }
 

@@ -196,7 +196,8 @@ impl Described {
         if self.definition.name == spare_replicas::TOPIC_KEY {
             return self.value.as_ref().is_some_and(|value| value != spare_replicas::AUTO);
         }
-        let is_ours = ["backup.enable", leader_racks::KEY].contains(&self.definition.name);
+        let is_ours = ["backup.enable", leader_racks::KEY, super::WRITE_CACHING]
+            .contains(&self.definition.name);
         // Kafka omits a throttle that is not set, and Cruise Control waits for that after a deletion.
         let is_throttle = [
             "follower.replication.throttled.rate",

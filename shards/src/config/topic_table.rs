@@ -1,4 +1,4 @@
-//! The topic configurations of Kafka, `backup.enable`, `leader.racks` and `spare.replica`. Constant data.
+//! The topic configurations of Kafka, `backup.enable`, `leader.racks`, `spare.replica` and `write.caching`. Constant data.
 
 use super::definition::{Definition, Effect, Rule, Type};
 
@@ -29,14 +29,14 @@ const fn hours(name: &'static str) -> Synonymous {
 }
 
 const DURABLE: Effect =
-    Effect::None("records are fsynced before they are acknowledged, unless `flush` is `relaxed`");
+    Effect::None("records are fsynced before they are acknowledged, except with `write.caching` or `flush = relaxed`");
 const TIERED: Effect = Effect::None("the backup uploads records to the object store continuously");
 const FILES: Effect = Effect::None("the broker manages segment and index files itself");
 
 const MAX: Option<&str> = Some("9223372036854775807");
 
 /// By name.
-pub static TOPIC_KEYS: [TopicKey; 40] = [
+pub static TOPIC_KEYS: [TopicKey; 41] = [
     row("backup.enable", Type::Boolean, Some("true"), Rule::Any, &[],
         "Whether the topic's records are backed up to the object store. If false, a restore creates an empty topic that continues at the same offsets. Specific to Chronik."),
     row("cleanup.policy", Type::List, Some("delete"), Rule::OneOf(&["compact", "delete"]), &[same("log.cleanup.policy")],
@@ -119,7 +119,11 @@ pub static TOPIC_KEYS: [TopicKey; 40] = [
     row("unclean.leader.election.enable", Type::Boolean, Some("false"), Rule::Any, &[same("unclean.leader.election.enable")],
         "Whether an out-of-sync replica can be elected leader, at the risk of data loss.")
         .without(Effect::None("Raft never elects a replica that lacks committed records")),
+    row(WRITE_CACHING, Type::String, None, Rule::OneOf(&["true", "false"]), &[],
+        "Whether a batch is acknowledged before its fsync; with acks=all, once a majority has received it. A crash can then lose it. It overrides the broker's flush setting. As in Redpanda."),
 ];
+
+pub(crate) const WRITE_CACHING: &str = "write.caching";
 
 const fn row(
     name: &'static str,

@@ -31,6 +31,7 @@ impl Machine for Partition {
         let led = self.leads();
         let (term, had_term) = (change.term, self.term());
         self.in_sync = None;
+        self.write_caching = Default::default();
         if term != had_term {
             self.admissions = Default::default();
         }
@@ -77,6 +78,10 @@ impl Machine for Partition {
 
     fn persisted(&mut self, index: Index) {
         self.waiters.persisted(index);
+    }
+
+    fn got_receipt(&mut self) {
+        self.waiters.received(self.received());
     }
 
     fn committed(&mut self, entries: Vec<Committed>) {

@@ -31,6 +31,7 @@ mod unreadable;
 pub(crate) mod validation;
 mod waiters;
 pub(crate) mod watch;
+pub(crate) mod write_caching;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -100,6 +101,7 @@ pub struct Partition {
     config: Arc<TopicConfig>,
     /// See [`TopicConfig::is_imported`]. With this copy, a produce makes one test.
     is_imported: bool,
+    write_caching: write_caching::WriteCaching,
     log: PartitionLog,
     producers: ProducerStates,
     admissions: Admissions,
@@ -175,6 +177,7 @@ impl Partition {
             aborted_share: allowances.aborted.share(0),
             groups: groups.clone(),
             is_imported: config.is_imported(),
+            write_caching: Default::default(),
             config,
             next_offset: log.log_end().0,
             // Raft delivers only what follows, which may be nothing for a long time.
@@ -404,6 +407,7 @@ impl Partition {
 /// Whether this replica still leads a partition. If so, it has been given everything that was acknowledged to
 /// any client before this call. With several replicas a majority must confirm that.
 pub async fn confirm_leader(partition: &PartitionRef) -> bool {
+    write_caching::commit_cached_writes(partition).await;
     if partition.borrow().is_replicated() {
         let (groups, group) = {
             let partition = partition.borrow();

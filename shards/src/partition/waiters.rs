@@ -60,6 +60,7 @@ type Queue = VecDeque<(Index, oneshot::Sender<Outcome>)>;
 pub struct Waiters {
     commits: Queue,
     persists: Queue,
+    receipts: Queue,
     /// Everything up to here is durable on this replica.
     persisted: Index,
     /// Share fetches and features that wait for the high watermark, and for the last stable offset.
@@ -85,6 +86,10 @@ impl Waiters {
 
     pub fn wait_for_persist(&mut self, index: Index) -> Wait {
         wait_for(&mut self.persists, index, self.persisted, self.is_deleted)
+    }
+
+    pub(super) fn wait_for_receipt(&mut self, index: Index, received: Index) -> Wait {
+        wait_for(&mut self.receipts, index, received, self.is_deleted)
     }
 
     /// Waits until the high watermark exceeds `offset`.
@@ -115,6 +120,12 @@ impl Waiters {
     /// Everything up to `index` is committed.
     pub fn committed(&mut self, index: Index) {
         release(&mut self.commits, index);
+        self.received(index);
+    }
+
+    /// A majority has received everything up to `index`.
+    pub(super) fn received(&mut self, index: Index) {
+        release(&mut self.receipts, index);
     }
 
     /// Everything up to `index` is durable on this replica.
@@ -127,7 +138,7 @@ impl Waiters {
     /// waits for.
     pub fn truncated(&mut self, from: Index) {
         self.persisted = self.persisted.min(from.previous());
-        for waits in [&mut self.commits, &mut self.persists] {
+        for waits in [&mut self.commits, &mut self.persists, &mut self.receipts] {
             let kept = waits.partition_point(|(index, _)| *index < from);
             for (_, sender) in waits.drain(kept..) {
                 let _ = sender.send(Outcome::LeadershipLost);
@@ -170,15 +181,15 @@ impl Waiters {
 
     fn end(&mut self, outcome: Outcome) {
         self.watchers.notify();
-        let commits = std::mem::take(&mut self.commits).into_iter().map(|(_, sender)| sender);
-        let persists = std::mem::take(&mut self.persists).into_iter().map(|(_, sender)| sender);
+        let queues = [&mut self.commits, &mut self.persists, &mut self.receipts];
+        let entries = queues.into_iter().flat_map(std::mem::take).map(|(_, sender)| sender);
         let data = self
             .data
             .waiting
             .drain(..)
             .chain(self.stable.waiting.drain(..))
             .map(|(_, sender)| sender);
-        for sender in commits.chain(persists).chain(data) {
+        for sender in entries.chain(data) {
             let _ = sender.send(outcome);
         }
     }

@@ -15,6 +15,7 @@ mod operator;
 mod pinned;
 mod replicas;
 mod verifiable;
+mod write_caching;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -215,7 +215,7 @@ impl Stage {
         Ok(())
     }
 
-    fn slow_disk(&self) {
+    pub fn slow_disk(&self) {
         let slow_by_ns = [20_000_000, 300_000_000, 5_000_000_000][self.below(0, 2) as usize];
         let faults = DiskFaults { slow_by_ns, ..DiskFaults::default() };
         self.cluster.disk(self.any_node()).set_faults(faults);

@@ -58,6 +58,7 @@ mod successions;
 mod transactional;
 mod two_clusters;
 mod workers;
+mod write_caching;
 
 use std::ops::Range;
 use std::time::Duration;

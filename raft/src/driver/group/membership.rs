@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 
 use prost::Message as _;
 use raft_proto::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
-use raft_rs::eraftpb::EntryType;
 use raft_rs::{Changer, Progress, ProgressState, StateRole};
 use wal::{GroupId, HardState, Index, RecordRef, ReplicaId, Term};
 
@@ -92,7 +91,7 @@ impl Group {
         if data.len() > MEMBERSHIP_MAX_BYTES {
             return Err(MembershipError::TooManySteps);
         }
-        Ok(self.step_proposal(EntryType::EntryConfChangeV2, data.into())?)
+        Ok(self.step_change(data.into())?)
     }
 
     /// A joint membership contains all replicas from before and after the change, and must not

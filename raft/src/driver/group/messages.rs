@@ -71,7 +71,7 @@ impl Group {
     }
 
     /// Whether a message promises that more than its term is durable.
-    fn is_promise(&self, message: &Message) -> bool {
+    pub(super) fn is_promise(&self, message: &Message) -> bool {
         match message.msg_type() {
             MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse => true,
             MessageType::MsgAppendResponse => {
@@ -98,6 +98,7 @@ impl Group {
                 message.entries.iter().map(|entry| self.payload_to_send(entry)).collect();
             if message.msg_type() == MessageType::MsgAppend {
                 self.add_marks(&mut message);
+                self.ask_for_receipt(&mut message);
             }
             Outgoing { from: self.owner, payloads, message }
         };

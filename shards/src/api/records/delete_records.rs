@@ -15,6 +15,7 @@ use wal::GroupId;
 
 use crate::api::scatter::{Ask, Scatter};
 use crate::partition::control::Control;
+use crate::partition::write_caching::commit_cached_writes;
 use crate::partition::Outcome;
 use crate::shard::Broker;
 
@@ -81,6 +82,10 @@ async fn delete_one(
     let Some(partition) = broker.partition(group) else {
         return (broker.absent(group), -1);
     };
+    let deadline = broker.shard().now() + Duration::from_millis(timeout_ms);
+    if broker.shard().timeout_at(deadline, commit_cached_writes(&partition)).await.is_err() {
+        return (ErrorCode::RequestTimedOut, -1);
+    }
     let wait = {
         let mut partition = partition.borrow_mut();
         if !partition.is_leader() {
@@ -105,8 +110,7 @@ async fn delete_one(
             Err(error) => return (error.code(), -1),
         }
     };
-    let limit = Duration::from_millis(timeout_ms);
-    match broker.shard().timeout(limit, wait).await {
+    match broker.shard().timeout_at(deadline, wait).await {
         Ok(Outcome::Done) => (ErrorCode::None, partition.borrow().log_start()),
         Ok(Outcome::LeadershipLost) => (ErrorCode::NotLeaderOrFollower, -1),
         Ok(Outcome::MajorityLost) => (ErrorCode::NotEnoughReplicasAfterAppend, -1),

@@ -13,7 +13,6 @@ use wal::{GroupId, Index};
 use super::{Acks, Append, PartitionAnswer, PartitionRequest, Terms, ADDS_PARTITIONS_SINCE};
 use crate::api::scatter::Ask;
 use crate::api::transactions::admission_code;
-use crate::config::Acknowledge;
 use crate::partition::backlog::{Begun, Place};
 use crate::partition::failed_batches::Boundary;
 use crate::partition::{confirm_leader, AppendError, Appended, Full, Outcome, PartitionRef, Wait};
@@ -126,6 +125,7 @@ struct Facts {
     terms: Terms,
     log_append_time_ms: i64,
     is_transactional: bool,
+    is_cached: bool,
     bytes: u32,
     records: u32,
     /// Where the producer's next batch begins.
@@ -160,10 +160,12 @@ pub(super) fn start(
     let end = Boundary::after(&batch.header);
     let partition = partition_for_append(broker, group, terms.acks)
         .inspect_err(|_| broker.backlog().note_failure(group, end))?;
+    let default = broker.options().acknowledge;
     let what = Facts {
         terms: *terms,
         log_append_time_ms: *log_append_time_ms,
         is_transactional: claim.is_some(),
+        is_cached: broker.with_image(|image| partition.borrow_mut().caches_writes(image, default)),
         bytes: batch.bytes.len() as u32,
         records: batch.header.record_count as u32,
         end,
@@ -238,19 +240,16 @@ fn note_appended(
         state.traffic().appended(bytes, records);
         broker.stats().appended(bytes, records);
     }
-    let acks = match broker.options().acknowledge {
-        // If an acknowledged batch were lost, the rest of its transaction would still commit.
-        _ if what.is_transactional => Acks::All,
-        Acknowledge::Relaxed => Acks::None,
-        _ => what.terms.acks,
-    };
-    match acks {
-        Acks::None => Wait::Over(Outcome::Done),
+    match what.terms.acks {
+        Acks::None if !what.is_transactional => Wait::Over(Outcome::Done),
         // The append waited in the queue, and this handler for another partition. Another leader may have
         // replaced the entry meanwhile.
         _ if !state.has_led_since(&appended) => Wait::Over(Outcome::LeadershipLost),
+        // If an acknowledged batch were lost, the rest of its transaction would still commit.
+        _ if what.is_transactional => state.wait_for_commit(appended.index),
+        acks if what.is_cached => state.wait_for_receipt(appended.index, acks == Acks::All),
         Acks::Leader => state.wait_for_persist(appended.index),
-        Acks::All => state.wait_for_commit(appended.index),
+        _ => state.wait_for_commit(appended.index),
     }
 }
 
