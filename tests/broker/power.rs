@@ -22,6 +22,7 @@ const DEVICE_BYTES: usize = 2 << 30;
 /// The first bytes of a frame of the write-ahead log, and of an index block.
 const FRAME_MAGIC: &[u8] = b"CFRM";
 const INDEX_MAGIC: &[u8] = b"CKIX";
+const FILE_SYSTEMS: [&str; 2] = ["ext4", "xfs"];
 const FLAGS: [&str; 4] = ["--shards", "2", "--num-partitions", "4"];
 /// Each way in which a frame becomes durable.
 const WAYS: [[&str; 4]; 4] = [
@@ -45,7 +46,10 @@ fn flags(more: &[&'static str]) -> Vec<&'static str> {
 #[test]
 #[ignore = "needs root and devices of its own: run tests/disks.sh"]
 fn power_takes_what_was_not_synced() {
-    let mut device = device("ext4");
+    FILE_SYSTEMS.into_iter().map(device).for_each(assert_loses_unsynced);
+}
+
+fn assert_loses_unsynced(mut device: Device) {
     let mut lost = 0;
     for seed in 0..8 {
         let path = |name: &str| device.disk().join(format!("{name}{seed}"));
@@ -71,7 +75,7 @@ fn power_takes_what_was_not_synced() {
 #[test]
 #[ignore = "needs root and devices of its own: run tests/disks.sh"]
 fn what_was_acknowledged_survives_lost_power() {
-    for (seed, kind) in (0..).zip(["ext4", "xfs"]) {
+    for (seed, kind) in (0..).zip(FILE_SYSTEMS) {
         for way in WAYS {
             let mut device = device(kind);
             let mut broker = Broker::start_in(&device.disk(), &flags(&way));
@@ -104,8 +108,8 @@ fn what_was_acknowledged_survives_lost_power() {
 #[test]
 #[ignore = "needs root and devices of its own: run tests/disks.sh"]
 fn a_start_waits_for_the_last_write_of_a_killed_process() {
-    for way in WAYS {
-        let device = device("ext4");
+    for (kind, way) in FILE_SYSTEMS.into_iter().flat_map(|kind| WAYS.map(|way| (kind, way))) {
+        let device = device(kind);
         let mut broker = Broker::start_in(&device.disk(), &flags(&way));
         let mut topic = Topic::create(&broker, "kept", &[]);
         topic.produce(&broker).unwrap();
