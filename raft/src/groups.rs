@@ -363,9 +363,13 @@ impl Groups {
         self.inner.driver.borrow_mut().set_asks_for_receipts(group, is_asking);
     }
 
-    /// See [`Driver::received`].
+    /// See [`Driver::received`]. `None` while the disk is stalled, which would put ever more at risk.
     pub fn received(&self, group: GroupId, term: Term) -> Option<Index> {
-        self.inner.driver.borrow().received(group, term)
+        self.inner
+            .driver
+            .borrow()
+            .received(group, term)
+            .filter(|_| self.inner.wal.stalled().is_none())
     }
 
     /// Sets the priority of this replica: among replicas with equal logs, the one with the highest

@@ -373,7 +373,7 @@ impl Group {
     pub fn handle_ready(&mut self, turn: &mut Turn<'_>) -> Result<(), JournalError> {
         self.place_entries(turn)?;
         self.go_on_installing(turn.effects);
-        if self.is_leader() && self.pending.back().is_some_and(|last| last.proposed) {
+        if self.is_leader() && self.pending.iter().any(|it| it.proposed) {
             self.raw.raft.bcast_append();
         }
         self.drain(turn)?;

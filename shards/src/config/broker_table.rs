@@ -37,9 +37,8 @@ use Mode::{ClusterWide, Fixed, PerBroker, ReadOnly};
 
 const THREADS: Effect = Effect::None("each CPU runs one shard, whatever the number of threads");
 const COMPACTION: Effect = Effect::None("the cleaner chooses the size of its buffers itself");
-const DURABLE: Effect = Effect::None(
-    "records are fsynced before they are acknowledged, unless the flush mode is relaxed",
-);
+const DURABLE: Effect =
+    Effect::None("records are fsynced before they are acknowledged, except with write caching");
 const TOPIC_ONLY: Effect =
     Effect::None("it is the default of a topic key that has no effect itself");
 const TIERED: Effect =

@@ -405,9 +405,8 @@ impl Partition {
 }
 
 /// Whether this replica still leads a partition. If so, it has been given everything that was acknowledged to
-/// any client before this call. With several replicas a majority must confirm that.
+/// any client before this call, except for cached writes. With several replicas a majority must confirm that.
 pub async fn confirm_leader(partition: &PartitionRef) -> bool {
-    write_caching::commit_cached_writes(partition).await;
     if partition.borrow().is_replicated() {
         let (groups, group) = {
             let partition = partition.borrow();

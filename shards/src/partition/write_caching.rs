@@ -3,12 +3,16 @@
 //! They change only when the producer gets its response. The entry is written, replicated and
 //! committed like any other, and consumers see it after that. On the partition's shard.
 
+use std::time::Duration;
+
 use metadata::Image;
-use rt::StorageMutation;
+use rt::{Shard, StorageMutation};
 use wal::Index;
 
 use super::{Outcome, Partition, PartitionRef, Wait};
 use crate::config::{Acknowledge, WRITE_CACHING};
+
+const COMMIT_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct WriteCaching {
@@ -51,11 +55,10 @@ impl Partition {
     }
 }
 
-/// Waits until the high watermark covers the cached writes so far, or the leadership has ended.
-pub(crate) async fn commit_cached_writes(partition: &PartitionRef) {
-    if partition.borrow().is_leader() {
-        let index = partition.borrow().write_caching.acknowledged;
-        let committed = partition.borrow_mut().wait_for_commit(index);
-        committed.await;
-    }
+/// Waits until the high watermark covers the cached writes so far. Returns false if the leadership
+/// ends first, or the disks take too long.
+pub(crate) async fn commit_cached_writes(shard: &Shard, partition: &PartitionRef) -> bool {
+    let index = partition.borrow().write_caching.acknowledged;
+    let committed = partition.borrow_mut().wait_for_commit(index);
+    matches!(shard.timeout(COMMIT_WAIT, committed).await, Ok(Outcome::Done))
 }

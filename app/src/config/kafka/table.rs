@@ -193,7 +193,7 @@ const ROWS: &[Row] = &[
     harmless("queued.max.*", "request_memory_bytes bounds the waiting requests"),
     harmless("max.connection*", "max_connections and max_connection_creation_rate apply to all listeners together"),
     harmless("*.min.isr offsets.commit.*", "a write to an internal topic needs a majority of its replicas"),
-    harmless("log.flush.*", "every acknowledged record is on disk, unless flush is relaxed"),
+    harmless("log.flush.*", "every acknowledged record is on disk, except with write caching"),
     harmless("replica.lag.time.max.ms", "isr.max_lag_ms takes its place"),
     harmless("replica.* unclean.leader.*", "Raft replicates, and elects only a leader that has all committed records"),
     harmless("auto.leader.rebalance.enable leader.imbalance.*", "the cluster balances its leaders by itself"),

@@ -82,8 +82,7 @@ async fn delete_one(
     let Some(partition) = broker.partition(group) else {
         return (broker.absent(group), -1);
     };
-    let deadline = broker.shard().now() + Duration::from_millis(timeout_ms);
-    if broker.shard().timeout_at(deadline, commit_cached_writes(&partition)).await.is_err() {
+    if !commit_cached_writes(broker.shard(), &partition).await {
         return (ErrorCode::RequestTimedOut, -1);
     }
     let wait = {
@@ -110,7 +109,8 @@ async fn delete_one(
             Err(error) => return (error.code(), -1),
         }
     };
-    match broker.shard().timeout_at(deadline, wait).await {
+    let limit = Duration::from_millis(timeout_ms);
+    match broker.shard().timeout(limit, wait).await {
         Ok(Outcome::Done) => (ErrorCode::None, partition.borrow().log_start()),
         Ok(Outcome::LeadershipLost) => (ErrorCode::NotLeaderOrFollower, -1),
         Ok(Outcome::MajorityLost) => (ErrorCode::NotEnoughReplicasAfterAppend, -1),

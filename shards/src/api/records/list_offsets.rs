@@ -19,6 +19,7 @@ use wal::GroupId;
 use crate::api::scatter::{Ask, Scatter};
 use crate::fetch::epoch_error;
 use crate::partition::confirm_leader;
+use crate::partition::write_caching::commit_cached_writes;
 use crate::shard::replicas::time_search::{search, MAX_TIMESTAMP};
 use crate::shard::Broker;
 
@@ -166,7 +167,10 @@ async fn may_answer(broker: &Broker, ask: &Ask<OffsetQuery>) -> bool {
     let is_start = matches!(ask.what.timestamp, EARLIEST | EARLIEST_LOCAL | LATEST_TIERED);
     let partition = broker.partition(ask.group).filter(|_| !is_start);
     match partition.filter(|partition| partition.borrow().is_leader()) {
-        Some(partition) => confirm_leader(&partition).await,
+        Some(partition) => {
+            commit_cached_writes(broker.shard(), &partition).await
+                && confirm_leader(&partition).await
+        }
         // Whoever looks for the answer says what is wrong.
         None => true,
     }
