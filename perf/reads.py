@@ -330,18 +330,23 @@ def measure(rows: list[str], binaries: dict[str, str], kafka_lib: str, stack: co
                 print(f"{row}, {name}, {result}: {summary([it[name][result] for it in turns], 2)}", flush=True)
 
 
+def isolate() -> None:
+    """Runs this program again in its own network and mount namespaces, with the highest limit of open files."""
+    if not os.environ.get("READS_HAS_NAMESPACE"):
+        # With bbr, loopback is a third slower.
+        setup = 'ip link set lo up && echo reno >/proc/sys/net/ipv4/tcp_congestion_control && READS_HAS_NAMESPACE=1 exec "$@"'
+        os.execvp("unshare", ["unshare", "--net", "--mount", "sh", "-c", setup, "sh", sys.executable, *sys.argv])
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+
 def main() -> None:
     rows = "".join(sys.argv[1:2]).split(",")
     binaries = {name: path for name, _, path in (word.partition("=") for word in sys.argv[2:])}
     kafka_lib = binaries.pop("kafka", "")
     if not (binaries and all(binaries.values()) and set(rows) <= ROWS.keys()) or ("tool" in rows and not kafka_lib):
         sys.exit(__doc__)
-    if not os.environ.get("READS_HAS_NAMESPACE"):
-        # With bbr, loopback is a third slower.
-        setup = 'ip link set lo up && echo reno >/proc/sys/net/ipv4/tcp_congestion_control && READS_HAS_NAMESPACE=1 exec "$@"'
-        os.execvp("unshare", ["unshare", "--net", "sh", "-c", setup, "sh", sys.executable, *sys.argv])
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    isolate()
     with contextlib.ExitStack() as stack:
         measure(rows, binaries, kafka_lib, stack)
 

@@ -1,4 +1,4 @@
-"""A minimal Kafka client for reads.py. It never looks at records, so the broker is the limit."""
+"""A minimal Kafka client for reads.py and writes.py. It never looks at records, so the broker is the limit."""
 
 import functools
 import random
@@ -68,12 +68,19 @@ class Connection:
 
     def produce(self, partitions: list[int], records: int) -> None:
         """Pipelines one request for each entry."""
-        head = struct.pack(">hhi", -1, -1, 30_000) + self.topic
         for partition in partitions:
-            self.send(0, 3, head + struct.pack(">iii", 1, partition, len(batch(records))) + batch(records))
-        codes = [struct.unpack_from(">h", self.receive(), len(self.topic) + 8)[0] for _ in partitions]
+            self.send_batch(partition, records)
+        codes = [self.produced() for _ in partitions]
         if any(codes):
             raise ConnectionError(f"Produce has failed with {set(codes)}")
+
+    def send_batch(self, partition: int, records: int) -> None:
+        head = struct.pack(">hhi", -1, -1, 30_000) + self.topic
+        self.send(0, 3, head + struct.pack(">iii", 1, partition, len(batch(records))) + batch(records))
+
+    def produced(self) -> int:
+        """The error code of the next response."""
+        return int(struct.unpack_from(">h", self.receive(), len(self.topic) + 8)[0])
 
     def ask(self, offsets: dict[int, int], has_session: bool = True) -> None:
         """In a session, only the offsets that have changed are needed."""

@@ -1,0 +1,46 @@
+"""A loop device with a journalled file system and capped writes, like a cloud volume."""
+
+import contextlib
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+SIZE_BYTES = 10 << 30
+# Only the root group of cgroup v1 also throttles writeback and the journal.
+THROTTLE = Path("/sys/fs/cgroup/blkio")
+FORMAT = {"xfs": "mkfs.xfs -qK", "ext4": "mkfs.ext4 -q -j -E nodiscard,lazy_itable_init=0,lazy_journal_init=0"}
+# Otherwise Kafka would write gigabytes to the page cache before the cap slows it down.
+DIRTY_MAX_BYTES = 128 << 20
+
+
+class Volume:
+    """Is mounted at `path` until the stack closes."""
+
+    def __init__(self, path: Path, file_system: str, stack: contextlib.ExitStack) -> None:
+        with tempfile.NamedTemporaryFile(dir=path.parent) as image:
+            os.posix_fallocate(image.fileno(), 0, SIZE_BYTES)
+            device = subprocess.check_output(["losetup", "--find", "--show", "--direct-io=on", image.name], text=True).strip()
+        try:
+            subprocess.check_call([*FORMAT[file_system].split(), device])
+            subprocess.check_call(["mount", "--mkdir", device, path])
+        finally:
+            # The kernel defers this until the unmount.
+            subprocess.check_call(["losetup", "--detach", device])
+        stack.callback(subprocess.check_call, ["umount", "--lazy", path])
+        self.number = f"{os.major(path.stat().st_dev)}:{os.minor(path.stat().st_dev)}"
+        stack.callback(self.cap, 0, 0)
+
+    def cap(self, megabytes: int, operations: int) -> None:
+        """Both are per second, and 0 is no limit."""
+        (THROTTLE / "blkio.throttle.write_bps_device").write_text(f"{self.number} {megabytes << 20}")
+        (THROTTLE / "blkio.throttle.write_iops_device").write_text(f"{self.number} {operations}")
+        is_capped = bool(megabytes or operations)
+        writeback = Path("/sys/class/bdi", self.number)
+        (writeback / "strict_limit").write_text(str(int(is_capped)))
+        (writeback / ("max_bytes" if is_capped else "max_ratio")).write_text(str(DIRTY_MAX_BYTES if is_capped else 100))
+
+    def written(self) -> tuple[int, int]:
+        """The write operations and bytes so far, including those of the journal."""
+        fields = Path("/sys/dev/block", self.number, "stat").read_text().split()
+        return int(fields[4]), 512 * int(fields[6])
