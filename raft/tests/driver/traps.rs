@@ -376,14 +376,14 @@ fn a_failed_journal_ends_the_turn() {
 /// Append messages are limited by the length of their payloads, which raft-rs does not know.
 #[test]
 fn large_payloads_are_spread_over_messages() {
-    let options = DriverOptions { message_max_bytes: 10, ..DriverOptions::default() };
+    let options = DriverOptions { message_max_bytes: 1000, ..DriverOptions::default() };
     let mut net = Net::new(3, options);
     net.create(&[1, 2, 3]);
     net.settle();
     net.node(1).driver.campaign(GROUP);
     net.settle();
-    let payloads = ["12345678", "9", "abcdefgh", "0123456789012"];
-    for payload in payloads {
+    let payloads = ["12345678", "9", "abcdefgh", "0123456789012"].map(|it| it.repeat(100));
+    for payload in &payloads {
         net.propose(1, payload).expect("it leads");
     }
     net.trace.clear();
@@ -399,6 +399,6 @@ fn large_payloads_are_spread_over_messages() {
     );
     net.settle();
     heartbeat(&mut net);
-    let committed = (7..).map(Index).zip(payloads.map(str::to_owned));
+    let committed = (7..).map(Index).zip(payloads);
     assert_eq!(net.committed_texts(3), committed.collect::<Vec<_>>());
 }
