@@ -231,6 +231,11 @@ impl Operator {
         for (key, bytes) in std::mem::take(&mut self.only_copies) {
             bucket.tamper(&key, Some(bytes));
         }
+        if !self.beneath_mount.is_empty() {
+            // Without its last points, a restarted node cannot tell its own objects from a copy's.
+            let status = self.http("GET", "/backup/status".to_owned());
+            self.copy_hidden_objects(&bucket, &status);
+        }
         compare(&self.stage.cluster, &self.tiered)?;
         if self.kinds.contains(&super::Kind::StoreTrouble) {
             self.build_backlog(&bucket)?;
@@ -239,6 +244,19 @@ impl Operator {
         bucket.set_faults(BucketFaults::default());
         compare(&self.stage.cluster, &self.tiered)?;
         self.check_restore(&bucket)
+    }
+
+    /// Copies the objects beneath the mount if the status asks for that, and returns whether it did.
+    fn copy_hidden_objects(&mut self, bucket: &Bucket, status: &str) -> bool {
+        let is_asked =
+            status.contains("lacks the restore points") && !self.beneath_mount.is_empty();
+        if is_asked {
+            self.note("the objects beneath the mount are copied to the bucket");
+            let present = bucket.objects();
+            let absent = self.beneath_mount.drain(..).filter(|it| !present.contains_key(&it.0));
+            absent.for_each(|(key, bytes)| bucket.tamper(&key, Some(bytes)));
+        }
+        is_asked
     }
 
     fn build_backlog(&self, bucket: &Bucket) -> Result<(), String> {
@@ -271,12 +289,7 @@ impl Operator {
             seconds += 4;
             backlog_bytes = backlog_bytes.max(newest_point(bucket).behind_bytes);
             status = self.http("GET", "/backup/status".to_owned());
-            if status.contains("lacks the restore points") && !self.beneath_mount.is_empty() {
-                self.note("the objects beneath the mount are copied to the bucket");
-                let present = bucket.objects();
-                let absent = self.beneath_mount.drain(..).filter(|it| !present.contains_key(&it.0));
-                absent.for_each(|(key, bytes)| bucket.tamper(&key, Some(bytes)));
-            } else if status.contains("backup reclaim") {
+            if !self.copy_hidden_objects(bucket, &status) && status.contains("backup reclaim") {
                 self.post("/backup/reclaim".to_owned());
                 first = newest_point(bucket).number + 1;
             }
